@@ -1,6 +1,9 @@
 //! Finds out who sends a request: with an API key in `X-Api-Key`, or with a JSON Web Token in
 //! `Authorization`. Then decides whether this client may use a route.
 
+mod issuer;
+mod token;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -13,14 +16,13 @@ use http_body::Body;
 use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
-use crate::client::ClientKey;
+use self::issuer::Issuer;
+use self::token::{Identity, names_issuer};
+use crate::config::error::InvalidOption;
 use crate::config::{ApiKey, Auth, Route};
-use crate::headers::{API_KEY, AUTHENTICATED};
-use crate::invalid::Invalid;
-use crate::issuer::Issuer;
-use crate::problem::Problem;
-use crate::router::preflight;
-use crate::token::{Identity, names_issuer};
+use crate::protocol::client::ClientKey;
+use crate::protocol::headers::{API_KEY, AUTHENTICATED, preflight};
+use crate::protocol::problem::Problem;
 
 /// The number of different wrong keys that an address may try.
 const GUESSES_PER_MINUTE: u32 = 20;
@@ -34,6 +36,8 @@ pub(crate) struct Authenticator {
     issuer: Option<Issuer>,
     /// The options without the API keys.
     issuer_config: Auth,
+    /// Counts separately for public routes, where a wrong key may belong to the upstream and must not lock its address
+    /// out of the other routes.
     guesses: RateLimiter,
     /// The hashes of recent wrong keys. A client that repeats one is not guessing, and must not lock out the
     /// others at its address.
@@ -42,7 +46,7 @@ pub(crate) struct Authenticator {
 
 impl Authenticator {
     /// Reads the keys. Takes over the downloaded keys and the counted guesses of the `old` one.
-    pub(crate) fn new(config: &Auth, old: Option<&Self>) -> Result<Self, Invalid> {
+    pub(crate) fn new(config: &Auth, old: Option<&Self>) -> Result<Self, InvalidOption> {
         let clients = config.keys.iter().cloned().map(|ApiKey { name, sha256, plan, scopes }| {
             (sha256, Arc::new(Identity { name, plan, scopes }))
         });
@@ -56,7 +60,7 @@ impl Authenticator {
         let new_limiter = || RateLimiter::new(TokenBucket::per_minute(GUESSES_PER_MINUTE));
         Ok(Self {
             clients: clients.collect(),
-            issuer: issuer.map_err(|error| Invalid::new("auth.jwks", error.to_string()))?,
+            issuer: issuer.map_err(|error| InvalidOption::new("auth.jwks", error.to_string()))?,
             issuer_config,
             guesses: old.map_or_else(new_limiter, |old| old.guesses.clone()),
             wrong_keys: Cache::new(REMEMBERED_GUESSES),
@@ -86,7 +90,8 @@ impl Authenticator {
         let result = if !self.clients.is_empty()
             && let Some(key) = headers.get(API_KEY)
         {
-            self.check_key(key, address).inspect(|_| drop(headers.remove(API_KEY)))
+            self.check_key(key, &(address, route.needs_identity()))
+                .inspect(|_| drop(headers.remove(API_KEY)))
         } else if let Some(issuer) = &self.issuer
             && let Some(token) = bearer(headers)
         {
@@ -96,7 +101,7 @@ impl Authenticator {
         };
         match result {
             // A webhook has its own key or token, which the upstream checks.
-            Err(Problem::Unauthorized(_) | Problem::NoKeys) if !route.needs_identity() => Ok(None),
+            Err(_) if !route.needs_identity() => Ok(None),
             Err(problem) => Err(problem),
             Ok(identity) => {
                 headers.extend(identity.name.parse().map(|name| (AUTHENTICATED, name)));
@@ -105,15 +110,19 @@ impl Authenticator {
         }
     }
 
-    fn check_key(&self, key: &HeaderValue, address: &ClientKey) -> Result<Arc<Identity>, Problem> {
+    fn check_key(
+        &self,
+        key: &HeaderValue,
+        guesser: &(&ClientKey, bool),
+    ) -> Result<Arc<Identity>, Problem> {
         // Also for right keys. Otherwise, the response would still tell whether a guess is right.
-        if let Err(denied) = self.guesses.peek(address).into_result() {
+        if let Err(denied) = self.guesses.peek(guesser).into_result() {
             return Err(Problem::Guessing { seconds: denied.retry_after_secs().unwrap_or(1) });
         }
         let hash = digest(&SHA256, key.as_bytes());
         let client = self.clients.get(hash.as_ref()).cloned();
         if client.is_none() && self.wrong_keys.insert(hash.as_ref().to_vec(), ()).is_none() {
-            self.guesses.force_consume(address, 1);
+            self.guesses.force_consume(guesser, 1);
         }
         client.ok_or(Problem::Unauthorized("The API key is unknown."))
     }

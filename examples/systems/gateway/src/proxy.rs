@@ -1,5 +1,14 @@
 //! The way of a request: route, layers of the route, response.
 
+pub(crate) mod connection_limits;
+pub(crate) mod memory_costs;
+pub(crate) mod request_record;
+pub(crate) mod response_body;
+mod response_transform;
+pub(crate) mod send_timeout;
+pub(crate) mod state;
+mod websocket;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -11,26 +20,33 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use voussoir::tower::{Refusal, RefusalReason};
 
-use crate::call::Call;
-use crate::client::{ClientKey, Peer};
-use crate::connections::Slot;
-use crate::entry::Texts;
-use crate::finish::Finish;
-use crate::plan::Plan;
-use crate::problem::Problem;
-use crate::record::Record;
-use crate::request_body::RequestBody;
-use crate::request_id::REQUEST_ID;
-use crate::response::ResponseBody;
-use crate::route::{Answer, Route, RouteBody};
-use crate::state::State;
-use crate::{auth, cache, grpc, headers, outbound, router, websocket};
+use self::connection_limits::Slot;
+use self::request_record::RequestRecord;
+use self::response_body::{Content, ResponseBody};
+use self::response_transform::ResponseTransform;
+use self::state::State;
+use crate::auth;
+use crate::body::budget::{Account, Charge, Resource};
+use crate::body::read_ahead::{Overflow, is_stream};
+use crate::body::request::RequestBody;
+use crate::protocol::client::{ClientKey, Peer};
+use crate::protocol::grpc;
+use crate::protocol::headers;
+use crate::protocol::problem::Problem;
+use crate::protocol::request_id::REQUEST_ID;
+use crate::route::cache;
+use crate::route::rewrite;
+use crate::route::snapshot::Snapshot;
+use crate::route::{Route, RouteBody, RouteFuture};
+use crate::telemetry::log_entry::Texts;
+use crate::transcode;
+use crate::upstream::context::RequestContext;
 
 /// The next result that a request waits for.
 enum Next {
-    Response(Answer),
+    Response(RouteFuture),
     /// The newest keys of the identity provider. After that, the request can be sent.
-    Keys(BoxFuture<'static, ()>, Arc<Plan>, Arc<Route>, Box<Request<RequestBody>>),
+    Keys(BoxFuture<'static, ()>, Arc<Snapshot>, Arc<Route>, Box<Request<RequestBody>>),
 }
 
 /// Answers a client's request.
@@ -43,58 +59,79 @@ pub(crate) fn answer(
     slot: &Arc<Slot>,
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
-    let plan = state.plan.load();
+    let snapshot = state.snapshot.load();
     let (version, is_grpc) = (request.version(), grpc::is_call(&request));
-    let mut request = RequestBody::from_client(request, plan.bounds.body);
+    let address = snapshot.addresses.find(peer, request.headers());
+    // Behind a trusted proxy, each client has its own account.
+    let forwarded =
+        (address != peer.address).then(|| state.budget.account(snapshot.addresses.key(address)));
+    let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
+    let admitted = slot.begin_request(account, memory_costs::request(&request));
+    let mut request = RequestBody::from_client(request, snapshot.bounds.body, account);
+    let response_memory = account.empty_charge(Resource::Memory);
+
     let number = state.request_ids.next();
     let id = number.get_or_insert(request.headers_mut());
     if state.log.load().is_some() {
         number.start_trace(request.headers_mut());
     }
-    let address = plan.addresses.find(peer, request.headers());
     let is_head = request.method() == Method::HEAD;
-    let mut record = Record::new(Arc::clone(state), Texts::of(&request), address);
+    let is_idempotent = request.method().is_idempotent();
+    let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
-    let next = slot.begin_request().and_then(|running| {
+    let mut is_transcoded = false;
+    let mut buffers_responses = true;
+    let download_rate = snapshot.bounds.download_rate;
+    let next = admitted.and_then(|running| {
         record.running = Some(Arc::new(running));
-        check_head(&request, plan.bounds.head)?;
-        let is_trusted = plan.addresses.trusts(peer);
-        let websocket = outbound::prepare(&state.own_host, peer, is_trusted, &mut request)?;
-        if let Some(response) = plan.own_answers.find(&request) {
+        request.body_mut().reserve(|| slot.window())?;
+        check_head(&request, snapshot.bounds.head)?;
+        let is_trusted = snapshot.addresses.trusts(peer);
+        let websocket = rewrite::prepare(&state.own_host, peer, is_trusted, &mut request)?;
+        if let Some(response) = snapshot.direct_responses.find(&request) {
             return Ok((Next::Response(Box::pin(ok(response))), None));
         }
-        let route = plan.route(&request)?;
+        let route = snapshot.route(&request)?;
         record.note_route(&route.metrics);
-        finish = Finish::new(&route.config, &request).map(|finish| (finish, Arc::clone(route)));
-        let next = if route.config.cors.is_some() && router::preflight(&request).is_some() {
+        buffers_responses = route.config.buffer_responses;
+        is_transcoded = route.config.transcode.is_some() && !is_grpc;
+        finish = ResponseTransform::new(&route.config, &request)
+            .map(|finish| (finish, Arc::clone(route)));
+        let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
-        } else if let Some(renewal) = plan.auth.renewal(&route.config, request.headers()) {
-            Next::Keys(renewal, Arc::clone(&plan), Arc::clone(route), Box::new(request))
+        } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
+            Next::Keys(renewal, Arc::clone(&snapshot), Arc::clone(route), Box::new(request))
         } else {
-            Next::Response(send(&plan, route, address, request, &mut record)?)
+            Next::Response(send(&snapshot, route, address, account, request, &mut record)?)
         };
         Ok((next, websocket))
     });
+    record.running.get_or_insert_with(|| Arc::new(slot.begin_rejection()));
+
     async move {
+        let account = response_memory.account();
         let forward = async {
             let (next, websocket) = next?;
             let response = match next {
                 Next::Response(response) => response,
-                Next::Keys(renewal, plan, route, request) => {
+                Next::Keys(renewal, snapshot, route, request) => {
                     renewal.await;
-                    send(&plan, &route, address, *request, &mut record)?
+                    send(&snapshot, &route, address, account, *request, &mut record)?
                 }
             };
             let response = response.await?;
             record.entry.cached = cache::is_stored(&response);
+            charge_response(&response_memory, &response, is_idempotent)?;
             accept(response, websocket)
         };
         // If the client leaves here, the attempts are dropped before the record, so the record contains them.
         let (mut response, tunnel, problem) = match forward.await {
             Ok((response, tunnel)) => (response, tunnel, None),
-            Err(problem) => (problem.response().map(ResponseBody::from), None, Some(problem)),
+            Err(problem) => (problem.response().map(Content::from), None, Some(problem)),
         };
         let problem = problem.or_else(|| explain_refusal(&mut response));
+        let problem =
+            if is_transcoded { transcode::explain(&mut response, problem) } else { problem };
         record.note_head(&response, problem);
         if is_grpc {
             if let Some(problem) = problem {
@@ -104,7 +141,7 @@ pub(crate) fn answer(
         }
         response.headers_mut().insert(REQUEST_ID, id);
         if let Some((finish, route)) = finish {
-            response = Box::pin(finish.apply(&route.config, response)).await;
+            response = Box::pin(finish.apply(&route.config, account, response)).await;
         }
         if problem.is_some() {
             // `response_headers` could let browsers keep a refusal for a year.
@@ -118,10 +155,45 @@ pub(crate) fn answer(
         }
         // With HTTP/2, hyper would send the body, and the client would see a protocol error instead of the status.
         if is_head && !response.is_end_stream() {
-            *response.body_mut() = ResponseBody::default();
+            *response.body_mut() = Content::default();
         }
-        response.map(|body| body.with_record(record))
+
+        read_ahead(response, response_memory, buffers_responses, download_rate, record)
     }
+}
+
+/// Begins to read the body of a response, so that its server need not wait for the client.
+fn read_ahead(
+    response: Response<Content>,
+    memory: Charge,
+    route_buffers: bool,
+    download_rate: u32,
+    record: Box<RequestRecord>,
+) -> Response<ResponseBody> {
+    let (head, content) = response.into_parts();
+    // A stored response has no server that could wait, and would keep its whole body alive.
+    let is_cached = record.entry.cached;
+    let overflow = || {
+        if is_cached || (route_buffers && !is_stream(&head.headers)) {
+            Overflow::Spill { min_rate: download_rate }
+        } else {
+            Overflow::Backpressure
+        }
+    };
+
+    let body = ResponseBody::new(content, memory, overflow, record);
+    Response::from_parts(head, body)
+}
+
+/// Charges a response while the gateway can still send an error instead.
+fn charge_response(
+    memory: &Charge,
+    response: &Response<RouteBody>,
+    is_idempotent: bool,
+) -> Result<(), Problem> {
+    let charged = memory.grow_to(memory_costs::response(response));
+    // Status 429 or 503 would tell the client to send the request again.
+    charged.map_err(|problem| if is_idempotent { problem } else { Problem::ResponseDropped })
 }
 
 /// Checks the size of a head. With HTTP/1.1, the parser has done so.
@@ -133,47 +205,55 @@ fn check_head<B>(request: &Request<B>, largest: usize) -> Result<(), Problem> {
 
 /// Checks who the client is, and passes the request to the layers of its route.
 fn send(
-    plan: &Plan,
+    snapshot: &Snapshot,
     route: &Route,
     address: IpAddr,
+    account: &Account,
     mut request: Request<RequestBody>,
-    record: &mut Record,
-) -> Result<Answer, Problem> {
+    record: &mut RequestRecord,
+) -> Result<RouteFuture, Problem> {
     if request.body().is_too_large() {
         return Err(Problem::TooLarge);
     }
-    let network = plan.addresses.key(address);
-    let identity = plan.auth.identify(&route.config, &network, request.headers_mut())?;
+    let network = snapshot.addresses.key(address);
+    let identified = snapshot.auth.identify(&route.config, &network, request.headers_mut());
+    let identity = identified.clone().unwrap_or_default();
     record.entry.user = identity.as_ref().map(|identity| Arc::clone(&identity.name));
-    auth::authorize(&route.config, identity.as_deref(), &request)?;
-    let call = Arc::new(Call {
+    let authorized = identified
+        .and_then(|identity| auth::authorize(&route.config, identity.as_deref(), &request));
+
+    let context = Arc::new(RequestContext {
         address,
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
             None => network,
         },
+        account: account.clone(),
         plan: identity.and_then(|identity| identity.plan.clone()),
         attempts: Mutex::default(),
     });
-    record.call = Some(Arc::clone(&call));
-    route.send(request, call)
+    record.context = Some(Arc::clone(&context));
+    match authorized {
+        Ok(()) => route.send(request, context),
+        Err(problem) => Ok(route.reject(request, context, problem)),
+    }
 }
 
 /// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.
 fn accept(
     mut response: Response<RouteBody>,
     websocket: Option<OnUpgrade>,
-) -> Result<(Response<ResponseBody>, Option<OnUpgrade>), Problem> {
+) -> Result<(Response<Content>, Option<OnUpgrade>), Problem> {
     // The gateway speaks its own version of HTTP, whatever the upstream speaks (RFC 9110 §6.2).
     *response.version_mut() = Version::HTTP_11;
     headers::remove_hop_by_hop(response.headers_mut(), |_| false);
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let tunnel = is_upgrade.then(|| websocket.ok_or(Problem::BadResponse)).transpose()?;
-    Ok((response.map(ResponseBody::from), tunnel))
+    Ok((response.map(Content::Route), tunnel))
 }
 
 /// Adds a body to the response if the limiter refused the request.
-fn explain_refusal(response: &mut Response<ResponseBody>) -> Option<Problem> {
+fn explain_refusal(response: &mut Response<Content>) -> Option<Problem> {
     let refusal = response.extensions().get::<Refusal>()?;
     if refusal.reason() != RefusalReason::RateLimited {
         return None;

@@ -1,5 +1,12 @@
 //! Starts and stops a gateway.
 
+mod connection;
+mod http2_violations;
+pub(crate) mod listener;
+mod metered;
+#[cfg(unix)]
+pub(crate) mod restart;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +18,15 @@ use tokio::net::TcpListener;
 use tokio::time::timeout;
 use voussoir::idgen::Base62;
 
-use crate::call_metrics::Calls;
-use crate::client::Peer;
+use crate::admin;
+use crate::admin::dashboard;
+use crate::admin::registration;
 use crate::config::Config;
+use crate::demo;
 use crate::demo::Demo;
-use crate::state::State;
-use crate::{console, dashboard, demo, discovery, inbound, listener};
+use crate::protocol::client::Peer;
+use crate::proxy::state::{Change, Listeners, State};
+use crate::telemetry::request_metrics::Calls;
 
 /// How long idle connections stay open when the gateway stops, because a request may already be on its
 /// way.
@@ -42,7 +52,7 @@ impl Gateway {
     ///
     /// Returns an error if an address is not available or the configuration is invalid.
     pub async fn start(config: Config) -> Result<Self, Error> {
-        Self::start_with(config, None).await
+        Self::start_with(config, None, Vec::new()).await
     }
 
     /// Starts a gateway in front of the servers of the demo, which replace the configured ones.
@@ -50,12 +60,19 @@ impl Gateway {
     /// # Errors
     ///
     /// Returns an error if an address is not available or the configuration is invalid.
-    pub async fn start_demo(mut config: Config, demo: Demo) -> Result<Self, Error> {
-        demo.configure(&mut config);
-        Self::start_with(config, Some(demo)).await
+    pub async fn start_demo(config: Config, demo: Demo) -> Result<Self, Error> {
+        Self::start_with(config, Some(demo), Vec::new()).await
     }
 
-    async fn start_with(mut config: Config, demo: Option<Demo>) -> Result<Self, Error> {
+    /// Starts a gateway that applies the `inherited` changes before it accepts a connection.
+    pub(crate) async fn start_with(
+        mut config: Config,
+        demo: Option<Demo>,
+        inherited: Vec<Change>,
+    ) -> Result<Self, Error> {
+        if let Some(demo) = &demo {
+            demo.configure(&mut config);
+        }
         if config.console.token.is_none() {
             config.console.token = Some(Base62::encode_fixed(rand::random()));
         }
@@ -68,36 +85,44 @@ impl Gateway {
             None => None,
         };
         listener::close_unused();
-        let state = Arc::new(State::new(config, demo)?);
+
+        let tls_address = tls.as_ref().map(|(_, address)| *address);
+        let for_clients = [address].into_iter().chain(tls_address).collect();
+        let listeners = Listeners { for_clients, console: console_address };
+        let state = Arc::new(State::new(config, listeners, demo)?);
+        for change in inherited {
+            state.take_over(change);
+        }
+
         state.shutdown.spawn(dashboard::take_samples(Arc::clone(&state)));
-        state.shutdown.spawn(discovery::expire(Arc::clone(&state)));
+        state.shutdown.spawn(registration::expire(Arc::clone(&state)));
         if let Some(demo) = &state.demo {
-            demo::clients::start(address, &demo.traffic, &state);
+            demo::clients::start(address, &demo.traffic, &state.timeouts, &state.shutdown);
         }
         let closing =
             Shutdown { connections: state.shutdown.connections.clone(), ..Shutdown::default() };
         // Its connections do not count as those of clients.
         let of_console = Shutdown { draining: closing.draining.clone(), ..Shutdown::default() };
         let server = Server::new(&ServerOptions::default());
-        closing.spawn(server.serve(console, console::app(Arc::clone(&state)), of_console));
+        closing.spawn(server.serve(console, admin::app(Arc::clone(&state)), of_console));
 
         // `bounds.per_client` applies later. This share matters if open files run out before `bounds.connections`.
         let trusting = Arc::clone(&state);
         let connections = Connections::without_cap(move |address| {
-            trusting.plan.load().addresses.trusts(&Peer::new(address, "http"))
+            trusting.snapshot.load().addresses.trusts(&Peer::new(address, "http"))
         });
         let accept = |listener, scheme| {
             let (shutdown, state) = (closing.clone(), Arc::clone(&state));
             let connections = connections.clone();
             let protocol = if scheme == "http" { Protocol::Http } else { Protocol::Other };
             closing.spawn(async move {
-                let serve =
-                    |stream, peer| inbound::serve(stream, peer, scheme, Arc::clone(&state)).boxed();
+                let serve = |stream, peer| {
+                    connection::serve(stream, peer, scheme, Arc::clone(&state)).boxed()
+                };
                 connections.accept(listener, protocol, &shutdown, &serve).await;
             });
         };
         accept(listener, "http");
-        let tls_address = tls.as_ref().map(|(_, address)| *address);
         if let Some((listener, _)) = tls {
             accept(listener, "https");
         }
@@ -119,12 +144,6 @@ impl Gateway {
         self.console_address
     }
 
-    /// Returns copies of all listeners.
-    #[cfg(unix)]
-    pub(crate) fn listeners(&self) -> &[std::net::TcpListener] {
-        &self.listeners
-    }
-
     /// Returns the token that the console requires for commands.
     pub fn console_token(&self) -> &str {
         self.state.console.token.as_deref().unwrap_or_default()
@@ -132,8 +151,8 @@ impl Gateway {
 
     /// Returns the name of each route, and the requests that it has answered so far.
     pub fn routes(&self) -> Vec<(String, Calls)> {
-        let plan = self.state.plan.load();
-        plan.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
+        let snapshot = self.state.snapshot.load();
+        snapshot.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
     }
 
     /// Reads the configuration file again, without interrupting a request. The addresses, the console, and

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use voussoir::breaker::PolicyBuilder;
 use voussoir::tower::PathPattern;
 
-use super::{ClientLimit, Faults, value};
+use super::{ClientLimit, Faults, Transcode, value};
 
 /// A route. It matches a request if all of its conditions hold.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -51,7 +51,7 @@ pub struct Route {
     pub compress: bool,
     /// The limit of each client on this route. By default, the route counts for `[limit]`.
     pub limit: Option<ClientLimit>,
-    /// Whether clients without a key, token, or cookie get stored responses, as far as `Cache-Control` allows it.
+    /// Whether clients without credentials get stored responses, as far as `Cache-Control` allows it.
     #[serde(default)]
     pub cache: bool,
     /// Whether only clients with a valid key or token may use the route.
@@ -60,8 +60,12 @@ pub struct Route {
     /// The scopes that the clients need.
     #[serde(default)]
     pub scopes: Vec<String>,
-    /// The bytes of a request body that are read before an upstream is chosen. With 0, bodies stream at any speed.
-    pub buffer: usize,
+    /// Whether the whole body of a request is read before an upstream is chosen. Otherwise, it streams at any speed.
+    pub buffer_requests: bool,
+    /// Whether the unread part of a response goes to a temporary file. Otherwise, the upstream waits for the client.
+    pub buffer_responses: bool,
+    /// Translates JSON requests into calls of gRPC.
+    pub transcode: Option<Transcode>,
     /// Replaces `[policy]`.
     pub policy: Option<PolicyBuilder>,
     /// Delays and errors, to test how clients deal with them.

@@ -70,13 +70,18 @@ async fn single_calls_return_messages_and_statuses() {
     assert_eq!((status.code(), status.message()), (Code::NotFound, "no such order"));
     until(&gateway, "a", "state", "healthy").await;
     call(&channel, "Broken", "7".into()).await.unwrap_err();
+
+    // The failures of one client eject nothing.
+    let other = Channel::builder(format!("http://{}", gateway.address()).parse().unwrap());
+    let other = other.local_address(Some([127, 0, 0, 2].into())).connect_lazy();
+    call(&other, "Broken", "7".into()).await.unwrap_err();
     until(&gateway, "a", "reason", "too many requests failed, the last one: gRPC status 13").await;
     assert_eq!(why(&gateway, "Broken").await["reason"], "gRPC status 13");
 }
 
 #[tokio::test]
 async fn streams_run_in_both_directions_and_may_pause() {
-    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'";
+    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'\n[[route]]\nbuffer_requests = false";
     let (_gateway, channel) = start(Server::builder(), options).await;
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let messages = Request::new(stream::poll_fn(move |cx| receiver.poll_recv(cx)));

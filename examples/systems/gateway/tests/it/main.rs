@@ -4,8 +4,11 @@ mod applications;
 mod auth;
 mod balance;
 mod browsers;
+mod buffering;
 mod cache;
 mod check;
+#[cfg(target_os = "linux")]
+mod conformance;
 mod console;
 mod dashboard;
 mod discovery;
@@ -13,11 +16,17 @@ mod discovery_tokens;
 mod fairness;
 mod forwarding;
 mod grpc;
+mod grpc_server;
+mod gunicorn;
 mod issuer;
 mod lifecycle;
 mod limits;
+mod loops;
+#[cfg(target_os = "linux")]
+mod memory;
 mod no_silence;
 mod observe;
+mod own_faults;
 mod pool;
 mod proxy;
 #[path = "../../../../../crates/tower/tests/it/raw_codec.rs"]
@@ -31,3 +40,4 @@ mod routes;
 mod slow_readers;
 mod support;
 mod tls;
+mod transcode;

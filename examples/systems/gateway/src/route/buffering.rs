@@ -1,0 +1,65 @@
+//! The steps between the limit and the policy of a route: injected faults, and the wait for the request body.
+//! Both come before the choice of an upstream, so that they occupy no upstream and no bulkhead, and neither
+//! retries nor ejection notice them.
+
+use std::time::Duration;
+
+use futures_util::future::{Either, FutureExt};
+use http::Request;
+use http_body::Body;
+use tower::Service;
+use voussoir::ConfigError;
+
+use crate::body::min_rate::MinRate;
+use crate::body::request::RequestBody;
+use crate::config::{self, Config, Faults};
+use crate::protocol::problem::Problem;
+use crate::route::fault_injection;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Buffering {
+    faults: Option<Faults>,
+    buffers_requests: bool,
+    longest_pause: Duration,
+    upload_rate: u32,
+}
+
+impl Buffering {
+    pub(crate) fn new(route: &config::Route, config: &Config) -> Result<Self, ConfigError> {
+        Ok(Self {
+            faults: route.faults.map(Faults::checked).transpose()?,
+            buffers_requests: route.buffer_requests,
+            longest_pause: config.timeouts.request_body,
+            upload_rate: config.bounds.upload_rate,
+        })
+    }
+
+    /// Passes a request to a service that is always ready.
+    pub(crate) fn pass<S>(
+        &self,
+        mut request: Request<RequestBody>,
+        next: &mut S,
+    ) -> impl Future<Output = Result<S::Response, Problem>> + Send + use<S>
+    where
+        S: Service<Request<RequestBody>, Error = Problem, Future: Send>,
+        S: Clone + Send + 'static,
+    {
+        // No header may exempt a request, because each client could send it.
+        let is_stream = !self.buffers_requests;
+        if self.faults.is_none() && (is_stream || request.body().is_end_stream()) {
+            return Either::Left(next.call(request));
+        }
+        let (this, mut next) = (*self, next.clone());
+        let response = async move {
+            if let Some(faults) = this.faults {
+                fault_injection::inject(faults).await?;
+            }
+            if !is_stream {
+                let min_rate = MinRate::new(this.longest_pause, this.upload_rate);
+                request.body_mut().buffer(min_rate).await?;
+            }
+            next.call(request).await
+        };
+        Either::Right(response.boxed())
+    }
+}

@@ -1,0 +1,138 @@
+//! The open connections to one address of an upstream.
+
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use common::Error;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout};
+
+use super::connection::{Connection, Sender};
+use super::connector::{Body, Connector};
+use super::http2;
+use crate::protocol::attempt_error::AttemptError;
+use crate::protocol::problem::Problem;
+use crate::protocol::socket::BUFFER;
+use crate::protocol::tls::Stream;
+
+/// The time between two attempts to reach an address that is down, and between two searches for unused connections.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A connection is closed if it has had no request for this time.
+const MAX_IDLE: Duration = Duration::from_secs(45);
+
+#[derive(Debug)]
+pub(super) struct Endpoint {
+    pub(super) address: SocketAddr,
+    /// Whether a request has got no response on a reused connection, and no client has had one since. Another silence
+    /// is then due to the server.
+    pub(super) was_silent: AtomicBool,
+    connector: Arc<Connector>,
+    /// Each with the time since which it is idle. The one at the end was used last, and is used next.
+    http1: Mutex<Vec<(http1::SendRequest<Body>, Instant)>>,
+    http2: http2::Connections,
+    /// Whether the last attempt to connect has failed.
+    is_down: AtomicBool,
+}
+
+impl Endpoint {
+    /// Creates an endpoint, and the task that maintains it.
+    pub(super) fn start(address: SocketAddr, connector: Arc<Connector>) -> Arc<Self> {
+        let endpoint = Arc::new(Self {
+            address,
+            was_silent: AtomicBool::new(false),
+            connector,
+            http1: Mutex::default(),
+            http2: http2::Connections::default(),
+            is_down: AtomicBool::new(false),
+        });
+        tokio::spawn(maintain(Arc::downgrade(&endpoint)));
+        endpoint
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        self.is_down.load(Ordering::Relaxed)
+    }
+
+    /// Returns an open connection that can take a request.
+    pub(super) fn reuse(self: &Arc<Self>) -> Option<Connection> {
+        let sender = if self.connector.speaks_http2 {
+            Sender::Http2(self.http2.reuse()?)
+        } else {
+            let mut idle = self.http1.lock();
+            let (sender, _) = std::iter::from_fn(|| idle.pop()).find(|(it, _)| it.is_ready())?;
+            Sender::Http1(sender)
+        };
+        Some(Connection::reused(sender, Arc::clone(self)))
+    }
+
+    /// Opens a connection.
+    pub(super) async fn open(self: Arc<Self>) -> Result<Connection, AttemptError> {
+        let sender = self.in_time(async {
+            if self.connector.speaks_http2 {
+                return Ok(Sender::Http2(self.http2.open(&self.connector, self.address).await?));
+            }
+            let stream = TokioIo::new(self.connector.connect(self.address).await?);
+            let mut options = http1::Builder::new();
+            options.writev(true).max_buf_size(BUFFER as usize);
+            let (sender, connection) = options.handshake(stream).await?;
+            // Its errors reach the request or the body of the response.
+            tokio::spawn(connection.with_upgrades());
+            Ok(Sender::Http1(sender))
+        });
+        let sender = sender.await?;
+
+        Ok(Connection::new(sender, self))
+    }
+
+    /// Opens only a socket.
+    pub(super) async fn connect(&self) -> Result<Stream, AttemptError> {
+        self.in_time(self.connector.connect(self.address)).await
+    }
+
+    /// Keeps a connection for another request.
+    pub(super) fn keep(&self, sender: http1::SendRequest<Body>) {
+        let now = Instant::now();
+        self.http1.lock().push((sender, now));
+    }
+
+    /// Gives no more requests to the connections that have not been used since this time. Running requests continue.
+    pub(super) fn retire_unused_since(&self, time: Instant) {
+        self.http2.retire_unused_since(time);
+        self.http1.lock().retain(|(_, idle_since)| *idle_since > time);
+    }
+
+    /// Limits the time of an attempt to connect, and remembers its result.
+    async fn in_time<T>(
+        &self,
+        connect: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, AttemptError> {
+        let result = match timeout(self.connector.timeouts.connect, connect).await {
+            Ok(result) => {
+                result.map_err(|error| AttemptError::new(Problem::ConnectFailed, &*error))
+            }
+            Err(_) => Err(Problem::ConnectTimeout.into()),
+        };
+        self.is_down.store(result.is_err(), Ordering::Relaxed);
+        result
+    }
+}
+
+async fn maintain(endpoint: Weak<Endpoint>) {
+    loop {
+        sleep(MAINTENANCE_INTERVAL).await;
+        let Some(endpoint) = endpoint.upgrade() else { return };
+
+        if let Some(time) = Instant::now().checked_sub(MAX_IDLE) {
+            endpoint.retire_unused_since(time);
+        }
+        if endpoint.is_down() {
+            // Requests avoid this endpoint, so they would not notice its return.
+            let _ = endpoint.connect().await;
+        }
+    }
+}
