@@ -17,7 +17,7 @@ pub(crate) struct MinRate {
 }
 
 impl MinRate {
-    /// Creates a pace. With 0 bytes per second, it only limits pauses.
+    /// Creates a minimum rate. With 0 bytes per second, it only limits pauses.
     pub(crate) fn new(longest_pause: Duration, bytes_per_second: u32) -> Self {
         let per_byte =
             Duration::from_secs(1).checked_div(bytes_per_second).unwrap_or(longest_pause);

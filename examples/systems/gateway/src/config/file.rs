@@ -33,7 +33,7 @@ pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     Ok(Config { fixed, ..config })
 }
 
-pub(crate) fn resolve_paths(config: &mut Config, folder: &Path) {
+pub(crate) fn resolve_paths(config: &mut Config, directory: &Path) {
     let Config { tls, upstreams, auth, bounds, log, routes, .. } = config;
     let certificates = tls.certificates.iter_mut().flat_map(|it| [&mut it.chain, &mut it.key]);
     let issuers = upstreams.iter_mut().flat_map(|upstream| &mut upstream.issuers);
@@ -41,10 +41,10 @@ pub(crate) fn resolve_paths(config: &mut Config, folder: &Path) {
     let descriptor_sets = transcoders.map(|options| &mut options.descriptor_set);
     let others = auth.jwks.iter_mut().chain(&mut bounds.temp_directory);
     for path in certificates.chain(issuers).chain(descriptor_sets).chain(others) {
-        *path = folder.join(&path);
+        *path = directory.join(&path);
     }
     if let Some(path) = log.requests.as_mut().filter(|path| *path != "-") {
-        *path = folder.join(&path).display().to_string();
+        *path = directory.join(&path).display().to_string();
     }
 }
 

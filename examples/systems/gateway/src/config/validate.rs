@@ -49,7 +49,11 @@ pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
     require!(is_path, "health_page", "invalid path: expected a path such as /up");
     if let Some(file) = &config.log.requests {
         let exists = Path::new(".").join(file).parent().is_some_and(Path::is_dir);
-        require!(exists, "log.requests", "cannot create `{file}`: expected a folder that exists");
+        require!(
+            exists,
+            "log.requests",
+            "cannot create `{file}`: expected a directory that exists"
+        );
     }
     check_auth(config)?;
     check_clusters(config)?;

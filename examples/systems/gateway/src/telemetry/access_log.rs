@@ -42,7 +42,7 @@ impl AccessLog {
         Ok(Some(Arc::new(Self(sender))))
     }
 
-    /// Adds a line, and returns whether the queue had room for it.
+    /// Adds a line, and returns whether the queue had capacity for it.
     pub(crate) fn write(&self, entry: &LogEntry) -> bool {
         let mut line = serde_json::to_vec(entry).unwrap_or_default();
         line.push(b'\n');

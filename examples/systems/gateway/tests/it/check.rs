@@ -39,7 +39,7 @@ fn options_that_cannot_work_are_refused_with_their_line() {
         ("[auth]\nissuer = 'https://accounts.google.com'", "expected `audience`"),
         ("[auth]\nissuer = 'login.example'", "expected a URL"),
         ("[tls]\ncertificate = [{ chain = 'a', key = 'b' }]", "expected `tls.listen`"),
-        ("[log]\nrequests = 'missing/requests.log'", "a folder that exists"),
+        ("[log]\nrequests = 'missing/requests.log'", "a directory that exists"),
         ("[balance]\ncookie = 'up'\n[[route]]\ncache = true", "without `balance.cookie`"),
         ("[[upstream]]\nid = 'z'\nurl = 'https://z.test'\nissuers = 'none.pem'", "cannot read"),
         ("[bounds]\nper_client = 0", "1 or more"),

@@ -398,11 +398,12 @@ async fn a_server_that_fails_for_everybody_loses_its_traffic_until_it_recovers()
 }
 
 /// Returns a gateway without retries that has many idle connections to `a`, and a standby.
-async fn with_full_pool(has_http2: bool, health: &str) -> (Gateway, Arc<Server>) {
+async fn with_full_pool(has_http2: bool) -> (Gateway, Arc<Server>) {
     let a = Server::start("a", has_http2, None).await;
     let standby = Server::start("standby", has_http2, Some(&a)).await;
     let servers = a.config(has_http2, "") + &standby.config(has_http2, "priority = 1");
-    let options = format!("[health]\n{health}\n[timeouts]\nconnect = '1m'\n[policy]\n{servers}");
+    let options =
+        format!("[health]\ntype = 'off'\n[timeouts]\nconnect = '1m'\n[policy]\n{servers}");
 
     let gateway = gateway(&options, &[]).await;
     join_all((0..TOGETHER).map(|_| get(&gateway, "/together"))).await;
@@ -413,7 +414,7 @@ async fn with_full_pool(has_http2: bool, health: &str) -> (Gateway, Arc<Server>)
 async fn connections_that_are_reset_fail_no_repeatable_request() {
     for has_http2 in [false, true] {
         for concurrency in [1, TOGETHER] {
-            let (gateway, a) = with_full_pool(has_http2, "type = 'off'").await;
+            let (gateway, a) = with_full_pool(has_http2).await;
             a.reset.notify_waiters();
 
             let requests = stream::iter(1..=40).map(|client| get_from(client, &gateway, "/"));
@@ -429,7 +430,7 @@ async fn connections_that_are_reset_fail_no_repeatable_request() {
 async fn connections_that_are_reset_fail_only_the_posts_in_flight() {
     for has_http2 in [false, true] {
         for concurrency in [1, TOGETHER] {
-            let (gateway, a) = with_full_pool(has_http2, "type = 'off'").await;
+            let (gateway, a) = with_full_pool(has_http2).await;
             a.reset.notify_waiters();
 
             let post = async |client| {
@@ -452,7 +453,7 @@ async fn connections_that_are_reset_fail_only_the_posts_in_flight() {
 #[tokio::test]
 async fn silent_connections_do_not_count_against_their_server() {
     for has_http2 in [false, true] {
-        let (gateway, a) = with_full_pool(has_http2, "type = 'off'").await;
+        let (gateway, a) = with_full_pool(has_http2).await;
         a.silence.notify_waiters();
 
         let waiting = join_all((1..=10).map(|client| get_from(client, &gateway, "/")));
