@@ -48,7 +48,7 @@ const TOPOLOGIES: [(&str, &[(&str, &str)]); 6] = [
 ];
 
 /// Options with which a loaded machine causes no failures.
-const PATIENT: &str = "[health]\ntimeout = '1m'\n[timeouts]\nconnect = '1m'\n";
+const PATIENT: &str = "[health]\ntimeout = '1m'\n[timeouts]\nconnect = '1m'\nshutdown = '0s'\n";
 
 /// A server that answers with its name, unless the request asks for a failure.
 struct Server {
@@ -303,6 +303,7 @@ impl Case {
         let allowed = usize::from(!self.topology.0.is_empty());
         assert!(visit(&gateway).await <= allowed, "after: {self:?}");
         assert!(!servers.iter().any(|server| server.got_post_twice.load(SeqCst)), "{self:?}");
+        gateway.stop().await;
     }
 }
 
