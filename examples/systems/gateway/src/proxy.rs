@@ -224,6 +224,7 @@ fn send(
 
     let context = Arc::new(RequestContext {
         address,
+        network: network.clone(),
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
             None => network,

@@ -144,7 +144,7 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
         let metrics = Arc::clone(metrics);
 
         Box::pin(async move {
-            let result = pool.send(request.map(Body::Left), &mut attempt.is_stale).await;
+            let result = pool.send(request.map(Body::Left), true, &mut attempt.is_stale).await;
             match result {
                 Ok((mut response, connection)) => {
                     attempt.finish(Ok(response.status()));

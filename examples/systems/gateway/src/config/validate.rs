@@ -143,6 +143,9 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
     require!(is_path, "replace_prefix", "invalid prefix: expected a path such as /v2");
     check_transcode(route, config)?;
 
+    let keeps_via = !route.request_headers.contains_key("via");
+    require!(keeps_via, "request_headers", "the gateway needs `via` to detect loops");
+
     let is_shared = !(route.cache && route.needs_identity());
     require!(is_shared, "cache", "nothing would be stored: expected no `auth` and no `scopes`");
 

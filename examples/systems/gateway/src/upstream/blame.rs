@@ -8,7 +8,7 @@
 //! |---|---|
 //! | no connection | always |
 //! | no response on a stale connection | never |
-//! | any other, if the last failure at this upstream was another client's | yes |
+//! | any other, if the last failure at this upstream was another client's | yes, unless only these two fail and a third succeeds |
 //! | any other, while another client has had a success here | no |
 //! | any other, of the only client of this upstream | if an equal upstream shows that its requests can succeed |
 //!
@@ -16,7 +16,6 @@
 //! client never moves traffic to another priority, zone, or cluster.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -100,7 +99,8 @@ fn is_unreachable(problem: Problem) -> bool {
 /// Identifies a request and its client.
 #[derive(Clone, Copy, Debug)]
 struct Fingerprint {
-    address: IpAddr,
+    /// The hash of the network of the client.
+    network: u64,
     /// The hash of the name of the client, or of its network.
     client: u64,
     /// The hash of the client, the method, and the path.
@@ -112,18 +112,22 @@ struct Fingerprint {
 impl Fingerprint {
     fn of(context: &RequestContext, request: &Parts) -> Self {
         let mut hasher = DefaultHasher::new();
+        context.network.hash(&mut hasher);
+        let network = hasher.finish();
+
+        let mut hasher = DefaultHasher::new();
         context.client.hash(&mut hasher);
         let client = hasher.finish();
         (&request.method, request.uri.path()).hash(&mut hasher);
         let path = hasher.finish();
         request.uri.query().hash(&mut hasher);
 
-        Self { address: context.address, client, path, request: hasher.finish() }
+        Self { network, client, path, request: hasher.finish() }
     }
 
-    /// One address with several keys is one client, and so is one key at several addresses.
+    /// One network with several keys is one client, and so is one key at several addresses.
     fn has_other_client(self, other: Self) -> bool {
-        self.address != other.address && self.client != other.client
+        self.network != other.network && self.client != other.client
     }
 
     fn slot(self) -> usize {
@@ -134,13 +138,40 @@ impl Fingerprint {
 /// The recent results of one upstream.
 #[derive(Debug, Default)]
 pub(super) struct Evidence {
-    /// The latest success, and the latest one of another client.
-    successes: [Option<(Fingerprint, Instant)>; 2],
-    last_failure: Option<(Fingerprint, Instant)>,
+    successes: Latest,
+    failures: Latest,
     /// Requests whose latest result is a success, in the slots of their hashes.
     served: [u64; REMEMBERED_REQUESTS],
     /// The number of failures since the last success, without those that repeat the path of the one before.
     failed_paths: u32,
+}
+
+/// The latest result of one kind, and the latest one of another client.
+#[derive(Clone, Copy, Debug, Default)]
+struct Latest([Option<(Fingerprint, Instant)>; 2]);
+
+impl Latest {
+    fn push(&mut self, request: Fingerprint, now: Instant) {
+        let previous = self.0[0].replace((request, now));
+        if previous.is_some_and(|(previous, _)| previous.has_other_client(request)) {
+            self.0[1] = previous;
+        }
+    }
+
+    fn last(&self) -> Option<(Fingerprint, Instant)> {
+        self.0[0]
+    }
+
+    /// Returns whether there is a recent result of a client that has sent none of these requests.
+    fn has_witness(&self, requests: &[Fingerprint], now: Instant) -> bool {
+        self.0.iter().flatten().any(|(other, time)| {
+            is_recent(*time, now) && requests.iter().all(|it| it.has_other_client(*other))
+        })
+    }
+}
+
+fn is_recent(time: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(time) < MEMORY
 }
 
 /// What other clients say about a failure.
@@ -152,17 +183,16 @@ enum Verdict {
 
 impl Evidence {
     fn note_success(&mut self, request: Fingerprint, now: Instant) {
-        let previous = self.successes[0].replace((request, now));
-        if previous.is_some_and(|(previous, _)| previous.has_other_client(request)) {
-            self.successes[1] = previous;
-        }
-
+        self.successes.push(request, now);
         self.served[request.slot()] = request.request;
         self.failed_paths = 0;
     }
 
     fn note_failure(&mut self, request: Fingerprint, now: Instant) -> Verdict {
-        let previous = self.last_failure.replace((request, now));
+        let earlier_failures = self.failures;
+        let previous = earlier_failures.last();
+        self.failures.push(request, now);
+
         if self.has_served(request) {
             self.served[request.slot()] = 0;
         }
@@ -170,12 +200,16 @@ impl Evidence {
             self.failed_paths = self.failed_paths.saturating_add(1);
         }
 
-        let is_witness = |(other, time): (Fingerprint, Instant)| {
-            other.has_other_client(request) && now.saturating_duration_since(time) < MEMORY
-        };
-        if previous.is_some_and(is_witness) {
-            Verdict::FailsForOthers
-        } else if self.successes.into_iter().flatten().any(is_witness) {
+        if let Some((other, time)) = previous
+            && other.has_other_client(request)
+            && is_recent(time, now)
+        {
+            // Two clients can be one host with IPv4 and IPv6, or two users on the same broken page.
+            let both = [request, other];
+            let concerns_only_them =
+                self.successes.has_witness(&both, now) && !earlier_failures.has_witness(&both, now);
+            if concerns_only_them { Verdict::WorksForOthers } else { Verdict::FailsForOthers }
+        } else if self.successes.has_witness(&[request], now) {
             Verdict::WorksForOthers
         } else {
             Verdict::OnlyClient { has_many_paths: self.failed_paths >= MANY_PATHS }
@@ -184,7 +218,7 @@ impl Evidence {
 
     /// Returns whether the latest result is a success.
     fn is_working(&self) -> bool {
-        self.successes[0].is_some() && self.failed_paths == 0
+        self.successes.last().is_some() && self.failed_paths == 0
     }
 
     fn has_served(&self, request: Fingerprint) -> bool {

@@ -8,12 +8,15 @@ use common::Error;
 use http::HeaderMap;
 use http::request::Parts;
 use voussoir::ConfigError;
-use voussoir::balance::{Backend, Balancer, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick};
+use voussoir::balance::{
+    Backend, BackendStatus, Balancer, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick,
+};
 use voussoir::hashring::Node;
 
 use crate::config::error::InvalidOption;
 use crate::config::{self, Balance, Config, HashKey, Timeouts};
 use crate::protocol::grpc::RestRequest;
+use crate::protocol::problem::Problem;
 use crate::telemetry::metrics::Metrics;
 use crate::upstream::Upstream;
 use crate::upstream::affinity::Affinity;
@@ -149,7 +152,12 @@ impl Cluster {
         request: &Parts,
         tried: &[String],
     ) -> Result<Pick<Upstream>, NoBackend> {
-        let is_new = |id: &str| !tried.iter().any(|tried| tried == id);
+        // After a stale connection, the upstream is as good as before, and better than a standby.
+        let was_stale = |id: &str| {
+            let attempt = RequestContext::of(request).and_then(|it| it.last_attempt_at(id));
+            attempt.is_some_and(|it| it.is_stale && it.problem != Some(Problem::ResponseTimeout))
+        };
+        let is_new = |id: &str| !tried.iter().any(|tried| tried == id) || was_stale(id);
         self.choose(request, &is_new).or_else(|_| self.choose(request, &|_| true))
     }
 
@@ -190,17 +198,16 @@ impl Cluster {
         self.balancer.pick_if(|upstream| accepts(upstream.id()))
     }
 
-    /// Returns whether any upstream is in service and passes its health checks.
+    /// Returns whether any upstream is in service, passes its health checks, and accepts connections.
     ///
     /// An ejection does not matter if no other upstream is left. Only requests could end it, so a cluster that lost its
     /// requests because of it would never get them back.
     pub(crate) fn is_usable(&self) -> bool {
-        self.balancer.is_healthy()
-            || self
-                .balancer
-                .backends()
-                .iter()
-                .any(|it| it.available && it.health == Health::Healthy)
+        let is_healthy = |it: &BackendStatus| it.available && it.health == Health::Healthy;
+        let accepts_connections = |it: &Upstream| !it.pool().is_unreachable();
+
+        (self.balancer.is_healthy() || self.balancer.backends().iter().any(is_healthy))
+            && self.members.load().upstreams.iter().any(accepts_connections)
     }
 
     /// Returns the other upstreams in service that are as much preferred as this one.

@@ -45,7 +45,13 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
 
 /// Checks an upstream once, and notes the question and the answer for operators.
 async fn check(upstream: &Upstream, config: &Health) -> Outcome {
-    let answer = timeout(config.timeout, ask(upstream, config)).await;
+    let mut is_stale = false;
+    let mut answer = timeout(config.timeout, ask(upstream, config, true, &mut is_stale)).await;
+    if is_stale {
+        // Only a new connection shows whether the server is at fault.
+        answer = timeout(config.timeout, ask(upstream, config, false, &mut false)).await;
+    }
+
     let late = |_| Err(format!("no answer within {}", duration::text(config.timeout)).into());
     let (outcome, answer) = match answer.unwrap_or_else(late) {
         Ok(answer) => (Outcome::Success, answer),
@@ -62,22 +68,31 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
 
 /// Returns the answer of a healthy upstream. A server that does not know the check, or refuses it, still shows
 /// that it works.
-async fn ask(upstream: &Upstream, config: &Health) -> Result<String, Error> {
+async fn ask(
+    upstream: &Upstream,
+    config: &Health,
+    may_reuse: bool,
+    is_stale: &mut bool,
+) -> Result<String, Error> {
     let host = config.host.as_deref().unwrap_or(upstream.config().host());
     let request =
         Request::builder().header(HOST, host).header(USER_AGENT, "voussoir-gateway-health");
-    let pool = Arc::clone(upstream.pool());
+    let pool = upstream.pool();
     match config.kind {
         CheckType::Off => Ok("not checked".into()),
         CheckType::Tcp => Ok(pool.probe().await.map(|()| "accepted".into())?),
-        CheckType::Http => match pool.fetch(request.uri(&config.path), &[]).await?.status() {
-            status if status.is_server_error() => Err(status.as_str().into()),
-            status => Ok(status.as_str().into()),
-        },
+        CheckType::Http => {
+            let request = request.uri(&config.path);
+            match pool.fetch_with(request, &[], may_reuse, is_stale).await?.status() {
+                status if status.is_server_error() => Err(status.as_str().into()),
+                status => Ok(status.as_str().into()),
+            }
+        }
         CheckType::Grpc => {
             let request = request.method("POST").uri(GRPC_CHECK);
             let request = request.header(CONTENT_TYPE, grpc::MEDIA_TYPE).header(TE, "trailers");
-            let (head, body) = pool.fetch(request, WHOLE_SERVER).await?.into_parts();
+            let response = pool.fetch_with(request, WHOLE_SERVER, may_reuse, is_stale).await?;
+            let (head, body) = response.into_parts();
             match (grpc::status(body.trailers().unwrap_or(&head.headers)), body.to_bytes()) {
                 (Some(0), answer) if answer == SERVING => Ok("SERVING".into()),
                 (Some(0), _) => Err("NOT_SERVING".into()),

@@ -31,14 +31,17 @@ struct Lease {
     unbroken_since: Instant,
     /// Whether the lease has ended, but the server stays.
     is_overdue: bool,
+    /// Whether the server has been unhealthy since the last renewal. What answers at its address now may be another program.
+    has_failed: bool,
 }
 
 /// What the gateway knows about an upstream besides its lease.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Condition {
-    /// Whether it has health checks, passes them, and is not ejected.
+    /// Whether it has health checks, and passes them.
     pub(crate) is_healthy: bool,
-    pub(crate) is_draining: bool,
+    /// Whether it is neither draining nor ejected.
+    pub(crate) gets_requests: bool,
 }
 
 /// The reason why a server cannot register.
@@ -64,6 +67,7 @@ impl Leases {
         }
         lease.renewed = now;
         lease.is_overdue = false;
+        lease.has_failed = false;
         true
     }
 
@@ -84,7 +88,13 @@ impl Leases {
             return Err(Refusal::Full);
         }
         let server = server.clone();
-        self.0.push(Lease { server, renewed: now, unbroken_since: now, is_overdue: false });
+        self.0.push(Lease {
+            server,
+            renewed: now,
+            unbroken_since: now,
+            is_overdue: false,
+            has_failed: false,
+        });
         Ok(replaced)
     }
 
@@ -101,9 +111,13 @@ impl Leases {
         condition: impl Fn(&Upstream) -> Condition,
     ) -> Vec<Upstream> {
         let is_serving = |server: &Upstream| {
-            let Condition { is_healthy, is_draining } = condition(server);
-            is_healthy && !is_draining && server.weight > 0 && server.priority == 0
+            let Condition { is_healthy, gets_requests } = condition(server);
+            is_healthy && gets_requests && server.weight > 0 && server.priority == 0
         };
+
+        for lease in self.0.iter_mut().filter(|lease| now.duration_since(lease.renewed) >= GRACE) {
+            lease.has_failed |= !condition(&lease.server).is_healthy;
+        }
 
         let mut gone = Vec::new();
         for index in 0..self.0.len() {
@@ -119,7 +133,7 @@ impl Leases {
             let mut others = registered.map(|other| &other.server).chain(&config.upstreams);
             let is_replaced = others.any(|it| it.cluster == lease.server.cluster && is_serving(it));
 
-            if is_replaced || !condition(&lease.server).is_healthy {
+            if is_replaced || lease.has_failed {
                 gone.push(lease.server.id.clone());
             } else if !lease.is_overdue {
                 let id = &lease.server.id;

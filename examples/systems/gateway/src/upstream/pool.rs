@@ -14,6 +14,7 @@ mod endpoint;
 mod http2;
 
 use std::pin::{Pin, pin};
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -57,12 +58,18 @@ impl Pool {
         &self.connector.timeouts
     }
 
+    /// Returns whether the upstream refuses connections. The pool notices its return even without requests.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.connector.is_unreachable.load(Relaxed)
+    }
+
     /// Sends a request, and waits for the response headers.
     ///
     /// Sets `is_stale` if a stale connection can explain why there is no response, even if the future is dropped.
     pub(crate) fn send(
         &self,
         mut request: Request<Body>,
+        mut may_reuse: bool,
         is_stale: &mut bool,
     ) -> impl Future<Output = Result<(Response<Incoming>, Connection), AttemptError>> + Send {
         let upload = request.extensions().get::<Arc<UploadProgress>>().cloned();
@@ -75,7 +82,6 @@ impl Pool {
                 http2::translate(&mut request, self.connector.scheme())?;
             }
 
-            let mut may_reuse = true;
             loop {
                 let mut connection = self.connection(may_reuse).await?;
                 let copy = if connection.is_reused() { repeatable_copy(&request) } else { None };
@@ -125,8 +131,19 @@ impl Pool {
         request: Builder,
         body: &'static [u8],
     ) -> Result<Response<Collected<Bytes>>, Error> {
+        self.fetch_with(request, body, true, &mut false).await
+    }
+
+    /// Like [`fetch`](Self::fetch), with the options of [`send`](Self::send).
+    pub(crate) async fn fetch_with(
+        &self,
+        request: Builder,
+        body: &'static [u8],
+        may_reuse: bool,
+        is_stale: &mut bool,
+    ) -> Result<Response<Collected<Bytes>>, Error> {
         let request = request.body(Body::Right(body.into()))?;
-        let (response, connection) = self.send(request, &mut false).await?;
+        let (response, connection) = self.send(request, may_reuse, is_stale).await?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, MAX_FETCHED).collect().await?;
         connection.release();

@@ -25,6 +25,7 @@ fn options_that_cannot_work_are_refused_with_their_line() {
         ("[[route]]\nreplace_prefix = 'v2'", "such as /v2"),
         ("[[route]]\nheaders = { 'a b' = 'c' }", "header name"),
         ("[[route]]\nrequest_headers = { content-length = '0' }", "itself"),
+        ("[[route]]\nrequest_headers = { via = '' }", "to detect loops"),
         ("[[route]]\ncors = { origins = ['*'], credentials = true }", "without `credentials`"),
         ("[[route]]\ncors = { origins = ['https://shop.example/'] }", "https://host"),
         ("[[route]]\ncors = { origins = ['https://Shop.example'] }", "`https://shop.example`"),

@@ -30,7 +30,8 @@ use tokio::time::timeout;
 
 use crate::observe::until_metric;
 use crate::support::{
-    Body, KEY, console, full, gateway, get, read, request, send, send_from, until, upstream,
+    Body, KEY, closed_port, console, full, gateway, get, read, request, send, send_from, until,
+    upstream,
 };
 
 /// The ways in which a request can fail at a server that is well. The header `x-fail` chooses one.
@@ -60,6 +61,7 @@ struct Server {
     /// Lets all requests fail, except for health checks.
     is_broken: AtomicBool,
     hanging: AtomicU32,
+    checks: AtomicU32,
     /// Holds the requests for `/together` until all have arrived, so that each needs a connection.
     together: Barrier,
     /// Makes the open connections stale: they are reset at their next use, or they stay silent.
@@ -81,6 +83,7 @@ impl Server {
             got_post_twice: false.into(),
             is_broken: false.into(),
             hanging: 0.into(),
+            checks: 0.into(),
             together: Barrier::new(TOGETHER),
             reset: Notify::new(),
             silence: Notify::new(),
@@ -130,7 +133,10 @@ impl Server {
             self.together.wait().await;
         }
 
-        let is_broken = self.is_broken.load(SeqCst) && head.uri.path() != "/healthz";
+        let is_check = head.uri.path() == "/healthz";
+        self.checks.fetch_add(is_check.into(), SeqCst);
+
+        let is_broken = self.is_broken.load(SeqCst) && !is_check;
         let response = Response::builder();
         let response = match if is_broken { "500" } else { header("x-fail") } {
             "500" => response.status(500),
@@ -398,13 +404,15 @@ async fn a_server_that_fails_for_everybody_loses_its_traffic_until_it_recovers()
     }
 }
 
-/// Returns a gateway without retries that has many idle connections to `a`, and a standby.
-async fn with_full_pool(has_http2: bool) -> (Gateway, Arc<Server>) {
+/// Options without health checks and retries.
+const UNAIDED: &str = "[health]\ntype = 'off'\n[policy]\n";
+
+/// Returns a gateway that has many idle connections to `a`, and a standby.
+async fn with_full_pool(has_http2: bool, options: &str) -> (Gateway, Arc<Server>) {
     let a = Server::start("a", has_http2, None).await;
     let standby = Server::start("standby", has_http2, Some(&a)).await;
     let servers = a.config(has_http2, "") + &standby.config(has_http2, "priority = 1");
-    let options =
-        format!("[health]\ntype = 'off'\n[timeouts]\nconnect = '1m'\n[policy]\n{servers}");
+    let options = format!("{options}[timeouts]\nconnect = '1m'\n{servers}");
 
     let gateway = gateway(&options, &[]).await;
     join_all((0..TOGETHER).map(|_| get(&gateway, "/together"))).await;
@@ -415,7 +423,7 @@ async fn with_full_pool(has_http2: bool) -> (Gateway, Arc<Server>) {
 async fn connections_that_are_reset_fail_no_repeatable_request() {
     for has_http2 in [false, true] {
         for concurrency in [1, TOGETHER] {
-            let (gateway, a) = with_full_pool(has_http2).await;
+            let (gateway, a) = with_full_pool(has_http2, UNAIDED).await;
             a.reset.notify_waiters();
 
             let requests = stream::iter(1..=40).map(|client| get_from(client, &gateway, "/"));
@@ -431,7 +439,7 @@ async fn connections_that_are_reset_fail_no_repeatable_request() {
 async fn connections_that_are_reset_fail_only_the_posts_in_flight() {
     for has_http2 in [false, true] {
         for concurrency in [1, TOGETHER] {
-            let (gateway, a) = with_full_pool(has_http2).await;
+            let (gateway, a) = with_full_pool(has_http2, UNAIDED).await;
             a.reset.notify_waiters();
 
             let post = async |client| {
@@ -454,7 +462,7 @@ async fn connections_that_are_reset_fail_only_the_posts_in_flight() {
 #[tokio::test]
 async fn silent_connections_do_not_count_against_their_server() {
     for has_http2 in [false, true] {
-        let (gateway, a) = with_full_pool(has_http2).await;
+        let (gateway, a) = with_full_pool(has_http2, UNAIDED).await;
         a.silence.notify_waiters();
 
         let waiting = join_all((1..=10).map(|client| get_from(client, &gateway, "/")));
@@ -472,6 +480,51 @@ async fn silent_connections_do_not_count_against_their_server() {
         let moved = timeout(Duration::from_secs(20), visit(&gateway)).await;
         assert_eq!(moved.expect("the other old connections are closed"), 0);
     }
+}
+
+#[tokio::test]
+async fn the_retry_after_a_stale_connection_avoids_the_standby() {
+    for has_http2 in [false, true] {
+        let (gateway, a) = with_full_pool(has_http2, "[health]\ntype = 'off'\n").await;
+        a.reset.notify_waiters();
+
+        let put = request("/").method("PUT").body(full("data")).unwrap();
+        assert_eq!(read(send(&gateway, put).await).await.body, "a", "HTTP/2: {has_http2}");
+    }
+}
+
+#[tokio::test]
+async fn a_silent_connection_fails_no_health_check() {
+    let health =
+        "[health]\ninterval = '50ms'\ntimeout = '2s'\nunhealthy_after = 1\nhealthy_after = 1000\n";
+    let (gateway, a) = with_full_pool(false, health).await;
+    a.silence.notify_waiters();
+
+    let before = a.checks.load(SeqCst);
+    testing::until("more checks", async || a.checks.load(SeqCst) > before + 2).await;
+    assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
+}
+
+#[tokio::test]
+async fn a_cluster_that_refuses_connections_loses_its_share() {
+    let canary = Server::start("canary", false, None).await;
+    let options = "[health]\ntype = 'off'\n[[route]]\nto = { default = 95, next = 5 }\n".to_owned()
+        + &canary.config(false, "cluster = 'next'");
+
+    let gateway = gateway(&options, &[closed_port()]).await;
+    assert_eq!(visit(&gateway).await, 20);
+}
+
+#[tokio::test]
+async fn two_addresses_do_not_eject_a_server_that_works_for_others() {
+    let (gateway, _a) = with_full_pool(false, UNAIDED).await;
+    visit(&gateway).await;
+
+    for number in 0..20 {
+        let bad = request("/").header("x-fail", "500").body(full("")).unwrap();
+        send_from([127, 0, 2, 1 + number % 2], gateway.address(), bad).await;
+    }
+    assert_eq!(ejections(&gateway).await, 0);
 }
 
 #[tokio::test]

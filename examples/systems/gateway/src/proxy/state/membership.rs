@@ -194,8 +194,8 @@ impl State {
 
         let backend = cluster.balancer.backends().into_iter().find(|it| *it.id == server.id);
         backend.map_or_else(Condition::default, |backend| Condition {
-            is_healthy: is_checked && backend.health == Health::Healthy && !backend.ejected,
-            is_draining: backend.draining,
+            is_healthy: is_checked && backend.health == Health::Healthy,
+            gets_requests: !backend.draining && !backend.ejected,
         })
     }
 }

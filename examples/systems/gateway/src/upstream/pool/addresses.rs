@@ -3,6 +3,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -81,10 +82,15 @@ impl Addresses {
             }
         }
 
-        Err(last_error.unwrap_or_else(|| AttemptError {
+        let error = last_error.unwrap_or_else(|| AttemptError {
             problem: Problem::ConnectFailed,
             cause: format!("cannot resolve `{}`", self.connector.host),
-        }))
+        });
+        // A timeout can also come from one client's burst, which fills the backlog of the server.
+        if error.problem == Problem::ConnectFailed {
+            self.connector.is_unreachable.store(true, Relaxed);
+        }
+        Err(error)
     }
 }
 

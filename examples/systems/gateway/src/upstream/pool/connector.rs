@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use common::Error;
@@ -29,6 +30,8 @@ pub(super) struct Connector {
     pub(super) port: u16,
     pub(super) speaks_http2: bool,
     pub(super) timeouts: Timeouts,
+    /// Whether all addresses have refused the last connection, and nothing has shown since that one of them works.
+    pub(super) is_unreachable: AtomicBool,
     tls: Option<Arc<ClientConfig>>,
 }
 
@@ -40,6 +43,7 @@ impl Connector {
             port: url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }),
             speaks_http2: upstream.http2,
             timeouts: timeouts.clone(),
+            is_unreachable: AtomicBool::new(false),
             tls,
         })
     }

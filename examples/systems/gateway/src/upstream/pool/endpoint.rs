@@ -42,6 +42,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Creates an endpoint, and the task that maintains it.
     pub(super) fn start(address: SocketAddr, connector: Arc<Connector>) -> Arc<Self> {
+        connector.is_unreachable.store(false, Ordering::Relaxed);
         let endpoint = Arc::new(Self {
             address,
             was_silent: AtomicBool::new(false),
@@ -118,6 +119,9 @@ impl Endpoint {
             Err(_) => Err(Problem::ConnectTimeout.into()),
         };
         self.is_down.store(result.is_err(), Ordering::Relaxed);
+        if result.is_ok() {
+            self.connector.is_unreachable.store(false, Ordering::Relaxed);
+        }
         result
     }
 }
@@ -130,7 +134,7 @@ async fn maintain(endpoint: Weak<Endpoint>) {
         if let Some(time) = Instant::now().checked_sub(MAX_IDLE) {
             endpoint.retire_unused_since(time);
         }
-        if endpoint.is_down() {
+        if endpoint.is_down() || endpoint.connector.is_unreachable.load(Ordering::Relaxed) {
             // Requests avoid this endpoint, so they would not notice its return.
             let _ = endpoint.connect().await;
         }
