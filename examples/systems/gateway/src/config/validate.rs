@@ -49,7 +49,11 @@ pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
     require!(is_path, "health_page", "invalid path: expected a path such as /up");
     if let Some(file) = &config.log.requests {
         let exists = Path::new(".").join(file).parent().is_some_and(Path::is_dir);
-        require!(exists, "log.requests", "cannot create `{file}`: expected a folder that exists");
+        require!(
+            exists,
+            "log.requests",
+            "cannot create `{file}`: expected a directory that exists"
+        );
     }
     check_auth(config)?;
     check_clusters(config)?;
@@ -138,6 +142,9 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
     let is_path = route.replace_prefix.as_deref().is_none_or(is_path);
     require!(is_path, "replace_prefix", "invalid prefix: expected a path such as /v2");
     check_transcode(route, config)?;
+
+    let keeps_via = !route.request_headers.contains_key("via");
+    require!(keeps_via, "request_headers", "the gateway needs `via` to detect loops");
 
     let is_shared = !(route.cache && route.needs_identity());
     require!(is_shared, "cache", "nothing would be stored: expected no `auth` and no `scopes`");
