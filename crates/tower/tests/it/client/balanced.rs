@@ -241,11 +241,11 @@ async fn the_balancer_counts_the_mapped_outcome() {
     let broken = TestServer::start(vec![Reply::Status(500); 100]).await;
     let healthy = TestServer::start([]).await;
     let balancer = balancer(&[&broken, &healthy], &hyper());
-    let balanced = Balanced::new(balancer.clone()).map_outcomes(|_, request| {
+    let mapping = Balanced::new(balancer.clone()).map_outcomes(|_, request| {
         let counts = request.uri == "/counts";
         move |outcome| if counts { outcome } else { Outcome::Ignored }
     });
-    let client = PolicyLayer::new(retry(1).build().unwrap()).layer(balanced);
+    let client = PolicyLayer::new(retry(1).build().unwrap()).layer(mapping);
 
     for (path, is_ejected) in [("/ignored", false), ("/counts", true)] {
         for _ in 0..20 {
