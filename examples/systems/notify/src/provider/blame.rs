@@ -3,7 +3,8 @@
 //! A single answer cannot tell. A provider may answer 500, hang, or send `Retry-After` for one broken device, and its
 //! user can send any number of messages. But an outage hits many recipients. So we count recipients instead of calls:
 //!
-//! * Only the first failure of each recipient counts for the circuit breaker.
+//! * Only the first failure of each recipient counts for the circuit breaker, until five recipients have failed without a
+//!   success between them. Then all failures count.
 //! * `Retry-After` pauses its recipient. It pauses the whole provider if a second recipient gets it before any success.
 
 use std::collections::HashSet;
@@ -24,6 +25,10 @@ const CAPACITY: usize = 10_000;
 /// cause half of all counted calls, which matters with the option `failure_rate`.
 const MEMORY: Duration = Duration::from_secs(10);
 
+/// So many failed recipients without a success look like an outage. The breaker needs failures over a whole second, so it
+/// would never open if all recipients used up their only failure in one burst.
+const OUTAGE: usize = 5;
+
 pub(super) struct Blame {
     evidence: Mutex<Evidence>,
     paused_until: Cache<UserName, Instant>,
@@ -33,13 +38,20 @@ struct Evidence {
     /// The recipients whose failure has counted.
     failed: HashSet<UserName>,
     since: Instant,
+    /// The first recipients that have failed after the last success.
+    failed_since_success: HashSet<UserName>,
     /// The first recipient that got `Retry-After` after the last success.
     throttled: Option<UserName>,
 }
 
 impl Blame {
     pub(super) fn new() -> Self {
-        let evidence = Evidence { failed: HashSet::new(), since: Instant::now(), throttled: None };
+        let evidence = Evidence {
+            failed: HashSet::new(),
+            since: Instant::now(),
+            failed_since_success: HashSet::new(),
+            throttled: None,
+        };
         Self { evidence: Mutex::new(evidence), paused_until: Cache::new(CAPACITY as u64) }
     }
 
@@ -56,9 +68,8 @@ impl Blame {
                 ErrorClass::Refused { retry_after: is_second.then_some(*time) }
             }
             CallError::TimedOut(_) | CallError::Failed(_) => {
-                let failed = &mut self.evidence.lock().failed;
-                let is_first = failed.len() >= CAPACITY || failed.insert(user.clone());
-                if is_first { ErrorClass::Transient } else { ErrorClass::Permanent }
+                let counts = self.evidence.lock().note_failure(user);
+                if counts { ErrorClass::Transient } else { ErrorClass::Permanent }
             }
         }
     }
@@ -66,6 +77,7 @@ impl Blame {
     pub(super) fn note_success(&self) {
         let mut evidence = self.evidence.lock();
         evidence.throttled = None;
+        evidence.failed_since_success.clear();
 
         if evidence.since.elapsed() >= MEMORY {
             evidence.forget_failures();
@@ -84,6 +96,16 @@ impl Blame {
 }
 
 impl Evidence {
+    /// Returns whether this failure counts for the breaker.
+    fn note_failure(&mut self, user: &UserName) -> bool {
+        if self.failed_since_success.len() >= OUTAGE {
+            return true;
+        }
+
+        self.failed_since_success.insert(user.clone());
+        self.failed.len() >= CAPACITY || self.failed.insert(user.clone())
+    }
+
     fn forget_failures(&mut self) {
         self.failed.clear();
         self.since = Instant::now();
