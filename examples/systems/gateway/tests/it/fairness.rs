@@ -180,9 +180,12 @@ async fn uploads_must_keep_the_lowest_speed() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn an_unread_response_needs_little_memory() {
-    let (server, folder) = (slow_readers::large().await, tempfile::tempdir().unwrap());
-    let process = Process::start(&[], folder.path(), "", server.address);
+async fn an_unread_stream_needs_little_memory() {
+    let server = slow_readers::large().await;
+    let directory = tempfile::tempdir().unwrap();
+    // Buffered, these responses would exceed the client's share of the disk.
+    let options = "all_routes.buffer_responses = false";
+    let process = Process::start(&[], directory.path(), options, server.address);
     let memory = || process.metric("process_resident_memory_bytes");
     let (before, mut client) = (memory().await, http2(process.address).await);
     let mut unread = Vec::new();

@@ -138,8 +138,9 @@ async fn a_client_of_http2_that_reads_nothing_loses_the_response() {
         client.send_request(request).await.unwrap().into_body()
     };
     let unread = get("/").await;
-    until(&gateway, "a", "in_flight", 1).await;
+    until_metric(&gateway, "gateway_temporary_files_total 1").await;
     until(&gateway, "a", "in_flight", 0).await;
+    until_metric(&gateway, "gateway_client_disk_bytes 0").await;
     assert!(unread.collect().await.is_err(), "the client notices that the response is incomplete");
     assert_eq!(get("/late").await.collect().await.unwrap().to_bytes(), "late");
 }
