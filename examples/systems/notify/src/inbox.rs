@@ -206,16 +206,32 @@ impl Reader {
 
     /// Waits until there may be a new message.
     pub(crate) async fn changed(&mut self) {
+        // The last sweep may only be old. But if a failover has taken numbers back, the inbox can reach the swept number
+        // again, and then no sweep reports a change.
+        if self.differs_from(self.signal.borrow().swept) {
+            let signaled = tokio::time::timeout(3 * SWEEP_INTERVAL, self.signaled()).await;
+            if signaled.is_ok() || self.differs_from(self.signal.borrow().swept) {
+                return;
+            }
+        }
+        self.signaled().await;
+    }
+
+    async fn signaled(&mut self) {
         // The sender lives as long as it has receivers.
         while self.signal.changed().await.is_ok() {
             let Signal { hints, swept } = *self.signal.borrow_and_update();
-            let own = self.cursor.map_or(Seq(0), |cursor| cursor.seq);
 
-            if hints != self.seen_hints || swept.is_some_and(|latest| latest != own) {
+            if hints != self.seen_hints || self.differs_from(swept) {
                 self.seen_hints = hints;
                 return;
             }
         }
         std::future::pending::<()>().await;
+    }
+
+    fn differs_from(&self, swept: Option<Seq>) -> bool {
+        let own = self.cursor.map_or(Seq(0), |cursor| cursor.seq);
+        swept.is_some_and(|latest| latest != own)
     }
 }
