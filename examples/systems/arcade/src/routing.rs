@@ -17,6 +17,9 @@ const COMMON: &str = "
     client.trusted_proxies = ['127.0.0.1/32']
 ";
 
+/// Their uploads can exceed the disk share of a client, or resume after the part that has arrived.
+const STREAMS_UPLOADS: [&str; 2] = ["files", "video"];
+
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
     let mut text = COMMON.to_owned();
     for (name, token) in &secrets.clusters {
@@ -24,6 +27,7 @@ pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gatewa
     }
     for name in CATALOG.iter().map(|entry| entry.name) {
         writeln!(text, "[[route]]\nname = '{name}'\nhost = '{name}.localhost'\nto = '{name}'")?;
+        writeln!(text, "buffer_requests = {}", !STREAMS_UPLOADS.contains(&name))?;
     }
     for (_, name) in CALLS {
         writeln!(text, "[[route]]\nname = '{name}/path'\npath = '/{name}/*'\nto = '{name}'")?;

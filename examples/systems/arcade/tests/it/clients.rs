@@ -8,8 +8,11 @@ use crate::support::{Arcade, PASSWORD};
 
 /// Starts a gateway with one route for everything, for clients that cannot find `SYSTEM.localhost`. Returns its URL.
 async fn gateway_to(arcade: &Arcade, system: &str) -> String {
+    // An upload with tus can only resume if the server gets the part that has arrived.
+    let buffers = system != "video";
     let config = format!(
         "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '20000/s'\n\
+         all_routes.buffer_requests = {buffers}\n\
          [[upstream]]\nid = '{system}'\nurl = 'http://{}'",
         arcade.state(system).await["address"].as_str().unwrap()
     );
