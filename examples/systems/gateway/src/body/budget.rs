@@ -19,7 +19,7 @@ use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
 
-/// What a [`Charge`] stands for.
+/// The resource that a [`Charge`] counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resource {
     Memory,

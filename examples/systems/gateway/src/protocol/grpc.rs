@@ -56,7 +56,8 @@ pub(crate) fn status(headers: &HeaderMap) -> Option<u8> {
 
 /// Describes the status in the head or the trailers, if it means that the server has failed.
 pub(crate) fn failure(headers: &HeaderMap) -> Option<String> {
-    let (code, class) = (status(headers)?, DefaultClassifier.response(StatusCode::OK, headers)?);
+    let code = status(headers)?;
+    let class = DefaultClassifier.response(StatusCode::OK, headers)?;
     class.outcome().is_failure().then(|| format!("gRPC status {code}"))
 }
 

@@ -65,7 +65,8 @@ pub(crate) async fn serve(
     scheme: &'static str,
     state: Arc<State>,
 ) {
-    let (snapshot, peer) = (state.snapshot.load_full(), Peer::new(from.ip(), scheme));
+    let snapshot = state.snapshot.load_full();
+    let peer = Peer::new(from.ip(), scheme);
     let (client, is_proxy) =
         (snapshot.addresses.key(peer.address), snapshot.addresses.trusts(&peer));
     let (task, abort) = AbortHandle::new_pair();

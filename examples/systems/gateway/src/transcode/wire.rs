@@ -3,7 +3,7 @@
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use prost_reflect::{Kind, MessageDescriptor};
 
-/// A message with fields is a tree, whose first node has room for eleven of them.
+/// A message with fields is a tree, whose first node has space for eleven of them.
 const MESSAGE: usize = 800;
 
 /// A value in a list that may have grown to twice its length.

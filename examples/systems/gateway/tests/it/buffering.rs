@@ -96,7 +96,8 @@ impl Case {
     fn request(&self, is_sent: Arc<AtomicBool>) -> Request<Body> {
         let content = CONTENT.slice(..self.upload);
         let cut = self.upload.saturating_sub(1);
-        let (start, last) = (content.slice(..cut), content.slice(cut..));
+        let start = content.slice(..cut);
+        let last = content.slice(cut..);
         let never_ends = self.client == Behavior::DisconnectsInUpload;
         let last = stream::once(async move {
             sleep(if never_ends { Duration::MAX } else { Duration::from_millis(10) }).await;
@@ -226,7 +227,8 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
     if case.client == Behavior::ReadsLate && server.is_some() {
         until(gateway, "a", "in_flight", 0).await;
     }
-    let (mut download, mut received) = (response.into_body(), 0);
+    let mut download = response.into_body();
+    let mut received = 0;
     while let Some(frame) = download.frame().await {
         let Ok(frame) = frame else { return false };
         let data = frame.into_data().unwrap();
@@ -441,7 +443,8 @@ async fn a_full_disk_fails_only_the_request_that_needs_it() {
     if !testing::require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {
         return;
     }
-    let (server, directory) = (server().await, tempfile::tempdir().unwrap());
+    let server = server().await;
+    let directory = tempfile::tempdir().unwrap();
     let mount = r#"mkdir small && mount -t tmpfs -o size=1m small small && exec "$@""#;
     let wrapper = ["unshare", "-Urm", "sh", "-c", mount, "sh"];
     let options = "bounds.temp_directory = 'small'";

@@ -159,7 +159,8 @@ async fn no_client_takes_more_than_100_megabytes() {
     let mut failed = Vec::new();
 
     for (name, options, cache, bytes) in attacks {
-        let (server, directory) = (server().await, tempfile::tempdir().unwrap());
+        let server = server().await;
+        let directory = tempfile::tempdir().unwrap();
         let process = Process::start(&[], directory.path(), options, server.address);
         process.get("/").await;
         let before = peak_memory(&process);

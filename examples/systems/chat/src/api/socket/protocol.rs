@@ -106,7 +106,7 @@ pub(super) struct Target {
     pub(super) channel: Channel,
 }
 
-/// A place in a conversation. Clients leave out fields that are 0 or empty.
+/// A place in a conversation. Clients omit fields that are 0 or empty.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Position {
