@@ -18,8 +18,8 @@ type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 /// cheap.
 ///
 /// One batch of up to 500 calls runs at a time, so the round trips per call fall as the load rises. A call waits 2 ms
-/// for others. The batch belongs to no [client](crate::client) and its queue has no bound, so use it for background work
-/// whose concurrency is limited, such as jobs.
+/// for others. The queue holds one more batch, and further calls wait for a place (backpressure). A batch belongs to no
+/// [client](crate::client), so use it for background work, such as jobs.
 ///
 /// ```
 /// # use std::collections::HashMap;
@@ -37,7 +37,7 @@ type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 /// ```
 #[derive(Debug)]
 pub struct Batcher<I, O> {
-    calls: mpsc::UnboundedSender<Call<I, O>>,
+    calls: mpsc::Sender<Call<I, O>>,
 }
 
 impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
@@ -47,7 +47,7 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
     where
         F: Future<Output = Result<Vec<O>, DbError>> + Send + 'static,
     {
-        let (calls, mut waiting) = mpsc::unbounded_channel();
+        let (calls, mut waiting) = mpsc::channel(MAX_SIZE);
 
         tokio::spawn(async move {
             while let Some(first) = waiting.recv().await {
@@ -63,14 +63,14 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
         Self { calls }
     }
 
-    /// Adds an input to the next batch, and returns its output. The batch also runs if you drop the future.
+    /// Adds an input to the next batch, and returns its output. If you drop the future, the input may still be used.
     ///
     /// # Errors
     ///
     /// Returns the error of the batch, which all of its calls get.
     pub async fn call(&self, input: I) -> Result<O, DbError> {
         let (reply, output) = oneshot::channel();
-        self.calls.send((input, reply)).ok();
+        self.calls.send((input, reply)).await.ok();
         output.await.unwrap_or_else(|_| Err(DbError::invalid("the batch has too few outputs")))
     }
 }

@@ -1,6 +1,10 @@
 //! Several writes, and several callers, share a round trip.
 
+use std::future::pending;
+use std::sync::Arc;
+
 use common::db::{Batcher, DbError, sql};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use testing::Data;
 
@@ -35,4 +39,16 @@ async fn concurrent_calls_share_a_batch_and_get_their_own_outputs() {
         assert!(size <= 500);
     }
     assert!(outputs.iter().flatten().any(|(_, size)| *size > 100));
+}
+
+#[tokio::test]
+async fn canceled_calls_do_not_pile_up() {
+    let batcher = Batcher::new(async |_: Vec<Arc<()>>| pending::<Result<Vec<()>, _>>().await);
+    let input = Arc::new(());
+
+    for _ in 0..5000 {
+        assert!(batcher.call(input.clone()).now_or_never().is_none());
+        tokio::task::yield_now().await;
+    }
+    assert!(Arc::strong_count(&input) <= 1001, "more than one running and one waiting batch");
 }
