@@ -47,6 +47,9 @@
 //! | `PATCH /accounts/{name}` | lets operators set `{"disabled"}`, which also revokes all tokens |
 //! | `DELETE /accounts/{name}/tokens` | lets operators revoke all tokens and cookies of an account |
 //!
+//! In the [arcade](crate::arcade), `POST /account/tickets` also gives the arcade a `{"ticket"}`, which
+//! `POST /account/session` accepts once, within 30 s.
+//!
 //! # Revocation
 //!
 //! After a revocation, no node accepts a new request with an earlier token, and a running request cannot create one.
@@ -68,6 +71,7 @@ mod passwords;
 mod revocation;
 mod routes;
 mod set_up;
+mod tickets;
 mod tokens;
 
 pub use account::{Account, Role, is_name};

@@ -13,6 +13,7 @@
 //! | [`guard`], [`origin`] | protection from pages of other sites |
 //! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
+//! | [`arcade`] | the link back to the arcade, and its tickets for signing in |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
 //! | [`broadcast`] | hints that wake readers on all nodes |
 //! | [`OptionalRedis`] | the connection of a system that also runs without Redis |
@@ -58,6 +59,7 @@
 
 #[cfg(feature = "accounts")]
 pub mod accounts;
+pub mod arcade;
 #[cfg(feature = "store")]
 pub mod backup;
 pub mod broadcast;

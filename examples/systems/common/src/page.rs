@@ -6,6 +6,8 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY};
 use sha2::{Digest, Sha256};
 
+use crate::arcade;
+
 /// Colors, cards, buttons, and text in a light and a dark theme.
 pub const STYLE: &str = include_str!("page/style.css");
 
@@ -15,6 +17,9 @@ const HELPERS: &str = include_str!("page/shared.js");
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; \
                       img-src 'self' data: blob:; media-src 'self' blob:; \
                       base-uri 'none'; frame-ancestors 'none'; script-src";
+
+/// The start of the shared header. In the arcade, a link replaces it.
+const BRAND: &str = "<span class=\"brand\">voussoir</span>";
 
 /// A page. Cloning it is cheap, so a route can be `get(async || page)`.
 ///
@@ -60,6 +65,27 @@ impl Page {
         self
     }
 
+    /// Adds the header that all systems share. It names the primitives that the page shows, each with the file in
+    /// `examples/systems` that uses it, such as `("Cache", "shortener/src/cache.rs")`. In the arcade, it also links back.
+    #[must_use]
+    pub fn with_primitives(mut self, primitives: &[(&'static str, &'static str)]) -> Self {
+        let mut header = format!("<body>\n<div id=\"tour\" role=\"navigation\">{BRAND}");
+        for (name, file) in primitives {
+            header.extend([
+                "<span class=\"primitive\">",
+                name,
+                " <small>",
+                file,
+                "</small></span>",
+            ]);
+        }
+        header.push_str("</div>");
+
+        let html = String::from_utf8_lossy(&self.html);
+        self.html = html.replacen("<body>", &header, 1).into();
+        self
+    }
+
     fn allow(&mut self, script: &str) {
         // Browsers normalize line breaks before they compute the hash, and Git may have converted ours.
         let hash = BASE64_STANDARD.encode(Sha256::digest(script.replace("\r\n", "\n")));
@@ -68,7 +94,13 @@ impl Page {
 }
 
 impl IntoResponse for Page {
-    fn into_response(self) -> Response {
+    fn into_response(mut self) -> Response {
+        // Not earlier, because the arcade only has an address after its gateway has created its page.
+        if let Some(url) = arcade::url() {
+            let link = format!("<a class=\"brand\" href=\"{url}\">← voussoir arcade</a>");
+            self.html = String::from_utf8_lossy(&self.html).replacen(BRAND, &link, 1).into();
+        }
+
         let policy = [(CONTENT_SECURITY_POLICY, self.policy)];
         (policy, [(CACHE_CONTROL, "no-cache")], Html(self.html)).into_response()
     }

@@ -85,7 +85,7 @@ impl Accounts {
         Ok(self.0.db.optional(sql!("select role from accounts where name = :name", name)).await?)
     }
 
-    /// Returns an account without any proof. It is for the command line and for tests, never for a request.
+    /// Returns an account without any proof. It is for the command line, the arcade, and tests, never for the request of a user.
     ///
     /// # Errors
     ///

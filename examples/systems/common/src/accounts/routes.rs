@@ -16,10 +16,10 @@ use super::directory::Accounts;
 use super::error::AccountError;
 use super::extract::Operator;
 use super::guesses::KNOWN_FOR;
-use super::middleware;
 use super::set_up::LINK;
+use super::{middleware, tickets};
 use crate::routes::{Routes, delete, get, patch, post, put};
-use crate::{ClientInfo, JsonBody, disk};
+use crate::{ClientInfo, JsonBody, arcade, disk};
 
 /// The time for which a browser stays signed in.
 const SESSION: Duration = Duration::from_secs(30 * 24 * 3600);
@@ -34,7 +34,7 @@ impl Accounts {
     /// Makes the extractors work in all routes of a system, and adds those of this module.
     pub(crate) fn add_routes(&self, system: Routes) -> Routes {
         let me = async |account: Option<Account>| ([(CACHE_CONTROL, "no-store")], Json(account));
-        let routes = Routes::new()
+        let mut routes = Routes::new()
             .route("/account", get(me))
             .route(
                 "/account/session",
@@ -48,6 +48,9 @@ impl Accounts {
             .route("/accounts", post(add).cost(WRITE))
             .route("/accounts/{name}", patch(change).cost(WRITE).recovery())
             .route("/accounts/{name}/tokens", delete(revoke_other).cost(WRITE).recovery());
+        if arcade::ticket_token().is_some() {
+            routes = routes.route("/account/tickets", post(tickets::issue).cost(WRITE).recovery());
+        }
 
         let routes = system.merge(routes.with_state(self.clone()));
         routes.layer(from_fn_with_state(self.clone(), middleware::provide))
@@ -87,6 +90,7 @@ fn cookie(name: &str, value: &str, path: &str, lifetime: Duration) -> String {
 enum SignIn {
     Password { name: String, password: String },
     Link { code: String },
+    Ticket { ticket: String },
 }
 
 async fn sign_in(
@@ -100,6 +104,7 @@ async fn sign_in(
             accounts.by_password(&name, &password, &client).await?
         }
         SignIn::Link { code } => disk::with_reserve(accounts.redeem(&code, LINK)).await?,
+        SignIn::Ticket { ticket } => tickets::redeem(&accounts, &ticket).await?,
     };
 
     let cookies = accounts.start_session(&account, &client, &headers).await?;

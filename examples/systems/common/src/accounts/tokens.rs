@@ -135,8 +135,17 @@ impl Accounts {
         account: &Account,
         purpose: &str,
     ) -> Result<String, AccountError> {
+        self.issue_code_for(account, purpose, CODE_LIFETIME).await
+    }
+
+    pub(super) async fn issue_code_for(
+        &self,
+        account: &Account,
+        purpose: &str,
+        lifetime: Duration,
+    ) -> Result<String, AccountError> {
         let purpose = hash(purpose).0;
-        let mut grant = Grant { lifetime: Some(CODE_LIFETIME), ..Grant::by(account, &purpose)? };
+        let mut grant = Grant { lifetime: Some(lifetime), ..Grant::by(account, &purpose)? };
         // Users sign in only to authorize an app, and expect it to keep working after they sign out.
         if let Proof::Session(_) = account.proof {
             grant.parent = None;
