@@ -2,6 +2,7 @@
 
 pub(crate) mod attempt_error;
 pub(crate) mod client;
+pub(crate) mod error_page;
 pub(crate) mod grpc;
 pub(crate) mod headers;
 pub(crate) mod path;

@@ -30,6 +30,7 @@ use crate::body::budget::{Account, Charge, Resource};
 use crate::body::read_ahead::{Overflow, is_stream};
 use crate::body::request::RequestBody;
 use crate::protocol::client::{ClientKey, Peer};
+use crate::protocol::error_page;
 use crate::protocol::grpc;
 use crate::protocol::headers;
 use crate::protocol::problem::Problem;
@@ -76,6 +77,7 @@ pub(crate) fn answer(
         number.start_trace(request.headers_mut());
     }
     let is_head = request.method() == Method::HEAD;
+    let wants_page = error_page::is_wanted(request.headers());
     let is_idempotent = request.method().is_idempotent();
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
@@ -138,6 +140,8 @@ pub(crate) fn answer(
                 grpc::translate(&mut response, problem);
             }
             record.note_grpc(response.headers());
+        } else if let Some(problem) = problem.filter(|_| wants_page && !is_transcoded) {
+            error_page::show(&mut response, problem);
         }
         response.headers_mut().insert(REQUEST_ID, id);
         if let Some((finish, route)) = finish {

@@ -29,6 +29,11 @@ pub(crate) fn page() -> Page {
             include_str!("dashboard/live.js"),
         ),
     )
+    .with_primitives(&[
+        ("RateLimitLayer", "gateway/src/route/rate_limits.rs"),
+        ("PolicyLayer", "gateway/src/route.rs"),
+        ("Balancer", "gateway/src/upstream/cluster.rs"),
+    ])
 }
 
 pub(crate) async fn events(state: extract::State<Arc<State>>) -> impl IntoResponse {

@@ -1,4 +1,4 @@
-//! CORS and compression.
+//! CORS, compression, and error pages.
 
 use http::Response;
 
@@ -31,6 +31,24 @@ async fn chromium_calls_a_protected_route_only_from_an_allowed_site() {
     let gateway = gateway(&options, &[server.address]).await;
     testing::client("cors.mjs", &[&format!("http://{}", gateway.address()), &site, &stranger]);
     assert!(server.requests() <= 1, "only the allowed call reaches the upstream");
+}
+
+#[tokio::test]
+async fn only_a_browser_that_navigates_gets_errors_as_a_page() {
+    let server = files().await;
+    let options = format!("{KEY}[[route]]\nauth = true");
+    let gateway = gateway(&options, &[server.address]).await;
+
+    for (accept, expected) in [
+        ("text/html,application/xhtml+xml,*/*;q=0.8", "text/html; charset=utf-8"),
+        ("application/json, text/html", "application/problem+json"),
+        ("*/*", "application/problem+json"),
+    ] {
+        let answer = ask(&gateway, "GET /", &[("accept", accept)]).await;
+        assert_eq!(answer.status, 401);
+        assert_eq!(answer.header("content-type"), Some(expected));
+        assert!(answer.header("www-authenticate").is_some());
+    }
 }
 
 #[tokio::test]
