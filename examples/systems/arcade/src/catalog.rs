@@ -21,6 +21,9 @@ pub(crate) struct Entry {
 /// The systems that call another one, each with the system that it calls.
 pub(crate) const CALLS: &[(&str, &str)] = &[("chat", "notify"), ("video", "feed")];
 
+/// The systems in which users sign in.
+pub(crate) const WITH_ACCOUNTS: &[&str] = &["notify", "chat", "feed", "video", "files"];
+
 pub(crate) const CATALOG: &[Entry] = &[
     Entry {
         name: "shortener",

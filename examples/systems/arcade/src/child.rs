@@ -3,10 +3,18 @@
 use std::process::ExitCode;
 use std::{env, io, thread};
 
+use common::arcade::{self, Arcade};
+
 use crate::catalog::{self, Entry};
 
 /// Names the system. The nodes of `kv` are further copies of this program, and inherit the variable.
 pub(crate) const VARIABLE: &str = "ARCADE_SYSTEM";
+
+/// The address of the arcade's page.
+pub(crate) const ADDRESS: &str = "ARCADE_ADDRESS";
+
+/// The token with which the arcade asks the system for tickets.
+pub(crate) const TICKET_TOKEN: &str = "ARCADE_TICKET_TOKEN";
 
 /// Returns the system that this process is, or `None` in the arcade itself.
 pub(crate) fn wanted() -> Option<&'static Entry> {
@@ -15,6 +23,10 @@ pub(crate) fn wanted() -> Option<&'static Entry> {
 
 /// Runs the system until its standard input is closed. This also happens if the arcade crashes.
 pub(crate) fn run(entry: &Entry) -> ExitCode {
+    if let Some(address) = env::var(ADDRESS).ok().and_then(|address| address.parse().ok()) {
+        arcade::join(Arcade { address, ticket_token: env::var(TICKET_TOKEN).ok() });
+    }
+
     thread::spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         #[cfg(unix)]

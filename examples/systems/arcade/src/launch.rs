@@ -34,11 +34,16 @@ impl Launch {
         ];
         let environment = [
             (child::VARIABLE, (*name).to_owned()),
+            (child::ADDRESS, gateway.address().to_string()),
             ("REGISTER_TOKEN", secrets.clusters[name].clone()),
             ("DEMO_PASSWORD", secrets.password.clone()),
             ("API_KEY", secrets.api_key.clone()),
         ];
         let mut environment = environment.map(|(name, value)| (name.to_owned(), value)).to_vec();
+        if let Some(token) = secrets.tickets.get(name) {
+            environment.push((child::TICKET_TOKEN.to_owned(), token.clone()));
+        }
+
         // `limiter` has no data, and `kv` does not look at the addresses of clients.
         if *name != "limiter" {
             defaults.push(format!("data={}", options.folder().join(name).display()));

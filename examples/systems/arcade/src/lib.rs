@@ -10,6 +10,7 @@
 //! | `routing` | the configuration of the gateway |
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
+//! | `tickets` | single sign-on |
 //! | `page`, `figures`, `traffic` | the page with its buttons, the numbers that it shows, and requests to count |
 
 #![forbid(unsafe_code)]
@@ -23,6 +24,7 @@ mod page;
 mod routing;
 mod secrets;
 mod system;
+mod tickets;
 mod traffic;
 
 use std::fs::{self, File, TryLockError};
@@ -40,6 +42,7 @@ use options::Options;
 use page::Arcade;
 use secrets::Secrets;
 use system::System;
+use tickets::Tickets;
 use traffic::Traffic;
 
 /// Runs the program of this process: the arcade, or one of its systems.
@@ -62,13 +65,16 @@ async fn run(options: &Options) -> Result<(), Error> {
     let _lock = lock(&options.folder())?;
     let secrets = Secrets::open(&options.folder().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
+    // For the gateway's own pages.
+    common::arcade::join(common::arcade::Arcade { address: gateway.address(), ticket_token: None });
+
     let mut systems = Vec::new();
     for entry in CATALOG {
         systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
     }
     let (address, shutdown) = (([127, 0, 0, 1], 0).into(), Shutdown::default());
     let traffic = Traffic::start(gateway.address(), &shutdown)?;
-    let arcade = Arcade::new(systems.clone(), traffic, &secrets.operator);
+    let arcade = Arcade::new(systems.clone(), traffic, Tickets::new(&secrets)?, &secrets.operator);
     let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;
     let page = page.register(routing::page_registration(&gateway, &secrets)?).await;
 

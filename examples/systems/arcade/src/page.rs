@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 
 use crate::catalog::{self, PAGE};
 use crate::figures::Window;
-use crate::system::System;
+use crate::system::{self, System};
+use crate::tickets::Tickets;
 use crate::traffic::Traffic;
 
 /// The number of samples that a new page gets.
@@ -26,6 +27,7 @@ const SAMPLES: usize = 40;
 pub(crate) struct Arcade {
     systems: Vec<Arc<System>>,
     traffic: Traffic,
+    tickets: Tickets,
     history: History,
     /// The header `Authorization` that the buttons need.
     authorization: String,
@@ -34,9 +36,15 @@ pub(crate) struct Arcade {
 type Shared = State<Arc<Arcade>>;
 
 impl Arcade {
-    pub(crate) fn new(systems: Vec<Arc<System>>, traffic: Traffic, token: &str) -> Arc<Self> {
-        let (history, authorization) = (History::new(SAMPLES), format!("Bearer {token}"));
-        Arc::new(Self { systems, traffic, history, authorization })
+    pub(crate) fn new(
+        systems: Vec<Arc<System>>,
+        traffic: Traffic,
+        tickets: Tickets,
+        token: &str,
+    ) -> Arc<Self> {
+        let history = History::new(SAMPLES);
+        let authorization = format!("Bearer {token}");
+        Arc::new(Self { systems, traffic, tickets, history, authorization })
     }
 
     pub(crate) fn routes(self: &Arc<Self>, shutdown: &Shutdown) -> Routes {
@@ -50,6 +58,7 @@ impl Arcade {
         let routes = Routes::new()
             .route("/systems/{name}/start", post(start))
             .route("/systems/{name}/stop", post(stop))
+            .route("/systems/{name}/ticket", post(ticket))
             .route("/traffic", post(send_traffic))
             .route_layer(map_request_with_state(Arc::clone(self), authorize))
             .route("/", get(page))
@@ -121,6 +130,16 @@ async fn start(arcade: Shared, Path(name): Path<String>) -> Result<StatusCode, P
 async fn stop(arcade: Shared, Path(name): Path<String>) -> Result<StatusCode, Problem> {
     arcade.system(&name)?.stop().await;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn ticket(arcade: Shared, Path(name): Path<String>) -> Result<Json<Value>, Problem> {
+    let system::State::Running { address, .. } = arcade.system(&name)?.state() else {
+        let detail = format!("`{name}` is not running. Start it first.");
+        return Err(Problem::new(StatusCode::CONFLICT, "arcade:not-running", detail));
+    };
+
+    let ticket = arcade.tickets.request(&name, address).await.map_err(Problem::unavailable)?;
+    Ok(Json(json!({ "ticket": ticket })))
 }
 
 async fn send_traffic(arcade: Shared) -> StatusCode {

@@ -10,7 +10,7 @@ use common::Error;
 use rand::distr::{Alphanumeric, SampleString};
 use tempfile::NamedTempFile;
 
-use crate::catalog::{CALLS, CATALOG, PAGE};
+use crate::catalog::{CALLS, CATALOG, PAGE, WITH_ACCOUNTS};
 
 pub(crate) struct Secrets {
     /// The password of the accounts `ada` and `bob` in all systems.
@@ -23,6 +23,8 @@ pub(crate) struct Secrets {
     pub(crate) callers: BTreeMap<&'static str, String>,
     /// The token of each cluster. With one for all, a system could take the requests of another.
     pub(crate) clusters: BTreeMap<&'static str, String>,
+    /// The token with which the arcade asks for tickets, for each system that has accounts.
+    pub(crate) tickets: BTreeMap<&'static str, String>,
 }
 
 impl Secrets {
@@ -36,11 +38,15 @@ impl Secrets {
         let clusters = clusters.map(|name| Ok((name, secret(&format!("register-{name}"))?)));
         let callers =
             CALLS.iter().map(|(from, to)| Ok((*from, secret(&format!("{from}-to-{to}"))?)));
+        let tickets =
+            WITH_ACCOUNTS.iter().map(|name| Ok((*name, secret(&format!("tickets-{name}"))?)));
+
         Ok(Self {
             password: secret("password")?,
             api_key: secret("api-key")?,
             operator: secret("operator")?,
             callers: callers.collect::<Result<_, String>>()?,
+            tickets: tickets.collect::<Result<_, String>>()?,
             clusters: clusters.collect::<Result<_, String>>()?,
         })
     }

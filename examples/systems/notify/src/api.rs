@@ -26,7 +26,12 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         include_str!("../web/home.html"),
         include_str!("../web/home.js"),
     )
-    .with_head(accounts::SIGN_IN);
+    .with_head(accounts::SIGN_IN)
+    .with_primitives(&[
+        ("Policy", "notify/src/provider.rs"),
+        ("Backoff", "notify/src/failover.rs"),
+        ("SlidingWindowLog", "notify/src/rate_limit.rs"),
+    ]);
 
     Routes::new()
         .route("/", get(async || page))

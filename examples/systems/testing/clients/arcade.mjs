@@ -1,4 +1,4 @@
-// Opens the arcade, stops a system, starts it again, and follows the links to all systems.
+// Opens the arcade, stops a system, and starts it again.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
 
@@ -24,18 +24,16 @@ for (const name of names.filter(name => !["gateway", "chat"].includes(name))) {
   await shows(name, ".p99", /\d m?s/);
   await shows(name, ".budget", "100%");
 }
+
+// A stopped system shows a page that leads back.
+await arch("chat").getByRole("link").click();
+await page.getByRole("heading", { name: "Service Unavailable" }).waitFor();
+await page.getByRole("link", { name: "arcade" }).click();
+
 await press("Start chat");
 await shows("chat", ".rate b", /^[1-9]/);
 
 await page.setViewportSize({ width: 360, height: 740 });
 assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
-
-const links = await page.locator("article a").evaluateAll(all => all.map(link => link.href));
-const titles = new Set();
-for (const link of links) {
-  assert.equal((await page.goto(link)).status(), 200, link);
-  titles.add(await page.title());
-}
-assert.equal(titles.size, 10);
 await browser.close();
 console.log("passed");

@@ -1,5 +1,11 @@
-// Shows an arch for each system. The arcade prints the address of this page with the token for the buttons.
-const token = new URLSearchParams(location.hash.slice(1)).get("token");
+// Shows an arch for each system. The arcade prints the address of this page with a token, which the browser keeps.
+const fragment = new URLSearchParams(location.hash.slice(1));
+if (fragment.has("token")) {
+  localStorage.token = fragment.get("token");
+  history.replaceState(null, "", location.pathname);
+}
+const { token } = localStorage;
+
 const [WEDGES, SAMPLES] = [11, 40];
 // The center and the radii of an arch, and the height of the ground, in the units of its picture.
 const [X, Y, INNER, OUTER, GROUND] = [100, 102, 64, 94, 172];
@@ -32,12 +38,12 @@ function piers() {
 }
 
 function build(system) {
-  const arch = copyOf("arch"), host = system.console ?? `${system.name}.localhost:${location.port || 80}`;
+  const arch = copyOf("arch");
   arch.dataset.id = system.name;
   arch.querySelector("svg").append(...piers(), ...Array.from({ length: WEDGES }, (_, index) => wedge(index)));
   arch.querySelector("h2").textContent = system.title;
   arch.querySelector(".host").textContent = system.console ? "console" : `${system.name}.localhost`;
-  arch.querySelector("a").href = `http://${host}/${system.console && token ? `#token=${token}` : ""}`;
+  arch.querySelector("a").href = system.console ? `http://${system.console}/${token ? `#token=${token}` : ""}` : `/#open=${system.name}`;
   const button = arch.querySelector("button");
   button.onclick = () => command(`/systems/${system.name}/${button.textContent.toLowerCase()}`);
   $("arches").append(arch);
@@ -90,8 +96,22 @@ function listen() {
   events.onerror = () => { events.close(); connected(false); setTimeout(listen, 1000); };
 }
 
-listen();
+// Gets the ticket only now, because it expires soon. Without one, the system asks for a password.
+async function enter(name) {
+  const { ticket } = await post(`/systems/${name}/ticket`).catch(() => ({}));
+  location.replace(`http://${name}.localhost:${location.port || 80}/${ticket ? `#ticket=${ticket}` : ""}`);
+}
+
+// Any site can link here, so the name must not be able to choose another host for the ticket.
+const wanted = fragment.get("open")?.match(/^[a-z]+$/)?.[0];
+if (wanted) enter(wanted);
+else listen();
+
 onhashchange = () => location.reload();
+// The browser may restore this page as it was when the user left.
+onpageshow = event => event.persisted && location.reload();
+$("sign-out").hidden = !token;
+$("sign-out").onclick = () => { delete localStorage.token; location.reload(); };
 $("traffic").checked = !!token;
 for (;; await pause(250)) {
   if (!$("traffic").checked) continue;

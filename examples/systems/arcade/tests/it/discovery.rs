@@ -32,6 +32,19 @@ async fn gets_requests(arcade: &Arcade, node: &Program) -> Value {
     upstream(arcade, &url).await.unwrap()["id"].take()
 }
 
+/// Returns the README's command for a second node, with the directory, the program, and the ports of this test.
+fn readme_command(arcade: &Arcade) -> String {
+    let (_, section) = include_str!("../../README.md").split_once("## Several nodes").unwrap();
+    let block = section.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
+
+    let command = block
+        .replace("cargo run --release -p shortener --", r#"ARCADE_SYSTEM=shortener "$0" "$@""#)
+        .replace("--listen 127.0.0.1:7101", "")
+        .replace("data/arcade", arcade.path("arcade").to_str().unwrap())
+        .replace("http://127.0.0.1:9090", &arcade.console(""));
+    format!("exec env {command}")
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
     let arcade = Arc::new(Arcade::start(&[]).await);
@@ -51,16 +64,15 @@ async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
         })
     });
 
-    let token = format!("REGISTER_TOKEN={}", arcade.secret("register-shortener"));
-    let (folder, cluster) =
-        (arcade.path("arcade/shortener"), arcade.console("/services/shortener"));
-    let options =
-        ["--data", folder.to_str().unwrap(), "--trust", "127.0.0.1", "--register", &cluster];
-    let command = ["env", "ARCADE_SYSTEM=shortener", &token, ARCADE];
-    let start = || Program::start_command(&command, &Data::without_options(), &options);
+    let script = readme_command(&arcade);
+    let command = ["sh", "-c", &script, ARCADE];
+    let start = || Program::start_command(&command, &Data::without_options(), &[]);
 
     let node = start();
     gets_requests(&arcade, &node).await;
+    let links = arcade.http.get(node.url("/rest/v3/short-urls"));
+    ok(links.header("x-api-key", arcade.secret("api-key"))).await;
+
     let url = node.url("");
     node.stop();
     assert_eq!(upstream(&arcade, &url).await, None);

@@ -62,7 +62,7 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
 async fn strangers_stop_no_system_and_take_over_no_cluster() {
     let arcade = Arcade::start(&[]).await;
     let (operator, of_feed) = (arcade.secret("operator"), arcade.secret("register-feed"));
-    for path in ["/systems/chat/stop", "/systems/chat/start", "/traffic"] {
+    for path in ["/systems/chat/stop", "/systems/chat/start", "/systems/chat/ticket", "/traffic"] {
         let request = || arcade.http.post(arcade.program.url(path));
         for request in [
             request(),

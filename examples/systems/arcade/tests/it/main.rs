@@ -5,4 +5,5 @@ mod discovery;
 mod faults;
 mod scale;
 mod support;
+mod tour;
 mod usage;

@@ -12,5 +12,9 @@ pub(super) fn page() -> Page {
     let style = include_str!("../../web/style.css");
     let body = include_str!("../../web/page.html");
 
-    Page::new("Chat", style, body, script).with_head(accounts::SIGN_IN)
+    Page::new("Chat", style, body, script).with_head(accounts::SIGN_IN).with_primitives(&[
+        ("RateLimiter", "chat/src/rate_limit.rs"),
+        ("WriteBehind", "chat/src/receipts.rs"),
+        ("CircuitBreaker", "chat/src/push/notify.rs"),
+    ])
 }

@@ -11,7 +11,13 @@ pub(super) fn feed() -> Page {
         include_str!("../../web/views.js"),
         include_str!("../../web/console.js"),
     );
-    Page::new("Feed", STYLE, include_str!("../../web/feed.html"), script).with_head(SIGN_IN)
+    Page::new("Feed", STYLE, include_str!("../../web/feed.html"), script)
+        .with_head(SIGN_IN)
+        .with_primitives(&[
+            ("Cache", "feed/src/cache.rs"),
+            ("DecayedWeight", "feed/src/ranking.rs"),
+            ("RateLimitLayer", "feed/src/rate_limit.rs"),
+        ])
 }
 
 pub(super) fn consent() -> Page {

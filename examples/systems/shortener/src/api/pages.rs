@@ -28,4 +28,9 @@ pub(super) fn notice(title: &str) -> Page {
 
 fn page(title: &str, body: &str, script: &str) -> Page {
     Page::new(title, STYLE, body, &[include_str!("../../web/shared.js"), script].concat())
+        .with_primitives(&[
+            ("ShortCode", "shortener/src/codes.rs"),
+            ("Cache", "shortener/src/cache.rs"),
+            ("WriteBehind", "shortener/src/clicks.rs"),
+        ])
 }

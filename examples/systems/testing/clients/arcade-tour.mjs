@@ -1,0 +1,91 @@
+// Signs in to the arcade once, uses each system, and returns, on a desktop and on a phone.
+import assert from "node:assert/strict";
+import { open } from "./browser.mjs";
+
+const [url, token] = process.argv.slice(2);
+const { browser, page: desktop } = await open(url);
+const phone = await browser.newPage({
+  viewport: { width: 390, height: 844 }, isMobile: true, hasTouch: true, colorScheme: "dark", reducedMotion: "reduce",
+});
+
+// What a user does in each system. All but the first four need a session.
+const uses = {
+  shortener: async page => {
+    await page.fill("#url", "https://example.com/a/long/address");
+    await page.click("form button");
+    await page.locator("a.short").waitFor();
+  },
+  suggest: async page => {
+    await page.fill("input[name=q]", "symp");
+    await page.getByRole("option", { name: "symphony" }).first().waitFor();
+  },
+  limiter: async page => {
+    await page.click("#click");
+    await page.getByLabel("1 of 1 clicks pass").first().waitFor();
+  },
+  kv: async page => {
+    await page.locator("#nodes .state").getByText("up").nth(4).waitFor();
+    await page.fill("#key", "greeting");
+    await page.click("#find button");
+    await page.locator("#holders p").first().waitFor();
+  },
+  notify: async page => {
+    await page.locator("header").getByText("live").waitFor();
+    await page.click("#shipped");
+    await page.locator("#app").getByText("is on its way").first().waitFor();
+  },
+  chat: async (page, text) => {
+    await page.locator(".phone").first().getByPlaceholder("Message").fill(text);
+    await page.keyboard.press("Enter");
+    await page.locator("li", { hasText: text }).locator("[data-state]:not([data-state=waiting])").first().waitFor();
+  },
+  feed: async (page, text) => {
+    await page.locator("article").first().waitFor();
+    await page.fill("#text", text);
+    await page.click("#send");
+    await page.locator("article").getByText(text).waitFor();
+  },
+  video: async page => {
+    await page.getByRole("link", { name: "Test picture" }).first().click();
+    await page.getByRole("button", { name: /^Like/ }).click();
+    await page.getByRole("button", { name: page === desktop ? "Like · 1" : "Like · 0" }).waitFor();
+  },
+  files: async (page, text) => {
+    await page.getByText("in sync").waitFor();
+    await page.setInputFiles("#picker", { name: `${text}.txt`, mimeType: "text/plain", buffer: Buffer.from(text) });
+    await page.getByRole("link", { name: `${text}.txt` }).first().waitFor();
+  },
+  gateway: page => page.locator("#upstreams").getByText("chat").first().waitFor(),
+};
+
+for (const [device, page] of Object.entries({ desktop, phone })) {
+  const shoot = name => process.env.SCREENSHOTS && page.screenshot({ path: `${process.env.SCREENSHOTS}/${device}-${name}.png` });
+  page.setDefaultTimeout(90_000);
+
+  await page.goto(`${url}#token=${token}`);
+  await page.getByRole("button", { name: "Sign out" }).waitFor();
+  // The traffic would only slow the test down.
+  const arrive = () => page.getByLabel("send traffic").uncheck();
+  await arrive();
+  await page.locator("article").nth(9).waitFor();
+  await shoot("arcade");
+
+  for (const [name, use] of Object.entries(uses)) {
+    await page.locator(`[data-id=${name}] a`).click();
+    await page.locator("#tour .primitive").first().waitFor();
+    await use(page, `Hello from the ${device}`);
+
+    assert.doesNotMatch(page.url(), /ticket/, "the ticket stays in the history");
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), page.viewportSize().width, name);
+    await page.evaluate(() => scrollTo(0, 0));
+    await shoot(name);
+
+    await page.getByRole("link", { name: "voussoir arcade" }).click();
+    await page.waitForURL(url);
+    await arrive();
+  }
+  await page.close();
+}
+
+await browser.close();
+console.log("passed");
