@@ -1,7 +1,11 @@
 // Shows an arch for each system. The arcade prints the address of this page with a token, which the browser keeps.
 const fragment = new URLSearchParams(location.hash.slice(1));
 if (fragment.has("token")) {
-  localStorage.token = fragment.get("token");
+  // Any site can link here, so a wrong token must not replace the right one.
+  const headers = { authorization: `Bearer ${fragment.get("token")}` };
+  const { ok } = await fetch("/traffic", { method: "POST", headers });
+  if (ok) localStorage.token = fragment.get("token");
+  else tell("The token of this link is wrong. Open the link that the arcade has printed.");
   history.replaceState(null, "", location.pathname);
 }
 const { token } = localStorage;
