@@ -6,6 +6,7 @@ mod fetch;
 mod flights;
 mod key;
 mod miss;
+mod quota;
 mod rules;
 mod stats;
 mod store;
@@ -20,7 +21,7 @@ use http::header::{
     AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
     LOCATION, RANGE, UPGRADE,
 };
-use http::{Method, Request, Response, StatusCode};
+use http::{Extensions, Method, Request, Response, StatusCode};
 use http_body::Body;
 use tower::util::Oneshot;
 use tower::{Layer, Service};
@@ -28,6 +29,7 @@ use voussoir_core::Clock;
 
 pub use self::body::CachedBody;
 use self::miss::Miss;
+use self::quota::CopyQuota;
 pub use self::stats::CacheLayerStats;
 use self::store::Store;
 use self::stored::Grace;
@@ -128,6 +130,7 @@ pub struct CacheLayer {
     patience: Option<Duration>,
     max_wait: Option<Duration>,
     collapses_new_urls: bool,
+    copy_quota: Option<CopyQuota>,
     clock: Clock,
 }
 
@@ -136,7 +139,8 @@ impl CacheLayer {
     ///
     /// Bodies are copied while they are sent. These copies hold up to 64 KiB each, plus `capacity` bytes for all of
     /// them together. A body that does not fit is sent without being stored. A body that is read ahead for waiting
-    /// requests counts as a second copy until its client has read it.
+    /// requests counts as a second copy until its client has read it. To give each client a share, use
+    /// [`charge_copies`](Self::charge_copies).
     pub fn new(capacity: u64) -> Self {
         Self {
             store: Arc::new(Store::new(capacity)),
@@ -144,6 +148,7 @@ impl CacheLayer {
             patience: None,
             max_wait: None,
             collapses_new_urls: false,
+            copy_quota: None,
             clock: Clock::system(),
         }
     }
@@ -205,6 +210,35 @@ impl CacheLayer {
     #[must_use]
     pub fn collapse_new_urls(self) -> Self {
         Self { collapses_new_urls: true, ..self }
+    }
+
+    /// Charges the copies of bodies to the clients that cause them, so that one client cannot take the memory for all copies.
+    ///
+    /// Before a copy grows beyond 64 KiB, `charge` gets the extensions of its request and a number of further bytes. It returns a
+    /// guard, which is dropped when the copy is stored or given up. If it returns `None`, the body is sent without being stored.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+    /// use std::sync::Arc;
+    ///
+    /// use tokio::sync::Semaphore;
+    /// use voussoir::tower::CacheLayer;
+    ///
+    /// /// The bytes that a client has left. An earlier layer adds it to each request.
+    /// #[derive(Clone)]
+    /// struct Quota(Arc<Semaphore>);
+    ///
+    /// let cache = CacheLayer::new(64 << 20).charge_copies(|request, bytes| {
+    ///     let Quota(left) = request.get::<Quota>()?.clone();
+    ///     left.try_acquire_many_owned(bytes.try_into().ok()?).ok()
+    /// });
+    /// ```
+    #[must_use]
+    pub fn charge_copies<G: Send + Sync + 'static>(
+        self,
+        charge: impl Fn(&Extensions, u64) -> Option<G> + Send + Sync + 'static,
+    ) -> Self {
+        Self { copy_quota: Some(CopyQuota::new(charge)), ..self }
     }
 
     /// Sets the clock by which responses age and requests wait. With [`Clock::wall`], they also age while the machine is suspended.
