@@ -42,7 +42,7 @@ pub(super) async fn play(
     let largest = largest::request(&scout, route).await?;
     let mut latency = Duration::ZERO;
 
-    let memory = Memory::of(deployment)?;
+    let memory = Memory::of(deployment, route.cache)?;
     // Small requests make the most work per second, and large ones hold the most memory.
     let attacks = [
         (Attack::Flood, &route.request),
@@ -63,7 +63,7 @@ pub(super) async fn play(
     let before = deployment.stored()?;
     deployment.start_nodes(&[])?;
 
-    let memory = Memory::of(deployment)?;
+    let memory = Memory::of(deployment, route.cache)?;
     let withstood = withstand(deployment, Attack::Flood, route, &largest, &memory, random);
     let outcome = withstood.await;
     let outcome =
@@ -96,7 +96,7 @@ pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) 
     });
     routes.dedup_by_key(|route| route.request.port);
 
-    let memory = Memory::of(deployment)?;
+    let memory = Memory::of(deployment, 0)?;
     let mut random = Rng::with_seed(0);
     let mut latency = Duration::ZERO;
     for route in routes {
@@ -168,23 +168,28 @@ fn slowest_median(log: Vec<Exchange>) -> Option<(Duration, String)> {
     medians.max()
 }
 
-/// The memory of each node before the attacks.
-struct Memory(Vec<u64>);
+/// The memory of each node before the attacks, and by how much it may grow.
+struct Memory {
+    before: Vec<u64>,
+    bar: u64,
+}
 
 impl Memory {
-    fn of(deployment: &Deployment<'_, impl System>) -> Result<Self> {
-        let nodes = deployment.nodes.iter();
-        nodes.map(|node| node.process().memory("VmRSS")).collect::<Result<_>>().map(Self)
+    /// `cache` is the size of a cache that only the attacked route fills.
+    fn of(deployment: &Deployment<'_, impl System>, cache: u64) -> Result<Self> {
+        let before = deployment.nodes.iter().map(|node| node.process().memory("VmRSS"));
+        let bar = MEMORY + deployment.description.caches + cache;
+        Ok(Self { before: before.collect::<Result<_>>()?, bar })
     }
 
     /// Returns by how much the peak of a node exceeds it, or an error if that is too much.
     fn growth(&self, deployment: &Deployment<'_, impl System>) -> Result<u64> {
         let mut growth = 0;
-        for (node, before) in deployment.nodes.iter().zip(&self.0) {
+        for (node, before) in deployment.nodes.iter().zip(&self.before) {
             growth = growth.max(node.process().memory("VmHWM")?.saturating_sub(*before));
         }
 
-        let bar = MEMORY + deployment.description.caches;
+        let bar = self.bar;
         ensure!(growth < bar, "memory grew by {growth} bytes: expected less than {bar}");
         Ok(growth)
     }

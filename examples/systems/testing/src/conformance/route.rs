@@ -23,6 +23,7 @@ pub struct Route {
     /// The path as the system reports it.
     pub(super) path: String,
     pub(super) quota: Option<u64>,
+    pub(super) cache: u64,
     pub(super) is_unlimited: bool,
     status: Option<u16>,
 }
@@ -67,6 +68,13 @@ impl Route {
         self
     }
 
+    /// Sets the size in bytes of a cache that only this route fills, in addition to the
+    /// [system's caches](super::Description::caches).
+    pub fn cache(mut self, bytes: u64) -> Self {
+        self.cache = bytes;
+        self
+    }
+
     /// Says that the route opts out of the rate limit. The suite still floods it.
     pub fn unlimited(mut self) -> Self {
         self.is_unlimited = true;
@@ -75,7 +83,7 @@ impl Route {
 
     fn new(access: Access, request: Request) -> Self {
         let path = request.target.split('?').next().unwrap_or_default().to_owned();
-        Self { access, request, path, quota: None, is_unlimited: false, status: None }
+        Self { access, request, path, quota: None, cache: 0, is_unlimited: false, status: None }
     }
 
     pub(super) fn is_success(&self, status: u16) -> bool {

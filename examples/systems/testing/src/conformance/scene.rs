@@ -13,7 +13,7 @@ use fastrand::Rng;
 use super::background::runtime;
 use super::deployment::{Deployment, Layout};
 use super::recovery::{Fault, Outage};
-use super::request::Protocol;
+use super::request::{LISTEN, Protocol};
 use super::route::Route;
 use super::server::Server;
 use super::system::{Dependency, Description, System};
@@ -100,7 +100,7 @@ fn all(description: &Description) -> Vec<Scene> {
     let mut attacked = description.routes.clone();
     if description.has_http2 {
         for mut route in description.routes.clone() {
-            if route.request.protocol == Protocol::Http1 {
+            if route.request.protocol == Protocol::Http1 && route.request.port == LISTEN {
                 route.request.protocol = Protocol::Http2;
                 attacked.push(route);
             }

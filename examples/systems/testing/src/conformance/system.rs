@@ -171,7 +171,7 @@ impl Description {
         self
     }
 
-    /// Says that the HTTP routes also speak HTTP/2 without TLS, so that the suite attacks them with both versions.
+    /// Says that the HTTP routes of the main port also speak HTTP/2 without TLS, so that the suite attacks them with both versions.
     pub fn http2(mut self) -> Self {
         self.has_http2 = true;
         self
