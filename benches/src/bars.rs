@@ -23,7 +23,7 @@ use Bar::{Figure, Near, NoGoal, Times};
 const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
     ("tasks", "whole service, outgoing calls",  Times(1.0)),
-    ("tasks", "gateway and nginx",              Times(0.7)),
+    ("tasks", "gateway and nginx",              Times(0.8)),
     ("tasks", "gateway and Pingora",            Times(1.3)),
     ("tasks", "gateway and *",                  NoGoal),
     ("tasks", "limited request *",              Times(1.2)),
@@ -151,6 +151,6 @@ mod tests {
     fn a_rate_that_is_too_low_or_missing_misses_its_bar() {
         let gateway =
             |ours| is_met("tasks", "gateway and nginx", Unit::RequestsPerCpuSecond, ours, 100.0);
-        assert_eq!([71.0, 69.0, f64::NAN].map(gateway), [true, false, false]);
+        assert_eq!([81.0, 79.0, f64::NAN].map(gateway), [true, false, false]);
     }
 }

@@ -26,7 +26,7 @@ use self::response_body::{Content, ResponseBody};
 use self::response_transform::ResponseTransform;
 use self::state::State;
 use crate::auth;
-use crate::body::budget::{Account, Charge, Resource};
+use crate::body::budget::{Account, Charge, Priority, Resource};
 use crate::body::read_ahead::{Overflow, is_stream};
 use crate::body::request::RequestBody;
 use crate::protocol::client::{ClientKey, Peer};
@@ -40,6 +40,7 @@ use crate::route::snapshot::Snapshot;
 use crate::route::{Route, RouteBody, RouteFuture};
 use crate::telemetry::log_entry::Texts;
 use crate::transcode;
+use crate::upstream::blame;
 use crate::upstream::context::RequestContext;
 
 /// The next result that a request waits for.
@@ -67,7 +68,8 @@ pub(crate) fn answer(
         (address != peer.address).then(|| state.budget.account(snapshot.addresses.key(address)));
     let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
     let admitted = slot.begin_request(account, memory_costs::request(&request));
-    let mut request = RequestBody::from_client(request, snapshot.bounds.body, account);
+    let mut request =
+        RequestBody::from_client(request, snapshot.bounds.body, account, || slot.window());
     let response_memory = account.empty_charge(Resource::Memory);
 
     let number = state.request_ids.next();
@@ -83,8 +85,9 @@ pub(crate) fn answer(
     let mut buffers_responses = true;
     let download_rate = snapshot.bounds.download_rate;
     let next = admitted.and_then(|running| {
-        record.running = Some(Arc::new(running));
-        request.body_mut().reserve(|| slot.window())?;
+        let running = Arc::new(running);
+        record.running = Some(Arc::clone(&running));
+        request.body_mut().reserve()?;
         check_head(&request, snapshot.bounds.head)?;
         let is_trusted = snapshot.addresses.trusts(peer);
         let websocket = rewrite::prepare(&state.own_host, peer, is_trusted, &mut request)?;
@@ -97,6 +100,9 @@ pub(crate) fn answer(
         is_transcoded = route.config.transcode.is_some() && !is_grpc;
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
+        if route.has_http2_upstreams {
+            running.memory.add(memory_costs::UPSTREAM_STREAM, Priority::New)?;
+        }
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
         } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
@@ -224,7 +230,7 @@ fn send(
 
     let context = Arc::new(RequestContext {
         address,
-        network: network.clone(),
+        network: blame::hash(&network),
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
             None => network,

@@ -10,24 +10,26 @@ pub(crate) mod rewrite;
 pub(crate) mod router;
 pub(crate) mod snapshot;
 mod split;
+mod stack;
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::pin::Pin;
 use std::sync::Arc;
 
-use http::{Request, Response};
+use http::Request;
 use http_body::Body;
 use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
-use tower::{Service, ServiceBuilder, ServiceExt, service_fn};
+use tower::{Layer, Service, ServiceBuilder, ServiceExt, service_fn};
 use voussoir::breaker::{BreakerEvent, BreakerState, ConfigError, Policy, PolicyBuilder};
-use voussoir::tower::{Balanced, CachedBody, PolicyLayer, ReplayBody, TrackedBody};
+use voussoir::tower::{Balanced, CachedBody, PolicyLayer, ReplayBody};
 
 use self::buffering::Buffering;
 use self::cache::RouteCache;
 use self::rate_limits::RateLimits;
 use self::split::{Split, balanced, split};
+use self::stack::Stack;
+pub(crate) use self::stack::{RouteBody, RouteFuture};
 use crate::body::request::{RequestBody, discard};
 use crate::config::error::InvalidOption;
 use crate::config::{self, Config};
@@ -35,12 +37,11 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::request_metrics::RequestMetrics;
-use crate::transcode::{self, TranscodedBody, Transcoder};
+use crate::transcode::{self, Transcoder};
 use crate::upstream::Upstream;
 use crate::upstream::classifier::Classifier;
 use crate::upstream::cluster::Cluster;
 use crate::upstream::context::RequestContext;
-use crate::upstream::response_body::UpstreamBody;
 
 /// Limits the requests to mirrors at the same time. Without this, a mirror that hangs would use up all file
 /// descriptors.
@@ -54,20 +55,11 @@ pub(crate) struct Route {
     pub(crate) config: config::Route,
     pub(crate) limits: Arc<RateLimits>,
     pub(crate) metrics: Arc<RequestMetrics>,
+    pub(crate) has_http2_upstreams: bool,
     policy_config: PolicyBuilder,
     pub(crate) policy: Policy,
     stack: Stack,
 }
-
-/// The body that the layers of a route return.
-pub(crate) type RouteBody = CachedBody<TranscodedBody<TrackedBody<TrackedBody<UpstreamBody>>>>;
-
-/// The future response of an upstream, or a refusal.
-pub(crate) type RouteFuture =
-    Pin<Box<dyn Future<Output = Result<Response<RouteBody>, Problem>> + Send>>;
-
-/// The layers, without their types.
-type Stack = Box<dyn Fn(Request<RequestBody>) -> RouteFuture + Send + Sync>;
 
 impl Route {
     /// Creates a route, which takes over the state of the `old` one. `path` is its place in the file.
@@ -114,7 +106,7 @@ impl Route {
             .mirror
             .as_ref()
             .map(|name| Cluster::find(all_clusters, &format!("{path}.mirror"), name));
-        let mirror = mirror.transpose()?.map(balanced);
+        let mirror = mirror.transpose()?.map(balanced).map(Arc::new);
         let split = split(route, &clusters, path)?;
         let transcoder = route.transcode.as_ref().map(|options| {
             Transcoder::new(&format!("{path}.transcode"), options, config).map(Arc::new)
@@ -139,6 +131,10 @@ impl Route {
             config: route.clone(),
             limits,
             metrics: metrics.routes.get(&route.name),
+            has_http2_upstreams: config
+                .upstreams
+                .iter()
+                .any(|it| it.http2 && route.to.contains_key(&it.cluster)),
             policy_config,
             policy,
         })
@@ -152,7 +148,7 @@ impl Route {
     ) -> Result<RouteFuture, Problem> {
         rewrite::apply_route(&self.config, &mut request)?;
         request.extensions_mut().insert(context);
-        Ok((self.stack)(request))
+        Ok(self.stack.send(request))
     }
 
     /// Rejects a request, which still counts for the rate limit of its client.
@@ -179,20 +175,19 @@ impl fmt::Debug for Route {
     }
 }
 
-/// Creates the layers of a route. A request passes through them from the top to the bottom.
+/// Creates the layers of a route. A request passes through the rate limit, the cache, and then the others from the top to
+/// the bottom.
 fn stack(
     limits: &Arc<RateLimits>,
     buffering: Buffering,
     transcoder: Option<&Arc<Transcoder>>,
     policy: PolicyLayer,
     split: Split,
-    mirror: Option<Balanced<Upstream>>,
-    cache: RouteCache,
+    mirror: Option<Arc<Balanced<Upstream>>>,
+    cache: Option<RouteCache>,
 ) -> Stack {
     let policy = if transcoder.is_some() { transcode::repeat_like_rest(policy) } else { policy };
     let layers = ServiceBuilder::new()
-        .option_layer(limits.layer())
-        .layer(cache)
         .map_request(move |request: Request<RequestBody>| {
             if let Some(mirror) = &mirror {
                 send_copy(mirror, &request);
@@ -206,8 +201,16 @@ fn stack(
         })
         .layer(policy)
         .service(split);
-    // All these services are always ready.
-    Box::new(move |request| Box::pin(layers.clone().call(request)))
+
+    // The futures of these two are large, so a route that does not use them should not carry them.
+    let stack = match cache {
+        Some(cache) => Stack::new(cache.layer(layers)),
+        None => Stack::new(layers.map_response(|response| response.map(CachedBody::from))),
+    };
+    match limits.layer() {
+        Some(limit) => Stack::new(limit.layer(stack)),
+        None => stack,
+    }
 }
 
 /// Sends a copy of a request without a body, and ignores the response.

@@ -23,6 +23,7 @@ mod request;
 mod response;
 mod status;
 mod template;
+mod update_mask;
 mod wire;
 
 use std::sync::Arc;

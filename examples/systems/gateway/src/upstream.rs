@@ -13,6 +13,7 @@ pub(crate) mod loops;
 mod members;
 pub(crate) mod pool;
 pub(crate) mod response_body;
+mod waiting;
 
 use std::future::ready;
 use std::sync::Arc;
@@ -31,8 +32,9 @@ use self::affinity::Affinity;
 use self::attempt::RunningAttempt;
 use self::blame::Evidence;
 use self::context::RequestContext;
-use self::pool::{Body, Pool};
+use self::pool::{Body, Lane, Pool};
 use self::response_body::UpstreamBody;
+use self::waiting::Waiting;
 use crate::body::request::RequestBody;
 use crate::config::{self, Timeouts};
 use crate::protocol::problem::Problem;
@@ -51,6 +53,7 @@ struct Server {
     metrics: Arc<RequestMetrics>,
     last_check: Mutex<String>,
     evidence: Mutex<Evidence>,
+    waiting: Waiting,
     removed: CancellationToken,
 }
 
@@ -68,6 +71,7 @@ impl Upstream {
             metrics,
             last_check: Mutex::default(),
             evidence: Mutex::default(),
+            waiting: Waiting::default(),
             removed: CancellationToken::new(),
         })))
     }
@@ -132,26 +136,27 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
     }
 
     fn call(&mut self, mut request: Request<ReplayBody<RequestBody>>) -> Self::Future {
-        let Server { affinity, pool, metrics, .. } = &*self.0;
+        let affinity = &self.0.affinity;
         let context = request.extensions_mut().remove::<Arc<RequestContext>>();
         // A retry only returns to an upstream if there is no other one.
         if context.as_ref().is_some_and(|context| context.has_timed_out_at(self.id())) {
             return Box::pin(ready(Err(Problem::AlreadyTimedOut)));
         }
         let cookie = affinity.as_ref().and_then(|it| it.new_cookie(self.id(), request.headers()));
-        let mut attempt = RunningAttempt::start(Arc::clone(metrics), context);
-        let pool = Arc::clone(pool);
-        let metrics = Arc::clone(metrics);
+        let mut attempt = RunningAttempt::start(self.clone(), context);
+        let server = Arc::clone(&self.0);
 
         Box::pin(async move {
-            let result = pool.send(request.map(Body::Left), true, &mut attempt.is_stale).await;
+            let lane = Lane::for_client(attempt.of_client);
+            let request = request.map(Body::Left);
+            let result = server.pool.send(request, lane, true, &mut attempt.is_stale).await;
             match result {
                 Ok((mut response, connection)) => {
                     attempt.finish(Ok(response.status()));
                     if let Some(cookie) = cookie {
                         response.headers_mut().append(SET_COOKIE, cookie);
                     }
-                    Ok(UpstreamBody::of(response, connection, metrics))
+                    Ok(UpstreamBody::of(response, connection, Arc::clone(&server.metrics)))
                 }
                 Err(failure) => {
                     let problem = failure.problem;

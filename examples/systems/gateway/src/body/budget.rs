@@ -14,10 +14,14 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
+use tokio::sync::Semaphore;
 
 use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
+
+/// The number of threads that may wait for the disk for one client.
+const DISK_THREADS: usize = 4;
 
 /// The resource that a [`Charge`] counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +118,8 @@ impl Budget {
 
     fn open_account(self: &Arc<Self>, client: Option<ClientKey>) -> Account {
         let budget = Arc::clone(self);
-        Account(Arc::new(Usage { budget, client, memory: 0.into(), disk: 0.into() }))
+        let disk_threads = Arc::new(Semaphore::new(DISK_THREADS));
+        Account(Arc::new(Usage { budget, client, memory: 0.into(), disk: 0.into(), disk_threads }))
     }
 }
 
@@ -134,6 +139,7 @@ struct Usage {
     client: Option<ClientKey>,
     memory: AtomicU64,
     disk: AtomicU64,
+    disk_threads: Arc<Semaphore>,
 }
 
 /// The bound that a charge would exceed.
@@ -163,6 +169,11 @@ impl Account {
 
     pub(super) fn budget(&self) -> &Budget {
         &self.0.budget
+    }
+
+    /// Returns the client's share of the threads for temporary files.
+    pub(super) fn disk_threads(&self) -> Arc<Semaphore> {
+        Arc::clone(&self.0.disk_threads)
     }
 
     pub(super) fn used(&self, resource: Resource) -> u64 {
@@ -246,6 +257,10 @@ pub(crate) struct Charge {
 impl Charge {
     pub(crate) fn account(&self) -> &Account {
         &self.account
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Relaxed)
     }
 
     /// Adds bytes, or fails immediately. A wait would keep a server occupied until the client frees something.

@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::body::budget::{Account, Charge, Priority, Resource};
 use crate::body::min_rate::MinRate;
+use crate::body::receive_window::{BROKE_OFF, Http2Body, ReceiveWindow};
 use crate::body::spool::{BLOCK, End, SpoolReader, memory_for, spool};
 use crate::body::upload_progress::UploadProgress;
 use crate::protocol::headers;
@@ -47,25 +48,21 @@ enum Source {
 /// A body that the client is sending.
 #[derive(Debug)]
 struct Upload {
-    body: Incoming,
+    body: ClientBody,
     progress: Arc<UploadProgress>,
     received: u64,
     max_length: u64,
     memory: Arc<Charge>,
-    window: Window,
+    is_reserved: bool,
     /// Whether the client waits for `100 Continue`, which reading the body would send.
     needs_permission: bool,
 }
 
-/// The data that a client may send before the gateway asks for it.
+/// The body as hyper receives it. With HTTP/1.1, its unread data waits in the kernel.
 #[derive(Debug)]
-enum Window {
-    /// With HTTP/1.1, that data waits in the kernel.
-    None,
-    Uncharged,
-    Charged {
-        _charge: Option<Arc<Charge>>,
-    },
+enum ClientBody {
+    Http1(Incoming),
+    Http2(Http2Body),
 }
 
 /// A body that has arrived completely.
@@ -81,42 +78,45 @@ type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
 
 impl RequestBody {
     /// Takes over the body of a client's request. Puts its [`UploadProgress`] into the extensions of the request.
+    /// `window` returns the receive window of an HTTP/2 connection.
     pub(crate) fn from_client(
         request: Request<Incoming>,
         max_length: u64,
         account: &Account,
+        window: impl FnOnce() -> Arc<ReceiveWindow>,
     ) -> Request<Self> {
         if request.body().is_end_stream() {
             return request.map(|_| Self::default());
         }
 
         let (mut parts, body) = request.into_parts();
+        let body = match parts.version {
+            Version::HTTP_2 => ClientBody::Http2(Http2Body::new(body, window(), account)),
+            _ => ClientBody::Http1(body),
+        };
         let upload = Upload {
             body,
             progress: Arc::default(),
             received: 0,
             max_length,
             memory: Arc::new(account.empty_charge(Resource::Memory)),
-            window: if parts.version == Version::HTTP_2 { Window::Uncharged } else { Window::None },
+            is_reserved: false,
             needs_permission: parts.headers.contains_key(EXPECT),
         };
         parts.extensions.insert(Arc::clone(&upload.progress));
         Request::from_parts(parts, Self(Source::Client(Box::new(upload))))
     }
 
-    /// Charges the memory for the body. `window` charges the receive window of an HTTP/2 connection.
-    pub(crate) fn reserve(
-        &mut self,
-        window: impl FnOnce() -> Result<Arc<Charge>, Problem>,
-    ) -> Result<(), Problem> {
+    /// Charges the memory for the body.
+    pub(crate) fn reserve(&mut self) -> Result<(), Problem> {
         let Source::Client(upload) = &mut self.0 else { return Ok(()) };
         let length = upload.body.size_hint();
         upload.memory.add(memory_for(length.lower()), Priority::New)?;
 
-        if matches!(upload.window, Window::Uncharged) {
-            let is_covered = length.upper().is_some_and(|length| length <= BLOCK as u64);
-            upload.window = Window::Charged { _charge: (!is_covered).then(window).transpose()? };
+        if let ClientBody::Http2(body) = &upload.body {
+            body.reserve(length.upper().is_some_and(|length| length <= BLOCK as u64))?;
         }
+        upload.is_reserved = true;
         Ok(())
     }
 
@@ -202,9 +202,8 @@ impl Upload {
         Poll::Ready(frame.map(|frame| self.accept(frame).map_err(|it| self.progress.fail(it))))
     }
 
-    fn accept(&mut self, frame: hyper::Result<Frame<Bytes>>) -> Result<Frame<Bytes>, Problem> {
-        let mut frame =
-            frame.map_err(|_| Problem::BadRequest("The body of the request broke off."))?;
+    fn accept(&mut self, frame: Result<Frame<Bytes>, Problem>) -> Result<Frame<Bytes>, Problem> {
+        let mut frame = frame?;
 
         if let Some(trailers) = frame.trailers_mut() {
             // Some servers add trailers to the headers.
@@ -224,11 +223,37 @@ impl Upload {
     fn is_worth_discarding(&self) -> bool {
         !self.body.is_end_stream()
             && !self.needs_permission
-            && !matches!(self.window, Window::Uncharged)
+            && (self.is_reserved || matches!(self.body, ClientBody::Http1(_)))
             && !matches!(
                 self.progress.problem(),
                 Some(Problem::RequestTimeout | Problem::BadRequest(_))
             )
+    }
+}
+
+impl Body for ClientBody {
+    type Data = Bytes;
+    type Error = Problem;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        match self.get_mut() {
+            Self::Http1(body) => Pin::new(body).poll_frame(cx).map_err(|_| BROKE_OFF),
+            Self::Http2(body) => Pin::new(body).poll_frame(cx),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Http1(body) => body.is_end_stream(),
+            Self::Http2(body) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Http1(body) => body.size_hint(),
+            Self::Http2(body) => body.size_hint(),
+        }
     }
 }
 

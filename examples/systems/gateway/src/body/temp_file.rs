@@ -38,7 +38,7 @@ impl TempFile {
         let directory = account.budget().directory.load_full();
         let length = account.empty_charge(Resource::Disk);
 
-        on_thread(move || {
+        on_thread(account, move || {
             let file = tempfile::tempfile_in(&*directory)?;
             length.account().budget().files.inc();
             Ok(Self(Arc::new(Shared { open: Some((file, length)), directory })))
@@ -50,7 +50,7 @@ impl TempFile {
         self.length().grow_to(offset + data.len() as u64)?;
 
         let this = self.clone();
-        on_thread(move || {
+        on_thread(self.length().account(), move || {
             // The disk may be smaller than the bounds. One client must not fill it for all others.
             let directory = &this.0.directory;
             let free = disk::free_bytes(directory)?.saturating_sub(disk::reserve_of(directory));
@@ -65,7 +65,9 @@ impl TempFile {
     pub(super) async fn read(self, offset: u64, length: usize) -> Result<Bytes, Problem> {
         // Allocated here, so that the allocator does not keep a heap of such buffers for each thread.
         let mut data = vec![0; length];
-        on_thread(move || read_at(self.file(), &mut data, offset).map(|()| data.into())).await
+        let account = self.length().account().clone();
+        on_thread(&account, move || read_at(self.file(), &mut data, offset).map(|()| data.into()))
+            .await
     }
 
     fn file(&self) -> &File {
@@ -80,21 +82,29 @@ impl TempFile {
 impl Drop for Shared {
     fn drop(&mut self) {
         // The file system frees the blocks when the file is closed, which takes long for a large one.
-        if let Ok(runtime) = Handle::try_current() {
-            let open = self.open.take();
+        if let Ok(runtime) = Handle::try_current()
+            && let Some((file, length)) = self.open.take()
+        {
             runtime.spawn(async {
-                let thread = THREADS.acquire().await;
-                spawn_blocking(move || drop((open, thread)));
+                let thread = wait_for_thread(length.account()).await;
+                spawn_blocking(move || drop((file, length, thread)));
             });
         }
     }
 }
 
+/// Returns the permits for a thread. A client first waits for its own share, so that its flood queues in front of nobody else.
+async fn wait_for_thread(account: &Account) -> impl Send + use<> {
+    let share = account.disk_threads().acquire_owned().await;
+    (share, THREADS.acquire().await)
+}
+
 async fn on_thread<T: Send + 'static>(
+    account: &Account,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> Result<T, Problem> {
     let done = timeout(DISK_TIMEOUT, async {
-        let thread = THREADS.acquire().await;
+        let thread = wait_for_thread(account).await;
         spawn_blocking(move || {
             let _thread = thread;
             work()

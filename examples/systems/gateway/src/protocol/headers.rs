@@ -107,11 +107,16 @@ pub(crate) fn remove_hop_by_hop(
     headers: &mut HeaderMap,
     is_unwanted: impl Fn(&HeaderName) -> bool,
 ) {
-    // Most connections only say that they stay open.
+    let must_go = |name: &HeaderName| HOP_BY_HOP.contains(name) || is_unwanted(name);
+    if !headers.keys().any(must_go) {
+        return;
+    }
+
+    // Most other connections only say that they stay open.
     if headers.get_all(CONNECTION).iter().eq(["keep-alive"]) {
         headers.remove(CONNECTION);
     }
-    let found = headers.keys().filter(|name| HOP_BY_HOP.contains(name) || is_unwanted(name));
+    let found = headers.keys().filter(|name| must_go(name));
     let mut found: Vec<HeaderName> = found.cloned().collect();
     if found.is_empty() {
         return;
@@ -151,22 +156,24 @@ pub(crate) fn add_websocket(headers: &mut HeaderMap) {
 /// Tells the upstream where a request came from.
 ///
 /// Completes the headers of a trusted proxy. Those of others must have been removed.
-pub(crate) fn add_forwarded(headers: &mut HeaderMap, peer: &Peer) {
+pub(crate) fn add_forwarded(headers: &mut HeaderMap, peer: &Peer, is_trusted: bool) {
     append(headers, FORWARDED_FOR, &peer.text);
     headers.entry(FORWARDED_PROTO).or_insert(HeaderValue::from_static(peer.scheme));
-    if headers.contains_key(FORWARDED) {
+    if is_trusted && headers.contains_key(FORWARDED) {
         append(headers, FORWARDED, &forwarded_element(peer));
     }
 }
 
-/// Adds the gateway to `Via`. `received` is the version of the message.
-pub(crate) fn add_via(headers: &mut HeaderMap, received: Version) {
+/// Adds the gateway to `Via`, and returns whether it is the first proxy there. `received` is the version of the message.
+pub(crate) fn add_via(headers: &mut HeaderMap, received: Version) -> bool {
     let via = match received {
         Version::HTTP_10 => "1.0 voussoir",
         Version::HTTP_2 => "2.0 voussoir",
         _ => "1.1 voussoir",
     };
+    let before = headers.keys_len();
     append(headers, VIA, &HeaderValue::from_static(via));
+    headers.keys_len() > before
 }
 
 /// Sets `Host` to the host of the request target, if the target contains one (RFC 9112 §3.2.2).

@@ -10,6 +10,7 @@ use futures_util::future::AbortHandle;
 use parking_lot::Mutex;
 
 use crate::body::budget::{Account, Charge, Priority, Resource};
+use crate::body::receive_window::ReceiveWindow;
 use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
@@ -55,7 +56,7 @@ pub(crate) struct Slot {
     /// The memory of the requests that have ended while the connection was blocked. Their responses wait in hyper.
     backlog: Charge,
     /// With HTTP/2, the running uploads share one receive window.
-    window: Mutex<Weak<Charge>>,
+    window: Mutex<Weak<ReceiveWindow>>,
     is_over_budget: AtomicBool,
     /// The requests that have ended, except that HTTP/2 has not sent their last frames.
     ended_requests: AtomicUsize,
@@ -212,16 +213,22 @@ impl Slot {
         fits
     }
 
-    /// Returns the charge for the receive window of an HTTP/2 connection.
-    pub(crate) fn window(&self) -> Result<Arc<Charge>, Problem> {
-        if let Some(window) = self.window.lock().upgrade() {
-            return Ok(window);
-        }
+    /// Returns the receive window of an HTTP/2 connection.
+    pub(crate) fn window(&self) -> Arc<ReceiveWindow> {
+        let mut current = self.window.lock();
+        current.upgrade().unwrap_or_else(|| {
+            let window = Arc::new(ReceiveWindow::new(self.account()));
+            *current = Arc::downgrade(&window);
+            window
+        })
+    }
 
-        let window = Arc::new(self.account().empty_charge(Resource::Memory));
-        window.add(memory_costs::HTTP2_WINDOW.into(), Priority::New)?;
-        *self.window.lock() = Arc::downgrade(&window);
-        Ok(window)
+    /// Notes bytes from the socket.
+    pub(crate) fn note_read(&self, bytes: usize) {
+        let window = self.window.lock().upgrade();
+        if let Some(window) = window {
+            window.note_read(bytes as u64);
+        }
     }
 
     /// Notes that the socket accepts no more data.

@@ -9,6 +9,7 @@ use http_body::Body;
 
 use crate::body::spool::memory_for;
 use crate::protocol::headers;
+use crate::protocol::socket::BUFFER;
 
 /// A connection: its task, its write buffer, and a read buffer of the initial size.
 pub(crate) const CONNECTION: u64 = 16 << 10;
@@ -19,8 +20,8 @@ pub(crate) const TLS: u64 = 64 << 10;
 /// What HTTP/2 adds to a connection: the table of its streams, which never shrinks, and one incomplete set of headers.
 pub(crate) const HTTP2: u64 = 224 << 10;
 
-/// The data that a client may send over an HTTP/2 connection before the gateway asks for it.
-pub(crate) const HTTP2_WINDOW: u32 = 512 << 10;
+/// The receive window of a request to an upstream with HTTP/2, which the upstream can fill before anybody asks for it.
+pub(super) const UPSTREAM_STREAM: u64 = BUFFER as u64;
 
 /// The response to a request that was not admitted.
 pub(super) const REJECTION: u64 = 4 << 10;

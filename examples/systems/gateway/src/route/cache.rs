@@ -11,6 +11,7 @@ use tower::{Layer, Service};
 use voussoir::tower::{CacheLayer, CachedBody, Layered};
 
 use crate::config::Route;
+use crate::upstream::context::RequestContext;
 
 /// The memory for the responses of each route, in bytes.
 const CAPACITY: u64 = 64 << 20;
@@ -20,9 +21,9 @@ const CAPACITY: u64 = 64 << 20;
 const CREDENTIALS: [&str; 8] =
     ["auth", "cookie", "jwt", "key", "password", "secret", "session", "token"];
 
-/// The layer that stores the responses of a route, if the route has a cache.
+/// The layer that stores the responses of a route.
 #[derive(Clone)]
-pub(crate) struct RouteCache(Option<Arc<Shared>>);
+pub(crate) struct RouteCache(Arc<Shared>);
 
 struct Shared {
     layer: CacheLayer,
@@ -31,11 +32,16 @@ struct Shared {
 }
 
 impl RouteCache {
-    pub(crate) fn new(route: &Route) -> Self {
-        Self(route.cache.then(|| {
-            let layer = CacheLayer::new(CAPACITY).collapse_new_urls();
-            Arc::new(Shared { layer, own_headers: route.request_headers.keys().cloned().collect() })
-        }))
+    /// Returns the cache of a route, if it has one.
+    pub(crate) fn new(route: &Route) -> Option<Self> {
+        route.cache.then(|| {
+            let layer =
+                CacheLayer::new(CAPACITY).collapse_new_urls().charge_copies(|request, bytes| {
+                    request.get::<Arc<RequestContext>>()?.account.charge_optional(bytes)
+                });
+            let own_headers = route.request_headers.keys().cloned().collect();
+            Self(Arc::new(Shared { layer, own_headers }))
+        })
     }
 }
 
@@ -52,13 +58,13 @@ impl<S> Layer<S> for RouteCache {
     type Service = Cached<S>;
 
     fn layer(&self, inner: S) -> Cached<S> {
-        Cached { cache: self.0.clone(), inner }
+        Cached { cache: Arc::clone(&self.0), inner }
     }
 }
 
 #[derive(Clone)]
 pub(crate) struct Cached<S> {
-    cache: Option<Arc<Shared>>,
+    cache: Arc<Shared>,
     inner: S,
 }
 
@@ -81,13 +87,12 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
-        match &self.cache {
-            Some(cache) if !cache.is_personal_read(&request) => {
-                Either::Left(cache.layer.layer(self.inner.clone()).call(request))
-            }
-            _ => Either::Right(
+        if self.cache.is_personal_read(&request) {
+            Either::Right(
                 self.inner.call(request).map_ok(|response| response.map(CachedBody::from)),
-            ),
+            )
+        } else {
+            Either::Left(self.cache.layer.layer(self.inner.clone()).call(request))
         }
     }
 }

@@ -42,9 +42,11 @@ pub(crate) fn prepare(
     headers::remove_hop_by_hop(headers, |name| headers::is_forged(name.as_str(), is_trusted));
     headers::join_cookies(headers);
     headers::set_host(headers, target.as_ref(), version, own_host).map_err(Problem::BadRequest)?;
-    headers::add_forwarded(headers, peer);
-    headers::add_via(headers, version);
-    loops::check_request(headers)?;
+    headers::add_forwarded(headers, peer, is_trusted);
+    let is_first_proxy = headers::add_via(headers, version);
+    if !is_first_proxy {
+        loops::check_request(headers)?;
+    }
     if is_websocket {
         headers::add_websocket(headers);
     }

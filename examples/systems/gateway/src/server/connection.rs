@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{AbortHandle, Abortable, FutureExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use http::{Request, Response, Version};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -21,6 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
 use crate::body::budget::Resource;
+use crate::body::receive_window;
 use crate::config::Timeouts;
 use crate::protocol::client::Peer;
 use crate::protocol::problem::Problem;
@@ -152,7 +154,7 @@ impl Inbound {
         let result = tokio::select! {
             biased;
             result = self.drive(connection, finish, pending()) => result,
-            () = self.slot.idle_for(self.state.timeouts.request_head) => return,
+            () = when_woken(self.slot.idle_for(self.state.timeouts.request_head)) => return,
         };
         if let Err(error) = result
             && error.is_parse()
@@ -178,8 +180,8 @@ impl Inbound {
             )
             .max_concurrent_streams(STREAMS)
             .max_local_error_reset_streams(2 * STREAMS as usize)
-            .initial_connection_window_size(memory_costs::HTTP2_WINDOW)
-            .initial_stream_window_size(memory_costs::HTTP2_WINDOW / 2)
+            .initial_connection_window_size(receive_window::SIZE)
+            .initial_stream_window_size(receive_window::SIZE / 2)
             .max_send_buf_size(BUFFER as usize)
             // Closes connections whose client has vanished.
             .keep_alive_interval(request_head)
@@ -211,12 +213,10 @@ impl Inbound {
         idle: impl Future<Output = ()>,
     ) -> hyper::Result<()> {
         let (mut connection, shutdown) = (pin!(connection), &self.state.shutdown);
-        // Each poll locks the token, so all connections would compete for a shared one.
-        let draining = shutdown.draining.child_token();
         tokio::select! {
             biased;
             result = &mut connection => return result,
-            () = draining.cancelled() => {}
+            () = when_woken(shutdown.draining.cancelled()) => {}
             () = idle => {}
         }
         finish(connection.as_mut());
@@ -237,4 +237,9 @@ impl Inbound {
         record.note_head(&Response::new(()), Some(problem));
         (record.entry.reason, record.entry.end) = (Some(reason), End::Complete);
     }
+}
+
+/// Polls a future only if its own waker was called. Otherwise, each request would poll it twice, with a lock.
+async fn when_woken(future: impl Future<Output = ()>) {
+    FuturesUnordered::from_iter([future]).next().await;
 }

@@ -3,7 +3,7 @@
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use socket2::SockRef;
@@ -13,7 +13,7 @@ use tokio_util::either::Either;
 use crate::protocol::tls::Stream;
 use crate::proxy::connection_limits::Slot;
 
-/// A stream that tells its [`Slot`] how large hyper's read buffer is, and whether responses are piling up.
+/// A stream that tells its [`Slot`] how large hyper's read buffer is, how much has arrived, and whether responses are piling up.
 pub(super) struct Metered {
     stream: Stream,
     slot: Arc<Slot>,
@@ -67,7 +67,11 @@ impl AsyncRead for Metered {
                 return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
             }
         }
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        self.slot.note_read(buffer.filled().len() - before);
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -126,10 +126,11 @@ impl Serialize for Texts {
 
 /// Returns the milliseconds, with three decimal places.
 pub(crate) fn millis(time: Duration) -> f64 {
-    (time.as_secs_f64() * 1e6).round() / 1e3
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX) as f64 / 1e3
 }
 
 /// Returns the seconds since 1970, with three decimal places.
 pub(crate) fn unix_time() -> f64 {
-    millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()).round() / 1e3
+    let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX) as f64 / 1e3
 }

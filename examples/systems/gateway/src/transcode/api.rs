@@ -36,7 +36,7 @@ pub(super) struct Binding {
     /// The path of the gRPC call.
     pub(super) target: Uri,
     /// `None` for all methods.
-    method: Option<Method>,
+    pub(super) method: Option<Method>,
     template: Template,
     /// The fields of the template's variables.
     pub(super) variables: Vec<FieldPath>,

@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
+use http::Method;
 use percent_encoding::percent_decode_str;
 use prost_reflect::{DynamicMessage, MessageDescriptor, Value};
 
 use super::api::{Binding, Part};
 use super::fields::FieldPath;
 use super::json::{self, InvalidField};
-use super::raw_body;
+use super::{raw_body, update_mask};
 use crate::config::Transcode;
 
 /// Each nested message is a tree, even if its JSON has only three bytes.
@@ -57,6 +58,12 @@ impl Input {
     ) -> Result<DynamicMessage, InvalidField> {
         let mut message = self.read_body(binding, options)?;
         self.read_query(binding, options, &mut message)?;
+        if binding.method == Some(Method::PATCH)
+            && let Some(part @ Part::Field(field)) = &binding.body
+            && !part.is_raw(&binding.rpc.input())
+        {
+            update_mask::fill(&mut message, field, &self.body);
+        }
 
         // The path comes last and wins, because the route has checked the client's rights for that path.
         for (field, value) in binding.variables.iter().zip(&self.values) {

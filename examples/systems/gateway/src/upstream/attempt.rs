@@ -7,27 +7,28 @@ use http::StatusCode;
 
 use crate::protocol::attempt_error::AttemptError;
 use crate::telemetry::log_entry::{Attempt, millis};
-use crate::telemetry::request_metrics::RequestMetrics;
+use crate::upstream::Upstream;
 use crate::upstream::context::RequestContext;
 
 /// An attempt that counts in the metrics of its upstream and in the log when it is dropped.
 #[derive(Debug)]
 pub(crate) struct RunningAttempt {
     result: Option<Result<StatusCode, AttemptError>>,
-    metrics: Arc<RequestMetrics>,
+    upstream: Upstream,
     /// Mirrored requests have none.
     context: Option<Arc<RequestContext>>,
     started: Instant,
+    /// How many requests of its client were waiting for the upstream at its start, including itself.
+    pub(crate) of_client: u32,
     /// Whether a stale connection can explain why there is no response.
     pub(crate) is_stale: bool,
 }
 
 impl RunningAttempt {
-    pub(crate) fn start(
-        metrics: Arc<RequestMetrics>,
-        context: Option<Arc<RequestContext>>,
-    ) -> Self {
-        Self { result: None, metrics, context, started: Instant::now(), is_stale: false }
+    pub(crate) fn start(upstream: Upstream, context: Option<Arc<RequestContext>>) -> Self {
+        let of_client = context.as_ref().map_or(0, |context| upstream.0.waiting.add(context));
+        let started = Instant::now();
+        Self { result: None, upstream, context, started, of_client, is_stale: false }
     }
 
     pub(crate) fn finish(mut self, result: Result<StatusCode, AttemptError>) {
@@ -37,7 +38,7 @@ impl RunningAttempt {
 
 impl Drop for RunningAttempt {
     fn drop(&mut self) {
-        let (metrics, time) = (&self.metrics, self.started.elapsed());
+        let (metrics, time) = (&self.upstream.0.metrics, self.started.elapsed());
         let (status, problem, error) = match self.result.take() {
             Some(Ok(status)) => {
                 let error = status.is_server_error().then(|| format!("status {}", status.as_u16()));
@@ -53,6 +54,8 @@ impl Drop for RunningAttempt {
             }
         }
         if let Some(context) = &self.context {
+            self.upstream.0.waiting.remove(context);
+
             let (upstream, ms) = (Arc::clone(&metrics.name), millis(time));
             let mut attempts = context.attempts.lock();
             // The list is kept for a while, and rarely gets a second element.

@@ -10,15 +10,16 @@
 //! | no response on a stale connection | never |
 //! | any other, if the last failure at this upstream was another client's | yes, unless only these two fail and a third succeeds |
 //! | any other, while another client has had a success here | no |
-//! | any other, of the only client of this upstream | if an equal upstream shows that its requests can succeed |
+//! | any other, of the only client that the cluster has had for an hour | if an equal upstream shows that its requests can succeed |
 //!
 //! The last row serves a gateway whose requests all come from one proxy. It needs an equal upstream in service, so one
 //! client never moves traffic to another priority, zone, or cluster.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use foldhash::quality::FixedState;
 use http::request::Parts;
 use voussoir::Outcome;
 
@@ -29,6 +30,10 @@ use crate::protocol::problem::Problem;
 
 /// How long the result of one client is evidence about the failures of another.
 const MEMORY: Duration = Duration::from_secs(10);
+
+/// How long a cluster that has had two clients is not taken for one behind a proxy. After a shorter time, a client would
+/// only have to wait for a quiet moment.
+const MEMORY_OF_CLIENTS: Duration = Duration::from_hours(1);
 
 /// The number of successful requests that an upstream remembers.
 const REMEMBERED_REQUESTS: usize = 32;
@@ -77,19 +82,62 @@ impl Attempt {
             _ => {}
         }
 
-        let verdict =
-            self.upstream.0.evidence.lock().note_failure(self.fingerprint, Instant::now());
+        let now = Instant::now();
+        let verdict = self.upstream.0.evidence.lock().note_failure(self.fingerprint, now);
         match verdict {
             Verdict::FailsForOthers => true,
             Verdict::WorksForOthers => false,
             Verdict::OnlyClient { has_many_paths } => {
-                self.cluster.equals_in_service(&self.upstream).iter().any(|equal| {
+                let equals = self.cluster.equals_in_service(&self.upstream);
+                let has_other_client = |upstream: &Upstream| {
+                    upstream.0.evidence.lock().has_other_client(self.fingerprint, now)
+                };
+                let shows_success = |equal: &Upstream| {
                     let equal = equal.0.evidence.lock();
                     equal.has_served(self.fingerprint) || (has_many_paths && equal.is_working())
-                })
+                };
+
+                !equals.iter().chain([&self.upstream]).any(has_other_client)
+                    && equals.iter().any(shows_success)
             }
         }
     }
+}
+
+/// Returns whether one client can be the reason why a health check has timed out: its slow requests occupy all workers.
+///
+/// A server that hangs looks the same at first. So the excuse ends if the server has neither passed a check nor answered
+/// a request for `timeouts.response`.
+pub(super) fn one_client_explains_timeout(
+    cluster: &Cluster,
+    upstream: &Upstream,
+    last_passed_check: Instant,
+) -> bool {
+    let now = Instant::now();
+    let Evidence { successes, failures, .. } = *upstream.0.evidence.lock();
+
+    let last_success = successes.last().map(|(_, time)| time);
+    let last_answer = last_success.map_or(last_passed_check, |it| it.max(last_passed_check));
+    if now.saturating_duration_since(last_answer) >= cluster.options.timeouts.response {
+        return false;
+    }
+
+    // Like the last row of the table.
+    let equals = cluster.equals_in_service(upstream);
+    let has_two_clients = |it: &Upstream| it.0.evidence.lock().has_two_clients(now);
+    if !equals.is_empty() && !equals.iter().chain([upstream]).any(has_two_clients) {
+        return false;
+    }
+
+    // A server continues to work on requests that their client has canceled.
+    let has_canceled = |(request, time)| {
+        is_within(MEMORY, time, now) && !failures.has_witness(&[request], MEMORY, now)
+    };
+    upstream.0.waiting.has_majority().unwrap_or_else(|| failures.last().is_some_and(has_canceled))
+}
+
+pub(crate) fn hash(value: impl Hash) -> u64 {
+    FixedState::default().hash_one(value)
 }
 
 fn is_unreachable(problem: Problem) -> bool {
@@ -111,18 +159,9 @@ struct Fingerprint {
 
 impl Fingerprint {
     fn of(context: &RequestContext, request: &Parts) -> Self {
-        let mut hasher = DefaultHasher::new();
-        context.network.hash(&mut hasher);
-        let network = hasher.finish();
-
-        let mut hasher = DefaultHasher::new();
-        context.client.hash(&mut hasher);
-        let client = hasher.finish();
-        (&request.method, request.uri.path()).hash(&mut hasher);
-        let path = hasher.finish();
-        request.uri.query().hash(&mut hasher);
-
-        Self { network, client, path, request: hasher.finish() }
+        let client = hash(&context.client);
+        let path = hash((client, &request.method, request.uri.path()));
+        Self { network: context.network, client, path, request: hash((path, request.uri.query())) }
     }
 
     /// One network with several keys is one client, and so is one key at several addresses.
@@ -162,16 +201,16 @@ impl Latest {
         self.0[0]
     }
 
-    /// Returns whether there is a recent result of a client that has sent none of these requests.
-    fn has_witness(&self, requests: &[Fingerprint], now: Instant) -> bool {
+    /// Returns whether there is a result within `age` of a client that has sent none of these requests.
+    fn has_witness(&self, requests: &[Fingerprint], age: Duration, now: Instant) -> bool {
         self.0.iter().flatten().any(|(other, time)| {
-            is_recent(*time, now) && requests.iter().all(|it| it.has_other_client(*other))
+            is_within(age, *time, now) && requests.iter().all(|it| it.has_other_client(*other))
         })
     }
 }
 
-fn is_recent(time: Instant, now: Instant) -> bool {
-    now.saturating_duration_since(time) < MEMORY
+fn is_within(age: Duration, time: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(time) < age
 }
 
 /// What other clients say about a failure.
@@ -202,18 +241,26 @@ impl Evidence {
 
         if let Some((other, time)) = previous
             && other.has_other_client(request)
-            && is_recent(time, now)
+            && is_within(MEMORY, time, now)
         {
             // Two clients can be one host with IPv4 and IPv6, or two users on the same broken page.
             let both = [request, other];
-            let concerns_only_them =
-                self.successes.has_witness(&both, now) && !earlier_failures.has_witness(&both, now);
+            let concerns_only_them = self.successes.has_witness(&both, MEMORY, now)
+                && !earlier_failures.has_witness(&both, MEMORY, now);
             if concerns_only_them { Verdict::WorksForOthers } else { Verdict::FailsForOthers }
-        } else if self.successes.has_witness(&[request], now) {
+        } else if self.successes.has_witness(&[request], MEMORY, now) {
             Verdict::WorksForOthers
         } else {
             Verdict::OnlyClient { has_many_paths: self.failed_paths >= MANY_PATHS }
         }
+    }
+
+    fn has_other_client(&self, request: Fingerprint, now: Instant) -> bool {
+        self.successes.has_witness(&[request], MEMORY_OF_CLIENTS, now)
+    }
+
+    fn has_two_clients(&self, now: Instant) -> bool {
+        self.successes.last().is_some_and(|(request, _)| self.has_other_client(request, now))
     }
 
     /// Returns whether the latest result is a success.

@@ -40,7 +40,7 @@ pub(crate) struct Options {
     pub(crate) balance: Balance,
     pub(crate) health: config::Health,
     ejection: EjectionPolicy,
-    timeouts: Timeouts,
+    pub(super) timeouts: Timeouts,
 }
 
 impl Cluster {

@@ -16,8 +16,8 @@ use crate::telemetry::log_entry::Attempt;
 pub(crate) struct RequestContext {
     /// The address of the client.
     pub(crate) address: IpAddr,
-    /// The address, or its network if it is one of IPv6.
-    pub(crate) network: ClientKey,
+    /// The hash of the address, or of its network if it is one of IPv6.
+    pub(crate) network: u64,
     /// The client whose limit counts.
     pub(crate) client: ClientKey,
     /// The memory and disk space of the address.

@@ -1,6 +1,7 @@
 //! Health checks: requests to each upstream at regular intervals.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use common::{Error, Shutdown};
 use futures_util::FutureExt;
@@ -11,8 +12,8 @@ use voussoir::{Outcome, duration};
 
 use crate::config::{CheckType, Health};
 use crate::protocol::grpc;
-use crate::upstream::Upstream;
 use crate::upstream::cluster::Cluster;
+use crate::upstream::{Upstream, blame};
 
 /// The method of gRPC's health protocol, its question about the whole server, and the good answer.
 const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -32,10 +33,17 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (cluster, removed) = (Arc::downgrade(cluster), upstream.removed().clone());
     let task = removed.run_until_cancelled_owned(async move {
+        let mut last_passed = Instant::now();
         loop {
             checks.tick().await;
             let Some(cluster) = cluster.upgrade() else { return };
-            let outcome = check(&upstream, &cluster.options.health).await;
+            let outcome = check(&cluster, &upstream, last_passed).await;
+            match outcome {
+                Outcome::Ignored => continue,
+                Outcome::Success => last_passed = Instant::now(),
+                _ => {}
+            }
+
             // Fails if the upstream has just left.
             let _ = cluster.balancer.report(upstream.id(), outcome);
         }
@@ -44,7 +52,8 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
 }
 
 /// Checks an upstream once, and notes the question and the answer for operators.
-async fn check(upstream: &Upstream, config: &Health) -> Outcome {
+async fn check(cluster: &Cluster, upstream: &Upstream, last_passed: Instant) -> Outcome {
+    let config = &cluster.options.health;
     let mut is_stale = false;
     let mut answer = timeout(config.timeout, ask(upstream, config, true, &mut is_stale)).await;
     if is_stale {
@@ -52,10 +61,14 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
         answer = timeout(config.timeout, ask(upstream, config, false, &mut false)).await;
     }
 
-    let late = |_| Err(format!("no answer within {}", duration::text(config.timeout)).into());
-    let (outcome, answer) = match answer.unwrap_or_else(late) {
-        Ok(answer) => (Outcome::Success, answer),
-        Err(error) => (Outcome::Failure, error.to_string()),
+    let late = || format!("no answer within {}", duration::text(config.timeout));
+    let (outcome, answer) = match answer {
+        Ok(Ok(answer)) => (Outcome::Success, answer),
+        Ok(Err(error)) => (Outcome::Failure, error.to_string()),
+        Err(_) if blame::one_client_explains_timeout(cluster, upstream, last_passed) => {
+            (Outcome::Ignored, format!("{}, but one client keeps the server busy", late()))
+        }
+        Err(_) => (Outcome::Failure, late()),
     };
     let question = match config.kind {
         CheckType::Http => &format!("GET {}", config.path),

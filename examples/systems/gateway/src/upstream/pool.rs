@@ -32,6 +32,7 @@ pub(crate) use self::connection::Connection;
 pub(crate) use self::connector::Body;
 use self::connector::Connector;
 use self::endpoint::Endpoint;
+pub(crate) use self::http2::Lane;
 use crate::body::upload_progress::UploadProgress;
 use crate::config::{self, Timeouts};
 use crate::protocol::attempt_error::AttemptError;
@@ -69,6 +70,7 @@ impl Pool {
     pub(crate) fn send(
         &self,
         mut request: Request<Body>,
+        lane: Lane,
         mut may_reuse: bool,
         is_stale: &mut bool,
     ) -> impl Future<Output = Result<(Response<Incoming>, Connection), AttemptError>> + Send {
@@ -83,7 +85,7 @@ impl Pool {
             }
 
             loop {
-                let mut connection = self.connection(may_reuse).await?;
+                let mut connection = self.connection(lane, may_reuse).await?;
                 let copy = if connection.is_reused() { repeatable_copy(&request) } else { None };
                 let response = pin!(connection.send(request));
 
@@ -143,7 +145,7 @@ impl Pool {
         is_stale: &mut bool,
     ) -> Result<Response<Collected<Bytes>>, Error> {
         let request = request.body(Body::Right(body.into()))?;
-        let (response, connection) = self.send(request, may_reuse, is_stale).await?;
+        let (response, connection) = self.send(request, Lane::Modest, may_reuse, is_stale).await?;
         let (head, body) = response.into_parts();
         let body = Limited::new(body, MAX_FETCHED).collect().await?;
         connection.release();
@@ -157,13 +159,13 @@ impl Pool {
     }
 
     /// Returns a connection to the address whose turn it is.
-    async fn connection(&self, may_reuse: bool) -> Result<Connection, AttemptError> {
+    async fn connection(&self, lane: Lane, may_reuse: bool) -> Result<Connection, AttemptError> {
         let addresses = self.addresses();
         let endpoint = addresses.pick(&[]);
 
-        match endpoint.as_ref().filter(|_| may_reuse).and_then(Endpoint::reuse) {
+        match endpoint.as_ref().filter(|_| may_reuse).and_then(|it| it.reuse(lane)) {
             Some(connection) => Ok(connection),
-            None => Box::pin(addresses.try_each(endpoint, Endpoint::open)).await,
+            None => Box::pin(addresses.try_each(endpoint, |it| it.open(lane))).await,
         }
     }
 

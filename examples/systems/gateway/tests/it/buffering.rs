@@ -23,8 +23,9 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
+use crate::fairness;
 use crate::observe::{Process, assert_fields, metric, until_metric, why};
-use crate::support::{Body, ONLY_CALLS, Upstream, gateway, read, until};
+use crate::support::{Body, ONLY_CALLS, Upstream, full, gateway, read, until};
 
 /// The largest body that stays in memory.
 const SMALL: usize = 64 << 10;
@@ -464,4 +465,32 @@ async fn a_full_disk_fails_only_the_request_that_needs_it() {
         assert_eq!(client.begin(process.address, Case::new(300_000, 0)).await.status(), 200);
     }
     assert_eq!(server.requests(), 2);
+}
+
+#[tokio::test]
+async fn an_unread_upload_stays_intact_while_another_one_shares_its_connection() {
+    let echo = Upstream::start(|request: Request<Incoming>| async {
+        Response::new(full(request.into_body().collect().await.unwrap().to_bytes()))
+    });
+    let echo = echo.await;
+    let options = "[health]\ntype = 'off'\n\
+        [[route]]\nname = 'late'\npath = '/late'\nbuffer_requests = false\n\
+        faults = { delay_rate = 1, min_delay = '1s', max_delay = '1s' }\n[[route]]\nname = 'rest'";
+    let gateway = gateway(options, &[echo.address]).await;
+
+    // The other upload is large enough that the gateway copies the unread frames.
+    let client = fairness::http2(gateway.address()).await;
+    let upload = async |path: &str, length, frame| {
+        let mut content = vec![0; length];
+        rand::fill(&mut content[..]);
+        let frames: Vec<_> = content.chunks(frame).map(Bytes::copy_from_slice).collect();
+        let body = StreamBody::new(stream::iter(frames).map(|data| Ok(Frame::data(data))));
+
+        let request = Request::post(format!("http://a.test{path}")).body(BodyExt::boxed(body));
+        let response = client.clone().send_request(request.unwrap()).await.unwrap();
+        assert!(response.collect().await.unwrap().to_bytes() == content, "{path}");
+    };
+    tokio::join!(upload("/late", 1_000_000, 1000), upload("/", 10_000_000, 16_000));
+
+    until_metric(&gateway, "gateway_client_disk_bytes 0").await;
 }

@@ -249,7 +249,7 @@ fn proxy_routes() -> Vec<Route> {
         Route::public(Request::new("GET /plain/events").endless()).path("/plain/*"),
         Route::public(Request::websocket("/plain/socket", &["{text}"])).path("/plain/*"),
         Route::public(upload("POST /unbuffered/echo")).path("/unbuffered/*"),
-        Route::public(cached).path("/cache/*"),
+        Route::public(cached).path("/cache/*").cache(64 << 20),
         Route::public(Request::new("GET /compress/200000").header("accept-encoding", "gzip"))
             .path("/compress/*"),
         Route::public(rewritten).path("/rewrite/*"),

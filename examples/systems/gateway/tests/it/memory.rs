@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt};
 use http::Response;
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
@@ -24,8 +26,20 @@ const COMPRESS: &str = "all_routes.compress = true";
 const CACHE: &str = "all_routes.cache = true";
 const STREAM: &str = "all_routes = { buffer_requests = false, buffer_responses = false }";
 
-/// The gate plays the first three.
-const ATTACKS: [Attack; 19] = [
+const CACHES: &str = "route = [{ name = 'a', path = '/0/*', cache = true }, \
+    { name = 'b', path = '/1/*', cache = true }, { name = 'c', cache = true }]";
+const UNREAD: &str = "all_routes.faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' }";
+
+/// The gate plays the first four.
+const ATTACKS: [Attack; 21] = [
+    ("tiny frames between ignored ones", UNREAD, 0, |number| {
+        if number % 100 != 0 {
+            return Vec::new();
+        }
+        let pair = [frame(0, 0, 1, &[0; 256]), frame(0xff, 0, 0, &[0; 16_000])].concat();
+        [http2(0, |_| Vec::new()), frame(1, 4, 1, &head("POST", "/hang")), pair.repeat(1000)]
+            .concat()
+    }),
     ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
     ("unread responses", "", 0, |_| http1("GET /large", "")),
     ("incomplete uploads", "", 0, |_| upload(1_000_000)),
@@ -61,6 +75,9 @@ const ATTACKS: [Attack; 19] = [
     ("compression", COMPRESS, 0, |_| http2(0, |id| request(id, "GET", "/large", &[0x90]))),
     ("stored responses", CACHE, 0, |_| http1("GET /large", "")),
     ("new responses for the cache", CACHE, 67, |number| http1(&format!("GET /large?{number}"), "")),
+    ("stalled copies for three caches", CACHES, 0, |number| {
+        http1(&format!("GET /{}/stall?{number}", number % 3), "")
+    }),
 ];
 
 fn long(length: usize) -> String {
@@ -114,6 +131,11 @@ async fn server() -> Upstream {
                 "/hang" => pending().await,
                 "/large" => response.body(full(content)).unwrap(),
                 "/medium" => response.body(full(content.slice(..60_000))).unwrap(),
+                path if path.ends_with("/stall") => {
+                    let start = stream::iter([Ok(Frame::data(content))]);
+                    let body = StreamBody::new(start.chain(stream::pending()));
+                    response.body(BodyExt::boxed(body)).unwrap()
+                }
                 _ => text("ok"),
             }
         }
@@ -128,7 +150,11 @@ async fn connect(process: &Process, bytes: Vec<u8>) -> TcpStream {
     let mut stream = socket.connect(process.address).await.unwrap();
 
     // The gateway may close the connection, or stop reading.
-    let _ = timeout(Duration::from_millis(200), stream.write_all(&bytes)).await;
+    for part in bytes.chunks(1 << 20) {
+        let Ok(Ok(())) = timeout(Duration::from_millis(200), stream.write_all(part)).await else {
+            break;
+        };
+    }
     stream
 }
 
@@ -155,7 +181,7 @@ async fn until_steady(process: &Process) {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_client_takes_more_than_100_megabytes() {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
-    let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..3] };
+    let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..4] };
     let mut failed = Vec::new();
 
     for (name, options, cache, bytes) in attacks {

@@ -61,6 +61,8 @@ struct Server {
     /// Lets all requests fail, except for health checks.
     is_broken: AtomicBool,
     hanging: AtomicU32,
+    /// With this many hanging requests, health checks hang, too.
+    workers: AtomicU32,
     checks: AtomicU32,
     /// Holds the requests for `/together` until all have arrived, so that each needs a connection.
     together: Barrier,
@@ -83,6 +85,7 @@ impl Server {
             got_post_twice: false.into(),
             is_broken: false.into(),
             hanging: 0.into(),
+            workers: u32::MAX.into(),
             checks: 0.into(),
             together: Barrier::new(TOGETHER),
             reset: Notify::new(),
@@ -135,6 +138,9 @@ impl Server {
 
         let is_check = head.uri.path() == "/healthz";
         self.checks.fetch_add(is_check.into(), SeqCst);
+        if is_check && self.hanging.load(SeqCst) >= self.workers.load(SeqCst) {
+            pending::<()>().await;
+        }
 
         let is_broken = self.is_broken.load(SeqCst) && !is_check;
         let response = Response::builder();
@@ -371,6 +377,56 @@ async fn a_client_cannot_aim_at_a_server_that_works_for_others() {
         get(&gateway, "/").await;
     }
     assert_eq!(ejections(&gateway).await, 0);
+}
+
+#[tokio::test]
+async fn a_client_cannot_aim_at_a_server_that_has_no_recent_witness() {
+    let a = Server::start("a", false, None).await;
+    let b = Server::start("b", false, None).await;
+    let options = format!("{PATIENT}[balance]\nalgorithm = 'round_robin'\n");
+    let gateway = gateway(&options, &[a.address, b.address]).await;
+
+    // Only one server sees another client, and the other one gets all bad requests.
+    get_from(1, &gateway, "/").await;
+    if testing::is_long() {
+        tokio::time::sleep(Duration::from_secs(11)).await;
+    }
+    for _ in 0..30 {
+        send(&gateway, request("/").header("x-fail", "500").body(full("")).unwrap()).await;
+        get(&gateway, "/").await;
+    }
+    assert_eq!(ejections(&gateway).await, 0);
+}
+
+#[tokio::test]
+async fn health_checks_that_time_out_count_unless_one_client_occupies_the_workers() {
+    let a = Server::start("a", false, None).await;
+    let standby = Server::start("standby", false, None).await;
+    let options = "[health]\ninterval = '50ms'\ntimeout = '100ms'\n[timeouts]\nresponse = '10m'\n"
+        .to_owned()
+        + &standby.config(false, "priority = 1");
+    let gateway = gateway(&options, &[a.address]).await;
+    a.workers.store(2, SeqCst);
+
+    let address = gateway.address();
+    let occupy = |client| {
+        let slow = request("/").header("x-fail", "cancel").body(full("")).unwrap();
+        tokio::spawn(send_from([127, 0, 1, client], address, slow));
+    };
+    let stays_healthy = async |hanging| {
+        testing::until("the requests hang", async || a.hanging.load(SeqCst) == hanging).await;
+        let before = a.checks.load(SeqCst);
+        testing::until("more checks", async || a.checks.load(SeqCst) > before + 6).await;
+        assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
+    };
+
+    [1, 1].into_iter().for_each(occupy);
+    stays_healthy(2).await;
+    occupy(2);
+    stays_healthy(3).await;
+
+    [3, 4].into_iter().for_each(occupy);
+    until(&gateway, "a", "state", "unhealthy").await;
 }
 
 #[tokio::test]

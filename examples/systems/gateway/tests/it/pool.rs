@@ -11,12 +11,12 @@ use http::Response;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
 use crate::fairness::{http2, target};
 use crate::observe::{Process, why};
-use crate::support::{full, gateway, get, read, request, send};
+use crate::support::{full, gateway, get, read, request, send, send_from, until};
 
 /// Serves each connection with a function, which also gets its number.
 async fn server<F: Future<Output = ()> + Send + 'static>(
@@ -68,6 +68,39 @@ async fn full_connections_and_unread_responses_do_not_stop_other_requests() {
         assert!(open.iter().all(|response| response.as_ref().unwrap().status() == 200));
         let other = timeout(Duration::from_secs(30), get(&gateway, "/large")).await;
         assert_eq!(other.expect(path).body.len(), 4 << 20);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_cancels_many_requests_fails_none_of_others() {
+    for (rounds, concurrency) in [(1, 40), (40, 1)] {
+        // While this server pauses, canceled streams pile up. It closes a connection that has more than 20 of them.
+        let (resume, resumed) = watch::channel(false);
+        let server = server(move |_, stream| {
+            let mut resumed = resumed.clone();
+            async move {
+                let mut connection = h2::server::handshake(stream).await.unwrap();
+                resumed.wait_for(|has_resumed| *has_resumed).await.unwrap();
+                while let Some(Ok((_, mut respond))) = connection.accept().await {
+                    let _ = respond.send_response(Response::new(()), true);
+                }
+            }
+        });
+        let gateway = in_front_of(server.await, "response = '10m'").await;
+
+        let post = || request("/").method("POST").body(full("")).unwrap();
+        let other = tokio::spawn(send_from([127, 0, 0, 2], gateway.address(), post()));
+        until(&gateway, "a", "in_flight", 1).await;
+        for _ in 0..rounds {
+            tokio::select! {
+                _ = join_all((0..concurrency).map(|_| send(&gateway, post()))) => unreachable!("the server pauses"),
+                () = until(&gateway, "a", "in_flight", 1 + concurrency) => {}
+            }
+            until(&gateway, "a", "in_flight", 1).await;
+        }
+
+        resume.send_replace(true);
+        assert_eq!(other.await.unwrap().status(), 200, "{concurrency} at a time");
     }
 }
 

@@ -8,8 +8,8 @@ use hyper::body::Incoming;
 
 use crate::observe::until_metric;
 use crate::support::{
-    NO_PROBES, ONLY_CALLS, Upstream, closed_port, command, console, full, gateway, get, read,
-    request, send, send_from, status, text, until, upstream,
+    NO_PROBES, ONLY_CALLS, STRICT, Upstream, closed_port, command, console, full, gateway, get,
+    read, request, send, send_from, status, text, until, upstream,
 };
 
 /// An upstream that works, except for one path.
@@ -224,12 +224,15 @@ async fn stalled_uploads_eject_no_upstream() {
         text("complete")
     })
     .await;
-    let options = "[[route]]\nname = \"all\"\nbuffer_requests = false\n\
-                   [health]\ntype = \"off\"\n[timeouts]\nresponse = \"100ms\"\n";
-    let gateway = gateway(options, &[reader.address, reader.address]).await;
-    for _ in 0..16 {
+    let options =
+        format!("{STRICT}[[route]]\nbuffer_requests = false\n[timeouts]\nresponse = '100ms'\n");
+    let gateway = gateway(&options, &[reader.address]).await;
+
+    // The failures of a single client would not count in any case.
+    for client in 1..=6 {
         let stalled = StreamBody::new(futures_util::stream::pending()).boxed();
-        let response = send(&gateway, request("/").method("POST").body(stalled).unwrap()).await;
+        let upload = request("/").method("POST").body(stalled).unwrap();
+        let response = send_from([127, 0, 3, client], gateway.address(), upload).await;
         assert_eq!(response.status(), StatusCode::REQUEST_TIMEOUT);
     }
     until_metric(&gateway, "gateway_ejections_total 0").await;

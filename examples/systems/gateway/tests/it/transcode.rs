@@ -169,8 +169,21 @@ async fn a_body_is_the_whole_message_or_one_field() {
         (r#"PUT /numbers/0 {"count": 7, "name": "a"}"#, json!({ "name": "a" })),
         (
             r#"PATCH /items/a?count=1 {"name": "b", "count": 2}"#,
-            json!({ "count": 1, "child": { "name": "a", "count": 2 } }),
+            json!({ "count": 1, "child": { "name": "a", "count": 2 }, "mask": "count,name" }),
         ),
+        // The mask also names default values, and replaces lists, maps, and well-known types as a whole.
+        (
+            r#"PATCH /items/a {"isNew": false, "child": {"count": 0, "child": {}}, "tags": [], "sizes": {}, "extra": {"a": 1}}"#,
+            json!({
+                "child": { "name": "a", "child": { "child": {} }, "extra": { "a": 1.0 } },
+                "mask": "child.child,child.count,extra,isNew,sizes,tags",
+            }),
+        ),
+        (
+            r#"PATCH /items/a?mask=ratio {"count": 2}"#,
+            json!({ "child": { "name": "a", "count": 2 }, "mask": "ratio" }),
+        ),
+        ("PATCH /items/a {}", json!({ "child": { "name": "a" } })),
         (r#"POST /tags?name=a ["b", "c"]"#, json!(["b", "c"])),
         ("POST /tags", json!([])),
         ("GET /child?child.count=1&count=2", json!({ "count": 1 })),

@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use super::connection::{Connection, Sender};
 use super::connector::{Body, Connector};
-use super::http2;
+use super::http2::{self, Lane};
 use crate::protocol::attempt_error::AttemptError;
 use crate::protocol::problem::Problem;
 use crate::protocol::socket::BUFFER;
@@ -60,9 +60,9 @@ impl Endpoint {
     }
 
     /// Returns an open connection that can take a request.
-    pub(super) fn reuse(self: &Arc<Self>) -> Option<Connection> {
+    pub(super) fn reuse(self: &Arc<Self>, lane: Lane) -> Option<Connection> {
         let sender = if self.connector.speaks_http2 {
-            Sender::Http2(self.http2.reuse()?)
+            Sender::Http2(self.http2.reuse(lane)?)
         } else {
             let mut idle = self.http1.lock();
             let (sender, _) = std::iter::from_fn(|| idle.pop()).find(|(it, _)| it.is_ready())?;
@@ -72,10 +72,11 @@ impl Endpoint {
     }
 
     /// Opens a connection.
-    pub(super) async fn open(self: Arc<Self>) -> Result<Connection, AttemptError> {
+    pub(super) async fn open(self: Arc<Self>, lane: Lane) -> Result<Connection, AttemptError> {
         let sender = self.in_time(async {
             if self.connector.speaks_http2 {
-                return Ok(Sender::Http2(self.http2.open(&self.connector, self.address).await?));
+                let stream = self.http2.open(&self.connector, self.address, lane).await?;
+                return Ok(Sender::Http2(stream));
             }
             let stream = TokioIo::new(self.connector.connect(self.address).await?);
             let mut options = http1::Builder::new();

@@ -1,11 +1,15 @@
 //! Connections with HTTP/2, which many requests share. A connection gets no new requests if it is full,
 //! closing, or silent. Its running requests continue.
+//!
+//! Servers defend themselves against floods of canceled streams (rapid reset, CVE-2023-44487) by closing the connection.
+//! Here, that would fail the requests of other clients. So a connection also gets no new requests after a few cancellations,
+//! and a client that could cancel many at once gets another [`Lane`].
 
 use std::error::Error as _;
 use std::future::poll_fn;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use common::Error;
@@ -26,6 +30,24 @@ use crate::protocol::tls;
 /// The largest number of requests on one connection.
 const STREAMS: u32 = 100;
 
+/// Both the number of cancellations in a row after which a connection gets no new requests, and the number of waiting
+/// requests that a modest client may have. Their sum stays below 20, at which hyper and tonic close a connection.
+const CANCELLATIONS: u32 = 8;
+
+/// The group of connections that a request may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lane {
+    Modest,
+    Bulk,
+}
+
+impl Lane {
+    /// Returns the lane for a client with this many requests that wait for the upstream.
+    pub(crate) fn for_client(waiting: u32) -> Self {
+        if waiting <= CANCELLATIONS { Self::Modest } else { Self::Bulk }
+    }
+}
+
 /// The connections to one address.
 #[derive(Debug, Default)]
 pub(super) struct Connections {
@@ -40,7 +62,10 @@ struct Connection {
     sender: SendRequest<Body>,
     /// Shared with its task, because only this half knows the server's limit of streams.
     driver: Arc<Mutex<http2::Connection<TokioIo<tls::Stream>, Body, TokioExecutor>>>,
+    lane: Lane,
     responses: AtomicU64,
+    /// The number of streams that have ended without a response since the last response.
+    cancellations: AtomicU32,
     /// The time of the last response, or at which the connection was opened.
     last_use: Mutex<Instant>,
     is_retired: AtomicBool,
@@ -51,25 +76,28 @@ struct Connection {
 pub(super) struct Stream {
     connection: Arc<Connection>,
     earlier_responses: u64,
+    has_response: AtomicBool,
 }
 
 impl Connections {
-    pub(super) fn reuse(&self) -> Option<Stream> {
+    pub(super) fn reuse(&self, lane: Lane) -> Option<Stream> {
         let mut open = self.open.lock();
         open.retain(|it| it.sender.is_ready() && !it.is_retired.load(Relaxed));
-        open.iter().find(|it| Arc::strong_count(it) <= it.max_streams()).map(Stream::new)
+        let mut of_lane = open.iter().filter(|it| it.lane == lane);
+        of_lane.find(|it| Arc::strong_count(it) <= it.max_streams()).map(Stream::new)
     }
 
     pub(super) async fn open(
         &self,
         connector: &Connector,
         to: SocketAddr,
+        lane: Lane,
     ) -> Result<Stream, Error> {
         let _turn = self.turn.lock().await;
-        if let Some(stream) = self.reuse() {
+        if let Some(stream) = self.reuse(lane) {
             return Ok(stream);
         }
-        let connection = Arc::new(Connection::open(connector, to).await?);
+        let connection = Arc::new(Connection::open(connector, to, lane).await?);
         let stream = Stream::new(&connection);
         self.open.lock().push(connection);
         Ok(stream)
@@ -82,7 +110,7 @@ impl Connections {
 }
 
 impl Connection {
-    async fn open(connector: &Connector, to: SocketAddr) -> Result<Self, Error> {
+    async fn open(connector: &Connector, to: SocketAddr, lane: Lane) -> Result<Self, Error> {
         let socket = TokioIo::new(connector.connect(to).await?);
         let (sender, driver) = Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())
@@ -90,9 +118,9 @@ impl Connection {
             .keep_alive_timeout(connector.timeouts.response)
             .initial_max_send_streams(0)
             .max_send_buf_size(BUFFER as usize)
-            .initial_stream_window_size(2 * BUFFER)
+            .initial_stream_window_size(BUFFER)
             // With less, clients that read nothing would stop the responses of all others.
-            .initial_connection_window_size(2 * BUFFER * STREAMS * 2)
+            .initial_connection_window_size(BUFFER * STREAMS * 2)
             .handshake(socket)
             .await?;
         let driver = Arc::new(Mutex::new(driver));
@@ -101,7 +129,9 @@ impl Connection {
         let connection = Self {
             sender,
             driver,
+            lane,
             responses: 0.into(),
+            cancellations: 0.into(),
             last_use: Mutex::new(Instant::now()),
             is_retired: false.into(),
         };
@@ -123,7 +153,7 @@ impl Connection {
 impl Stream {
     fn new(connection: &Arc<Connection>) -> Self {
         let earlier_responses = connection.responses.load(Relaxed);
-        Self { connection: Arc::clone(connection), earlier_responses }
+        Self { connection: Arc::clone(connection), earlier_responses, has_response: false.into() }
     }
 
     pub(super) fn sender(&self) -> SendRequest<Body> {
@@ -131,7 +161,9 @@ impl Stream {
     }
 
     pub(super) fn note_response(&self) {
+        self.has_response.store(true, Relaxed);
         self.connection.responses.fetch_add(1, Relaxed);
+        self.connection.cancellations.store(0, Relaxed);
         *self.connection.last_use.lock() = Instant::now();
     }
 
@@ -154,6 +186,16 @@ impl Stream {
         });
         self.connection.is_retired.fetch_or(is_refused, Relaxed);
         is_refused
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        if !*self.has_response.get_mut()
+            && self.connection.cancellations.fetch_add(1, Relaxed) + 1 >= CANCELLATIONS
+        {
+            self.retire();
+        }
     }
 }
 

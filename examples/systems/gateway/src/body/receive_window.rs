@@ -1,0 +1,203 @@
+//! Bounds the memory that the unread uploads of one HTTP/2 connection keep alive.
+//!
+//! Flow control bounds only their data. But h2 queues each frame as a slice of its read buffer, so a frame of 256 bytes
+//! between other frames keeps 16 kB alive. An upload can therefore hold all that the connection has received since it was
+//! last read to its end, and that is what the client is charged for.
+//!
+//! If that gets too much, the gateway copies the frames, which frees the buffers. It does not always do so, because
+//! taking a frame also lets the client send another one, and that would be the end of backpressure.
+
+use std::mem;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
+use parking_lot::Mutex;
+
+use crate::body::budget::{Account, Charge, Priority, Resource, attach};
+use crate::protocol::problem::Problem;
+
+/// The data that a client may send over an HTTP/2 connection before the gateway asks for it.
+pub(crate) const SIZE: u32 = 512 << 10;
+
+/// The memory for a full window, with the headers of its frames.
+const FULL_WINDOW: u64 = SIZE as u64 / 8 * 9;
+
+/// The most that unread uploads may keep alive beyond that.
+const MAX_EXCESS: u64 = 4 << 20;
+
+/// The number of received bytes between two checks.
+const CHECK_INTERVAL: u64 = 32 << 10;
+
+/// A shorter frame is always copied when it is read, because the connection to a server queues frames, too.
+const SMALL_FRAME: usize = 8 << 10;
+
+pub(super) const BROKE_OFF: Problem = Problem::BadRequest("The body of the request broke off.");
+
+type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
+
+/// The running uploads of one connection. It exists as long as they do.
+#[derive(Debug)]
+pub(crate) struct ReceiveWindow {
+    /// The number of bytes that the connection has received.
+    received: AtomicU64,
+    uploads: Mutex<Vec<Weak<Mutex<Queue>>>>,
+    /// Nothing, or [`FULL_WINDOW`].
+    reserved: Charge,
+    excess: Charge,
+}
+
+impl ReceiveWindow {
+    pub(crate) fn new(account: &Account) -> Self {
+        Self {
+            received: 0.into(),
+            uploads: Mutex::default(),
+            reserved: account.empty_charge(Resource::Memory),
+            excess: account.empty_charge(Resource::Memory),
+        }
+    }
+
+    /// Notes bytes from the socket of the connection.
+    pub(crate) fn note_read(&self, bytes: u64) {
+        let before = self.received.fetch_add(bytes, Relaxed);
+        let received = before + bytes;
+        if received / CHECK_INTERVAL == before / CHECK_INTERVAL {
+            return;
+        }
+
+        let uploads: Vec<_> = self.uploads.lock().iter().filter_map(Weak::upgrade).collect();
+        let oldest = uploads.iter().map(|upload| upload.lock().emptied_at).min();
+        let held = received - oldest.unwrap_or(received);
+        let excess = held.saturating_sub(self.reserved.bytes());
+
+        self.excess.release();
+        if excess > MAX_EXCESS || self.excess.add(excess, Priority::Optional).is_err() {
+            for upload in uploads {
+                upload.lock().copy_frames(received);
+            }
+        }
+    }
+}
+
+/// The body of a request over HTTP/2.
+#[derive(Debug)]
+pub(super) struct Http2Body {
+    queue: Arc<Mutex<Queue>>,
+    window: Arc<ReceiveWindow>,
+}
+
+/// The unread parts of a body, in their order.
+#[derive(Debug)]
+struct Queue {
+    copy: Vec<u8>,
+    copy_memory: Charge,
+    /// The trailers or the error at which the copying has ended.
+    last: Option<Result<Frame<Bytes>, Problem>>,
+    rest: Option<Incoming>,
+    /// The number of bytes that the connection had received when h2 last had no frame of this body.
+    emptied_at: u64,
+    reader: Waker,
+}
+
+impl Http2Body {
+    pub(super) fn new(body: Incoming, window: Arc<ReceiveWindow>, account: &Account) -> Self {
+        let queue = Arc::new(Mutex::new(Queue {
+            copy: Vec::new(),
+            copy_memory: account.empty_charge(Resource::Memory),
+            last: None,
+            rest: Some(body),
+            emptied_at: 0,
+            reader: Waker::noop().clone(),
+        }));
+        Self { queue, window }
+    }
+
+    /// Begins to watch the body of an admitted request. Unless it `is_small`, charges the whole window.
+    pub(super) fn reserve(&self, is_small: bool) -> Result<(), Problem> {
+        let ReceiveWindow { received, uploads, reserved, .. } = &*self.window;
+        if !is_small {
+            reserved.add(FULL_WINDOW - reserved.bytes(), Priority::New)?;
+        }
+        // Nobody has counted the bytes around the frames that have already arrived.
+        self.queue.lock().copy_frames(received.load(Relaxed));
+
+        let mut uploads = uploads.lock();
+        uploads.retain(|upload| upload.strong_count() > 0);
+        uploads.push(Arc::downgrade(&self.queue));
+        Ok(())
+    }
+}
+
+impl Queue {
+    /// Takes all frames from h2. If the client has no memory for them, the body ends with an error.
+    fn copy_frames(&mut self, received: u64) {
+        // h2 keeps only the waker of the last poll.
+        let mut cx = Context::from_waker(&self.reader);
+
+        while let Some(rest) = &mut self.rest
+            && let Poll::Ready(frame) = Pin::new(rest).poll_frame(&mut cx)
+        {
+            self.last = match frame.map(|frame| frame.map(Frame::into_data)) {
+                Some(Ok(Ok(data))) => {
+                    // The capacity of a `Vec` doubles.
+                    let capacity = 2 * (self.copy.len() + data.len()) as u64;
+                    let Err(problem) = self.copy_memory.grow_to(capacity) else {
+                        self.copy.extend_from_slice(&data);
+                        continue;
+                    };
+                    Some(Err(problem))
+                }
+                Some(Ok(Err(trailers))) => Some(Ok(trailers)),
+                Some(Err(_)) => Some(Err(BROKE_OFF)),
+                None => None,
+            };
+            self.rest = None;
+            self.reader.wake_by_ref();
+        }
+        self.emptied_at = received;
+    }
+
+    fn take_copy(&mut self) -> Bytes {
+        let empty = self.copy_memory.account().empty_charge(Resource::Memory);
+        attach(mem::take(&mut self.copy).into(), mem::replace(&mut self.copy_memory, empty))
+    }
+}
+
+impl Body for Http2Body {
+    type Data = Bytes;
+    type Error = Problem;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        let mut queue = self.queue.lock();
+        if !queue.copy.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(queue.take_copy()))));
+        }
+        let Some(rest) = &mut queue.rest else { return Poll::Ready(queue.last.take()) };
+
+        let polled = Pin::new(rest).poll_frame(cx);
+        if polled.is_pending() {
+            queue.emptied_at = self.window.received.load(Relaxed);
+            queue.reader.clone_from(cx.waker());
+        }
+
+        let detach =
+            |data: Bytes| if data.len() < SMALL_FRAME { data.to_vec().into() } else { data };
+        polled.map_ok(|frame| frame.map_data(detach)).map_err(|_| BROKE_OFF)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        let Queue { copy, last, rest, .. } = &*self.queue.lock();
+        copy.is_empty() && last.is_none() && rest.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let Queue { copy, last, rest, .. } = &*self.queue.lock();
+        let later = rest.as_ref().map_or(last.is_none().then_some(0), |it| it.size_hint().exact());
+        let length = later.and_then(|later| later.checked_add(copy.len() as u64));
+        length.map(SizeHint::with_exact).unwrap_or_default()
+    }
+}

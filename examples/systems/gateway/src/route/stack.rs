@@ -1,0 +1,54 @@
+//! The layers of a route, without their types.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use tower::Service;
+use voussoir::tower::{CachedBody, TrackedBody};
+
+use crate::body::request::RequestBody;
+use crate::protocol::problem::Problem;
+use crate::transcode::TranscodedBody;
+use crate::upstream::response_body::UpstreamBody;
+
+/// The body that the layers of a route return.
+pub(crate) type RouteBody = CachedBody<TranscodedBody<TrackedBody<TrackedBody<UpstreamBody>>>>;
+
+/// The future response of an upstream, or a refusal.
+pub(crate) type RouteFuture = BoxFuture<'static, Result<Response<RouteBody>, Problem>>;
+
+/// A boxed service. Unlike that of tower, it can be called through a shared reference, and a clone allocates nothing.
+#[derive(Clone)]
+pub(super) struct Stack(Arc<dyn Fn(Request<RequestBody>) -> RouteFuture + Send + Sync>);
+
+impl Stack {
+    /// Wraps a service that is always ready.
+    pub(super) fn new<S>(service: S) -> Self
+    where
+        S: Service<Request<RequestBody>, Response = Response<RouteBody>, Error = Problem>,
+        S: Clone + Send + Sync + 'static,
+        S::Future: Send + 'static,
+    {
+        Self(Arc::new(move |request| Box::pin(service.clone().call(request))))
+    }
+
+    pub(super) fn send(&self, request: Request<RequestBody>) -> RouteFuture {
+        (self.0)(request)
+    }
+}
+
+impl Service<Request<RequestBody>> for Stack {
+    type Response = Response<RouteBody>;
+    type Error = Problem;
+    type Future = RouteFuture;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Problem>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<RequestBody>) -> RouteFuture {
+        self.send(request)
+    }
+}
