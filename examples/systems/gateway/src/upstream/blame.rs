@@ -10,7 +10,7 @@
 //! | no response on a stale connection | never |
 //! | any other, if the last failure at this upstream was another client's | yes, unless only these two fail and a third succeeds |
 //! | any other, while another client has had a success here | no |
-//! | any other, of the only client that the cluster has had for an hour | if an equal upstream shows that its requests can succeed |
+//! | any other, of the only client that this upstream has had for an hour | if an equal upstream shows that its requests can succeed |
 //!
 //! The last row serves a gateway whose requests all come from one proxy. It needs an equal upstream in service, so one
 //! client never moves traffic to another priority, zone, or cluster.
@@ -31,7 +31,7 @@ use crate::protocol::problem::Problem;
 /// How long the result of one client is evidence about the failures of another.
 const MEMORY: Duration = Duration::from_secs(10);
 
-/// How long a cluster that has had two clients is not taken for one behind a proxy. After a shorter time, a client would
+/// How long an upstream that has had two clients is not taken for one behind a proxy. After a shorter time, a client would
 /// only have to wait for a quiet moment.
 const MEMORY_OF_CLIENTS: Duration = Duration::from_hours(1);
 
@@ -92,13 +92,18 @@ impl Attempt {
                 let has_other_client = |upstream: &Upstream| {
                     upstream.0.evidence.lock().has_other_client(self.fingerprint, now)
                 };
-                let shows_success = |equal: &Upstream| {
-                    let equal = equal.0.evidence.lock();
-                    equal.has_served(self.fingerprint) || (has_many_paths && equal.is_working())
-                };
+                if has_other_client(&self.upstream) {
+                    return false;
+                }
 
-                !equals.iter().chain([&self.upstream]).any(has_other_client)
-                    && equals.iter().any(shows_success)
+                // Where several clients meet, the same request can differ in a header. But a hash can leave one client alone
+                // with a server for which nothing works.
+                let is_alone = !equals.iter().any(has_other_client);
+                equals.iter().any(|equal| {
+                    let equal = equal.0.evidence.lock();
+                    (is_alone && equal.has_served(self.fingerprint))
+                        || (has_many_paths && equal.is_working())
+                })
             }
         }
     }
@@ -122,7 +127,7 @@ pub(super) fn one_client_explains_timeout(
         return false;
     }
 
-    // Like the last row of the table.
+    // As in the last row of the table, a proxy that is the only client must not keep a server from being replaced by an equal one.
     let equals = cluster.equals_in_service(upstream);
     let has_two_clients = |it: &Upstream| it.0.evidence.lock().has_two_clients(now);
     if !equals.is_empty() && !equals.iter().chain([upstream]).any(has_two_clients) {

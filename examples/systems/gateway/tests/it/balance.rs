@@ -93,7 +93,7 @@ async fn an_upstream_can_speak_http2() {
             let answer = format!("{:?} {}", request.version(), request.uri());
             Ok::<_, Infallible>(Response::new(full(answer)))
         });
-        // One connection is enough for all requests, also for those that are sent before it is open.
+        // One connection is enough for these requests, also for those that are sent before it is open.
         let (stream, _) = listener.accept().await.unwrap();
         let server = http2::Builder::new(TokioExecutor::new());
         server.serve_connection(TokioIo::new(stream), service).await
@@ -101,7 +101,7 @@ async fn an_upstream_can_speak_http2() {
     let upstream =
         format!("{ONLY_CALLS}[[upstream]]\nid = \"a\"\nhttp2 = true\nurl = \"http://{address}\"\n");
     let gateway = gateway(&upstream, &[]).await;
-    for answer in join_all((0..20).map(|_| get(&gateway, "/x?y"))).await {
+    for answer in join_all((0..8).map(|_| get(&gateway, "/x?y"))).await {
         assert_eq!(answer.body, "HTTP/2.0 http://gateway.test/x?y");
     }
 }

@@ -28,7 +28,8 @@ const STREAM: &str = "all_routes = { buffer_requests = false, buffer_responses =
 
 const CACHES: &str = "route = [{ name = 'a', path = '/0/*', cache = true }, \
     { name = 'b', path = '/1/*', cache = true }, { name = 'c', cache = true }]";
-const UNREAD: &str = "all_routes.faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' }";
+const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
+    faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' } }, { name = 'b' }]";
 
 /// The gate plays the first four.
 const ATTACKS: [Attack; 21] = [
