@@ -30,13 +30,13 @@ pub(crate) struct System {
 impl System {
     pub(crate) async fn start(providers: &str, options: &[&str]) -> Self {
         let start =
-            |data: &Data, options: &[&str]| Some(Program::start_nodes(&program(), data, options));
+            |data: &Data, options: &[&str]| Some(Program::start_nodes(PROGRAM, data, options));
         Self::start_with(Data::new(), providers, options, start).await.unwrap()
     }
 
     pub(crate) async fn start_one(data: Data, providers: &str, options: &[&str]) -> Self {
         let start =
-            |data: &Data, options: &[&str]| Some(vec![Program::start(&program(), data, options)]);
+            |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
         Self::start_with(data, providers, options, start).await.unwrap()
     }
 
@@ -210,10 +210,4 @@ impl System {
         self.nodes.iter_mut().for_each(Program::restart);
         self.client = Client::new();
     }
-}
-
-/// Returns the program under test. As in the conformance suite, `VOUSSOIR_RELEASE` can name a directory with another build.
-fn program() -> String {
-    std::env::var("VOUSSOIR_RELEASE")
-        .map_or(PROGRAM.to_owned(), |directory| format!("{directory}/notify"))
 }
