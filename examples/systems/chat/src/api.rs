@@ -7,6 +7,7 @@ mod attachments;
 mod blocks;
 mod conversations;
 mod demo;
+mod departures;
 mod page;
 mod socket;
 
@@ -55,6 +56,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .route("/attachments/{attachment}", delete(attachments::delete).cost(HEAVY))
         .route("/blocks", get(blocks::list).cost(HEAVY))
         .route("/blocks/{name}", [put(blocks::add).cost(HEAVY), delete(blocks::remove).cost(HEAVY)])
+        .route("/departures", get(departures::list).cost(HEAVY))
+        .route("/departures/{id}", delete(departures::remove).cost(HEAVY))
         .merge(app.jobs.routes());
 
     if !app.options.accounts.no_demo {

@@ -9,6 +9,7 @@ pub(crate) mod attachments;
 pub(crate) mod blocks;
 pub(crate) mod conversations;
 pub(crate) mod failovers;
+pub(crate) mod former_members;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod pushes;
@@ -22,10 +23,11 @@ pub(crate) const SCHEMA: Schema = Schema::new(
         include_str!("../migrations/2.sql"),
         include_str!("../migrations/3.sql"),
         include_str!("../migrations/4.sql"),
+        include_str!("../migrations/5.sql"),
     ],
 );
 
-/// The length of a page of conversations or attachments.
+/// The length of a page of conversations, departures, or attachments.
 const PAGE: u32 = 100;
 
 type Result<T> = std::result::Result<T, DbError>;

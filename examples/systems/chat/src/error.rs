@@ -17,6 +17,11 @@ pub(crate) fn blocked() -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "chat:blocked", detail)
 }
 
+pub(crate) fn has_left() -> Problem {
+    let detail = "This user has left the group, and must first allow you to add them again.";
+    Problem::new(StatusCode::FORBIDDEN, "chat:has-left", detail)
+}
+
 pub(crate) fn unknown_attachment() -> Problem {
     let detail = "The attachment does not exist, or was deleted.";
     Problem::new(StatusCode::NOT_FOUND, "chat:unknown-attachment", detail)

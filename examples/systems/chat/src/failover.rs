@@ -14,7 +14,7 @@
 //! keeps *witnesses*: the messages that it has acknowledged or sent. A database loses the end of its log, so if any of
 //! them is lost, the newest ones are.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -46,6 +46,8 @@ pub(crate) struct Failover {
     db: Db,
     lineage: watch::Sender<Lineage>,
     witnesses: Mutex<BTreeSet<Witness>>,
+    /// The last witnesses that this node has written. They are the newest even if the clock has jumped back.
+    written: Mutex<VecDeque<Witness>>,
     has_loss: AtomicBool,
     changes: Counter,
 }
@@ -56,6 +58,7 @@ impl Failover {
         Ok(Self {
             lineage: watch::Sender::new(failovers::lineage(&db).await?),
             witnesses: Mutex::default(),
+            written: Mutex::default(),
             has_loss: AtomicBool::new(false),
             changes: metrics::register(registry, "failovers", help),
             db,
@@ -84,6 +87,15 @@ impl Failover {
         if witnesses.len() > MAX_WITNESSES {
             witnesses.pop_first();
         }
+    }
+
+    /// Like [`witness`](Self::witness), for a message that this node has just committed.
+    pub(crate) fn witness_commit(&self, conversation: &ConversationId, seq: Seq, at: i64) {
+        self.witness(conversation, seq, at);
+
+        let mut written = self.written.lock();
+        written.push_front(Witness { at, conversation: conversation.clone(), seq });
+        written.truncate(KEPT_WITNESSES);
     }
 
     /// Makes the next check begin a new epoch.
@@ -149,8 +161,10 @@ impl Failover {
             return Ok(true);
         }
 
+        let written = self.written.lock().clone();
+        let old = checked.iter().rev().skip(KEPT_WITNESSES).filter(|it| !written.contains(it));
         let mut witnesses = self.witnesses.lock();
-        for witness in checked.iter().rev().skip(KEPT_WITNESSES) {
+        for witness in old {
             witnesses.remove(witness);
         }
         Ok(false)

@@ -12,7 +12,7 @@
 //!
 //! Five more ideas surround these steps:
 //!
-//! 7. `membership`: who may be in a conversation, and what blocking a user prevents.
+//! 7. `membership`: who may be in a conversation, and what leaving it or blocking a user prevents.
 //! 8. `presence`: nodes tell each other who is connected, and clients ask for it.
 //! 9. `failover`: if the database loses commits, sequence numbers repeat, so a new epoch makes clients reload.
 //! 10. `rate_limit`: each kind of work has a limit, and no penalty causes more of that work.

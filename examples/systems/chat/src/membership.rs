@@ -1,7 +1,8 @@
 //! Who is in a conversation, and who may change that.
 //!
 //! Anybody with an account can start a conversation with any user, so users need ways to defend themselves. They can
-//! leave a group, and they can block a user. A block works in both directions:
+//! leave a group, to which nobody can then add them until they allow it. And they can block a user, which works in both
+//! directions:
 //!
 //! | Between the two users | With a block |
 //! |---|---|
@@ -9,8 +10,8 @@
 //! | adding the other to a group | is refused, and a new group leaves the other out |
 //!
 //! In a group that they already share, the blocker gets no push messages of the blocked user, and is left out of that
-//! user's `presence`. The messages still arrive, because sequence numbers have no gaps, and the app hides them. So the
-//! blocked user still sees the blocker's receipts there, until the blocker leaves.
+//! user's `presence` and receipts. The messages still arrive, because sequence numbers have no gaps, and the app hides
+//! them.
 //!
 //! Each check asks the database, so a removal or a block applies to the next request on every node.
 
@@ -21,9 +22,9 @@ use common::db::{Db, Tx};
 use common::problem::{forbidden, invalid, within_limit};
 
 use crate::db::conversations::{self, Locked};
-use crate::db::members::{self, Membership};
-use crate::db::{blocks, messages};
-use crate::error::{Result, blocked, check_line, not_a_member};
+use crate::db::members::{self, Membership, Receipt};
+use crate::db::{blocks, former_members, messages};
+use crate::error::{Result, blocked, check_line, has_left, not_a_member};
 use crate::fanout::Fanout;
 use crate::ids::{ConversationId, Seq, UserName};
 use crate::rate_limit::RateLimits;
@@ -69,7 +70,13 @@ impl Memberships {
         if ids.contains(&&inbox) && memberships.iter().all(|membership| membership.id != inbox) {
             let mut tx = self.db.begin().await?;
             conversations::insert(&mut tx, &inbox, None, None).await?;
-            members::insert(&mut tx, &inbox, &BTreeSet::from([user.clone()]), Seq::START).await?;
+            members::insert(
+                &mut tx,
+                &inbox,
+                &BTreeSet::from([user.clone()]),
+                Receipt::read(Seq::START),
+            )
+            .await?;
             tx.commit().await?;
 
             memberships.push(self.check(&inbox, user).await?);
@@ -137,9 +144,16 @@ impl Memberships {
         }
         check_size(members.len() + 1)?;
 
+        let receipt = match former_members::take(&mut tx, id, user).await? {
+            Some((_, true)) => return Err(has_left()),
+            // Otherwise, the owner could mark messages as read by removing and adding their recipient.
+            Some((receipt, false)) => receipt,
+            // A new member must not turn the receipts of old messages back.
+            None => Receipt::read(group.last_seq),
+        };
+
         conversations::touch_members(&mut tx, id).await?;
-        // A new member must not turn the receipts of old messages back.
-        members::insert(&mut tx, id, &users, group.last_seq).await?;
+        members::insert(&mut tx, id, &users, receipt).await?;
         self.announce(tx, id, actor, &users).await
     }
 
@@ -164,7 +178,7 @@ impl Memberships {
         }
 
         conversations::touch_members(&mut tx, id).await?;
-        members::delete(&mut tx, id, user).await?;
+        former_members::retire(&mut tx, id, user, actor == user).await?;
         if *user == owner {
             conversations::pass_on(&mut tx, id).await?;
         }
@@ -200,7 +214,7 @@ impl Memberships {
             return Ok(tx.commit().await?);
         }
 
-        members::insert(&mut tx, id, users, Seq::START).await?;
+        members::insert(&mut tx, id, users, Receipt::read(Seq::START)).await?;
         self.announce(tx, id, actor, users).await
     }
 

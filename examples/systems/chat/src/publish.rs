@@ -95,7 +95,7 @@ impl Publisher {
         }
         tx.commit().await?;
 
-        self.failover.witness(conversation, seq, at);
+        self.failover.witness_commit(conversation, seq, at);
         self.fanout.changed(conversation);
         Ok(seq)
     }

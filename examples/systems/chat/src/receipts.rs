@@ -4,7 +4,7 @@
 //! crash loses one, the position of the app's next subscription repeats it. Nothing repeats that a user has read a
 //! message, so that is [written](store) before the reply.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 
 use crate::db::conversations;
-use crate::db::members::{self, Members, Receipt};
+use crate::db::members::{self, Receipt};
 use crate::failover::{Epoch, Failover};
 use crate::fanout::Fanout;
 use crate::ids::{ConversationId, Seq, UserName};
@@ -52,7 +52,7 @@ pub(crate) async fn store(
     db: &Db,
     fanout: &Fanout,
     id: &ConversationId,
-    receipts: &Members,
+    receipts: &BTreeMap<UserName, Receipt>,
 ) -> Result<(), DbError> {
     let mut tx = db.begin().await?;
     let Some(conversation) = conversations::touch_members(&mut tx, id).await? else {
@@ -81,7 +81,7 @@ impl write_behind::Store<Recipient, Seq> for Table {
         // A receipt that has waited during a failover may name a lost message, and must not cover its successor.
         let Some(epoch) = self.failover.intact_epoch().await? else { return Ok(()) };
 
-        let mut conversations = HashMap::<_, Members>::new();
+        let mut conversations = HashMap::<_, BTreeMap<_, _>>::new();
         for Write { key, value, .. } in writes.iter().filter(|write| write.key.epoch == epoch) {
             let receipt = Receipt { delivered: value.unwrap_or(Seq::START), read: Seq::START };
             let receipts = conversations.entry(key.conversation.clone()).or_default();

@@ -19,7 +19,7 @@ pub(crate) struct Channel {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Topic {
     Messages,
-    /// How far all other members have got.
+    /// How far all other members have got, except for those who have blocked the subscriber.
     Receipts,
 }
 
@@ -31,6 +31,8 @@ pub(crate) struct Subscription {
     is_member: bool,
     /// The receipt that was sent last.
     receipt: Option<Receipt>,
+    /// The last message that existed before the subscription.
+    backlog_end: Seq,
     /// The last message that was sent, that a ping has followed, and that a pong has confirmed.
     sent: Seq,
     pinged: Seq,
@@ -38,7 +40,10 @@ pub(crate) struct Subscription {
 }
 
 pub(crate) enum Update {
-    Messages(RangeInclusive<Seq>),
+    /// Messages that begin before the subscription, at a place that the client has chosen.
+    Backlog(RangeInclusive<Seq>),
+    /// New messages, which the other sockets of the conversation also need.
+    Live(RangeInclusive<Seq>),
     Receipt(Receipt),
     Removed,
 }
@@ -57,6 +62,7 @@ impl Subscription {
             next_version: membership.head.members_version,
             is_member: false,
             receipt: None,
+            backlog_end: membership.head.last_seq,
             sent: start,
             pinged: start,
             confirmed: membership.receipt.delivered,
@@ -81,7 +87,8 @@ impl Subscription {
             Topic::Messages if self.sent < head.last_seq => {
                 let first = self.sent.plus(1);
                 self.sent = head.last_seq.min(self.sent.plus(MESSAGES_PER_UPDATE));
-                Some(Update::Messages(first..=self.sent))
+                let update = if first <= self.backlog_end { Update::Backlog } else { Update::Live };
+                Some(update(first..=self.sent))
             }
             Topic::Receipts if has_new_members => {
                 let receipt = slowest_other(&snapshot.members, user)?;
@@ -106,8 +113,8 @@ impl Subscription {
 }
 
 fn slowest_other(members: &Members, user: &UserName) -> Option<Receipt> {
-    let others = members.iter().filter(|(name, _)| *name != user).map(|(_, receipt)| *receipt);
-    others.reduce(|one, other| Receipt {
+    let others = members.iter().filter(|(name, _)| *name != user);
+    others.filter_map(|(_, member)| member.receipt_for(user)).reduce(|one, other| Receipt {
         delivered: one.delivered.min(other.delivered),
         read: one.read.min(other.read),
     })

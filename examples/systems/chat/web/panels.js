@@ -37,7 +37,7 @@ async function groupPanel(client, { id, owner }, act) {
     act("PUT", `${path}/${encodeURIComponent(input.value.trim().toLowerCase())}`);
   };
 
-  const leave = () => confirm("Leave this group? Only its owner can add you again.") && act("DELETE", `${path}/${client.name}`);
+  const leave = () => confirm("Leave this group? Nobody can add you again until you allow it in your settings.") && act("DELETE", `${path}/${client.name}`);
   return [
     element("h2", {}, members.length === 1 ? "1 member" : `${members.length} members`),
     ...rows,
@@ -47,6 +47,11 @@ async function groupPanel(client, { id, owner }, act) {
 }
 
 async function settingsPanel(client, act) {
+  const departures = await client.json("/departures");
+  for (let page = departures; page.length === 100 && departures.length < 1000; departures.push(...page)) {
+    page = await client.json(`/departures?after=${departures.at(-1).id}`);
+  }
+
   const { used, quota, attachments } = await client.json("/attachments");
   for (let page = attachments; page.length === 100 && attachments.length < 1000; attachments.push(...page)) {
     page = (await client.json(`/attachments?after=${attachments.at(-1).id}`)).attachments;
@@ -59,10 +64,13 @@ async function settingsPanel(client, act) {
     return row(type, `${size(bytes)} · ${new Date(at).toLocaleDateString()}`, button("Delete", type, remove));
   });
   const blocks = [...client.blocked].map(user => row(user, "", blockButton(client, user, act)));
+  const groups = departures.map(({ id, title }) =>
+    row(title, "Its owner cannot add you again.", button("Allow", title, () => act("DELETE", `/departures/${id}`))));
 
   return [
     element("h2", {}, "Blocked users"),
     ...blocks.length ? blocks : [element("p", { className: "soft" }, "You have blocked nobody.")],
+    ...groups.length ? [element("h2", {}, "Groups that you have left"), ...groups] : [],
     element("h2", {}, `Your uploads: ${size(used)} of ${size(quota)}`),
     ...uploads,
   ];

@@ -58,6 +58,9 @@ await press(bob, "All conversations");
 await press(bob, "Settings");
 await press(bob, "Unblock ada");
 await bob.getByRole("button", { name: "Unblock ada" }).waitFor({ state: "detached" });
+// There, he also allows Eve to add him again.
+await press(bob, "Allow ada");
+await bob.getByText("Groups that you have left").waitFor({ state: "detached" });
 await press(bob, "Back");
 await say(ada, "Hello again");
 await bob.locator("nav").getByText("Hello again").waitFor();

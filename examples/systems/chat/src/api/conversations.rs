@@ -1,6 +1,6 @@
 //! The routes for conversations and their members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::{Path, Query};
@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use super::{Cursor, Shared, User, parse};
 use crate::db::conversations::{self, Listed};
-use crate::db::members::{self, Members};
+use crate::db::members::{self, Receipt};
 use crate::error::Result;
-use crate::ids::Seq;
+use crate::ids::{Seq, UserName};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -71,12 +71,12 @@ pub(super) async fn members(
     app: Shared,
     User(user): User,
     Path(id): Path<String>,
-) -> Result<Json<Members>> {
+) -> Result<Json<BTreeMap<UserName, Option<Receipt>>>> {
     let id = parse(id)?;
     app.memberships.check(&id, &user).await?;
 
-    let members = members::of_each(&app.db, &[&id]).await?.remove(&id);
-    Ok(Json(members.unwrap_or_default()))
+    let members = members::of_each(&app.db, &[&id]).await?.remove(&id).unwrap_or_default();
+    Ok(Json(members.into_iter().map(|(name, member)| (name, member.receipt_for(&user))).collect()))
 }
 
 pub(super) async fn add(

@@ -9,7 +9,20 @@ use super::Result;
 use super::conversations::Head;
 use crate::ids::{ConversationId, Seq, UserName};
 
-pub(crate) type Members = BTreeMap<UserName, Receipt>;
+pub(crate) type Members = BTreeMap<UserName, Member>;
+
+pub(crate) struct Member {
+    receipt: Receipt,
+    /// The other members whom this one has blocked.
+    blocked: BTreeSet<UserName>,
+}
+
+impl Member {
+    /// Returns the receipt, unless the viewer is blocked. It would show when this member is online.
+    pub(crate) fn receipt_for(&self, viewer: &UserName) -> Option<Receipt> {
+        (!self.blocked.contains(viewer)).then_some(self.receipt)
+    }
+}
 
 /// How far a member has got. One number covers all earlier messages, so no message needs a row for each member.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
@@ -19,6 +32,13 @@ pub(crate) struct Receipt {
 }
 
 db::from_row!(Receipt { delivered, read });
+
+impl Receipt {
+    /// Returns the receipt of a member who has read all messages up to `seq`.
+    pub(crate) fn read(seq: Seq) -> Self {
+        Self { delivered: seq, read: seq }
+    }
+}
 
 /// A conversation at a moment at which a user was its member.
 pub(crate) struct Membership {
@@ -54,6 +74,8 @@ pub(crate) async fn memberships(
 }
 
 /// Returns the members of each conversation that has any.
+///
+/// One statement reads receipts and blocks, so a receipt that is newer than a block never comes without it.
 pub(crate) async fn of_each(
     db: &Db,
     ids: &[&ConversationId],
@@ -64,11 +86,17 @@ pub(crate) async fn of_each(
     }
 
     let select = sql!(
-        "select conversation, member, delivered, read from members where conversation in :ids",
+        "select conversation, member, delivered, read, blocked from members
+         left join blocks on blocker = member and exists (
+             select 1 from members other where other.conversation = members.conversation and other.member = blocked
+         )
+         where conversation in :ids",
         ids = db::list(ids)
     );
-    for (id, member, delivered, read) in db.all(select).await? {
-        conversations.entry(id).or_default().insert(member, Receipt { delivered, read });
+    let rows: Vec<(_, _, _, _, Option<UserName>)> = db.all(select).await?;
+    for (id, name, delivered, read, blocked) in rows {
+        let new = Member { receipt: Receipt { delivered, read }, blocked: BTreeSet::new() };
+        conversations.entry(id).or_default().entry(name).or_insert(new).blocked.extend(blocked);
     }
     Ok(conversations)
 }
@@ -101,30 +129,24 @@ pub(crate) async fn with_account(db: &Db, names: &BTreeSet<UserName>) -> Result<
     db.all(sql!("select name from accounts where name in :names", names = db::list(names))).await
 }
 
-/// Adds members who count as having read all messages up to `seq`.
 pub(crate) async fn insert(
     tx: &mut Tx,
     id: &ConversationId,
     users: &BTreeSet<UserName>,
-    seq: Seq,
+    receipt: Receipt,
 ) -> Result<()> {
     let insert = sql!(
         "insert into members(conversation, member, delivered, read) values :rows on conflict do nothing",
-        rows = db::rows(users.iter().map(|user| (id, user, seq, seq)))
+        rows = db::rows(users.iter().map(|user| (id, user, receipt.delivered, receipt.read)))
     );
     tx.execute(insert).await.map(drop)
-}
-
-pub(crate) async fn delete(tx: &mut Tx, id: &ConversationId, user: &UserName) -> Result<()> {
-    let delete = sql!("delete from members where conversation = :id and member = :user", id, user);
-    tx.execute(delete).await.map(drop)
 }
 
 /// Raises the receipts of some members, but not beyond `last_seq`.
 pub(crate) async fn raise_receipts(
     tx: &mut Tx,
     id: &ConversationId,
-    receipts: &Members,
+    receipts: &BTreeMap<UserName, Receipt>,
     last_seq: Seq,
 ) -> Result<()> {
     let rows = receipts.iter().map(|(user, receipt)| (user, receipt.delivered, receipt.read));

@@ -126,6 +126,8 @@ fn http_routes() -> Vec<Route> {
         Route::user("GET /blocks"),
         block("PUT /blocks/ada"),
         block("DELETE /blocks/ada"),
+        Route::user("GET /departures"),
+        Route::user("DELETE /departures/{id}"),
         Route::operator("GET /dead-letters"),
         Route::operator("DELETE /dead-letters"),
         Route::operator("POST /dead-letters/replay"),

@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use common::db::{Db, sql};
 use serde_json::{Value, json};
@@ -34,6 +35,22 @@ async fn fail_over(db: &Db, id: &str, kept: i64, added: i64) {
     tx.commit().await.unwrap();
 }
 
+/// Lets a node send 64 messages from a time when the clock of the database was far ahead.
+async fn read_from_the_future(db: &Db, socket: &mut Socket, id: &str) {
+    let insert = sql!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 64)
+         insert into messages(conversation, seq, sender, data, at)
+         select :id, n, 'p0', '{}', 9000000000000 from numbers",
+        id
+    );
+    let update = sql!("update conversations set last_seq = 64 where id = :id", id);
+    db.execute_both(insert, update).await.unwrap();
+
+    for limit in 1..=64 {
+        socket.call("history", id, json!({ "limit": limit })).await;
+    }
+}
+
 async fn recover(
     node: &Program,
     user: &User,
@@ -48,7 +65,7 @@ async fn recover(
 }
 
 /// The cases differ in how many messages are lost, in how many replace them before a node can look, in whether the
-/// reader is connected meanwhile, and in the nodes.
+/// reader is connected meanwhile, in whether the clock has jumped back before, and in the nodes.
 #[tokio::test]
 async fn after_lost_commits_clients_are_told_to_reload() {
     let mut random = random();
@@ -73,6 +90,10 @@ async fn after_lost_commits_clients_are_told_to_reload() {
             idle.push(Socket::of(node, &members[0]).await);
         }
         let epoch = writer.call("history", &id, json!({})).await["epoch"].take();
+        let has_jumped = case % 6 == 1;
+        if has_jumped {
+            read_from_the_future(&db, &mut writer, &group(node, &members[..1]).await).await;
+        }
         let mut reader = None;
         if is_connected {
             // A real failover also loses the receipts of the lost messages, so there must be none.
@@ -83,6 +104,10 @@ async fn after_lost_commits_clients_are_told_to_reload() {
             if let Some(reader) = &mut reader {
                 assert_eq!(reader.text().await, line.to_string());
             }
+        }
+        if has_jumped {
+            // A check passes, after which the node keeps only some witnesses.
+            tokio::time::sleep(Duration::from_millis(1200)).await;
         }
 
         fail_over(&db, &id, kept, added).await;

@@ -1,12 +1,14 @@
 //! Blocking, the members of a group, and leaving it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use testing::{Data, Program, is_long, ok, status};
 
 use crate::socket::Socket;
 use crate::support::{User, new_group, random, start, start_cluster, users};
+
+const USERS: usize = 4;
 
 #[tokio::test]
 async fn a_block_closes_the_direct_conversation_until_it_is_lifted() {
@@ -46,6 +48,24 @@ async fn a_member_sees_the_others_and_leaves_on_all_devices() {
     }
     assert_eq!(members(&node, &ada, &id).await, ["p0", "p2"]);
     assert_eq!(ok(bob.request(&node, "GET /conversations")).await, json!([]));
+    let departures = ok(bob.request(&node, "GET /departures")).await;
+    assert_eq!(departures, json!([{ "id": id, "title": "Group" }]));
+}
+
+#[tokio::test]
+async fn the_ticks_of_a_blocked_user_do_not_depend_on_the_blocker() {
+    let node = start(&Data::new(), &[]);
+    let (id, [eve, bob, ada]) = new_group(&node).await;
+    let mut socket = Socket::of(&node, &eve).await;
+    socket.call("subscribe", &id, json!({ "channel": format!("receipts:{id}") })).await;
+    assert_eq!(socket.push().await["pub"]["data"]["read"], 0);
+
+    assert_eq!(status(bob.request(&node, "PUT /blocks/p0")).await, 204);
+    socket.say(&id, "one").await;
+    socket.say(&id, "two").await;
+    Socket::of(&node, &bob).await.mark_read(&id, 1).await;
+    Socket::of(&node, &ada).await.mark_read(&id, 2).await;
+    assert_eq!(socket.push().await["pub"]["data"], json!({ "delivered": 2, "read": 2 }));
 }
 
 async fn members(node: &Program, user: &User, id: &str) -> Vec<String> {
@@ -61,6 +81,11 @@ struct Model {
     group: String,
     owner: usize,
     members: BTreeSet<usize>,
+    /// Those who have left, and have not allowed their return.
+    departed: BTreeSet<usize>,
+    last_offset: u64,
+    /// How far each present or former member has read.
+    read: BTreeMap<usize, u64>,
 }
 
 impl Model {
@@ -68,8 +93,38 @@ impl Model {
         self.blocks.contains(&(one, other)) || self.blocks.contains(&(other, one))
     }
 
+    fn start_group(&mut self, id: &str, owner: usize) {
+        id.clone_into(&mut self.group);
+        self.owner = owner;
+        self.members = (0..USERS).filter(|&user| !self.has_block(owner, user)).collect();
+        self.departed.clear();
+        self.last_offset = 0;
+        self.read = self.members.iter().map(|&user| (user, 0)).collect();
+    }
+
+    fn add(&mut self, actor: usize, user: usize) -> bool {
+        let is_allowed = actor == self.owner
+            && (self.members.contains(&user)
+                || !(self.has_block(actor, user) || self.departed.contains(&user)));
+        if is_allowed {
+            self.members.insert(user);
+            self.read.entry(user).or_insert(self.last_offset);
+        }
+        is_allowed
+    }
+
+    /// Returns the members and their receipts, as a member sees them.
+    fn members_for(&self, viewer: usize) -> Value {
+        let members = self.members.iter().map(|&user| {
+            let receipt = json!({ "delivered": self.read[&user], "read": self.read[&user] });
+            (format!("p{user}"), Some(receipt).filter(|_| !self.blocks.contains(&(user, viewer))))
+        });
+        members.collect()
+    }
+
     fn remove(&mut self, actor: usize, user: usize) -> bool {
         let is_allowed = self.members.contains(&actor) && (actor == self.owner || actor == user);
+        self.departed.extend((is_allowed && actor == user).then_some(user));
         if is_allowed && self.members.remove(&user) && user == self.owner {
             self.owner = self.members.first().copied().unwrap_or(usize::MAX);
         }
@@ -80,13 +135,12 @@ impl Model {
 /// Each step goes to any node, so no node may cache a right.
 #[tokio::test]
 async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
-    const USERS: usize = 4;
     let mut random = random();
     let nodes = start_cluster(&Data::new());
     let users = users(&nodes[0], 0..USERS).await;
     let mut model = Model::default();
 
-    for step in 0..if is_long() { 2000 } else { 150 } {
+    for step in 0..if is_long() { 2000 } else { 250 } {
         let node = &nodes[random.usize(..nodes.len())];
         let prefers_owner = random.bool() && !model.members.is_empty();
         let actor = if prefers_owner { model.owner } else { random.usize(..USERS) };
@@ -106,15 +160,13 @@ async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
         let member = |user| format!("/conversations/{}/members/p{user}", model.group);
         let direct = format!("p{}.p{}", actor.min(other), actor.max(other));
         let is_open = !model.has_block(actor, other);
-        let action = if model.members.is_empty() { 0 } else { random.u8(..12) };
+        let action = if model.members.is_empty() { 0 } else { random.u8(..20) };
         let (is_done, is_allowed) = match action {
             0 => {
                 let names: Vec<_> = users.iter().map(|user| &user.name).collect();
                 let group = json!({ "title": "Group", "members": names });
                 let created = ok(request("POST /conversations").json(&group)).await;
-                created["id"].as_str().unwrap().clone_into(&mut model.group);
-                model.owner = actor;
-                model.members = (0..USERS).filter(|&user| !model.has_block(actor, user)).collect();
+                model.start_group(created["id"].as_str().unwrap(), actor);
                 (true, true)
             }
             1 => {
@@ -131,27 +183,37 @@ async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
                 (status(request("POST /conversations").json(&new)).await == 200, is_open)
             }
             5 | 6 => (say(&direct).await, is_open && model.direct.contains(&direct)),
-            7 => (say(&model.group).await, model.members.contains(&actor)),
-            8 | 9 => {
-                let is_allowed = is_open && actor == model.owner;
-                let is_done = succeeds(format!("PUT {}", member(other))).await;
-                model.members.extend(is_allowed.then_some(other));
-                (is_done, is_allowed)
+            7 | 8 => {
+                let is_member = model.members.contains(&actor);
+                let is_done = say(&model.group).await;
+                model.last_offset += u64::from(is_member);
+                (is_done, is_member)
             }
+            9 | 10 => {
+                let is_member = model.members.contains(&actor);
+                let mut socket = Socket::of(node, &users[actor]).await;
+                let reply = socket.mark_read(&model.group, model.last_offset.cast_signed()).await;
+                model.read.extend(is_member.then_some((actor, model.last_offset)));
+                (reply["code"].is_null(), is_member)
+            }
+            11 => {
+                model.departed.remove(&other);
+                let allow =
+                    users[other].request(node, &format!("DELETE /departures/{}", model.group));
+                (status(allow).await == 204, true)
+            }
+            12..17 => (succeeds(format!("PUT {}", member(other))).await, model.add(actor, other)),
             _ => {
-                let user = if action == 10 { actor } else { other };
+                let user = if action == 17 { actor } else { other };
                 (succeeds(format!("DELETE {}", member(user))).await, model.remove(actor, user))
             }
         };
         assert_eq!(is_done, is_allowed, "step {step}: action {action} of p{actor} on p{other}");
 
-        if let Some(&viewer) = model.members.last() {
-            let expected: Vec<_> = model.members.iter().map(|user| format!("p{user}")).collect();
-            assert_eq!(
-                members(&nodes[0], &users[viewer], &model.group).await,
-                expected,
-                "step {step}"
-            );
+        if let Some(&viewer) = random.choice(&model.members) {
+            let line = format!("GET /conversations/{}/members", model.group);
+            let members = ok(users[viewer].request(&nodes[0], &line)).await;
+            assert_eq!(members, model.members_for(viewer), "step {step}");
         }
     }
 }

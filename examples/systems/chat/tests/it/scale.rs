@@ -104,21 +104,28 @@ async fn throughput_between_pairs() {
         let mut writer = Socket::subscribed(&node, &pair[0], &id).await;
         let mut reader = Socket::subscribed(&node, &pair[1], &id).await;
         talks.push(async move {
+            let mut slowest = Duration::ZERO;
             for text in (0..each).map(|number| format!("{number:<100}")) {
-                writer.say(&id, &text).await;
+                let start = Instant::now();
+                let reply = writer.say(&id, &text).await;
+                assert!(reply["offset"].is_u64(), "{reply}");
                 assert_eq!(reader.text().await, text);
+                slowest = slowest.max(start.elapsed());
             }
+            slowest
         });
     }
     let start = Instant::now();
     let cpu = node.cpu();
     let messages = (pairs * each) as f64;
-    try_join_all(talks.into_iter().map(tokio::spawn)).await.unwrap();
+    let slowest = try_join_all(talks.into_iter().map(tokio::spawn)).await.unwrap();
+    let slowest = slowest.into_iter().max().unwrap();
     let [rate, per_core] =
         [start.elapsed(), node.cpu().saturating_sub(cpu)].map(|time| messages / time.as_secs_f64());
     let machines = 50e9 / 86_400.0 / rate;
     println!(
-        "{rate:.0} messages per second, {per_core:.0} per core: {machines:.0} such machines for 50 billion per day"
+        "{rate:.0} messages per second, {per_core:.0} per core, the slowest in {slowest:.1?}: \
+         {machines:.0} such machines for 50 billion per day"
     );
 }
 

@@ -1,5 +1,6 @@
 //! The commands that need no subscription.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use common::Problem;
@@ -10,7 +11,7 @@ use serde_json::{Map, json};
 
 use super::protocol::{Answer, Command, Position, Target};
 use crate::app::App;
-use crate::db::members::{self, Members, Receipt};
+use crate::db::members::{self, Receipt};
 use crate::error::Result;
 use crate::ids::{ConversationId, Seq, UserName};
 use crate::publish::Draft;
@@ -128,7 +129,7 @@ async fn mark_read(app: &App, user: &UserName, Rpc::Read { channel, offset }: Rp
     }
 
     if offset > membership.receipt.read {
-        let receipt = Members::from([(user.clone(), Receipt { delivered: offset, read: offset })]);
+        let receipt = BTreeMap::from([(user.clone(), Receipt::read(offset))]);
         let _permit = app.limits.write_permit(id).await?;
         receipts::store(&app.db, &app.fanout, id, &receipt).await?;
     }

@@ -1,7 +1,8 @@
 //! Messages as the frames that sockets send.
 //!
 //! The sockets of a group wake together and ask for the same messages. A cache with stampede protection (single flight)
-//! gives them one query and one frame.
+//! gives them one query and one frame. That query uses the conversation's share of the database. In the share of the user
+//! who happens to be first, it would wait behind that user's other queries, and the whole group with it.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use axum::extract::ws::Utf8Bytes;
 use common::Error;
+use common::client::Client;
 use common::db::{Db, DbError};
 use serde_json::Value;
 use voussoir::cache::Cache;
@@ -44,23 +46,41 @@ impl Frames {
         self.cache.clear();
     }
 
-    pub(super) async fn get(
+    /// Returns a frame that many sockets need.
+    pub(super) async fn shared(
         &self,
         channel: &Channel,
         range: RangeInclusive<Seq>,
     ) -> Result<Utf8Bytes, Error> {
-        let load = |(id, range): (ConversationId, RangeInclusive<Seq>)| async move {
-            let publications = self.publications(&id, range.clone()).await?;
-            // Only a failover leaves a gap. The client must not get the rest as if nothing were missing.
-            if publications.len() != (range.start().0..=range.end().0).count() {
-                self.failover.report_loss();
-                return Err(DbError::NoRow);
-            }
-
-            let push = |publication| protocol::push(channel, "pub", publication);
-            Ok(publications.iter().map(push).collect::<Vec<_>>().join("\n").into())
+        let load = |(id, range)| {
+            Client::from_stored(&format!("conversation:{id}")).scope(self.load(channel, range))
         };
         Ok(self.cache.get_or_load_scoped(&(channel.conversation.clone(), range), load).await?)
+    }
+
+    /// Returns a frame for one socket. It uses the share of its user, and evicts no frames of others.
+    pub(super) async fn own(
+        &self,
+        channel: &Channel,
+        range: RangeInclusive<Seq>,
+    ) -> Result<Utf8Bytes, Error> {
+        Ok(self.load(channel, range).await?)
+    }
+
+    async fn load(
+        &self,
+        channel: &Channel,
+        range: RangeInclusive<Seq>,
+    ) -> Result<Utf8Bytes, DbError> {
+        let publications = self.publications(&channel.conversation, range.clone()).await?;
+        // Only a failover leaves a gap. The client must not get the rest as if nothing were missing.
+        if publications.len() != (range.start().0..=range.end().0).count() {
+            self.failover.report_loss();
+            return Err(DbError::NoRow);
+        }
+
+        let push = |publication| protocol::push(channel, "pub", publication);
+        Ok(publications.iter().map(push).collect::<Vec<_>>().join("\n").into())
     }
 
     /// Reads messages without the cache.

@@ -2,8 +2,9 @@
 
 use std::convert::Infallible;
 
-use common::Problem;
+use axum::extract::ws::Utf8Bytes;
 use common::accounts::random_token;
+use common::{Error, Problem};
 use http::StatusCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until};
@@ -75,18 +76,13 @@ pub(super) async fn run(
 
 impl Session<'_> {
     async fn send_updates(&mut self) -> Result<(), Close> {
+        let frames = &self.app.frames;
         while self.window.has_room()
             && let Some((channel, update)) = self.subscriptions.next_update()
         {
             let frame = match update {
-                Update::Messages(range) => {
-                    let frame = self.app.frames.get(&channel, range).await.map_err(|error| {
-                        tracing::warn!(%error, "cannot read messages");
-                        Close::UNAVAILABLE
-                    })?;
-                    self.throttle.wait_to_send(frame.len()).await;
-                    frame
-                }
+                Update::Backlog(range) => self.pace(frames.own(&channel, range).await).await?,
+                Update::Live(range) => self.pace(frames.shared(&channel, range).await).await?,
                 Update::Receipt(receipt) => {
                     protocol::push(&channel, "pub", &json!({ "data": receipt })).into()
                 }
@@ -102,6 +98,17 @@ impl Session<'_> {
             self.wire.send(frame).await?;
         }
         Ok(())
+    }
+
+    /// Returns a frame of messages when the user may get it.
+    async fn pace(&mut self, frame: Result<Utf8Bytes, Error>) -> Result<Utf8Bytes, Close> {
+        let frame = frame.map_err(|error| {
+            tracing::warn!(%error, "cannot read messages");
+            Close::UNAVAILABLE
+        })?;
+
+        self.throttle.wait_to_send(frame.len()).await;
+        Ok(frame)
     }
 
     async fn ping_if_due(&mut self) -> Result<(), Close> {
