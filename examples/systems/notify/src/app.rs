@@ -15,12 +15,14 @@ use crate::inbox::Inboxes;
 use crate::metrics::DeliveryMetrics;
 use crate::options::Options;
 use crate::rate_limit::PushLimit;
+use crate::shares::Capacity;
 
 pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) shutdown: Shutdown,
     pub(crate) db: Db,
     pub(crate) jobs: Jobs,
+    pub(crate) capacity: Arc<Capacity>,
     pub(crate) accounts: Accounts,
     pub(crate) providers: Providers,
     pub(crate) inboxes: Arc<Inboxes>,
@@ -39,10 +41,11 @@ impl App {
         let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
         redis.register_metrics(registry);
         let metrics = DeliveryMetrics::register(registry);
+        let jobs = Jobs::start(&db, &shutdown);
 
         Ok(Self {
             providers: Providers::read(options.providers.as_deref(), &metrics)?,
-            jobs: Jobs::start(&db, &shutdown),
+            capacity: Capacity::start(options.max_queued, &db, &jobs, &shutdown, registry),
             accounts: Accounts::new(db.clone(), "notify")?,
             inboxes: Inboxes::start(&db, options.service.redis.as_deref(), &shutdown)?,
             push_limit: PushLimit::new(options.push_per_hour, &redis, &db)?,
@@ -51,6 +54,7 @@ impl App {
             options,
             shutdown,
             db,
+            jobs,
             metrics,
         })
     }

@@ -7,6 +7,7 @@ pub(crate) mod deliveries;
 pub(crate) mod digests;
 pub(crate) mod inbox;
 pub(crate) mod retention;
+pub(crate) mod shares;
 pub(crate) mod templates;
 pub(crate) mod users;
 
@@ -14,7 +15,11 @@ use common::db::{DbError, Schema};
 
 pub(crate) const SCHEMA: Schema = Schema::new(
     "notify",
-    &[include_str!("../migrations/1.sql"), include_str!("../migrations/2.sql")],
+    &[
+        include_str!("../migrations/1.sql"),
+        include_str!("../migrations/2.sql"),
+        include_str!("../migrations/3.sql"),
+    ],
 );
 
 type Result<T> = std::result::Result<T, DbError>;

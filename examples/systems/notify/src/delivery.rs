@@ -3,12 +3,12 @@
 use std::fmt;
 
 use common::accounts::random_token;
-use common::client::Client;
 use common::db;
 use common::jobs::{Job, NewJob};
 use common::time::now;
 use serde::{Deserialize, Serialize};
 
+use crate::shares;
 use crate::templates::EventType;
 use crate::user::UserName;
 
@@ -41,10 +41,9 @@ impl Delivery {
         queues[if self.is_urgent() { queues.len() - 1 } else { 0 }]
     }
 
-    /// Returns the job that sends it. The job belongs to the recipient, because one service sends to all users, and the
-    /// backlog of one user must not delay the others.
-    pub(crate) fn job(&self) -> NewJob {
-        let owner = Client::account(self.recipient.as_str());
+    /// Returns the job that sends it, within the share of a sender.
+    pub(crate) fn job(&self, sender: &str) -> NewJob {
+        let owner = shares::lane(sender, &self.recipient);
         NewJob::new(&Deliver(self.id.clone())).queue(self.queue()).owner(owner)
     }
 }

@@ -1,4 +1,4 @@
-//! Design 5: messages that can wait are collected into one mail.
+//! Design 6: messages that can wait are collected into one mail.
 //!
 //! A digest is an ordinary delivery whose job is due later. Until then it is *open*, and other deliveries join it. Its
 //! text is written only when it is sent, so it leaves out what the user has opted out of meanwhile.
@@ -12,6 +12,7 @@ use common::time::now;
 
 use crate::db;
 use crate::delivery::{Channel, Delivery, EventId, Priority};
+use crate::shares::NOTIFY;
 use crate::templates::EventType;
 use crate::user::{Mode, UserName};
 
@@ -33,7 +34,7 @@ pub(crate) async fn join(
 
     let (digest, size) = db::digests::grow(&mut tx, user, &new.id).await?;
     if size == 1 {
-        let job = new.job().delay(delay);
+        let job = new.job(NOTIFY).delay(delay);
         jobs::enqueue_with(&mut tx, vec![job], db::deliveries::insert(&[new], None, None)).await?;
     } else if size == MAX_SIZE {
         tx.execute(db::digests::close(user, &digest)).await?;
@@ -77,7 +78,7 @@ pub(crate) async fn move_to_app(tx: &mut Tx, mail: &Delivery) -> Result<(), DbEr
     }
 
     let digest = Delivery { id, channel: Channel::App, ..empty_digest(&mail.recipient) };
-    let job = digest.job();
+    let job = digest.job(NOTIFY);
     jobs::enqueue_with(tx, vec![job], db::deliveries::insert(&[digest], None, None)).await
 }
 

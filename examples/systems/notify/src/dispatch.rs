@@ -1,7 +1,7 @@
 //! Design 2: workers take deliveries from queues, and carry out their plans.
 //!
 //! Each channel and priority has its own queue and its own workers, so a backlog of mails delays no urgent SMS. Within a
-//! queue, the recipients take turns.
+//! queue, senders and recipients [take turns](crate::shares).
 //!
 //! An attempt needs the database three times: for its lease, to read the delivery, and to store its end. Each attempt
 //! runs by itself, so that a slow call delays no other. But all attempts that are at the same step share one statement.

@@ -1,4 +1,4 @@
-//! Design 7: a message takes the first provider of its channel that works.
+//! Design 8: a message takes the first provider of its channel that works.
 //!
 //! An attempt calls each provider at most once, in the order of the file. If none takes the message, the job queue
 //! retries it with a backoff, and finally makes it a dead letter.

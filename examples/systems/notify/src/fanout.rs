@@ -13,8 +13,7 @@ use common::accounts::{Account, Role};
 use common::jobs::{self, Key};
 use common::problem::{invalid, within_limit};
 use common::time::now;
-use common::{Problem, trace};
-use http::StatusCode;
+use common::trace;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
@@ -96,7 +95,7 @@ pub(crate) async fn accept(
     if let Some(delivery) = &fanout.for_inbox {
         for_inbox = Some((delivery, app.inboxes.next_seq(&mut tx, &event.recipient).await?));
     }
-    let jobs = fanout.queued.iter().map(Delivery::job).collect();
+    let jobs = fanout.queued.iter().map(|delivery| delivery.job(&sender.name)).collect();
     let insert = db::deliveries::insert(&fanout.queued, for_inbox, event.ttl());
     jobs::enqueue_with(&mut tx, jobs, insert).await?;
     tx.commit().await?;
@@ -150,12 +149,8 @@ fn is_for_inbox(delivery: &Delivery, mode: Mode) -> bool {
 
 /// Sheds load. Only the queues that the event needs count, so a provider that is down does not close the other channels.
 fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
-    let max = u64::from(app.options.max_queued);
-    let mut queues = fanout.queued.iter().map(Delivery::queue);
-    if let Some(queue) = queues.find(|queue| app.jobs.pending(queue) >= max) {
-        let detail =
-            format!("At least {max} messages wait in the queue `{queue}`. Try again later.");
-        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "notify:queue-full", detail));
+    for delivery in &fanout.queued {
+        app.capacity.check(&sender.name, delivery.queue())?;
     }
 
     if sender.role == Role::User {

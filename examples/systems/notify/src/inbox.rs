@@ -1,13 +1,15 @@
-//! Design 9: in-app messages are numbered rows, and streams read them only after a change.
+//! Design 10: in-app messages are numbered rows, and streams read them only after a change.
 //!
 //! A stream is a cursor into the table, so a reader misses nothing, and a slow reader needs no buffer. An idle stream
 //! costs no query. Two things wake it:
 //!
 //! * **A hint** after each commit, which reaches the other nodes through Redis. It is fast, but can be lost.
-//! * **A sweep** each second, which reads the latest numbers of all watched inboxes with one query. It is the
+//! * **A sweep** each second, which reads the latest message of all watched inboxes with one query. It is the
 //!   safety net.
 
-use std::collections::HashMap;
+mod reader;
+
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,17 +20,17 @@ use common::{Broadcast, Error, Shutdown};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use self::reader::Place;
+pub(crate) use self::reader::Reader;
 use crate::db;
 use crate::delivery::{Channel, Delivery, EventId};
 use crate::user::UserName;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The number of messages that a stream reads at a time, and holds while its client does not read.
-const PAGE: u32 = 16;
-
 common::db::id!(
-    /// The number of a message in the inbox of its user, from 1.
+    /// The number of a message in the inbox of its user. It is the time of the database in milliseconds, or more if that
+    /// is needed to keep it growing (a hybrid logical clock). So it also orders the messages of different users.
     pub(crate) Seq
 );
 
@@ -63,8 +65,9 @@ pub(crate) struct Inboxes {
 #[derive(Clone, Copy, Default)]
 struct Signal {
     hints: u64,
-    /// The latest number, as of the last sweep.
-    swept: Option<Seq>,
+    /// The latest message, as of the last sweep. Its number alone would not do: if a failover takes numbers back, an
+    /// inbox can reach the same number again between two sweeps.
+    swept: Option<Cursor>,
 }
 
 impl Inboxes {
@@ -104,26 +107,37 @@ impl Inboxes {
         tx.commit().await
     }
 
-    pub(crate) async fn reader(&self, user: UserName, since: &Since) -> Result<Reader, DbError> {
-        // Watch first and read then, so that no message falls between the two.
-        let signal = self.watched.lock().entry(user.clone()).or_default().subscribe();
-        let seen_hints = signal.borrow().hints;
+    pub(crate) async fn reader(
+        &self,
+        users: BTreeSet<UserName>,
+        since: &Since,
+    ) -> Result<Reader, DbError> {
+        let mut places = Vec::new();
+        for user in users {
+            // Watch first and read then, so that no message falls between the two.
+            let signal = self.watched.lock().entry(user.clone()).or_default().subscribe();
+            let cursor = self.start_of(&user, since).await?;
+            places.push(Place::new(user, cursor, signal));
+        }
+        Ok(Reader::new(self.db.clone(), places))
+    }
 
+    /// Returns the last message of an inbox that a new reader skips.
+    async fn start_of(&self, user: &UserName, since: &Since) -> Result<Option<Cursor>, DbError> {
         let db = &self.db;
-        let cursor = match since {
-            Since::Beginning => None,
-            Since::Now => db::inbox::newest(db, &user, 0).await?,
-            Since::Latest => db::inbox::newest(db, &user, 1).await?,
-            Since::Time(time) => db::inbox::before(db, &user, *time).await?,
+        match since {
+            Since::Beginning => Ok(None),
+            Since::Now => db::inbox::newest(db, user, 0).await,
+            Since::Latest => db::inbox::newest(db, user, 1).await,
+            Since::Time(time) => db::inbox::before(db, user, *time).await,
             Since::After(event) => match db::inbox::find(db, &event.on(Channel::App)).await? {
-                Some((owner, cursor)) if owner == user => Some(cursor),
-                // One stream can follow several inboxes.
-                Some((_, other)) => db::inbox::before(db, &user, other.at).await?,
+                // Messages with the same number have the order of their users.
+                Some((owner, seq)) if *user <= owner => db::inbox::up_to(db, user, seq).await,
+                Some((_, seq)) => db::inbox::up_to(db, user, Seq(seq.0 - 1)).await,
                 // After a backup was restored, the id can be unknown. Repeats are better than gaps.
-                None => None,
+                None => Ok(None),
             },
-        };
-        Ok(Reader { db: db.clone(), user, cursor, signal, seen_hints })
+        }
     }
 
     async fn follow_hints(self: Arc<Self>, mut hints: Subscription<UserName>) {
@@ -161,77 +175,12 @@ impl Inboxes {
 
         let latest = db::inbox::latest(&self.db, &users).await?;
         let watched = self.watched.lock();
-        for (user, seq) in latest {
-            if let Some(signal) = watched.get(&user) {
-                signal.send_if_modified(|signal| signal.swept.replace(seq) != Some(seq));
-            }
+        for user in &users {
+            let Some(signal) = watched.get(user) else { continue };
+            let latest = latest.get(user).copied();
+            signal
+                .send_if_modified(|signal| std::mem::replace(&mut signal.swept, latest) != latest);
         }
         Ok(())
-    }
-}
-
-/// Reads the messages of one inbox in their order.
-pub(crate) struct Reader {
-    db: Db,
-    user: UserName,
-    /// `None` is before the first message.
-    cursor: Option<Cursor>,
-    signal: watch::Receiver<Signal>,
-    seen_hints: u64,
-}
-
-impl Reader {
-    /// Returns the next messages, and whether more may be stored already.
-    pub(crate) async fn read(&mut self) -> Result<(Vec<Delivery>, bool), DbError> {
-        let from = self.cursor.map_or(Seq(1), |cursor| cursor.seq);
-        let rows = db::inbox::page(&self.db, &self.user, from, PAGE).await?;
-        let has_more = rows.len() == PAGE as usize;
-        let mut rows = rows.into_iter();
-
-        // The page starts with the last message again. If that is gone, new messages may have its number or a lower one.
-        if let Some(cursor) = self.cursor
-            && rows.next().is_none_or(|(first, _)| first != cursor)
-        {
-            self.cursor = db::inbox::before(&self.db, &self.user, cursor.at + 1).await?;
-            return Ok((Vec::new(), true));
-        }
-
-        let mut messages = Vec::new();
-        for (cursor, delivery) in rows {
-            self.cursor = Some(cursor);
-            messages.push(delivery);
-        }
-        Ok((messages, has_more))
-    }
-
-    /// Waits until there may be a new message.
-    pub(crate) async fn changed(&mut self) {
-        // The last sweep may only be old. But if a failover has taken numbers back, the inbox can reach the swept number
-        // again, and then no sweep reports a change.
-        if self.differs_from(self.signal.borrow().swept) {
-            let signaled = tokio::time::timeout(3 * SWEEP_INTERVAL, self.signaled()).await;
-            if signaled.is_ok() || self.differs_from(self.signal.borrow().swept) {
-                return;
-            }
-        }
-        self.signaled().await;
-    }
-
-    async fn signaled(&mut self) {
-        // The sender lives as long as it has receivers.
-        while self.signal.changed().await.is_ok() {
-            let Signal { hints, swept } = *self.signal.borrow_and_update();
-
-            if hints != self.seen_hints || self.differs_from(swept) {
-                self.seen_hints = hints;
-                return;
-            }
-        }
-        std::future::pending::<()>().await;
-    }
-
-    fn differs_from(&self, swept: Option<Seq>) -> bool {
-        let own = self.cursor.map_or(Seq(0), |cursor| cursor.seq);
-        swept.is_some_and(|latest| latest != own)
     }
 }

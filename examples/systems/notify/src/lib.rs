@@ -1,17 +1,18 @@
 //! A notification service built with voussoir.
 //!
-//! Its design has ten ideas, and each of them is one file:
+//! Its design has eleven ideas, and each of them is one file:
 //!
 //! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a transactional outbox).
 //! 2. `dispatch`: each channel and priority has its own queue, and concurrent jobs share their statements.
-//! 3. `plan`: what happens to a delivery is a pure function of the user's settings, right before each attempt.
-//! 4. `rate_limit`: a user gets only a few push messages per hour.
-//! 5. `digest`: messages that can wait are collected into one mail.
-//! 6. `quiet_hours`: messages are held while the user sleeps.
-//! 7. `failover`: a message takes the first provider that works. Waiting for a provider uses no attempt.
-//! 8. `provider`: each provider is behind one `Policy`, which one recipient cannot trip.
-//! 9. `inbox`: in-app messages are numbered rows, and streams read them only after a change.
-//! 10. `retention`: old deliveries are deleted.
+//! 3. `shares`: neither one sender nor one recipient can take a queue for itself.
+//! 4. `plan`: what happens to a delivery is a pure function of the user's settings, right before each attempt.
+//! 5. `rate_limit`: a user gets only a few push messages per hour.
+//! 6. `digest`: messages that can wait are collected into one mail.
+//! 7. `quiet_hours`: messages are held while the user sleeps.
+//! 8. `failover`: a message takes the first provider that works. Waiting for a provider uses no attempt.
+//! 9. `provider`: each provider is behind one `Policy`, which one recipient cannot trip.
+//! 10. `inbox`: in-app messages are numbered rows, and streams read them only after a change.
+//! 11. `retention`: old deliveries are deleted.
 //!
 //! `api` has the HTTP routes, and `db` has all SQL. To follow an event, start in `api/events.rs`.
 
@@ -28,6 +29,7 @@ mod provider;
 mod quiet_hours;
 mod rate_limit;
 mod retention;
+mod shares;
 
 // The data.
 mod delivery;

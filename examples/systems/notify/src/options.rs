@@ -27,8 +27,8 @@ pub struct Options {
     /// Time for which a digest collects messages [default: 1h, or 15s with demo providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,
-    /// Length of a queue at which events that need it get 503. Each channel has one queue for urgent messages, and one
-    /// for the rest
+    /// Length of a queue at which events that need it get 503. One sender may fill half of it. Each channel has one queue
+    /// for urgent messages, and one for the rest
     #[arg(long, value_name = "NUMBER", default_value_t = 2_000_000)]
     pub max_queued: u32,
 }

@@ -1,4 +1,4 @@
-//! Design 3: what happens to a delivery is a pure function of its situation.
+//! Design 4: what happens to a delivery is a pure function of its situation.
 //!
 //! The decision is made right before each attempt, and not when the event arrives. So an opt-out, or the start of quiet
 //! hours, also stops the messages that are queued.

@@ -1,4 +1,4 @@
-//! Design 8: each provider is behind one `Policy`.
+//! Design 9: each provider is behind one `Policy`.
 //!
 //! | Part of the policy | Purpose |
 //! |---|---|
@@ -147,6 +147,7 @@ impl Provider {
             _ => ErrorClass::Permanent,
         };
 
+        // Both priorities use one share. With two, a recipient whose calls hang could hold all permits of a small provider.
         let priority = if delivery.is_urgent() { URGENT } else { NORMAL };
         let policy = self.policy.for_key(user).with_priority(priority);
         let Err(error) = policy.call_once_async_with(call, classify).await else {

@@ -1,4 +1,4 @@
-//! Design 6: messages are held while the user sleeps, by the clock on the user's wall.
+//! Design 7: messages are held while the user sleeps, by the clock on the user's wall.
 //!
 //! A held delivery has no job of its own. One job for its user releases all of them. So when the user changes the quiet
 //! hours, one more such job is enough to release them earlier.
@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::db;
 use crate::delivery::Delivery;
+use crate::shares::NOTIFY;
 use crate::user::UserName;
 
 const MINUTE: i64 = 60_000;
@@ -110,7 +111,7 @@ async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobErro
     let mut next = vec![release_at(&user, end)];
     if end.is_none() {
         let released = db::deliveries::release(&mut tx, &user, RELEASED_TOGETHER).await?;
-        next.extend(released.iter().map(Delivery::job));
+        next.extend(released.iter().map(|delivery| delivery.job(NOTIFY)));
     }
     jobs::enqueue_all(&mut tx, next).await?;
     Ok(tx.commit().await?)

@@ -1,4 +1,4 @@
-//! Design 4: a user gets only a few push messages per hour. The others go into a digest.
+//! Design 5: a user gets only a few push messages per hour. The others go into a digest.
 //!
 //! The limit is a sliding window log, because a token bucket would allow almost twice as many in one hour. A message
 //! takes its token before the call to a provider, and returns it if it was not sent. So retries cost nothing, and the

@@ -1,4 +1,4 @@
-//! Design 10: old deliveries are deleted, so that the table does not grow without a bound.
+//! Design 11: old deliveries are deleted, so that the table does not grow without a bound.
 
 use std::time::Duration;
 
@@ -14,16 +14,22 @@ const ALWAYS_KEPT: u32 = 1000;
 
 const INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
+const RETRY_AFTER: Duration = Duration::from_secs(600);
+
 /// Finding the users reads an index of all deliveries.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Never returns.
 pub(crate) async fn run(db: Db) {
     loop {
-        if let Err(error) = disk::with_reserve(delete_old(&db)).await {
-            tracing::warn!(%error, "cannot delete old deliveries");
-        }
-        tokio::time::sleep(INTERVAL).await;
+        let pause = match disk::with_reserve(delete_old(&db)).await {
+            Ok(()) => INTERVAL,
+            Err(error) => {
+                tracing::warn!(%error, "cannot delete old deliveries");
+                RETRY_AFTER
+            }
+        };
+        tokio::time::sleep(pause).await;
     }
 }
 

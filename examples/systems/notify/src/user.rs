@@ -10,7 +10,7 @@ use crate::delivery::Channel;
 use crate::quiet_hours::QuietHours;
 
 /// The name of the account that gets a message.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct UserName(String);
 db::newtype!(UserName(String));
 

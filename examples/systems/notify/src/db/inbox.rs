@@ -1,4 +1,6 @@
-//! In-app messages: deliveries with a number that counts up for each user.
+//! In-app messages: deliveries with a number that grows for each user.
+
+use std::collections::{BTreeSet, HashMap};
 
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 
@@ -18,8 +20,8 @@ impl FromRow for Message {
 /// Returns the next number. The row stays locked until the commit, so the numbers become visible in order.
 pub(crate) async fn next_seq(tx: &mut Tx, user: &UserName) -> Result<Seq> {
     tx.one(sql!(
-        "insert into users(name, last_seq) values (:user, 1)
-         on conflict(name) do update set last_seq = users.last_seq + 1
+        "insert into users(name, last_seq) values (:user, now_ms())
+         on conflict(name) do update set last_seq = greatest(users.last_seq + 1, users.closed_seq + 1, now_ms())
          returning last_seq",
         user
     ))
@@ -31,10 +33,32 @@ pub(crate) async fn add(tx: &mut Tx, id: &DeliveryId, seq: Seq) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the latest number of each user who has any settings or messages.
-pub(crate) async fn latest(db: &Db, users: &[UserName]) -> Result<Vec<(UserName, Seq)>> {
-    db.all(sql!("select name, last_seq from users where name in :users", users = db::list(users)))
-        .await
+/// Returns a number up to which some inboxes are complete for good. It includes all that is committed so far.
+///
+/// The update waits for the transactions that have taken a number, and makes later ones take a higher number.
+pub(crate) async fn close(db: &Db, users: &BTreeSet<&UserName>) -> Result<Seq> {
+    let select = "select coalesce(max(last_seq), 0) from users where name in :users";
+    let last: Seq = db.one(sql!(select, users = db::list(users))).await?;
+
+    // All readers lock the rows in the order of the set, so they cannot deadlock.
+    let update = sql!(
+        "insert into users(name, closed_seq) values :rows
+         on conflict(name) do update set closed_seq = greatest(users.closed_seq, excluded.closed_seq)",
+        rows = db::rows(users.iter().map(|user| (user, last)))
+    );
+    db.execute(update).await?;
+    Ok(last)
+}
+
+/// Returns the latest message of each user who has any.
+pub(crate) async fn latest(db: &Db, users: &[UserName]) -> Result<HashMap<UserName, Cursor>> {
+    let select = sql!(
+        "select name, seq, at from users join deliveries on recipient = name and seq = last_seq
+         where name in :users",
+        users = db::list(users)
+    );
+    let rows: Vec<(UserName, Seq, i64)> = db.all(select).await?;
+    Ok(rows.into_iter().map(|(user, seq, at)| (user, Cursor { seq, at })).collect())
 }
 
 /// Returns the messages from a number on.
@@ -79,7 +103,17 @@ pub(crate) async fn before(db: &Db, user: &UserName, time: i64) -> Result<Option
     .await
 }
 
-pub(crate) async fn find(db: &Db, id: &DeliveryId) -> Result<Option<(UserName, Cursor)>> {
-    let select = sql!("select recipient, seq, at from deliveries where id = :id and seq > 0", id);
-    Ok(db.optional(select).await?.map(|(user, seq, at)| (user, Cursor { seq, at })))
+/// Returns the last message whose number is at most `seq`.
+pub(crate) async fn up_to(db: &Db, user: &UserName, seq: Seq) -> Result<Option<Cursor>> {
+    db.optional(sql!(
+        "select seq, at from deliveries where recipient = :user and seq > 0 and seq <= :seq
+         order by seq desc limit 1",
+        user,
+        seq
+    ))
+    .await
+}
+
+pub(crate) async fn find(db: &Db, id: &DeliveryId) -> Result<Option<(UserName, Seq)>> {
+    db.optional(sql!("select recipient, seq from deliveries where id = :id and seq > 0", id)).await
 }

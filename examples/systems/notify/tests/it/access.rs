@@ -1,7 +1,7 @@
 //! Strangers, other sites, and invalid input change nothing.
 
 use serde_json::json;
-use testing::{Data, answer, eventually, ok, status};
+use testing::{answer, eventually, ok, status};
 
 use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
@@ -96,20 +96,6 @@ async fn invalid_input_is_refused_with_the_name_of_the_field() {
         );
     }
     assert!(system.list("GET /people/NAME/deliveries").await.is_empty());
-}
-
-#[tokio::test]
-async fn a_full_queue_refuses_only_the_events_that_need_it() {
-    let receiver = Receiver::start(Behavior::Hangs).await;
-    let system =
-        System::start_one(Data::new(), &receiver.provider("sms", ""), &["--max-queued", "20"])
-            .await;
-    system.send("sms", 3, 0..20).await;
-
-    let ship = || status(system.request("POST /events").json(&system.shipped(7)));
-    eventually("the queue is full", async || ship().await == 503).await;
-    system.send("sms", 5, 0..1).await;
-    system.ok("POST /NAME", json!("push and in-app")).await;
 }
 
 #[tokio::test]

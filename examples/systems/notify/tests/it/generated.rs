@@ -1,12 +1,14 @@
 //! Providers misbehave for one recipient, in each way and with random options. Nothing is lost, nothing arrives twice, and
-//! no other recipient is harmed.
+//! no other recipient is harmed. If they misbehave for all, their breakers open.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
+use futures_util::future::join_all;
 use serde_json::json;
-use testing::{eventually, is_long};
+use testing::{Data, eventually, is_long};
 
 use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
@@ -147,5 +149,88 @@ async fn play(cases: &[Case]) {
         let bounces = system.metric(&bounces).await;
         assert!(bounces == 0 || faults.contains(&Behavior::Status(410)), "{faults:?}");
         assert_eq!(taken.len() + bounces, FLOOD + OTHERS, "{faults:?}");
+    }
+}
+
+/// The outages differ in their fault, their breaker, their number of recipients, and in whether all calls fail together.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
+    for seed in 1..=if is_long() { 6 } else { 1 } {
+        println!("seed {seed}");
+        let mut random = Rng::with_seed(seed);
+        let mut breakers = ["", "min_calls = 4,", "failure_rate = 0.5, min_calls = 4,"];
+        random.shuffle(&mut breakers);
+
+        let mut providers = "attempts = 1\n".to_owned();
+        let mut outages = Vec::new();
+        for (channel, breaker) in ["push", "sms", "mail"].into_iter().zip(breakers) {
+            let outage = Outage {
+                channel,
+                fault: random
+                    .choice([Behavior::Status(500), Behavior::Status(404), Behavior::Resets])
+                    .unwrap(),
+                recipients: random.usize(5..=8),
+                is_burst: channel != "mail",
+                first: Receiver::start(Behavior::Hangs).await,
+                second: Receiver::start(Behavior::Works).await,
+            };
+            println!("{channel}: {:?} for {} with {breaker:?}", outage.fault, outage.recipients);
+
+            providers += &outage
+                .first
+                .provider(channel, &format!("breaker = {{ {breaker} open_for = '1s' }}"));
+            providers += &outage.second.provider(channel, "");
+            outages.push(outage);
+        }
+
+        let system =
+            System::start_one(Data::new(), &providers, &["--push-per-hour", "10000"]).await;
+        let users = system.add_users(8).await;
+        join_all(outages.iter().map(|outage| outage.play(&system, &users[..outage.recipients])))
+            .await;
+    }
+}
+
+struct Outage {
+    channel: &'static str,
+    fault: Behavior,
+    recipients: usize,
+    /// Whether the first calls hang, and then fail in the same moment.
+    is_burst: bool,
+    first: Receiver,
+    second: Receiver,
+}
+
+impl Outage {
+    async fn play(&self, system: &System, users: &[String]) {
+        let Self { channel, first, second, .. } = self;
+        let total = Cell::new(0);
+        let send = async |count: usize| {
+            let before = total.replace(total.get() + count);
+            system.send_to(users, channel, 3, before..total.get()).await;
+        };
+        let taken = || first.log().ids.len() + second.log().ids.len();
+        let send_and_wait = async |count| {
+            send(count).await;
+            eventually("each message is taken once", async || taken() == total.get()).await;
+        };
+
+        if self.is_burst {
+            send(users.len()).await;
+            first.wait_for_calls(users.len()).await;
+        }
+        first.log().behavior = self.fault;
+        eventually(&format!("messages skip the first provider of {channel}"), async || {
+            send_and_wait(users.len()).await;
+            first.log().calls.len() < total.get()
+        })
+        .await;
+
+        first.log().behavior = Behavior::Works;
+        eventually(&format!("the first provider of {channel} takes messages again"), async || {
+            send_and_wait(1).await;
+            !first.log().ids.is_empty()
+        })
+        .await;
     }
 }

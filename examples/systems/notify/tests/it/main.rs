@@ -12,5 +12,7 @@ mod providers;
 mod receiver;
 mod rules;
 mod scale;
+mod shares;
 mod smtp;
+mod streams;
 mod support;

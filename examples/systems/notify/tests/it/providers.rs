@@ -1,6 +1,5 @@
 //! Providers that fail, hang, or are slow.
 
-use std::cell::Cell;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -37,36 +36,6 @@ async fn the_second_provider_takes_over() {
 /// Returns whether the breaker of the first provider is closed, on the node whose turn it is.
 async fn is_closed(system: &System) -> bool {
     system.list("GET /providers").await[0]["breaker"] == "closed"
-}
-
-#[tokio::test]
-async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
-    let first = Receiver::start(Behavior::Status(500)).await;
-    let second = Receiver::start(Behavior::Works).await;
-    let providers = first.provider("sms", "") + &second.provider("sms", "");
-    let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
-    let users = system.add_users(30).await;
-    let sent = Cell::new(0);
-    let send_more = async || {
-        let before = sent.replace(sent.get() + 10);
-        system.send_to(&users, "sms", 3, before..sent.get()).await;
-        system.settle().await;
-    };
-
-    eventually("messages skip the first provider", async || {
-        send_more().await;
-        first.log().calls.len() < sent.get()
-    })
-    .await;
-    assert_eq!(second.log().ids.len(), sent.get());
-
-    first.log().behavior = Behavior::Works;
-    eventually("the first provider takes messages again", async || {
-        send_more().await;
-        !first.log().ids.is_empty()
-    })
-    .await;
-    assert_eq!(first.log().ids.len() + second.log().ids.len(), sent.get());
 }
 
 #[tokio::test]

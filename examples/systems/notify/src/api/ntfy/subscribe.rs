@@ -1,5 +1,6 @@
 //! Subscribing: the in-app messages of some topics, as a stream or as one poll.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -58,14 +59,11 @@ pub(super) async fn stream(
         None => Since::Now,
     };
 
-    let mut inboxes = Vec::new();
-    for user in users {
-        inboxes.push(pages(app.inboxes.reader(user, &since).await?, is_poll).boxed());
-    }
-    let lines = stream::select_all(inboxes).map(move |page| page.map(|it| format.messages(it)));
+    let reader = app.inboxes.reader(users, &since).await?;
+    let lines = pages(reader, is_poll).map(move |page| page.map(|it| format.messages(it))).boxed();
 
     let lines = if is_poll {
-        lines.boxed()
+        lines
     } else {
         let open = Ok(format.signal("open", &topics));
         stream::iter([open]).chain(with_keepalive(lines, format, topics)).boxed()
@@ -87,17 +85,14 @@ pub(super) async fn readable_topics(
     app: &App,
     account: &Account,
     topics: &str,
-) -> Result<Vec<UserName>> {
+) -> Result<BTreeSet<UserName>> {
     if topics.split(',').count() > MAX_TOPICS {
         return Err(invalid("topic", format!("at most {MAX_TOPICS} topics")));
     }
 
-    let mut users = Vec::new();
+    let mut users = BTreeSet::new();
     for topic in topics.split(',') {
-        let user = access::messages_of(app, account, topic).await?;
-        if !users.contains(&user) {
-            users.push(user);
-        }
+        users.insert(access::messages_of(app, account, topic).await?);
     }
     Ok(users)
 }
@@ -124,7 +119,7 @@ fn parse_since(since: &str) -> Result<Since> {
     }
 }
 
-/// Returns the messages of an inbox. A poll ends with the last one, or with an error. A stream waits out both.
+/// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream waits out both.
 fn pages(reader: Reader, is_poll: bool) -> impl Stream<Item = Result<Vec<Delivery>, DbError>> {
     // The body outlives the handler, and its reads still count against the share of its client.
     let client = Client::current();

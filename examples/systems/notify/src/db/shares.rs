@@ -1,0 +1,13 @@
+//! Counts the messages that wait.
+
+use common::client::Client;
+use common::db::{Db, sql};
+
+use super::Result;
+
+/// Returns the number of jobs of each owner that has any in a queue, without its dead letters.
+pub(crate) async fn pending_by_lane(db: &Db, queue: &str) -> Result<Vec<(Client, u64)>> {
+    let select =
+        "select owner, count(*) from jobs where queue = :queue and dead = 0 group by owner";
+    db.all(sql!(select, queue)).await
+}

@@ -1,0 +1,129 @@
+//! Reads one or more inboxes in an order that never changes, so the id of one message says where a client has stopped.
+//!
+//! The order is by number, and then by user. Within one inbox, a row lock makes the numbers visible in that order. But
+//! Bob's message 7 can commit after Ada's message 8, and a client that resumed after 8 would never get it. So a reader of
+//! several inboxes first [closes](db::inbox::close) them up to a number, and reads only that far (a closed timestamp).
+//! Writers share no lock for this, and a reader of one inbox pays nothing.
+
+use common::db::{Db, DbError};
+use common::disk;
+use futures_util::future::select_all;
+use tokio::sync::watch;
+
+use super::{Cursor, Seq, Signal};
+use crate::db;
+use crate::delivery::Delivery;
+use crate::user::UserName;
+
+/// The number of messages that a stream reads from an inbox at a time, and holds while its client does not read.
+const PAGE: u32 = 16;
+
+pub(crate) struct Reader {
+    db: Db,
+    /// In the order of their users.
+    places: Vec<Place>,
+}
+
+impl Reader {
+    pub(super) fn new(db: Db, places: Vec<Place>) -> Self {
+        Self { db, places }
+    }
+
+    /// Returns the next messages, and whether more may be stored already.
+    pub(crate) async fn read(&mut self) -> Result<(Vec<Delivery>, bool), DbError> {
+        let closed = (self.close().await?, usize::MAX);
+
+        let mut end = closed;
+        let mut rows = Vec::new();
+        for (index, place) in self.places.iter_mut().enumerate() {
+            let Some(page) = place.next_page(&self.db).await? else {
+                return Ok((Vec::new(), true));
+            };
+            // What follows this page may come before the messages of the other pages.
+            if let Some((last, _)) = page.messages.last().filter(|_| page.is_full) {
+                end = end.min((last.seq, index));
+            }
+            rows.extend(page.messages.into_iter().map(|(cursor, it)| (cursor, index, it)));
+        }
+        rows.retain(|(cursor, index, _)| (cursor.seq, *index) <= end);
+        rows.sort_by_key(|(cursor, index, _)| (cursor.seq, *index));
+
+        let mut messages = Vec::new();
+        for (cursor, index, delivery) in rows {
+            self.places[index].cursor = Some(cursor);
+            messages.push(delivery);
+        }
+        Ok((messages, end < closed))
+    }
+
+    /// Waits until there may be a new message.
+    pub(crate) async fn changed(&mut self) {
+        select_all(self.places.iter_mut().map(|place| Box::pin(place.changed()))).await;
+    }
+
+    /// Returns the number up to which the order is final.
+    async fn close(&self) -> Result<Seq, DbError> {
+        if self.places.len() == 1 {
+            return Ok(Seq(i64::MAX));
+        }
+
+        // This write takes no lasting space, and reading must go on when the disk is full.
+        let users = self.places.iter().map(|place| &place.user).collect();
+        disk::with_reserve(db::inbox::close(&self.db, &users)).await
+    }
+}
+
+/// The position of a reader in one inbox.
+pub(super) struct Place {
+    user: UserName,
+    /// `None` is before the first message.
+    cursor: Option<Cursor>,
+    signal: watch::Receiver<Signal>,
+    seen_hints: u64,
+}
+
+struct Page {
+    messages: Vec<(Cursor, Delivery)>,
+    is_full: bool,
+}
+
+impl Place {
+    pub(super) fn new(
+        user: UserName,
+        cursor: Option<Cursor>,
+        signal: watch::Receiver<Signal>,
+    ) -> Self {
+        let seen_hints = signal.borrow().hints;
+        Self { user, cursor, signal, seen_hints }
+    }
+
+    /// Returns the messages after the cursor. If a failover has lost its message, moves it back and returns `None`.
+    async fn next_page(&mut self, db: &Db) -> Result<Option<Page>, DbError> {
+        let from = self.cursor.map_or(Seq(1), |cursor| cursor.seq);
+        let rows = db::inbox::page(db, &self.user, from, PAGE).await?;
+        let is_full = rows.len() == PAGE as usize;
+        let mut rows = rows.into_iter();
+
+        // The page starts with the last message again. If that is gone, new messages may have its number or a lower one.
+        if let Some(cursor) = self.cursor
+            && rows.next().is_none_or(|(first, _)| first != cursor)
+        {
+            self.cursor = db::inbox::before(db, &self.user, cursor.at + 1).await?;
+            return Ok(None);
+        }
+        Ok(Some(Page { messages: rows.collect(), is_full }))
+    }
+
+    async fn changed(&mut self) {
+        // The sender lives as long as it has receivers.
+        while self.signal.changed().await.is_ok() {
+            let Signal { hints, swept } = *self.signal.borrow_and_update();
+
+            if hints != self.seen_hints || swept != self.cursor {
+                self.seen_hints = hints;
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+}
