@@ -22,6 +22,7 @@ pub(crate) const SCHEMA: Schema = Schema::new(
         include_str!("../migrations/1.sql"),
         include_str!("../migrations/2.sql"),
         include_str!("../migrations/3.sql"),
+        include_str!("../migrations/4.sql"),
     ],
 );
 

@@ -67,6 +67,7 @@ pub(crate) async fn start(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
 /// Adds the jobs that clean up after a deleted post. Readers skip its remains, so these jobs only free space.
 pub(crate) async fn undo(tx: &mut Tx, post: &Post) -> Result<(), DbError> {
     if post.delivery != Delivery::Pulled {
+        db::timelines::begin_retraction(tx, post.id, post.author).await?;
         let retract = Task::Retract { post: post.id, author: post.author, after: START };
         jobs::enqueue(tx, &retract).await?;
     }
@@ -127,6 +128,9 @@ async fn run(app: &App, task: Task, attempt: &Attempt) -> Result<()> {
         Task::Retract { post, author, after } => {
             let batch = next_followers(tx, author, after).await?;
             db::timelines::remove_post(tx, post, author, batch).await?;
+            if batch.last.is_none() {
+                db::timelines::end_retraction(tx, post, author).await?;
+            }
             batch.last.map(|after| Task::Retract { post, author, after })
         }
         Task::Trim { after } => {

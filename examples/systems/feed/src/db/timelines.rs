@@ -168,9 +168,34 @@ pub(crate) async fn add_author(tx: &mut Tx, reader: UserId, author: UserId) -> R
     tx.execute(insert).await.map(drop)
 }
 
+/// Looks up the author's posts, because searching a whole timeline for them would hold up other writes.
 pub(crate) async fn remove_author(tx: &mut Tx, reader: UserId, author: UserId) -> Result<()> {
-    let delete = "delete from timelines where reader = :reader and author = :author";
-    tx.execute(sql!(delete, reader, author)).await.map(drop)
+    let recent = sql!(
+        "delete from timelines where reader = :reader and post in array(
+             select id from fanned_out where author = :author
+             union all
+             select post from retractions where author = :author
+         )",
+        reader,
+        author
+    );
+    tx.execute(recent).await?;
+
+    // These rows only wait for `trim`. They come second, because the horizon may move meanwhile.
+    let old =
+        "delete from timelines where reader = :reader and post <= (select horizon from settings)";
+    tx.execute(sql!(old, reader)).await.map(drop)
+}
+
+/// Remembers that a deleted post may still be in timelines.
+pub(crate) async fn begin_retraction(tx: &mut Tx, post: PostId, author: UserId) -> Result<()> {
+    let insert = "insert into retractions(author, post) values (:author, :post)";
+    tx.execute(sql!(insert, author, post)).await.map(drop)
+}
+
+pub(crate) async fn end_retraction(tx: &mut Tx, post: PostId, author: UserId) -> Result<()> {
+    let delete = "delete from retractions where author = :author and post = :post";
+    tx.execute(sql!(delete, author, post)).await.map(drop)
 }
 
 /// Returns the owners of the next `size` timelines, and keeps others from changing timelines. Reads continue.

@@ -1,7 +1,9 @@
 //! Other users, other sites, and invalid input change nothing.
 
+use std::cell::Cell;
+
 use serde_json::{Value, json};
-use testing::{Program, answer, ok};
+use testing::{Program, answer, eventually, ok};
 
 use crate::support::{EMPTY, HTTP, IMAGE, Site, User, id, ids};
 
@@ -208,25 +210,25 @@ async fn a_flood_limits_only_its_author_and_all_nodes_count_together() {
         request.bearer_auth(&user.token).send().await.unwrap()
     };
 
-    // On a busy machine, Redis may answer too late. A node then counts by itself, so another user tries again.
-    for attempt in 0..20 {
-        let user = site.user(&format!("user{attempt}")).await;
-        assert_eq!(post(&user, &site.nodes[0]).await.status(), 200);
+    // On a busy machine, Redis may answer too late. A node then counts by itself for a while, so another user tries again.
+    let attempts = Cell::new(0);
+    eventually("the nodes count together", async || {
+        let user = site.user(&format!("user{}", attempts.replace(attempts.get() + 1))).await;
+        let first = post(&user, &site.nodes[0]).await;
         let second = post(&user, site.nodes.last().unwrap()).await;
-        if second.status() == 200 {
-            continue;
+        if first.status() != 200 || second.status() != 429 {
+            return false;
         }
 
         let headers = second.headers();
-        assert_eq!(second.status(), 429);
         assert!(headers.contains_key("retry-after"));
         assert_eq!(headers["x-ratelimit-remaining"], "0");
         headers["x-ratelimit-reset"].to_str().unwrap().parse::<jiff::Timestamp>().unwrap();
         assert!(second.json::<Value>().await.unwrap()["error"].is_string());
-
         assert_eq!(user.feed().await.len(), 1);
-        site.user("ada").await.post("not limited").await;
-        return;
-    }
-    panic!("each user could post twice");
+        true
+    })
+    .await;
+
+    site.user("ada").await.post("not limited").await;
 }

@@ -104,6 +104,7 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
         "select id from users where posts <> (select count(*) from visible where author = users.id)
                       or followers <> (select count(*) from follows where followed = users.id)";
     assert!(site.sql(miscounted).await.is_empty());
+    assert!(site.sql("select post from retractions").await.is_empty());
 
     let before = timelines(&site).await;
     site.sql("update timelines set post = -post").await;

@@ -1,14 +1,14 @@
-//! The benchmark. Without `VOUSSOIR_LONG=1`, it only checks that it runs.
+//! The benchmark. It needs `VOUSSOIR_LONG=1`, a release build, and a quiet machine.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use common::db::Sql;
 use futures_util::future::join_all;
-use reqwest::Client;
+use reqwest::{Client, RequestBuilder};
 use serde::de::IgnoredAny;
 use serde_json::json;
-use testing::{Program, is_long, ok};
+use testing::{Program, is_long, ok, skip};
 
 use crate::support::{Site, User};
 
@@ -22,10 +22,20 @@ struct Bench {
 }
 
 impl Bench {
+    async fn start(options: &[&str]) -> Self {
+        let start = Instant::now();
+        let site = Site::start(&[options, &["--limit", "100000/s"]].concat()).await;
+        let names: Vec<String> = site.db.all(Sql::new("select name from users")).await.unwrap();
+        println!("{} users created in {:.1?}", names.len(), start.elapsed());
+
+        let operator = site.user("ada").await;
+        Self { site, operator, client: Client::new(), names, time: Duration::from_secs(8) }
+    }
+
     /// Creates a request of a random user.
-    fn request(&self, method: &str, path: &str) -> reqwest::RequestBuilder {
+    fn request(&self, method: &str, path: &str) -> RequestBuilder {
         let request = self.operator.request(method, path).build().unwrap();
-        let request = reqwest::RequestBuilder::from_parts(self.client.clone(), request);
+        let request = RequestBuilder::from_parts(self.client.clone(), request);
         request.header("act-for", fastrand::choice(&self.names).unwrap())
     }
 
@@ -83,27 +93,52 @@ impl Bench {
             (3.5e6 * seconds / rows).ceil(),
         );
     }
+
+    /// Sends requests on some connections, each as soon as the last one has ended.
+    async fn saturate(
+        &self,
+        title: &str,
+        connections: usize,
+        request: impl Fn() -> RequestBuilder,
+    ) {
+        let start = Instant::now();
+        let count = Cell::new(0);
+        join_all((0..connections).map(async |_| {
+            while start.elapsed() < self.time {
+                let response = request().send().await.unwrap();
+                count.update(|count| count + u32::from(response.status().is_success()));
+                response.bytes().await.unwrap();
+            }
+        }))
+        .await;
+        println!("{title}: {:.0}/s", f64::from(count.get()) / start.elapsed().as_secs_f64());
+    }
+}
+
+/// All of these writes take an id from the same row. The posts are pulled, so no fan-out competes with them.
+#[tokio::test]
+async fn changes_per_second() {
+    if !is_long() {
+        return skip("a benchmark, only with VOUSSOIR_LONG");
+    }
+    let bench = Bench::start(&["--users", "5000", "--pull-from", "0"]).await;
+    let posts = bench.site.sql("select id from posts").await;
+
+    let like = || format!("statuses/{}/favourite", fastrand::choice(&posts).unwrap());
+    bench.saturate("likes", 32, || bench.request("POST", &like())).await;
+    bench.saturate("posts", 32, || bench.request("POST", "statuses?status=news")).await;
 }
 
 #[tokio::test]
 async fn feeds_arrive_while_posts_are_pushed() {
-    let (users, rate, seconds) = if is_long() { ("100000", 200, 12) } else { ("300", 10, 1) };
-    let start = Instant::now();
-    let site = Site::start(&["--users", users, "--limit", "100000/s"]).await;
-    println!("{users} users created in {:.1?}", start.elapsed());
-    let names = async |select: &'static str| -> Vec<String> {
-        site.db.all(Sql::new(select)).await.unwrap()
-    };
-    let mut typical = names("select name from users order by abs(followers - 300) limit 100").await;
     if !is_long() {
-        // They post concurrently. On a busy machine, the last of 100 would wait for too long.
-        typical.truncate(8);
+        return skip("a benchmark, only with VOUSSOIR_LONG");
     }
-    let names = names("select name from users").await;
-    let operator = site.user("ada").await;
-    let stella = site.user("stella").await;
-    let bench =
-        Bench { site, operator, client: Client::new(), names, time: Duration::from_secs(seconds) };
+    let rate = 200;
+    let bench = Bench::start(&["--users", "100000"]).await;
+    let typical = Sql::new("select name from users order by abs(followers - 300) limit 100");
+    let typical: Vec<String> = bench.site.db.all(typical).await.unwrap();
+    let stella = bench.site.user("stella").await;
 
     bench.read("feeds", "timelines/home", rate).await;
     bench.operator.set(json!({ "pull_from": 1_000_000 })).await;
@@ -121,6 +156,25 @@ async fn feeds_arrive_while_posts_are_pushed() {
             join_all(typical.iter().map(post)).await;
         })
         .await;
+
+    // None of these posts matches the filter, so each request reads all of them.
+    let bot = bench.site.user("bot").await;
+    let replies = format!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 100000)
+         insert into posts(id, author, created, content, delivery, reply_to)
+         select 1000000000 + n, {}, 1, '{{}}', 'pulled', 0 from numbers",
+        bot.id
+    );
+    bench.site.sql(&replies).await;
+    let filtered = format!("accounts/{}/statuses?exclude_replies=1", bot.id);
+    tokio::join!(
+        bench.saturate("searches in 100,000 posts", 50, || bot.request("GET", &filtered)),
+        bench.read("feeds during these searches", "timelines/home", rate / 4),
+    );
+
+    // After two weeks without a post, each page is pulled from all authors.
+    bench.site.sql("update settings set horizon = (select max(id) from posts)").await;
+    bench.read("feeds from before the horizon", "timelines/home", rate).await;
 
     let memory = bench.site.nodes.iter().map(Program::peak_memory).max().unwrap() / 1_000_000;
     println!("peak memory: {memory} MB");
