@@ -149,7 +149,7 @@ async fn disturb(
             // The fault lasts until this has its answer, so that the end of the fault cannot hide a missing deadline.
             _ = system.probe(&first).await;
         }
-        end(deployment, outage)?;
+        end(deployment, outage).await?;
     }
 
     // One user comes first, because a crowd would help the node to find all of its dead connections.
@@ -180,11 +180,12 @@ fn begin(deployment: &mut Deployment<'_, impl System>, outage: Outage) {
     }
 }
 
-fn end(deployment: &mut Deployment<'_, impl System>, outage: Outage) -> Result {
+async fn end(deployment: &mut Deployment<'_, impl System>, outage: Outage) -> Result {
     match outage.fault {
         Fault::Kill => {
-            if let Some(server) = deployment.own_servers.get_mut(&outage.dependency) {
-                return server.restart();
+            if let Some(server) = deployment.own_servers.remove(&outage.dependency) {
+                deployment.own_servers.insert(outage.dependency, server.restart().await?);
+                return Ok(());
             }
             let node = deployment.nodes.last_mut().expect("a cluster has nodes");
             node.process_mut().restart()?;

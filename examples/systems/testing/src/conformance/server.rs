@@ -59,15 +59,23 @@ impl Server {
     }
 
     /// Starts the server after a kill. PostgreSQL and S3 keep their data, and Redis loses it.
-    pub(super) fn restart(&mut self) -> Result {
+    ///
+    /// It must not block the thread, on which the users of a scene run. A node would close the connection of a user who has
+    /// connected and then stays silent for the 15 s that S3 needs.
+    pub(super) async fn restart(mut self) -> Result<Self> {
         // PostgreSQL refuses to start while a process of its predecessor still exists.
         for _ in 0..20 {
+            // The process ends with the thread that starts it, so only the wait moves to another one.
             self.process.restart()?;
-            if self.wait_until_ready().is_ok() {
-                return Ok(());
+            let wait = move || (self.wait_until_ready().is_ok(), self);
+            let is_ready;
+            (is_ready, self) = tokio::task::spawn_blocking(wait).await?;
+            if is_ready {
+                return Ok(self);
             }
+
             self.process.kill();
-            std::thread::sleep(std::time::Duration::from_millis(500));
+            tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         }
         Err(format!("{:?} does not start again\n{}", self.kind, self.process.tail()).into())
     }
