@@ -22,11 +22,16 @@ async function post(text) {
   await page.locator("article").getByText(text).waitFor();
 }
 
+const get = path => fetch(`${url}/api/v1/${path}`).then(response => response.json());
+const users = (await get("instance")).stats.user_count.toLocaleString("en");
+const { followers_count } = await get("accounts/lookup?acct=stella");
+const [fans, fewerFans] = [followers_count, followers_count - 1].map(count => count.toLocaleString("en"));
+
 await page.fill("[name=name]", "ada");
 await page.fill("[name=password]", "secret");
 await page.keyboard.press("Enter");
-await see("25,000 users");
-await page.getByText("stella · 20,000 followers").click();
+await see(`${users} users`);
+await page.getByText(`stella · ${fans} followers`).click();
 await post("The new album is out on Friday.");
 await see("Into no timeline");
 await page.getByText("ada · 120 followers").click();
@@ -41,9 +46,9 @@ const before = await costs();
 await Promise.all([page.waitForResponse("**/settings"), page.press("#line", "End")]);
 const after = await costs();
 assert.ok(after[0] > before[0] && after[1] < before[1], `${before} became ${after}`);
-await page.getByText("stella · 20,000 followers").click();
+await page.getByText(`stella · ${fans} followers`).click();
 await post("This one is pushed.");
-await see("Into 20,000 timelines");
+await see(`Into ${fans} timelines`);
 
 await page.setViewportSize({ width: 375, height: 667 });
 await page.emulateMedia({ colorScheme: "dark" });
@@ -81,16 +86,16 @@ assert.ok(await page.locator("#compose").isHidden());
 
 // Search leads to a profile.
 await page.getByRole("searchbox").fill("ste");
-await page.locator("article.user").getByText("20,000 followers").waitFor();
+await page.locator("article.user").getByText(`${fans} followers`).waitFor();
 await shoot("search");
 await first.getByText("stella").click();
 const profile = page.locator("#profile");
 await profile.getByText("stella").waitFor();
 await profile.getByRole("button", { name: "Unfollow" }).click();
-await profile.getByText("19,999 followers").waitFor();
+await profile.getByText(`${fewerFans} followers`).waitFor();
 await profile.getByRole("button", { name: "Follow", exact: true }).waitFor();
 await shoot("profile");
-await profile.getByText("19,999 followers").click();
+await profile.getByText(`${fewerFans} followers`).click();
 await page.locator("article.user").nth(19).waitFor();
 
 // Notifications have a count, which goes away when they are read.

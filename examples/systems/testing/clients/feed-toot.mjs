@@ -28,30 +28,35 @@ await page.click("#allow");
 login.stdin.end(`n\n${await page.locator("#code:visible").textContent()}\n`);
 assert.equal((await once(login, "exit"))[0], 0, output);
 await browser.close();
-assert.match(toot("whoami"), /@bob/);
-
-// toot offers further pages only in a terminal.
-const inTerminal = "import pty; pty.spawn(['toot', 'timeline', '--count', '3', '--no-color'])";
-const ids = text => text.match(/(?<=ID )\d+/g);
-const paged = ids(execFileSync("python3", ["-c", inTerminal], { ...options, input: "y\nn\n" }));
-assert.equal(paged.length, 6);
-assert.deepEqual(paged, ids(toot("timeline", "--count", "6")));
 
 const [id] = toot("post", "Hello from toot", "--media", "../../feed/web/avatar.png").match(/(?<=#post=)\d+/);
-assert.match(toot("timeline", "--count", "1"), /Hello from toot[^]*\/media\//);
-toot("unfollow", "ada");
-assert.match(toot("whois", "ada"), /Followers: 119/);
-toot("follow", `ada@${host}`);
-assert.match(toot("whois", "ada"), /Followers: 120/);
+assert.match(toot("timeline", "--count", "1"), /@bob[^]*Hello from toot[^]*\/media\//);
 
 const password = { ...options, input: "secret" };
 execFileSync("toot", ["login_cli", "--instance", host, "--disable-https", "--email", "ada"], password);
 toot("favourite", id);
-toot("reblog", id);
-toot("post", "An answer", "--reply-to", id);
-assert.match(toot("thread", id), /Hello from toot[^]*An answer/);
-toot("activate", `bob@${host}`);
-assert.match(toot("notifications"), /mentioned[^]*reblogged[^]*favourited/);
-toot("delete", id);
-assert.doesNotMatch(toot("timeline"), /Hello from toot/);
+
+// Each start of toot takes about a second, and the tests of the other clients also cover these routes.
+if (process.env.VOUSSOIR_LONG) {
+  toot("reblog", id);
+  toot("post", "An answer", "--reply-to", id);
+  assert.match(toot("thread", id), /Hello from toot[^]*An answer/);
+  toot("activate", `bob@${host}`);
+  assert.match(toot("whoami"), /@bob/);
+  assert.match(toot("notifications"), /mentioned[^]*reblogged[^]*favourited/);
+  toot("delete", id);
+  assert.doesNotMatch(toot("timeline"), /Hello from toot/);
+
+  toot("unfollow", "ada");
+  assert.match(toot("whois", "ada"), /Followers: 119/);
+  toot("follow", `ada@${host}`);
+  assert.match(toot("whois", "ada"), /Followers: 120/);
+
+  // toot offers further pages only in a terminal.
+  const inTerminal = "import pty; pty.spawn(['toot', 'timeline', '--count', '3', '--no-color'])";
+  const ids = text => text.match(/(?<=ID )\d+/g);
+  const paged = ids(execFileSync("python3", ["-c", inTerminal], { ...options, input: "y\nn\n" }));
+  assert.equal(paged.length, 6);
+  assert.deepEqual(paged, ids(toot("timeline", "--count", "6")));
+}
 console.log("passed");

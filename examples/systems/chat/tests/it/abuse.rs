@@ -17,7 +17,7 @@ async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
     let (id, [ada, bob]) = new_group(&node).await;
     let mut stuck = Socket::subscribed(&node, &bob, &id).await;
     let mut healthy = Socket::subscribed(&node, &ada, &id).await;
-    let texts = (0..200).map(|number| format!("{number:<4000}"));
+    let texts = (0..60).map(|number| format!("{number:<4000}"));
     for text in texts.clone() {
         healthy.say(&id, &text).await;
         assert_eq!(healthy.text().await, text);

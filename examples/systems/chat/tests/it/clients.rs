@@ -3,28 +3,31 @@
 use std::fs;
 
 use gateway::{Config, Gateway};
-use testing::{Data, Program, client, python};
+use testing::{Data, Program, client, is_long, python};
 use tokio::task::spawn_blocking;
 
 use crate::socket::Socket;
 use crate::support::{CHAT, User, group, new_group, start, users};
 
 /// The clients lose their connection to `url`, and a second node takes messages meanwhile.
-async fn run_both_clients(data: &Data, node: &Program, url: &str) {
+async fn run_clients(data: &Data, node: &Program, url: &str, with_python: bool) {
     let second = start(data, &[]);
     let members = [User::operator(node).await, users(node, 0..1).await.remove(0)];
     let [ada, bob] = &members;
     let id = group(node, &members).await;
     client("chat.mjs", &[url, &second.url(""), &ada.token, &bob.token, &id]);
-    let id = group(node, &members).await;
-    python("chat.py", &["centrifuge"], &[url, &second.url(""), &ada.token, &bob.token, &id]);
+
+    if with_python {
+        let id = group(node, &members).await;
+        python("chat.py", &["centrifuge"], &[url, &second.url(""), &ada.token, &bob.token, &id]);
+    }
 }
 
 #[tokio::test]
 async fn the_clients_of_centrifugo_recover() {
     let data = Data::new();
     let node = start(&data, &[]);
-    run_both_clients(&data, &node, &node.url("")).await;
+    run_clients(&data, &node, &node.url(""), true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,8 +41,10 @@ async fn the_clients_also_recover_through_the_gateway() {
     );
     let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
     let url = format!("http://{}", gateway.address());
-    run_both_clients(&data, &node, &url).await;
-    client("chat-page.mjs", &[&url]);
+    run_clients(&data, &node, &url, is_long()).await;
+    if is_long() {
+        client("chat-page.mjs", &[&url]);
+    }
 }
 
 #[tokio::test]

@@ -77,9 +77,9 @@ impl Writer {
     }
 }
 
-/// Kills a node every 3 s while 20 users write. All must get exactly the acknowledged messages, in their order.
+/// Kills a node again and again while 20 users write. All must get exactly the acknowledged messages, in their order.
 async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut()) {
-    let rounds = if is_long() { 21 } else { 3 };
+    let (rounds, seconds) = if is_long() { (21, 3) } else { (3, 1) };
     let (id, users) = new_group::<WRITERS>(&nodes[0]).await;
     let progress = Arc::new(Progress { rounds_left: rounds.into(), ..Progress::default() });
     let epoch =
@@ -101,7 +101,7 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
     }));
     for round in 0..rounds {
         let before = progress.acknowledged.load(Relaxed);
-        sleep(Duration::from_secs(3)).await;
+        sleep(Duration::from_secs(seconds)).await;
         until("users write", async || progress.acknowledged.load(Relaxed) > before + WRITERS).await;
         other_fault();
         let node = &mut nodes[round % urls.len()];

@@ -140,7 +140,7 @@ async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
     let users = users(&nodes[0], 0..USERS).await;
     let mut model = Model::default();
 
-    for step in 0..if is_long() { 2000 } else { 250 } {
+    for step in 0..if is_long() { 2000 } else { 150 } {
         let node = &nodes[random.usize(..nodes.len())];
         let prefers_owner = random.bool() && !model.members.is_empty();
         let actor = if prefers_owner { model.owner } else { random.usize(..USERS) };

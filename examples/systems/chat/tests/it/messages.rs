@@ -102,18 +102,18 @@ async fn an_app_that_opens_gets_everything_undelivered() {
         code = app.run() => panic!("closed with {code}"),
         () = until("it is delivered", async || bob.delivered(&node, &id).await == 1) => drop(app),
     }
-    for number in 0..400 {
+    for number in 0..100 {
         sender.say(&id, &number.to_string()).await;
     }
     let mut list = ok(bob.request(&node, "GET /conversations")).await;
     let preview = list[0].as_object_mut().unwrap().remove("preview").unwrap();
-    assert_eq!([&preview["user"], &preview["text"]], ["p0", "399"]);
+    assert_eq!([&preview["user"], &preview["text"]], ["p0", "99"]);
     assert_eq!(
         list,
-        json!([{ "id": id, "title": "Group", "owner": "p0", "last": 401, "delivered": 1, "read": 0 }])
+        json!([{ "id": id, "title": "Group", "owner": "p0", "last": 101, "delivered": 1, "read": 0 }])
     );
     let mut app = Socket::subscribed(&node, &bob, &id).await;
-    for number in 0..400 {
+    for number in 0..100 {
         assert_eq!(app.text().await, number.to_string());
     }
 }

@@ -133,6 +133,7 @@ async fn throughput_between_pairs() {
 #[cfg(feature = "redis")]
 #[tokio::test]
 async fn hints_of_other_nodes() {
+    use futures_util::{StreamExt, stream};
     use serde_json::json;
 
     let Ok(redis) = std::env::var("TEST_REDIS") else {
@@ -158,8 +159,11 @@ async fn hints_of_other_nodes() {
         redis.publish(&channel, message.as_bytes()).await.unwrap();
     };
     let cpu = node.cpu();
-    for _ in 0..hints {
-        tell(json!({ "Changed": id })).await;
+    let changes =
+        stream::iter(0..hints).for_each_concurrent(32, |_| tell(json!({ "Changed": id })));
+    tokio::select! {
+        () = changes => {}
+        code = socket.run() => panic!("closed with {code}"),
     }
     tell(json!({ "Presence": { "Online": "p1" } })).await;
     while socket.call("presence_stats", &id, json!({})).await["num_users"] != 2 {

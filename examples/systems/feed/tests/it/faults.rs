@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use serde_json::json;
-use testing::{Data, FakeClock, Program, SmallDisk, answer, until};
+use testing::{Data, FakeClock, Program, SmallDisk, answer, is_long, until};
 
 use crate::support::{EMPTY, FEED, HTTP, IMAGE, Site, User, id, ids};
 
@@ -23,13 +23,16 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     let half_done = "select post from timelines group by post having count(*) < 5000";
     let mut posts = Vec::new();
     let mut interrupted = 0;
-    while interrupted < 3 {
+    while interrupted < if is_long() { 3 } else { 1 } {
         assert!(posts.len() < 100, "no crash has hit a fan-out");
         let new = join_all((0..3).map(|_| star.post("news"))).await;
         let begun = format!("select post from timelines where reader = 1 and post = {}", new[0]);
         until("the fan-out has begun", async || !site.sql(&begun).await.is_empty()).await;
         site.nodes.iter_mut().for_each(Program::kill);
         interrupted += i32::from(site.sql(half_done).await.iter().any(|post| new.contains(post)));
+        if !is_long() {
+            site.sql("update jobs set due = 0 where lease <> 0").await;
+        }
         site.nodes.iter_mut().for_each(Program::restart);
         posts.extend(new);
         posts.sort_by_key(|&post| -post);

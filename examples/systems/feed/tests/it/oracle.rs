@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use fastrand::Rng;
 use futures_util::future::join_all;
 use serde_json::json;
-use testing::{Program, answer, ok, until};
+use testing::{Program, answer, is_long, ok, until};
 
 use crate::support::{EMPTY, FEED, Site, User, id, ids};
 
@@ -90,7 +90,7 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     for line in [3, 0, 4, 100] {
         users[0].set(json!({ "pull_from": line })).await;
         let actors = users.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
-            for _ in 0..25 {
+            for _ in 0..if is_long() { 25 } else { 8 } {
                 act(me, &users, &model, &mut random).await;
             }
         });
@@ -126,11 +126,12 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
     join_all(authors.iter().map(|author| reader.follow(author))).await;
     authors[1].follow(&authors[0]).await;
 
+    let each = if is_long() { 20 } else { 5 };
     let all = RefCell::new(BTreeSet::new());
     let is_writing = Cell::new(true);
     let write = async {
         let writers = authors.iter().cycle().take(8).map(async |author| {
-            for _ in 0..20 {
+            for _ in 0..each {
                 let post = author.post("new").await;
                 all.borrow_mut().insert(post);
             }
@@ -160,7 +161,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
     };
     let ((), small, large, passes) = tokio::join!(write, forward(3), forward(80), backward);
     let all = Vec::from_iter(all.take());
-    assert_eq!((all.len(), &small, &large), (160, &all, &all));
+    assert_eq!((all.len(), &small, &large), (8 * each, &all, &all));
     for pass in passes {
         assert!(pass.iter().rev().eq(&all[..pass.len()]));
     }

@@ -14,7 +14,7 @@ async fn polling_with_min_id_misses_nothing_and_repeats_nothing() {
     let seed = fastrand::u64(..);
     println!("seed {seed}");
     let mut random = Rng::with_seed(seed);
-    let steps = if is_long() { 200 } else { 12 };
+    let steps = if is_long() { 200 } else { 5 };
 
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;

@@ -15,7 +15,7 @@ use crate::support::{PATIENT, PROGRAM, System};
 
 #[tokio::test]
 async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
-    let events = if is_long() { 20_000 } else { 600 };
+    let events = if is_long() { 20_000 } else { 120 };
     let receiver = Receiver::start(Behavior::Works).await;
     let providers =
         ["push", "sms", "mail"].map(|channel| receiver.provider(channel, "concurrency = 8"));
@@ -40,8 +40,7 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
             receiver.wait_for(crash * events / 4).await;
             let node = crash % system.borrow().nodes.len();
             system.borrow_mut().nodes[node].kill();
-            let leased = sql!("select payload from jobs where attempts > 0");
-            in_flight.extend(db.all::<String>(leased).await.unwrap());
+            in_flight.extend(System::end_leases(&db).await);
             system.borrow_mut().nodes[node].restart();
         }
         in_flight
@@ -96,6 +95,7 @@ async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
     system.nodes[0].kill();
     std::fs::remove_dir_all(system.data.folder()).unwrap();
     std::fs::rename(backup, system.data.folder()).unwrap();
+    System::end_leases(&system.db().await).await;
     system.nodes[0].restart();
     system.settle().await;
     assert_eq!(receiver.texts("sms").len(), 6);

@@ -13,19 +13,20 @@ use testing::{Data, eventually, is_long};
 use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
 
+/// A short run plays the first six.
 const FAULTS: [Behavior; 12] = [
     Behavior::Status(500),
+    Behavior::Status(410),
+    Behavior::Status(422),
+    Behavior::RetryAfter(429, 2),
+    Behavior::Hangs,
+    Behavior::FailsSixOfTen,
     Behavior::Status(503),
     Behavior::Status(404),
     Behavior::Status(401),
-    Behavior::Status(410),
-    Behavior::Status(422),
     Behavior::Status(429),
-    Behavior::RetryAfter(429, 2),
     Behavior::RetryAfter(503, 2),
-    Behavior::Hangs,
     Behavior::Resets,
-    Behavior::FailsSixOfTen,
 ];
 
 /// Each stays open for an hour, so the messages of the other users would never arrive.
@@ -64,7 +65,7 @@ async fn one_recipient_harms_no_other_and_loses_nothing() {
     for seed in 1..=if is_long() { 6 } else { 1 } {
         println!("seed {seed}");
         let mut random = Rng::with_seed(seed);
-        let mut faults = FAULTS;
+        let mut faults = FAULTS[..if is_long() { 12 } else { 6 }].to_vec();
         random.shuffle(&mut faults);
 
         for faults in faults.chunks(3) {

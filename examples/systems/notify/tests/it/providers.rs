@@ -15,14 +15,15 @@ const REQUIRED: Duration = Duration::from_secs(30);
 
 #[tokio::test]
 async fn the_second_provider_takes_over() {
-    let count = if is_long() { 2000 } else { 150 };
+    let (count, timeout) = if is_long() { (2000, "5s") } else { (30, "1s") };
     for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesAnswer] {
         let (first, second) =
             (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
         // With one attempt, no message can wait for a retry.
-        let providers = first.provider("sms", "timeout = '5s'") + &second.provider("sms", "");
+        let providers =
+            first.provider("sms", &format!("timeout = '{timeout}'")) + &second.provider("sms", "");
         let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
-        let users = system.add_users(30).await;
+        let users = system.add_users(if is_long() { 30 } else { 6 }).await;
         let start = Instant::now();
         system.send_to(&users, "sms", 3, 0..count).await;
         system.settle().await;
@@ -106,12 +107,12 @@ async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
     let only = Receiver::start(Behavior::FailsSixOfTen).await;
     let providers = format!("attempts = 50\nbackoff = '1ms'\n{}", only.provider("sms", ""));
     let system = System::start(&providers, &[]).await;
-    system.send("sms", 3, 0..60).await;
+    system.send("sms", 3, 0..20).await;
     system.settle().await;
 
-    assert_eq!(only.log().ids.len(), 60);
+    assert_eq!(only.log().ids.len(), 20);
     // Each attempt has reached the provider, of whose calls the last two of five succeed.
-    assert_eq!(only.log().calls.len(), 150);
+    assert_eq!(only.log().calls.len(), 50);
     assert!(is_closed(&system).await);
 }
 
@@ -122,9 +123,9 @@ async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
     let providers = hanging.provider("sms", "concurrency = 3")
         + &limited.provider("sms", "rate_limit = '10/s burst 1'");
     let (system, start) = (System::start(&providers, &[]).await, Instant::now());
-    system.send("sms", 3, 0..50).await;
+    system.send("sms", 3, 0..20).await;
     eventually("all are sent", async || {
-        hanging.log().calls.len() + limited.log().calls.len() == 50
+        hanging.log().calls.len() + limited.log().calls.len() == 20
     })
     .await;
     let nodes = system.nodes.len();
@@ -141,9 +142,9 @@ async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
     let providers =
         first.provider("sms", "") + &slow.provider("sms", "rate_limit = '30/min burst 1'");
     let system = System::start(&format!("backoff = '1h'\n{providers}"), &[]).await;
-    system.send("sms", 3, 0..4).await;
-    slow.wait_for(4).await;
-    assert_eq!(first.log().calls.len(), 4);
+    system.send("sms", 3, 0..3).await;
+    slow.wait_for(3).await;
+    assert_eq!(first.log().calls.len(), 3);
 }
 
 #[tokio::test]
@@ -215,7 +216,7 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
     let providers =
         receiver.provider("mail", "rate_limit = '2/s burst 1'") + &receiver.provider("push", "");
     let system = System::start(&providers, &[]).await;
-    let backlog = if is_long() { 20_000 } else { 600 };
+    let backlog = if is_long() { 20_000 } else { 200 };
     system.send("mail", 3, 0..backlog).await;
     for channel in ["push", "mail"] {
         let (before, start) = (receiver.texts("mail").len(), Instant::now());

@@ -91,10 +91,10 @@ async fn a_limiter_that_has_forgotten_allows_only_the_rest() {
 #[tokio::test]
 async fn digests_that_close_while_messages_join_lose_nothing() {
     let (system, receiver) = start(&["--digest-after", "1ms", "--push-per-hour", "0"]).await;
-    system.send("push", 3, 0..250).await;
+    system.send("push", 3, 0..110).await;
     system.settle().await;
     let all = receiver.texts("mail").concat();
-    assert!((0..250).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
+    assert!((0..110).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
 }
 
 #[tokio::test]

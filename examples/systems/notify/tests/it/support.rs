@@ -8,7 +8,7 @@ use common::db::{Db, sql};
 use futures_util::{StreamExt, stream};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use testing::{Data, Program, answer, eventually};
+use testing::{Data, Program, answer, eventually, is_long};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
 pub(crate) const SECRET: &str = "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0cyBvbmx5";
@@ -203,6 +203,16 @@ impl System {
         let db = self.db().await;
         let has_jobs = || db.one::<bool>(sql!("select exists(select 1 from jobs where dead = 0)"));
         eventually("all jobs end", async || !has_jobs().await.unwrap()).await;
+    }
+
+    /// Lets the leases of a crashed node end now, unless the run is long. Returns the payloads of the jobs that have begun.
+    pub(crate) async fn end_leases(db: &Db) -> Vec<String> {
+        let statement = if is_long() {
+            sql!("select payload from jobs where attempts > 0")
+        } else {
+            sql!("update jobs set due = 0 where attempts > 0 returning payload")
+        };
+        db.all(statement).await.unwrap()
     }
 
     pub(crate) fn crash(&mut self) {
