@@ -155,7 +155,10 @@ impl Fanout {
 
             if head.last_seq < old.head.last_seq || head.members_version < old.head.members_version
             {
-                self.failover.report_loss();
+                // A new epoch may have begun during the query. Reporting its loss again would end that one too.
+                if self.snapshot(&id).is_some_and(|current| Arc::ptr_eq(&current, snapshot)) {
+                    self.failover.report_loss();
+                }
             } else if head.members_version == old.head.members_version {
                 self.replace(snapshot, Snapshot { head, ..old });
             } else {

@@ -86,9 +86,11 @@ async fn connect(
     let user = UserName::from(&account);
     let (epoch, end_of_epoch) = app.failover.epoch();
     tokio::select! {
-        end = user.client().scope(session::run(app, &user, &epoch, wire, command)) => end,
-        () = app.accounts.revoked(&account) => Err(Close::UNAUTHORIZED),
+        // A session that took one more step could report the lost messages again, and so end the next epoch too.
+        biased;
         () = end_of_epoch => Err(Close::NEW_EPOCH),
+        () = app.accounts.revoked(&account) => Err(Close::UNAUTHORIZED),
+        end = user.client().scope(session::run(app, &user, &epoch, wire, command)) => end,
     }
 }
 
