@@ -8,7 +8,7 @@ use common::db::{Db, sql};
 use futures_util::{StreamExt, stream};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
-use testing::{Data, Program, answer, eventually};
+use testing::{Data, Program, answer, eventually, is_long};
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
 pub(crate) const SECRET: &str = "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0cyBvbmx5";
@@ -30,13 +30,13 @@ pub(crate) struct System {
 impl System {
     pub(crate) async fn start(providers: &str, options: &[&str]) -> Self {
         let start =
-            |data: &Data, options: &[&str]| Some(Program::start_nodes(&program(), data, options));
+            |data: &Data, options: &[&str]| Some(Program::start_nodes(PROGRAM, data, options));
         Self::start_with(Data::new(), providers, options, start).await.unwrap()
     }
 
     pub(crate) async fn start_one(data: Data, providers: &str, options: &[&str]) -> Self {
         let start =
-            |data: &Data, options: &[&str]| Some(vec![Program::start(&program(), data, options)]);
+            |data: &Data, options: &[&str]| Some(vec![Program::start(PROGRAM, data, options)]);
         Self::start_with(data, providers, options, start).await.unwrap()
     }
 
@@ -205,15 +205,19 @@ impl System {
         eventually("all jobs end", async || !has_jobs().await.unwrap()).await;
     }
 
+    /// Lets the leases of a crashed node end now, unless the run is long. Returns the payloads of the jobs that have begun.
+    pub(crate) async fn end_leases(db: &Db) -> Vec<String> {
+        let statement = if is_long() {
+            sql!("select payload from jobs where attempts > 0")
+        } else {
+            sql!("update jobs set due = 0 where attempts > 0 returning payload")
+        };
+        db.all(statement).await.unwrap()
+    }
+
     pub(crate) fn crash(&mut self) {
         self.nodes.iter_mut().for_each(Program::kill);
         self.nodes.iter_mut().for_each(Program::restart);
         self.client = Client::new();
     }
-}
-
-/// Returns the program under test. As in the conformance suite, `VOUSSOIR_RELEASE` can name a directory with another build.
-fn program() -> String {
-    std::env::var("VOUSSOIR_RELEASE")
-        .map_or(PROGRAM.to_owned(), |directory| format!("{directory}/notify"))
 }
