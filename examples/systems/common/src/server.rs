@@ -25,6 +25,7 @@ mod client_info;
 mod connections;
 mod head;
 mod http1;
+mod lingering_close;
 mod options;
 mod rejection;
 mod running;

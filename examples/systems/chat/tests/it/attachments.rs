@@ -3,8 +3,6 @@
 use common::db::sql;
 use serde_json::json;
 use testing::{Data, ok, status, until};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 
 use crate::socket::Socket;
 use crate::support::{User, database, new_group, start};
@@ -38,21 +36,7 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
     for kind in ["text/html", "image/svg+xml"] {
         assert_eq!(status(ada.upload(&node, &id, kind, b"<script>")).await, 422);
     }
-
-    // Only the headers, because the server closes the connection, and a client that still writes may miss the response.
-    let upload = ada.upload(&node, &id, "video/mp4", b"").build().unwrap();
-    let path = upload.url().path();
-    let token = upload.headers()["authorization"].to_str().unwrap();
-    let length = (25 << 20) + 1;
-    let headers = format!(
-        "POST {path} HTTP/1.1\r\nhost: localhost\r\nauthorization: {token}\r\n\
-         content-type: video/mp4\r\ncontent-length: {length}\r\n\r\n"
-    );
-    let mut stream = TcpStream::connect(upload.url().authority()).await.unwrap();
-    stream.write_all(headers.as_bytes()).await.unwrap();
-    let mut status_line = [0; 12];
-    stream.read_exact(&mut status_line).await.unwrap();
-    assert_eq!(&status_line, b"HTTP/1.1 413");
+    assert_eq!(status(ada.upload(&node, &id, "video/mp4", &vec![0; (25 << 20) + 1])).await, 413);
 }
 
 #[tokio::test]

@@ -13,11 +13,10 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
-use tokio::sync::oneshot;
-use tokio_util::io::InspectReader;
 use tower::ServiceExt;
 use voussoir::tower::{ClientSource, RequestPermit};
 
+use super::lingering_close::{self, LentStream};
 use super::{Shutdown, head};
 
 /// The time that a client may take to send the headers of a request. It also ends idle connections.
@@ -43,9 +42,7 @@ impl Http1 {
         #[cfg(target_os = "linux")]
         limit_unread_data(&stream);
 
-        // After an upgrade, the stream outlives hyper's connection. It owns `open`, so `closed` ends with it.
-        let (open, closed) = oneshot::channel::<()>();
-        let stream = InspectReader::new(stream, move |_| _ = &open);
+        let (stream, returned) = LentStream::new(stream);
         let upgrade_permit = &Mutex::new(None::<RequestPermit>);
 
         let service = service_fn(|mut request: Request<Incoming>| {
@@ -73,7 +70,16 @@ impl Http1 {
 
         let finish = UpgradeableConnection::graceful_shutdown;
         self.shutdown.clone().run_connection(connection, finish).await;
-        self.shutdown.canceled.run_until_cancelled(closed).await;
+
+        // After an upgrade, the stream outlives hyper's connection.
+        let Some(Ok(stream)) = self.shutdown.canceled.run_until_cancelled(returned).await else {
+            return;
+        };
+        drop(upgrade_permit.lock().take());
+
+        // In a box, so that open connections stay small.
+        let close = Box::pin(lingering_close::close(stream));
+        self.shutdown.draining.run_until_cancelled(close).await;
     }
 }
 

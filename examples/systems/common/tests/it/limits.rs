@@ -366,6 +366,33 @@ async fn each_part_of_a_request_has_a_bound() {
     site.assert_rejected("body").await;
 }
 
+/// Python's `http.client` and others send the whole request before they read.
+#[tokio::test]
+async fn a_client_that_sends_a_whole_rejected_request_reads_the_response() {
+    let routes = Routes::new()
+        .route("/", post(async |_: Bytes| ()).max_body(10))
+        .route("/", put(StatusCode::FORBIDDEN).max_body(1 << 30).transfer());
+    let site = Site::start(ServerOptions::default(), routes).await;
+
+    // More than the buffers of a socket hold.
+    let length = 8 << 20;
+    let text = "a".repeat(length);
+    let announced = format!("content-length: {length}\r\n\r\n{text}");
+    let chunked = format!("transfer-encoding: chunked\r\n\r\n{length:x}\r\n{text}\r\n0\r\n\r\n");
+
+    for (line, rest, expected) in [
+        ("POST /", &announced, 413),
+        ("POST /", &chunked, 413),
+        ("PUT /", &announced, 403),
+        ("PUT /", &chunked, 403),
+        ("POST /", &format!("referer: {text}\r\n\r\n"), 431),
+        ("POST /", &format!("no field\r\n\r\n{text}"), 400),
+    ] {
+        let mut socket = site.send(EVE, line, rest).await;
+        assert_eq!(read_status(&mut socket).await, expected, "{line} {rest:.30}");
+    }
+}
+
 #[tokio::test]
 async fn every_429_and_503_says_when_to_retry() {
     let routes = Routes::new()

@@ -64,11 +64,7 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
         (xml("PROPFIND", utf16), 400, "UTF-8"),
         (xml("PROPPATCH", property), 413, "4096 bytes"),
     ] {
-        let response = match request.send().await {
-            // The server rejects this body unread and closes, so the client's write can fail before it sees the response.
-            Err(error) if words == "8000000 bytes" && error.is_request() => continue,
-            response => response.unwrap(),
-        };
+        let response = request.send().await.unwrap();
         let (status, detail) = (response.status(), response.text().await.unwrap());
         assert!(status == expected && detail.contains(words), "{words}: {status} {detail}");
     }
