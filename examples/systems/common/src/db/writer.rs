@@ -1,6 +1,9 @@
 //! The only connection that writes to SQLite.
 //!
 //! Clients take turns. A commit waits for the disk, so a write leaves it to a later one if others wait (group commit).
+//!
+//! A commit serves many clients, so it takes a turn of its own. Turns are shared by time, and a client that had to pay for
+//! one stall of the disk would wait until each of the others had used as much: 10 s after 0.1 s, with 100 busy clients.
 
 mod batch;
 mod slow;
@@ -26,6 +29,8 @@ const MAX_COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) struct Writer {
     turns: Bulkhead,
+    /// The same queue, with a higher priority.
+    commit_turns: Bulkhead,
     /// Only the write whose turn it is, and commits that are due, wait for this lock.
     batch: tokio::sync::Mutex<Batch>,
     slow: Mutex<SlowClients>,
@@ -34,7 +39,9 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(connector: &Arc<Connector>) -> Arc<Self> {
         let batch = tokio::sync::Mutex::new(Batch::new(connector));
-        Arc::new(Self { turns: work::turns(1), batch, slow: Mutex::default() })
+        let commit_turns = work::turns(1);
+        let turns = commit_turns.with_priority(1);
+        Arc::new(Self { turns, commit_turns, batch, slow: Mutex::default() })
     }
 
     /// Waits for the client's turn, and starts the work.
@@ -92,32 +99,35 @@ impl Writer {
 
         // Even a failed write waits for the commit, because it may have failed due to an earlier write of the batch.
         let commit = batch.subscribe();
-        if self.turns.waiting() == 0 || started.elapsed() >= MAX_COMMIT_DELAY {
-            batch.commit().await;
-        }
+        let is_due = self.turns.waiting() == 0 || started.elapsed() >= MAX_COMMIT_DELAY;
         drop(batch);
         drop(turn);
 
         if let Some(commit) = commit {
-            self.wait_for(commit).await?;
+            self.wait_for(commit, is_due).await?;
         }
         Ok(result?.committed())
     }
 
-    /// Waits until another write commits, or commits itself if that takes too long.
+    /// Waits until another write commits. Commits itself if that `is_due`, or takes too long.
     async fn wait_for(
         &self,
         mut commit: oneshot::Receiver<Result<(), DbError>>,
+        is_due: bool,
     ) -> Result<(), DbError> {
-        let overdue = async {
-            sleep(MAX_COMMIT_DELAY).await;
-            self.batch.lock().await
+        let own_turn = async {
+            if !is_due {
+                sleep(MAX_COMMIT_DELAY).await;
+            }
+            // The turn only decides who pays, so a commit that is refused one still runs.
+            let turn = self.commit_turns.acquire_async().await;
+            (self.batch.lock().await, turn)
         };
 
         let result = tokio::select! {
             biased;
             result = &mut commit => result,
-            mut batch = overdue => {
+            (mut batch, _turn) = own_turn => {
                 batch.commit().await;
                 commit.await
             }

@@ -14,13 +14,22 @@ pub(super) struct Batch {
     connection: Option<Connection>,
     /// Whether a transaction has writes that are not committed.
     is_open: bool,
+    /// Whether the savepoint of the last write still exists. The next write or the commit releases it, which saves a
+    /// handoff to the thread of SQLite.
+    has_savepoint: bool,
     subscribers: Vec<oneshot::Sender<Result<(), DbError>>>,
 }
 
 impl Batch {
     pub(super) fn new(connector: &Arc<Connector>) -> Self {
         let connector = Arc::clone(connector);
-        Self { connector, connection: None, is_open: false, subscribers: Vec::new() }
+        Self {
+            connector,
+            connection: None,
+            is_open: false,
+            has_savepoint: false,
+            subscribers: Vec::new(),
+        }
     }
 
     /// Runs a write, and undoes it if it fails. `is_last` says that no other write waits.
@@ -51,7 +60,8 @@ impl Batch {
         }
 
         let result = if self.is_open {
-            in_savepoint(work, connection, may_grow).await
+            let follows_savepoint = std::mem::replace(&mut self.has_savepoint, true);
+            in_savepoint(work, connection, may_grow, follows_savepoint).await
         } else {
             // A transaction that starts with a read fails immediately if another process writes.
             connection.script("begin immediate").await?;
@@ -102,6 +112,7 @@ impl Batch {
 
     fn end(&mut self, result: &Result<(), DbError>) {
         self.is_open = false;
+        self.has_savepoint = false;
         for subscriber in self.subscribers.drain(..) {
             subscriber.send(result.clone()).ok();
         }
@@ -119,12 +130,15 @@ async fn in_savepoint(
     work: Work,
     connection: &mut Connection,
     may_grow: bool,
+    follows_savepoint: bool,
 ) -> Result<Result<Finished, DbError>, DbError> {
-    connection.script("savepoint write").await?;
+    let begin =
+        if follows_savepoint { "release write; savepoint write" } else { "savepoint write" };
+    connection.script(begin).await?;
 
     match run(work, connection, may_grow).await {
-        Ok(finished) => connection.script("release write").await.map(|_| Ok(finished)),
-        Err(error) => match connection.script("rollback to write; release write").await {
+        Ok(finished) => Ok(Ok(finished)),
+        Err(error) => match connection.script("rollback to write").await {
             Ok(_) => Ok(Err(error)),
             Err(_) => Err(error),
         },
