@@ -23,6 +23,7 @@ mod admission;
 mod body;
 mod client_info;
 mod connections;
+mod fragment;
 mod head;
 mod http1;
 mod lingering_close;

@@ -4,6 +4,7 @@ use axum::extract::Request;
 use http::StatusCode;
 use http::header::HOST;
 
+use super::fragment::HadFragment;
 use super::rejection::{Reason, Rejection};
 use crate::Problem;
 
@@ -17,6 +18,12 @@ const MAX_LINE: usize = 8 << 10;
 const MAX_HOST: usize = 260;
 
 pub(super) fn check(request: &Request) -> Result<(), Rejection> {
+    if request.extensions().get::<HadFragment>().is_some() {
+        let detail = "Invalid `URI`: expected no fragment. Write `#` as `%23`.";
+        let problem = Problem::new(StatusCode::BAD_REQUEST, "fragment", detail);
+        return Err(Rejection { reason: Reason::Head, problem });
+    }
+
     let uri = request.uri();
     let target = uri.path_and_query().map_or("", |target| target.as_str());
     within(StatusCode::URI_TOO_LONG, "URI", target.len(), MAX_LINE)?;

@@ -13,9 +13,11 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
+use tokio_util::io::InspectReader;
 use tower::ServiceExt;
 use voussoir::tower::{ClientSource, RequestPermit};
 
+use super::fragment::FragmentDetector;
 use super::lingering_close::{self, LentStream};
 use super::{Shutdown, head};
 
@@ -43,10 +45,14 @@ impl Http1 {
         limit_unread_data(&stream);
 
         let (stream, returned) = LentStream::new(stream);
+        let fragments = FragmentDetector::default();
+        let detector = fragments.clone();
+        let stream = InspectReader::new(stream, move |read| detector.inspect(read));
         let upgrade_permit = &Mutex::new(None::<RequestPermit>);
 
         let service = service_fn(|mut request: Request<Incoming>| {
             request.extensions_mut().insert(ConnectInfo(peer));
+            fragments.mark(&mut request);
             if self.ignores_trailing_slash {
                 remove_trailing_slash(request.uri_mut());
             }
