@@ -1,48 +1,57 @@
-//! The state that all requests share.
+//! The parts of a node, which all requests share.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
-use common::{Broadcast, Error, Objects, Shutdown, Store};
+use common::{Broadcast, Db, Error, Objects, Shutdown};
 use voussoir::cache::Cache;
 
-use crate::chunks;
+use crate::db;
+use crate::gc::GcQueue;
+use crate::ids::{ObjectName, Owner};
 use crate::limits::Limits;
-use crate::options::Options;
-use crate::tables::{self, write::Terms};
-
-/// The memory of a cached chunk beside its bytes. It also bounds the number of tiny chunks.
-const ENTRY_WEIGHT: u64 = 512;
+use crate::options::{Options, Policy};
 
 pub(crate) struct App {
     pub(crate) shutdown: Shutdown,
-    pub(crate) store: Store,
-    pub(crate) epoch: String,
-    pub(crate) terms: Terms,
+    pub(crate) db: Db,
+    pub(crate) policy: Arc<Policy>,
     pub(crate) objects: Objects,
-    /// Chunks that have matched their hash, by the name of their object.
-    pub(crate) cache: Cache<String, Bytes>,
+    /// Chunks that have matched their hash.
+    pub(crate) cache: Cache<ObjectName, Bytes>,
     pub(crate) limits: Limits,
+    pub(crate) gc: GcQueue,
     /// Wakes the devices of a user after a change.
-    pub(crate) changes: Broadcast<String>,
+    pub(crate) changes: Broadcast<Owner>,
 }
 
 impl App {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
-        let store = tables::open(&options.service.store("files")?).await?;
+        let db = db::open(&options.service.store("files")?).await?;
         if options.new_epoch {
-            store.db().renew_epoch().await?;
+            db.renew_epoch().await?;
         }
-        let weigh = |_: &String, chunk: &Bytes| ENTRY_WEIGHT.max(chunk.len() as u64);
+
+        let identity = db.identity();
+        let policy = Policy {
+            quota: options.quota,
+            keep_uploads: options.keep_uploads,
+            keep_purged: options.keep_purged,
+            epoch: identity.epoch,
+        };
         let shutdown = Shutdown::default();
-        let channel = format!("files:{}", store.db().identity().id);
+        let channel = format!("files:{}", identity.id);
+        let weigh = |_: &ObjectName, chunk: &Bytes| chunk.len() as u64;
+
         Ok(Self {
-            epoch: store.db().identity().epoch,
-            terms: options.into(),
-            objects: options.objects.open(&options.service, store.db(), chunks::LAYOUT).await?,
+            policy: Arc::new(policy),
+            objects: options.objects.open(&options.service, &db, ObjectName::LAYOUT).await?,
             cache: Cache::builder(options.cache).weigher(weigh).build()?,
-            limits: Limits::new(options.limit, &store),
+            limits: Limits::new(),
+            gc: GcQueue::default(),
             changes: Broadcast::open(options.service.redis.as_deref(), &channel, &shutdown)?,
             shutdown,
-            store,
+            db,
         })
     }
 }

@@ -1,81 +1,45 @@
-//! Sends a version of a file, or a range of it.
+//! Reads a range of a file. Only the chunks of that range are read, and each is checked against its hash.
 
 use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
+use std::vec::IntoIter;
 
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use common::objects::Download;
+use common::Objects;
+use common::objects::ObjectError;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
-use http::header::{CONTENT_DISPOSITION, IF_MATCH, IF_UNMODIFIED_SINCE};
-use http::{HeaderMap, Method};
 use voussoir::tower::{PermitBody, RequestPermit};
 
-use crate::chunks;
+use crate::db;
+use crate::db::chunks::Chunk;
+use crate::db::parts::Part;
 use crate::error::{Error, Result};
-use crate::path::encode;
-use crate::tables::contents::{self, Part};
-use crate::tables::entry::Entry;
+use crate::hash::Hash;
+use crate::ids::ContentId;
 use crate::tree::Tree;
 
-/// The number of chunks that are read and checked at the same time. Visitors of links get one, so that many
-/// more of them fit into the memory.
-const PARALLEL: usize = 3;
+/// The number of chunks that are read and checked concurrently. Visitors of links get one, so that many more of them
+/// fit into the memory.
+const READ_AHEAD: usize = 3;
 
-pub(crate) async fn respond(
-    tree: &Tree,
-    file: Entry,
-    method: &Method,
-    headers: &HeaderMap,
-) -> Result<Response> {
-    if file.is_folder() {
-        return Err(Error::IsAFolder(format!("{}/", file.path.as_str())));
-    }
-    if is_newer_than_expected(&file, headers) {
-        return Err(Error::Changed);
-    }
-    let name = file.path.name();
-    let media_type = mime_guess::from_path(name).first_raw().unwrap_or_default();
-    let download =
-        Download::new(headers, file.size.cast_unsigned(), media_type, Some(&file.content));
-    let range = download.range();
-    let response = download.response(if method == Method::HEAD || range.is_empty() {
-        Body::empty()
-    } else {
-        body(tree, file.content, range).await?
-    });
-    let disposition = response.headers()[CONTENT_DISPOSITION].to_str().unwrap_or("attachment");
-    let disposition = format!("{disposition}; filename*=UTF-8''{}", encode(name));
-    Ok(([(CONTENT_DISPOSITION, disposition)], response).into_response())
-}
+/// Reads the first chunk immediately, so that its error becomes the response. A later error ends the connection before
+/// the announced length.
+pub(crate) async fn body(tree: &Tree, content: ContentId, range: Range<u64>) -> Result<Body> {
+    let permit = RequestPermit::from(tree.permit(&tree.app.limits.downloads).await?);
+    let read_ahead = if tree.is_visitor() { 1 } else { READ_AHEAD };
 
-/// Compares `If-Unmodified-Since` with the time that listings show, in whole seconds. `If-Match` takes precedence.
-fn is_newer_than_expected(file: &Entry, headers: &HeaderMap) -> bool {
-    let date = headers.get(IF_UNMODIFIED_SINCE).filter(|_| !headers.contains_key(IF_MATCH));
-    let date = date.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-    date.is_some_and(|date| file.modified_time() >= date + Duration::from_secs(1))
-}
-
-/// Reads the first chunk at once, so that its error becomes the response. A later error ends the connection
-/// before the announced length.
-async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
-    let app = Arc::clone(&tree.app);
-    let permit = RequestPermit::from(tree.permit(&app.limits.downloads).await?);
-    let permit_of_tasks = permit.clone();
-    let pieces = parts(tree.clone(), content, range.clone()).map_ok(move |part| {
-        let app = Arc::clone(&app);
-        let range = range.clone();
-        let permit = permit_of_tasks.clone();
-        // A task goes on while the connection sends the chunk before it.
-        let piece = tokio::spawn(async move {
-            let _permit = permit;
-            Ok(overlap(&chunks::load(&app, &part).await?, &part, &range))
-        });
-        async { piece.await? }
-    });
-    let mut pieces = pieces.try_buffered(if tree.is_visitor { 1 } else { PARALLEL }).boxed();
+    let parts = parts(tree.clone(), content, range.clone());
+    let start_reading = {
+        let tree = tree.clone();
+        let permit = permit.clone();
+        move |part| {
+            // A task goes on while the connection sends the chunk before it.
+            let read = read_part(tree.clone(), part, range.clone(), permit.clone());
+            let task = tokio::spawn(tree.on_behalf(read));
+            async { task.await? }
+        }
+    };
+    let mut pieces = parts.map_ok(start_reading).try_buffered(read_ahead).boxed();
     let first = pieces.try_next().await?;
 
     let body = Body::from_stream(stream::iter(first.map(Ok)).chain(pieces));
@@ -83,27 +47,67 @@ async fn body(tree: &Tree, content: String, range: Range<u64>) -> Result<Body> {
 }
 
 /// Returns the parts that overlap a range, without a gap.
-fn parts(tree: Tree, content: String, range: Range<u64>) -> impl Stream<Item = Result<Part>> {
-    let start = (tree, content, range, Vec::<Part>::new().into_iter());
+fn parts(tree: Tree, content: ContentId, range: Range<u64>) -> impl Stream<Item = Result<Part>> {
+    let start = (tree, content, range, IntoIter::<Part>::default());
     stream::try_unfold(start, async |(tree, content, mut range, mut page)| {
         if range.is_empty() {
             return Ok(None);
         }
         if page.len() == 0 {
-            page = contents::parts(tree.store(), &tree.owner, &content, range.start)
-                .await?
-                .into_iter();
+            let read = db::parts::page(&tree.app.db, &tree.owner, &content, &range);
+            page = tree.on_behalf(read).await?.into_iter();
         }
+
         // The version may have been purged meanwhile.
-        let part =
-            page.next().filter(|part| part.range.contains(&range.start)).ok_or(Error::NotFound)?;
+        let part = page.next().filter(|part| part.range.contains(&range.start));
+        let part = part.ok_or(Error::NotFound)?;
         range.start = part.range.end;
         Ok(Some((part, (tree, content, range, page))))
     })
 }
 
-fn overlap(chunk: &Bytes, part: &Part, range: &Range<u64>) -> Bytes {
-    let within =
-        |offset: u64| (offset.clamp(part.range.start, part.range.end) - part.range.start) as usize;
-    chunk.slice(within(range.start)..within(range.end))
+/// Returns the bytes of a part that lie within a range.
+async fn read_part(
+    tree: Tree,
+    part: Part,
+    range: Range<u64>,
+    _permit: RequestPermit,
+) -> Result<Bytes> {
+    let Range { start, end } = part.range;
+    let within = |offset: u64| (offset.clamp(start, end) - start) as usize;
+
+    let bytes = match part.chunk.object.clone() {
+        None => read_or_mark(&tree, &part.chunk).await?,
+        Some(object) => {
+            let load = |_| {
+                let tree = tree.clone();
+                async move { read_or_mark(&tree, &part.chunk).await }
+            };
+            let loaded = tree.app.cache.get_or_load_async(&object, load).await;
+            loaded.map_err(|error| error.into_loader_error(Error::unavailable))?
+        }
+    };
+    Ok(bytes.slice(within(range.start)..within(range.end)))
+}
+
+/// Marks a damaged chunk, so that the next upload replaces it.
+async fn read_or_mark(tree: &Tree, chunk: &Chunk) -> Result<Bytes> {
+    let bytes = read(&tree.app.objects, chunk).await;
+    if matches!(bytes, Err(Error::Damaged)) {
+        tracing::error!(owner = %tree.owner, hash = %chunk.hash, "a chunk is damaged or missing: run --verify");
+        db::chunks::set_damaged(&tree.app.db, &tree.owner, chunk, true).await?;
+    }
+    bytes
+}
+
+/// Reads a chunk, and checks its hash.
+pub(crate) async fn read(objects: &Objects, chunk: &Chunk) -> Result<Bytes> {
+    let bytes = match &chunk.object {
+        None => chunk.inline.clone().unwrap_or_default().into(),
+        Some(object) => match objects.get(&object.0).await {
+            Err(ObjectError::NotFound(_)) => return Err(Error::Damaged),
+            bytes => bytes?,
+        },
+    };
+    if Hash::of(bytes.clone()).await? == chunk.hash { Ok(bytes) } else { Err(Error::Damaged) }
 }

@@ -1,29 +1,30 @@
-//! SHA-256, which names chunks and contents.
+//! SHA-256, which names chunks.
 
 use std::fmt;
 
 use bytes::Bytes;
+use common::db;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::error::{Error, Result};
+
+/// Hashing this many bytes takes less time than passing them to another thread.
+const QUICK: usize = 32 << 10;
 
 /// A hash as 64 lowercase hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Hash(String);
 
-impl Hash {
-    /// Hashes a chunk on another thread, because that takes milliseconds.
-    pub(crate) async fn of_chunk(chunk: Bytes) -> Result<Self> {
-        Ok(tokio::task::spawn_blocking(move || Self(hex::encode(Sha256::digest(chunk)))).await?)
-    }
+db::newtype!(Hash(String));
 
-    /// Returns the name of the content with these chunks, which is also its `ETag`: the first half of the hash of
-    /// all their digits. With both halves, litmus cuts off its header `If`.
-    pub(crate) fn of_list(chunks: &[Self]) -> String {
-        let all = chunks.iter().fold(Sha256::new(), |all, chunk| all.chain_update(&chunk.0));
-        hex::encode(&all.finalize()[..16])
+impl Hash {
+    /// Hashes a chunk, on another thread if it is large.
+    pub(crate) async fn of(chunk: Bytes) -> Result<Self> {
+        let is_quick = chunk.len() <= QUICK;
+        let hash = move || Self(hex::encode(Sha256::digest(chunk)));
+        Ok(if is_quick { hash() } else { tokio::task::spawn_blocking(hash).await? })
     }
 
     pub(crate) fn as_str(&self) -> &str {

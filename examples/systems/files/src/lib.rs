@@ -1,32 +1,64 @@
 //! A file storage built with voussoir.
 //!
-//! A file takes this way through the code:
+//! A file takes seven steps, and each of them is one file of the code:
 //!
-//! 1. The page cuts it and sends the missing chunks to `routes::uploads`. For a client of `dav`, `upload` cuts it.
-//! 2. `chunks` writes each object, and `tables::chunks` follows its state.
-//! 3. One write of `tree` stores the list of chunks (`tables::contents`) as a new version (`tables::files`).
-//! 4. A broadcast wakes the other devices, which wait in `routes::changes`.
-//! 5. `download` reads the chunks of a range, and checks each hash.
-//! 6. After the owner has purged the version, `sweep` deletes its chunks.
+//! 1. `chunking`: the content decides where a file is cut, so a small change gives few new chunks.
+//! 2. `upload`: the page cuts a file itself. For a WebDAV client, the server cuts it while it arrives.
+//! 3. `dedup`: each chunk is stored once, and an upload holds it until a version uses it.
+//! 4. `files`: one transaction makes the list of chunks the next version. `subtrees` copies, moves, and deletes such lists.
+//! 5. `sync`: a broadcast wakes the other devices, which ask for the changes after their cursor.
+//! 6. `download`: only the chunks of a range are read, and each is checked against its hash.
+//! 7. `gc`: after the owner has purged the version, the garbage collection deletes its chunks.
+//!
+//! Six more ideas surround these steps:
+//!
+//! 8. `history`: earlier versions and deleted folders can be restored, until they are purged.
+//! 9. `quota`: it counts exactly what its owner can see and release.
+//! 10. `conflicts`: two edits give two files, and an edit wins against a deletion.
+//! 11. `preconditions`: the conditions of a request are evaluated in its transaction.
+//! 12. `locking`: so are the locks of WebDAV.
+//! 13. `sharing`: a link survives a save, but no later file inherits it.
+//!
+//! `api` has the routes and WebDAV, and `db` has all SQL. Each request reaches the data through a `tree`.
 
 #![forbid(unsafe_code)]
 
-mod app;
-mod chunks;
-mod cutting;
-mod dav;
+// The design.
+mod chunking;
+mod conflicts;
+mod dedup;
 mod download;
-mod error;
-mod hash;
-mod limits;
-mod options;
-mod path;
-mod routes;
-mod sweep;
-mod tables;
+mod files;
+mod gc;
+mod history;
+mod locking;
+mod preconditions;
+mod quota;
+mod sharing;
+mod subtrees;
+mod sync;
 mod tree;
 mod upload;
+
+// The data.
+mod entry;
+mod hash;
+mod ids;
+mod lock;
+mod path;
+mod properties;
+
+// Operation.
+mod limits;
+mod upgrade;
 mod verify;
+
+// The parts that every system has.
+mod api;
+mod app;
+mod db;
+mod error;
+mod options;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,17 +79,20 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_sec
 /// Returns an error if an option is invalid, or if the address, the database, or the objects are not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(&options).await?);
-    let accounts = Accounts::new(app.store.db().clone(), "files")?;
+    upgrade::normalize_names(&app).await?;
+    let accounts = Accounts::new(app.db.clone(), "files")?;
     let welcome = accounts.set_up(&options.accounts).await?;
     let metrics = Metrics::new("files", OBJECTIVE);
-    let router = routes::all(&app);
 
-    let server = Server::new(&options.service.server)
+    let running = Server::new(&options.service.server)
         .metrics(&metrics)
         .accounts(&accounts)
-        .needs("database", common::db::all_up);
-    let running = server.start(options.service.listen(8100), router, app.shutdown.clone()).await?;
-    app.shutdown.spawn(sweep::run(Arc::clone(&app), options.keep_uploads.min(options.keep_purged)));
+        .needs("database", common::db::all_up)
+        .ignore_trailing_slash()
+        .start(options.service.listen(8100), api::routes(&app), app.shutdown.clone())
+        .await?;
+    app.shutdown.spawn(gc::run(Arc::clone(&app)));
     welcome.print(running.address());
+
     Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

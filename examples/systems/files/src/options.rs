@@ -5,7 +5,6 @@ use std::time::Duration;
 use common::accounts::AccountOptions;
 use common::options::size;
 use voussoir::duration;
-use voussoir::ratelimit::Limit;
 
 /// A file storage with versions and deduplication that speaks WebDAV.
 #[derive(Clone, Debug, clap::Parser)]
@@ -20,12 +19,9 @@ pub struct Options {
     /// The place for chunks.
     #[command(flatten)]
     pub objects: common::objects::Options,
-    /// Space for the files and versions of each person
+    /// Space for the files and versions of each user
     #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = size)]
     pub quota: u64,
-    /// Requests that a person or a visitor of links may send to one node
-    #[arg(long, value_name = "LIMIT", default_value = "2000/s burst 10000")]
-    pub limit: Limit,
     /// Memory for chunks that were downloaded
     #[arg(long, value_name = "SIZE", default_value = "128MB", value_parser = size)]
     pub cache: u64,
@@ -41,4 +37,13 @@ pub struct Options {
     /// Make devices list their files again. Use it once after you restore a copy that --backup did not write
     #[arg(long)]
     pub new_epoch: bool,
+}
+
+/// The options that transactions need.
+pub(crate) struct Policy {
+    pub(crate) quota: u64,
+    pub(crate) keep_uploads: Duration,
+    pub(crate) keep_purged: Duration,
+    /// Tells this database from its restored backups.
+    pub(crate) epoch: String,
 }

@@ -1,9 +1,11 @@
-//! The path of a file or folder within the tree of one person.
+//! The path of a file or folder within the tree of one user.
 
-use axum::extract::FromRequestParts;
-use http::request::Parts;
+use std::fmt;
+
+use common::db;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Serialize;
+use unicode_normalization::UnicodeNormalization;
 
 use crate::error::{Error, Result};
 
@@ -12,37 +14,43 @@ pub(crate) const MAX_PATH: usize = 1024;
 /// The longest name that common file systems can store.
 const MAX_NAME: usize = 255;
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_').remove(b'~');
 
-/// A path such as `/a/b.txt`, without `.`, `..`, and empty names. The root is the empty text.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+/// A path such as `/a/b.txt`, without `.`, `..`, and empty names. The root is the empty string.
+///
+/// Names are in Unicode's normal form C, because macOS sends `ü` as two code points, and other systems send one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub(crate) struct FilePath(String);
 
-impl FilePath {
-    /// Wraps a path that the database has returned.
-    pub(crate) fn stored(path: String) -> Self {
-        Self(path)
-    }
+db::newtype!(FilePath(String));
 
-    /// Appends names that are separated by `/`.
-    pub(crate) fn join(&self, names: &str) -> Result<Self> {
-        let mut path = self.0.clone();
-        for name in names.split('/').filter(|name| !name.is_empty()) {
-            if name.len() > MAX_NAME
-                || matches!(name, "." | "..")
-                || name.contains(char::is_control)
-            {
-                let expected = format!(
-                    "names of at most {MAX_NAME} bytes without control characters, other than `.` and `..`"
-                );
-                return Err(Error::invalid("path", expected));
-            }
-            path.extend(["/", name]);
+impl FilePath {
+    /// Appends one name.
+    pub(crate) fn child(&self, name: &str) -> Result<Self> {
+        let name: String = name.nfc().collect();
+        let is_plain = !name.contains(|character: char| character == '/' || character.is_control());
+        if name.len() > MAX_NAME || !is_plain || matches!(&*name, "" | "." | "..") {
+            let expected = format!(
+                "names of at most {MAX_NAME} bytes without `/` and control characters, other than `.` and `..`"
+            );
+            return Err(Error::invalid("path", expected));
         }
+
+        let path = format!("{self}/{name}");
         if path.len() > MAX_PATH {
             return Err(Self::too_long());
         }
         Ok(Self(path))
+    }
+
+    /// Appends the percent-encoded names of a URL.
+    pub(crate) fn join_url(&self, url: &str) -> Result<Self> {
+        let mut names = url.split('/').filter(|name| !name.is_empty());
+        names.try_fold(self.clone(), |path, name| {
+            let name = percent_decode_str(name).decode_utf8();
+            path.child(&name.map_err(|_| Error::invalid("path", "UTF-8"))?)
+        })
     }
 
     pub(crate) fn too_long() -> Error {
@@ -76,29 +84,31 @@ impl FilePath {
         other.0.strip_prefix(&self.0).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     }
 
+    /// Returns the part of this path after one of its ancestors, encoded for a URL.
+    pub(crate) fn url_below(&self, ancestor: &Self) -> String {
+        encode(self.0.strip_prefix(&ancestor.0).unwrap_or_default())
+    }
+
     /// Returns a path such as `/notes (conflict 1).txt`. A long name is shortened to make room.
-    pub(crate) fn conflict_copy(&self, number: u32) -> Result<Self> {
-        let (name, parent) = (self.name(), self.parent());
+    pub(crate) fn conflict_copy(&self, number: usize) -> Result<Self> {
+        let name = self.name();
+        let parent = self.parent();
         let dot = name.rfind('.').filter(|&dot| dot > 0 && name.len() - dot <= 16);
         let (stem, extension) = name.split_at(dot.unwrap_or(name.len()));
+
         let end = format!(" (conflict {number}){extension}");
         let room = MAX_NAME.min(MAX_PATH - parent.0.len() - 1).saturating_sub(end.len());
-        parent.join(&format!("{}{end}", &stem[..stem.floor_char_boundary(room)]))
+        parent.child(&format!("{}{end}", &stem[..stem.floor_char_boundary(room)]))
     }
 }
 
-/// Extracts the part of the URL after its first name: `/a/b` for `/files/a/b`.
-impl<S: Sync> FromRequestParts<S> for FilePath {
-    type Rejection = Error;
-
-    async fn from_request_parts(request: &mut Parts, _: &S) -> Result<Self> {
-        let rest = request.uri.path().splitn(3, '/').nth(2).unwrap_or_default();
-        let rest = percent_decode_str(rest).decode_utf8();
-        Self::default().join(&rest.map_err(|_| Error::invalid("path", "UTF-8"))?)
+impl fmt::Display for FilePath {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
     }
 }
 
-/// Encodes a path or a name for a URL. The result needs no escaping in HTML or in a header.
+/// Encodes a path or a name for a URL. The result needs no escaping in HTML, in XML, or in a header.
 pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, ESCAPED).to_string()
 }

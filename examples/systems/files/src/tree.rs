@@ -1,74 +1,113 @@
-//! The files of one person. No route names an owner, so a request can reach only the tree of its account, or the
-//! tree of a link.
+//! The files of one user. No route names an owner, so a request can reach only the tree of its account or of its link.
 
 use std::sync::Arc;
 
-use axum::extract::FromRequestParts;
-use axum::response::{IntoResponse, Response};
-use common::Store;
-use common::accounts::Account;
-use futures_util::future::BoxFuture;
-use http::request::Parts;
+use common::client::Client;
+use common::db::DbError;
 use voussoir::breaker::{Bulkhead, BulkheadPermit};
 
 use crate::app::App;
-use crate::error::Result;
+use crate::db::{self, TreeTx};
+use crate::entry::Entry;
+use crate::error::{Error, Result};
+use crate::ids::{LinkToken, Owner};
+use crate::lock::Lock;
 use crate::path::FilePath;
-use crate::tables::entry::Entry;
-use crate::tables::files;
-use crate::tables::write::{self, Write};
+use crate::sharing;
 
 #[derive(Clone)]
 pub(crate) struct Tree {
     pub(crate) app: Arc<App>,
-    pub(crate) owner: String,
-    /// Whether the request has come through a link. Visitors cannot write, and see neither locks, nor properties,
-    /// nor the quota.
-    pub(crate) is_visitor: bool,
+    pub(crate) owner: Owner,
+    /// The link through which the request has come.
+    link: Option<LinkToken>,
+    client: Client,
 }
 
 impl Tree {
-    pub(crate) fn of(app: &Arc<App>, owner: String) -> Self {
-        Self { app: Arc::clone(app), owner, is_visitor: false }
+    pub(crate) fn new(app: &Arc<App>, owner: Owner) -> Self {
+        let client = Client::current().unwrap_or_else(|| Client::account(&owner.0));
+        Self { app: Arc::clone(app), owner, link: None, client }
     }
 
-    /// Waits for a permit of the owner in `own`. Visitors have a separate limit instead.
+    pub(crate) fn for_visitor(app: &Arc<App>, owner: Owner, link: LinkToken) -> Self {
+        Self { link: Some(link), ..Self::new(app, owner) }
+    }
+
+    /// Returns whether the request has come through a link. Visitors cannot write, and see neither locks, nor properties,
+    /// nor the quota.
+    pub(crate) fn is_visitor(&self) -> bool {
+        self.link.is_some()
+    }
+
+    /// Charges `work` to the share of the request's client, even if another task runs it, as for a response body.
+    pub(crate) fn on_behalf<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        self.client.clone().scope(work)
+    }
+
+    /// Waits for a permit of the owner in `own`. Visitors have a separate bulkhead instead.
     pub(crate) async fn permit(&self, own: &Bulkhead) -> Result<BulkheadPermit> {
-        let limit = if self.is_visitor { &self.app.limits.visits } else { own };
-        Ok(limit.for_key(&self.owner).acquire_async().await?)
+        let bulkhead = if self.is_visitor() { &self.app.limits.visits } else { own };
+        Ok(bulkhead.for_key(&self.owner).acquire_async().await?)
     }
 
-    pub(crate) fn store(&self) -> &Store {
-        &self.app.store
+    pub(crate) async fn get(&self, path: &FilePath) -> Result<Entry> {
+        self.find(&[path]).await?.pop().ok_or(Error::NotFound)
     }
 
-    pub(crate) async fn get(&self, path: &FilePath) -> Result<Option<Entry>> {
-        files::get(self.store(), &self.owner, path).await
+    pub(crate) async fn find(&self, paths: &[&FilePath]) -> Result<Vec<Entry>> {
+        self.read(db::files::find(&self.app.db, &self.owner, paths)).await
     }
 
-    /// Runs `change` in a transaction, and tells the devices. If it fails, nothing is stored.
-    pub(crate) async fn write<T: Send + 'static>(
+    /// Returns a page of the entries in a folder whose paths follow `after`.
+    pub(crate) async fn children(&self, folder: &FilePath, after: &FilePath) -> Result<Vec<Entry>> {
+        self.read(db::files::children(&self.app.db, &self.owner, folder, after)).await
+    }
+
+    /// Like [`children`](Self::children), but with all levels.
+    pub(crate) async fn descendants(
         &self,
-        change: impl for<'w> FnOnce(&'w mut Write<'_>) -> BoxFuture<'w, Result<T>> + Send + 'static,
-    ) -> Result<T> {
-        let permit = self.app.limits.writes.for_key(&self.owner).acquire_async().await?;
-        let written = write::run(self.store(), self.owner.clone(), self.app.terms, permit, change);
-        let (value, has_new_versions) = written.await?;
-        if has_new_versions {
-            self.app.changes.send(self.owner.clone());
-        }
-        Ok(value)
+        folder: &FilePath,
+        after: &FilePath,
+    ) -> Result<Vec<Entry>> {
+        self.read(db::files::descendants(&self.app.db, &self.owner, folder, after)).await
     }
-}
 
-/// Extracts the tree of the account, and counts the request.
-impl FromRequestParts<Arc<App>> for Tree {
-    type Rejection = Response;
+    /// Checks the link after each read. A visitor can stall a request until other files have taken the shared path.
+    async fn read(
+        &self,
+        entries: impl Future<Output = Result<Vec<Entry>, DbError>>,
+    ) -> Result<Vec<Entry>> {
+        let entries = entries.await?;
+        if let Some(link) = &self.link {
+            db::shares::find(&self.app.db, link).await?.ok_or(Error::NotFound)?;
+        }
+        Ok(entries)
+    }
 
-    async fn from_request_parts(request: &mut Parts, app: &Arc<App>) -> Result<Self, Response> {
-        let account = Account::from_request_parts(request, app).await;
-        let tree = Self::of(app, account.map_err(IntoResponse::into_response)?.name);
-        app.limits.count_request(&tree.owner).map_err(IntoResponse::into_response)?;
-        Ok(tree)
+    pub(crate) async fn locks(&self) -> Result<Vec<Lock>> {
+        if self.is_visitor() {
+            return Ok(Vec::new());
+        }
+        Ok(db::locks::list(&self.app.db, &self.owner).await?)
+    }
+
+    /// Waits for the turn of this tree, and begins a transaction.
+    pub(crate) async fn begin(&self) -> Result<TreeTx> {
+        let App { db, policy, limits, .. } = &*self.app;
+        let turn = limits.writes.for_key(&self.owner).acquire_async().await?;
+        Ok(TreeTx::begin(db, self.owner.clone(), Arc::clone(policy), turn).await?)
+    }
+
+    /// Commits, and tells the devices of the owner about new versions.
+    pub(crate) async fn commit(&self, mut tx: TreeTx) -> Result<()> {
+        if tx.has_new_versions() {
+            sharing::resume_saved(&mut tx).await?;
+
+            let changes = self.app.changes.clone();
+            let owner = self.owner.clone();
+            tx.after_commit(move || changes.send(owner));
+        }
+        Ok(tx.commit().await?)
     }
 }

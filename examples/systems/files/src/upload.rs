@@ -1,46 +1,133 @@
-//! Receives bodies: a whole file from a client that knows nothing about chunks, or a small body at once.
+//! Receives a whole file from a client that knows nothing about chunks.
+//!
+//! A small file takes one transaction. A large one is cut and stored while it arrives, and a last transaction makes it a
+//! version. If the upload fails or is canceled, its chunks are released, so it leaves neither objects nor used quota.
 
 use std::collections::BTreeMap;
 use std::mem;
 
-use axum::body::{Body, HttpBody};
+use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
-use tokio::task::{JoinSet, spawn_blocking};
+use tokio::runtime::Handle;
+use tokio::task::{JoinHandle, JoinSet, spawn_blocking};
+use tokio::time::Instant;
+use voussoir::breaker::BulkheadPermit;
 
-use crate::chunks;
-use crate::cutting::{MAX_CHUNK, check_count, first_chunk};
+use crate::chunking::{MAX_CHUNK, check_count, first_chunk};
+use crate::db::holds::Holds;
+use crate::db::{self, TreeTx};
+use crate::dedup::{self, MAX_INLINE};
+use crate::entry::Entry;
 use crate::error::{Error, Result};
 use crate::hash::Hash;
+use crate::ids::UploadId;
+use crate::path::FilePath;
+use crate::preconditions::Preconditions;
 use crate::tree::Tree;
+use crate::{files, quota};
 
 /// The number of chunks that are hashed and written while the next one arrives.
-const PARALLEL: usize = 3;
+const CONCURRENCY: usize = 3;
 
-/// Stores the chunks of a body, and returns their list. Fails unless the body is complete.
-pub(crate) async fn receive(tree: &Tree, body: Body, announced: Option<u64>) -> Result<Vec<Hash>> {
-    // Otherwise, the chunks of a hopeless upload would block the quota for a day.
-    let quota = tree.app.terms.quota;
-    if announced.unwrap_or(body.size_hint().lower()) > quota.cast_unsigned() {
-        return Err(Error::Quota(quota));
+/// A file that a client is about to send.
+pub(crate) struct NewFile<'a> {
+    pub(crate) path: &'a FilePath,
+    pub(crate) preconditions: &'a Preconditions,
+    /// The size that the client has announced.
+    pub(crate) size: Option<u64>,
+    pub(crate) modified: Option<i64>,
+}
+
+pub(crate) struct Saved {
+    pub(crate) file: Entry,
+    pub(crate) is_new: bool,
+}
+
+impl NewFile<'_> {
+    pub(crate) async fn receive(&self, tree: &Tree, body: Body) -> Result<Saved> {
+        if self.size.is_some_and(|size| size <= MAX_INLINE as u64) {
+            return self.receive_small(tree, body).await;
+        }
+
+        let mut upload = Upload::new(tree, tree.permit(&tree.app.limits.uploads).await?);
+        self.check_early(tree).await?;
+        let saved = self.receive_large(&mut upload, body).await;
+        if saved.is_ok() {
+            upload.has_holds = false;
+        } else if let Some(discarding) = upload.discard() {
+            discarding.await?;
+        }
+        saved
     }
-    let _permit = tree.permit(&tree.app.limits.uploads).await?;
-    let mut upload = Upload::new(tree);
-    let (mut body, mut size) = (body.into_data_stream(), 0);
-    while let Some(bytes) = body.next().await {
-        let bytes = bytes.map_err(|_| incomplete())?;
-        size += bytes.len() as u64;
-        upload.add(&bytes).await?;
+
+    async fn receive_small(&self, tree: &Tree, body: Body) -> Result<Saved> {
+        let bytes = read_all(body, MAX_INLINE).await?;
+        self.check_size(bytes.len() as u64)?;
+
+        let mut tx = tree.begin().await?;
+        let old = self.check(&mut tx).await?;
+        let content = dedup::add_small_content(&mut tx, bytes).await?;
+        self.save(tree, tx, old, content).await
     }
-    if announced.is_some_and(|announced| announced != size) {
-        return Err(incomplete());
+
+    async fn receive_large(&self, upload: &mut Upload, body: Body) -> Result<Saved> {
+        let mut body = body.into_data_stream();
+        let mut size = 0;
+        while let Some(bytes) = body.next().await {
+            let bytes = bytes.map_err(|_| incomplete())?;
+            size += bytes.len() as u64;
+            upload.add(&bytes).await?;
+        }
+        self.check_size(size)?;
+        let hashes = upload.finish().await?;
+
+        let mut tx = upload.tree.begin().await?;
+        let old = self.check(&mut tx).await?;
+        let content = dedup::add_content(&mut tx, &upload.id, &hashes).await?;
+        self.save(&upload.tree, tx, old, content).await
     }
-    upload.finish().await
+
+    /// Refuses a hopeless upload before the client sends it.
+    async fn check_early(&self, tree: &Tree) -> Result<()> {
+        let mut tx = tree.begin().await?;
+        let old = self.check(&mut tx).await?;
+
+        // A new version may share all chunks of the old one.
+        let shared = old.map_or(0, |old| old.size);
+        quota::check(&tx, self.size.unwrap_or(0).saturating_sub(shared))
+    }
+
+    /// Checks the path, the preconditions, and the locks. Returns the file that the upload replaces.
+    async fn check(&self, tx: &mut TreeTx) -> Result<Option<Entry>> {
+        let old = files::occupant(tx, self.path).await?;
+        self.preconditions.check_write(tx, old.as_ref()).await?;
+        files::check_writable(tx, self.path, old.as_ref())?;
+        Ok(old)
+    }
+
+    fn check_size(&self, size: u64) -> Result<()> {
+        if self.size.is_none_or(|announced| announced == size) { Ok(()) } else { Err(incomplete()) }
+    }
+
+    async fn save(
+        &self,
+        tree: &Tree,
+        mut tx: TreeTx,
+        old: Option<Entry>,
+        content: dedup::Content,
+    ) -> Result<Saved> {
+        let is_new = old.is_none();
+        let file = files::save(&mut tx, self.path, old, content, self.modified).await?;
+        tree.commit(tx).await?;
+        Ok(Saved { file, is_new })
+    }
 }
 
 /// Returns a body of at most `limit` bytes. It is copied, because a body can arrive in millions of tiny frames.
 pub(crate) async fn read_all(body: Body, limit: usize) -> Result<Bytes> {
-    let (mut body, mut all) = (body.into_data_stream(), Vec::new());
+    let mut body = body.into_data_stream();
+    let mut all = Vec::new();
     while let Some(bytes) = body.next().await {
         let bytes = bytes.map_err(|_| incomplete())?;
         if all.len() + bytes.len() > limit {
@@ -55,12 +142,18 @@ fn incomplete() -> Error {
     Error::invalid("body", "all bytes that were announced")
 }
 
-struct Upload<'t> {
-    tree: &'t Tree,
+/// Cuts a stream into chunks, and stores them. Dropping it discards them.
+struct Upload {
+    tree: Tree,
+    id: UploadId,
+    permit: Option<BulkheadPermit>,
     buffer: BytesMut,
     running: JoinSet<Result<Stored>>,
     /// The hashes of the stored chunks by their position.
     hashes: BTreeMap<usize, Hash>,
+    has_holds: bool,
+    /// When the oldest hold began, or was extended.
+    held_since: Instant,
 }
 
 struct Stored {
@@ -69,12 +162,23 @@ struct Stored {
     chunk: Bytes,
 }
 
-impl<'t> Upload<'t> {
-    fn new(tree: &'t Tree) -> Self {
-        Self { tree, buffer: BytesMut::new(), running: JoinSet::new(), hashes: BTreeMap::new() }
+impl Upload {
+    fn new(tree: &Tree, permit: BulkheadPermit) -> Self {
+        Self {
+            tree: tree.clone(),
+            id: UploadId::random(),
+            permit: Some(permit),
+            buffer: BytesMut::new(),
+            running: JoinSet::new(),
+            hashes: BTreeMap::new(),
+            has_holds: false,
+            held_since: Instant::now(),
+        }
     }
 
     async fn add(&mut self, mut bytes: &[u8]) -> Result<()> {
+        self.extend_holds().await?;
+
         while let Some(fitting) = bytes.split_off(..MAX_CHUNK - self.buffer.len()) {
             self.buffer.extend_from_slice(fitting);
             self.cut().await?;
@@ -83,12 +187,13 @@ impl<'t> Upload<'t> {
         Ok(())
     }
 
-    async fn finish(mut self) -> Result<Vec<Hash>> {
+    /// Stores the rest, and returns the list of chunks.
+    async fn finish(&mut self) -> Result<Vec<Hash>> {
         while !self.buffer.is_empty() {
             self.cut().await?;
         }
         while self.join_next().await?.is_some() {}
-        Ok(self.hashes.into_values().collect())
+        Ok(mem::take(&mut self.hashes).into_values().collect())
     }
 
     /// Begins to store the first chunk of the buffer, and moves the rest to the next buffer.
@@ -97,20 +202,26 @@ impl<'t> Upload<'t> {
         check_count(position + 1)?;
         let full = mem::take(&mut self.buffer);
         let (end, mut full) = spawn_blocking(|| (first_chunk(&full), full)).await?;
+
         // Buffers are used again. New ones would be spread over the arenas of the allocator, which keep them.
-        let used = if self.running.len() < PARALLEL { None } else { self.join_next().await? };
+        let used = if self.running.len() < CONCURRENCY { None } else { self.join_next().await? };
         self.buffer = used.and_then(|chunk| chunk.try_into_mut().ok()).unwrap_or_default();
         self.buffer.clear();
-        self.buffer.reserve(full.len());
-        self.buffer.extend_from_slice(&full[end..]);
+        if end < full.len() {
+            self.buffer.reserve(full.len());
+            self.buffer.extend_from_slice(&full[end..]);
+        }
         full.truncate(end);
 
-        let (tree, chunk) = (self.tree.clone(), full.freeze());
-        self.running.spawn(async move {
-            let hash = Hash::of_chunk(chunk.clone()).await?;
-            chunks::store(&tree, hash.clone(), chunk.clone()).await?;
+        let tree = self.tree.clone();
+        let id = self.id.clone();
+        let chunk = full.freeze();
+        self.has_holds = true;
+        self.running.spawn(self.tree.on_behalf(async move {
+            let hash = Hash::of(chunk.clone()).await?;
+            dedup::store(&tree, &id, &hash, chunk.clone()).await?;
             Ok(Stored { position, hash, chunk })
-        });
+        }));
         Ok(())
     }
 
@@ -120,5 +231,43 @@ impl<'t> Upload<'t> {
         let Stored { position, hash, chunk } = stored??;
         self.hashes.insert(position, hash);
         Ok(Some(chunk))
+    }
+
+    /// On a slow line, an upload can take longer than its first holds would last.
+    async fn extend_holds(&mut self) -> Result<()> {
+        if self.has_holds && self.held_since.elapsed() > self.tree.app.policy.keep_uploads / 2 {
+            self.held_since = Instant::now();
+            let mut tx = self.tree.begin().await?;
+            db::holds::extend(&mut tx, &self.id).await?;
+            self.tree.commit(tx).await?;
+        }
+        Ok(())
+    }
+
+    /// Starts a task that releases the chunks. If it fails, they stay visible as an unfinished upload.
+    fn discard(&mut self) -> Option<JoinHandle<()>> {
+        if !mem::take(&mut self.has_holds) {
+            return None;
+        }
+
+        let tree = self.tree.clone();
+        let id = self.id.clone();
+        let permit = self.permit.take();
+        let mut running = mem::take(&mut self.running);
+        let discard = self.tree.on_behalf(async move {
+            let _permit = permit;
+            // A chunk that is still being stored would add its hold afterward.
+            while running.join_next().await.is_some() {}
+            if let Err(error) = dedup::discard(&tree, Holds::Of(&id)).await {
+                tracing::warn!(%error, "cannot release the chunks of a failed upload");
+            }
+        });
+        Some(Handle::try_current().ok()?.spawn(discard))
+    }
+}
+
+impl Drop for Upload {
+    fn drop(&mut self) {
+        self.discard();
     }
 }

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use crate::app::App;
-use crate::chunks::read;
-use crate::error::Error;
+use crate::db::chunks::Listed;
 use crate::options::Options;
-use crate::tables::{chunks, contents};
+use crate::{db, download};
 
 /// Reads all chunks, and prints each version that has a damaged one. The next upload of a damaged chunk replaces it.
 ///
@@ -17,30 +16,31 @@ pub async fn verify(options: &Options) -> Result<(), common::Error> {
     options.service.require_store("files").await?;
     let app = App::open(options).await?;
 
-    let (mut last, mut checked, mut damaged) = (String::new(), 0_u64, BTreeSet::new());
-    while let page = chunks::after(&app.store, &last).await?
-        && !page.is_empty()
-    {
-        for (object, owner, hash, state) in page {
+    let mut checked = 0;
+    let mut damaged = BTreeSet::new();
+    let mut page = db::chunks::list(&app.db, None).await?;
+    while !page.is_empty() {
+        for Listed { owner, is_damaged: was_damaged, chunk } in &page {
             // A bad sector gives an error instead of wrong bytes. If the error passes, the next run clears the mark.
-            let chunk = read(&app.objects, &object, &hash).await;
-            if let Err(Error::Unavailable(error)) = &chunk {
-                eprintln!("cannot read {object}: {error}");
+            let is_damaged = download::read(&app.objects, chunk).await.is_err();
+            if is_damaged != *was_damaged {
+                db::chunks::set_damaged(&app.db, owner, chunk, is_damaged).await?;
             }
-            let is_damaged = chunk.is_err();
-            if is_damaged != (state == "damaged") {
-                chunks::set_damaged(&app.store, &object, is_damaged).await?;
+            if !is_damaged {
+                continue;
             }
-            if is_damaged {
-                for (path, version) in contents::users(&app.store, &owner, &hash).await? {
-                    if damaged.insert((owner.clone(), version)) {
-                        println!("damaged: {owner} {path} (version {version})");
-                    }
+
+            for (path, version) in db::versions::using(&app.db, owner, &chunk.hash).await? {
+                if damaged.insert((owner.clone(), version)) {
+                    println!("damaged: {owner} {path} (version {version})");
                 }
             }
-            (last, checked) = (object, checked + 1);
         }
+
+        checked += page.len();
+        page = db::chunks::list(&app.db, page.last()).await?;
     }
+
     if !damaged.is_empty() {
         return Err(format!("damaged versions: {}", damaged.len()).into());
     }

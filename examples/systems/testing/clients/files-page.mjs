@@ -1,6 +1,6 @@
 // Drops files on the page of the file storage, and uses their versions and links.
 import assert from "node:assert/strict";
-import { createCipheriv } from "node:crypto";
+import { createCipheriv, createHash, randomBytes } from "node:crypto";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
@@ -16,7 +16,7 @@ async function signIn(page) {
 }
 await signIn(page);
 const devtools = await page.context().newCDPSession(page);
-const entry = name => page.locator(".entries li", { has: page.getByRole("link", { name, exact: true }) });
+const entry = name => page.locator("#folder .entries li", { has: page.getByRole("link", { name, exact: true }) });
 const authorization = `Basic ${btoa("ada:secret")}`;
 const otherDevice = (path, options) => fetch(url + path, { headers: { authorization, connection: "close" }, ...options });
 const downloaded = async link => {
@@ -27,6 +27,14 @@ let uploads = 0;
 async function drop(name) {
   const data = { items: [], files: [`${folder}/${name}`], dragOperationsMask: 1 };
   for (const type of ["dragEnter", "dragOver", "drop"]) await devtools.send("Input.dispatchDragEvent", { type, x: 300, y: 200, data });
+}
+async function screenshots(scene) {
+  for (const [name, width, height, colorScheme] of pictures ? [["phone", 375, 812, "dark"], ["desktop", 1200, 700, "light"]] : []) {
+    await page.setViewportSize({ width, height });
+    await page.mouse.move(0, 0);
+    await page.emulateMedia({ colorScheme });
+    await page.screenshot({ path: `${pictures}/${scene}-${name}.png`, animations: "disabled" });
+  }
 }
 const finished = count => page.locator("#uploads li.done").nth((uploads += count) - 1).waitFor();
 
@@ -49,16 +57,32 @@ await entry("notes (conflict 1).txt").waitFor();
 assert.equal(`${await downloaded(entry("notes.txt").getByRole("link"))}`, "from the phone");
 assert.equal(`${await downloaded(entry("notes (conflict 1).txt").getByRole("link"))}`, "from the laptop");
 
+// On a line of 300 kbit/s, the page shows progress within a chunk, which takes almost half a minute.
+const throttle = uploadThroughput => devtools.send("Network.emulateNetworkConditions", { offline: false, latency: 0, downloadThroughput: -1, uploadThroughput });
+await devtools.send("Network.enable");
+await throttle(300e3 / 8);
+writeFileSync(`${folder}/photo.jpg`, randomBytes(1e6));
+await drop("photo.jpg");
+await page.getByText(/ kB of 1 MB sent/).waitFor();
+await throttle(-1);
+await finished(1);
+await devtools.send("Network.disable");
+
 // 100 MB, whose fifth chunk breaks off. The upload resumes.
 const first = createCipheriv("aes-128-ctr", Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(100e6));
 const second = Buffer.from(first).fill(first[60e6] ^ 1, 60e6, 60e6 + 1);
 await page.evaluate(() => {
-  const original = fetch;
   Object.assign(window, { sent: 0, chunks: 0 });
+  const original = fetch;
   window.fetch = (url, options) => {
-    if (url.startsWith("/chunks") && ++window.chunks === 5) return Promise.reject(new TypeError("broke off"));
-    window.sent += options?.body?.size ?? options?.body?.length ?? 0;
+    window.sent += options?.body?.length ?? 0;
     return original(url, options);
+  };
+  const { send } = XMLHttpRequest.prototype;
+  XMLHttpRequest.prototype.send = function (body) {
+    if (++window.chunks === 5) return this.onerror();
+    window.sent += body.byteLength;
+    send.call(this, body);
   };
 });
 async function send(content) {
@@ -88,15 +112,10 @@ assert.notEqual(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
 await page.locator("aside li", { hasText: "Bridge/survey.mov" }).waitFor();
 await page.mouse.up();
 const link = await page.locator(".link a").textContent();
-for (const [name, width, height, colorScheme] of pictures ? [["phone", 390, 844, "dark"], ["desktop", 1100, 640, "light"]] : []) {
-  await page.setViewportSize({ width, height });
-  await page.mouse.move(0, 0);
-  await page.emulateMedia({ colorScheme });
-  await page.screenshot({ path: `${pictures}/${name}.png`, fullPage: true, animations: "disabled" });
-}
+await screenshots("folder");
 await entry("survey.mov").getByRole("button", { name: "History" }).click();
 await page.getByText("History of survey.mov").waitFor();
-await page.getByRole("button", { name: "Restore" }).click();
+await page.getByRole("button", { name: "Restore", exact: true }).click();
 await versions.nth(2).waitFor();
 assert.equal(await etag("/dav/survey.mov", { method: "HEAD" }), firstEtag);
 
@@ -113,17 +132,58 @@ assert.equal(readFileSync(await download.path(), "utf8"), "three arches");
 await page.getByRole("button", { name: "Unshare" }).click();
 await page.locator(".link").waitFor({ state: "detached" });
 assert.equal((await visitor.goto(link)).status(), 404);
+await visitor.getByText("Nothing is shared here").waitFor();
+
+// A whole folder is renamed, moved, deleted, and restored.
+const click = (scope, name) => scope.getByRole("button", { name, exact: true }).click();
+const dialog = page.locator("dialog[open]");
+const plan = async folder => (await otherDevice(`/dav${folder}/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text();
+await click(page, "Show all");
+await click(page, "New folder");
+await page.getByLabel("New name").fill("Archive");
+await click(dialog, "Create");
+await entry("Archive").waitFor();
+await click(entry("Bridge"), "Rename");
+await page.getByLabel("New name").fill("Archive");
+await click(dialog, "Rename");
+await dialog.getByText("Something with this name is already there.").waitFor();
+await screenshots("rename");
+await page.getByLabel("New name").fill("Brücke");
+await click(dialog, "Rename");
+await click(entry("Brücke"), "Move");
+await screenshots("move");
+await click(dialog, "Archive");
+await click(dialog, "Move here");
+await page.getByText("Moved Brücke to Archive.").waitFor();
+assert.equal(await plan("/Archive/Brücke"), "three arches");
+for (const restore of [() => click(page, "Undo"), () => click(page.locator("aside li").first(), "Restore")]) {
+  await click(entry("Archive"), "Delete");
+  await page.getByText("Deleted Archive.").waitFor();
+  await entry("Archive").waitFor({ state: "detached" });
+  await screenshots("deleted");
+  await restore();
+  await entry("Archive").waitFor();
+  assert.equal(await plan("/Archive/Brücke"), "three arches");
+}
+await click(page, "Close");
+
+// The rest of an abandoned upload is visible, and can be discarded.
+await otherDevice(`/chunks/${createHash("sha256").update("rest").digest("hex")}`, { method: "PUT", body: "rest" });
+await otherDevice("/dav/wake", { method: "MKCOL" });
+await click(page.locator("#unfinished", { hasText: "516 B" }), "Discard");
+await page.locator("#unfinished").waitFor({ state: "hidden" });
 
 // Without HTTPS or localhost, the page sends whole files.
 await visitor.goto(url.replace("127.0.0.1", "files.test"));
 await signIn(visitor);
 assert.equal(await visitor.evaluate(() => isSecureContext), false);
 await visitor.locator("#picker").setInputFiles({ name: "plain.txt", mimeType: "text/plain", buffer: Buffer.from("plain") });
-await entry("plain.txt").getByRole("button", { name: "Delete" }).click();
+await click(entry("plain.txt"), "Delete");
 await entry("plain.txt").waitFor({ state: "detached" });
+await page.locator("aside li", { hasText: "plain.txt" }).nth(1).waitFor();
 page.once("dialog", dialog => dialog.accept());
 await page.getByRole("button", { name: "Purge old versions" }).click();
-await versions.nth(1).waitFor({ state: "detached" });
+await page.locator("aside li", { hasText: "plain.txt" }).first().waitFor({ state: "detached" });
 
 // A page on another port gets the cookie sent along, but can neither read nor write.
 const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");

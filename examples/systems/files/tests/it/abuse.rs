@@ -1,15 +1,14 @@
 //! Invalid input, and clients that take more than their share.
 
 use std::slice;
+use std::time::Duration;
 
-use common::Store;
+use common::db::sql;
 use futures_util::future::{join_all, select_all};
-use serde_json::json;
-use sqlx::AssertSqlSafe;
 use testing::{Data, eventually, ok, status};
 use tokio::net::TcpStream;
 
-use crate::support::{Device, Site, bytes, each, hash, random, read_status, start, text};
+use crate::support::{Device, Site, bytes, database, each, hash, random, read_status, start, text};
 use crate::webdav::LOCK;
 
 #[tokio::test]
@@ -20,11 +19,6 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
     let before = (ada.cursor().await, ada.used().await);
     let put = |name: &str, value: &str| ada.request("PUT /dav/a/file").header(name, value);
     let xml = |method: &str, body: String| ada.request(&format!("{method} /dav/a/file")).body(body);
-    let property = format!(
-        r#"<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x">{}</a></prop></set></propertyupdate>"#,
-        "a".repeat(5000)
-    );
-    let utf16 = "<a/>".chars().flat_map(|char| [char, '\0']).collect();
     let long_path = format!("/{}", "a".repeat(200)).repeat(6);
     for (request, expected, words) in [
         (
@@ -45,24 +39,18 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
         (ada.request("POST /missing").body(r#"["'; drop table chunks"]"#), 400, "`hash`"),
         (ada.list_of("/b", &vec![hash("text"); 25_001], None), 413, "25000 chunks"),
         (ada.list_of("/a/file/b", &[], None), 409, "`/a/file` is not a folder"),
-        (
-            ada.request("PUT /files/b").json(&json!({ "chunks": [], "modified": -1 })),
-            422,
-            "`modified`",
-        ),
-        (put("x-oc-mtime", "9223372036854775807"), 400, "`X-OC-Mtime`"),
+        (put("x-oc-mtime", "yesterday"), 400, "`X-OC-Mtime`"),
         (put("content-range", "bytes 0-0/4"), 400, "`Content-Range`"),
         (put("if", "(<urn:open"), 400, "`If`"),
         (put("if", "([\"])"), 400, "`If`"),
         (put("if-match", "\""), 412, ""),
         (put("x-expected-entity-length", "20000000001"), 507, "20000000000 bytes"),
-        (ada.request("PROPFIND /dav").header("depth", "infinity"), 403, "`Depth`"),
+        (ada.request("PROPFIND /dav").header("depth", "2"), 400, "`Depth`"),
         (ada.request("MOVE /dav/a"), 400, "`Destination`"),
         (xml("PROPFIND", "<a>".repeat(5000)), 413, "256 tags"),
         (xml("PROPFIND", " ".repeat(20_000)), 413, "16384 bytes"),
         (xml("LOCK", "<!DOCTYPE a [<!ENTITY b 'c'>]><a/>".to_owned()), 400, "DOCTYPE"),
-        (xml("PROPFIND", utf16), 400, "UTF-8"),
-        (xml("PROPPATCH", property), 413, "4096 bytes"),
+        (ada.request("PROPFIND /dav").body(vec![0xc3]), 400, "UTF-8"),
     ] {
         let response = request.send().await.unwrap();
         let (status, detail) = (response.status(), response.text().await.unwrap());
@@ -87,7 +75,7 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     for _ in 0..8 {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
     }
-    // These are more than all people together may run.
+    // These are more than all users together may run.
     let queued = [
         fill_queue(&bob, "PUT /dav/never", "content-length: 1\r\n").await,
         fill_queue(&bob, "GET /dav/huge", "").await,
@@ -133,19 +121,18 @@ async fn begin_download(device: &Device, url: &str, headers: &str) -> TcpStream 
 }
 
 #[tokio::test]
-async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_people() {
+async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users() {
     let data = Data::new().with_objects();
     let node = [start(&data, &["--trust", "127.0.0.1"])];
     let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
     bob.save("/big/file", "text", None).await;
     // A listing of this folder does not fit into the buffers of a connection.
-    let fill = format!(
-        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 20000) \
-         insert into files select 'bob', 1, '/big/{}' || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
-        "#".repeat(240)
+    let fill = sql!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 20000)
+         insert into files select 'bob', 1, '/big/' || :name || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
+        name = "#".repeat(240)
     );
-    let store = Store::open(&data.store("files"), &[]).await.unwrap();
-    store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
+    database(&data).await.execute(fill).await.unwrap();
     let link = bob.share("/big").await;
 
     let mut stuck = Vec::new();
@@ -160,7 +147,6 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_peopl
         fill_queue(&bob, &format!("PROPFIND {link}"), "").await,
         fill_queue(&bob, "PROPFIND /dav", "").await,
     ];
-    assert_eq!(bob.status("GET /folders").await, 429);
     let other = ada.anonymous(&format!("GET {link}/file")).header("x-forwarded-for", "192.0.2.1");
     assert_eq!(text(other).await, "text");
     ada.ok("PROPFIND /dav").await;
@@ -179,29 +165,26 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/big/file", "text", None).await;
-    let store = Store::open(&site.data.store("files"), &[]).await.unwrap();
+    let db = database(&site.data).await;
     for (count, insert) in [
         (99_999, "files select 'ada', 1, '/big/' || n, 'folder', '', 0, 0, 0, '/big', '[]'"),
-        (1000, "shares select 'ada', '/' || n, 't' || n"),
-        (
-            256,
-            &format!(
-                "locks select 'ada', 't' || n, '/' || n, 0, 0, '', {} + 600000",
-                store.now_sql()
-            ),
-        ),
+        (1000, "shares(owner, path, token) select 'ada', '/' || n, 't' || n"),
+        (255, "locks select 'ada', 't' || n, '/' || n, 0, 0, '', now_ms() + 600000"),
     ] {
-        let fill = format!(
-            "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < {count}) \
-             insert into {insert} from numbers"
+        let mut fill = sql!(
+            "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < :count) insert into",
+            count
         );
-        store.execute(sqlx::query(AssertSqlSafe(fill))).await.unwrap();
+        fill.push(sql!(insert));
+        fill.push(sql!("from numbers"));
+        db.with_timeout(Duration::from_mins(2)).execute(fill).await.unwrap();
     }
+    ada.lock("/locked", "0").await;
     assert_eq!(ada.status("DELETE /dav/big").await, 413);
     assert_eq!(status(ada.request("COPY /dav/big").header("destination", "/dav/copy")).await, 413);
     assert_eq!(ada.status("PUT /shares/big").await, 413);
     assert_eq!(status(ada.request("LOCK /dav/new").body(LOCK)).await, 413);
-    assert_eq!(ada.paths("").await, ["/big"]);
+    assert_eq!(ada.paths("").await, ["/big", "/locked"]);
 }
 
 #[tokio::test]
@@ -220,26 +203,6 @@ async fn a_purge_of_many_long_files_needs_little_memory() {
     assert_eq!(text(ada.request("GET /dav/file").header("range", "bytes=20012-")).await, "aaa");
     let growth = node[0].peak_memory() - before;
     assert!(growth < 50_000_000, "{growth} bytes");
-}
-
-#[tokio::test]
-async fn the_limit_counts_each_person_and_each_visitor() {
-    let node = [start(&Data::new(), &["--limit", "5/h", "--trust", "127.0.0.1"])];
-    let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
-    ada.put("/file", "text").await;
-    let visit = format!("GET {}", ada.share("/file").await);
-    for _ in 0..5 {
-        text(ada.anonymous(&visit)).await;
-    }
-    assert_eq!(status(ada.anonymous(&visit)).await, 429);
-    assert_eq!(status(ada.anonymous("GET /s/guessed")).await, 429);
-    text(ada.anonymous(&visit).header("x-forwarded-for", "192.0.2.1")).await;
-    for _ in 0..3 {
-        ada.get("/file").await;
-    }
-    let refused = ada.request("GET /folders").send().await.unwrap();
-    assert!(refused.status() == 429 && refused.headers().contains_key("retry-after"));
-    assert_eq!(bob.status("GET /folders").await, 200);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Other people, visitors of links, and pages of other sites.
+//! Other users, visitors of links, and pages of other sites.
 
 use serde_json::json;
 use testing::status;
@@ -6,7 +6,7 @@ use testing::status;
 use crate::support::{Site, bytes, each, hash, read_status, text};
 
 #[tokio::test]
-async fn a_second_person_gets_nothing_with_the_names_of_the_first() {
+async fn a_second_user_gets_nothing_with_the_names_of_the_first() {
     let site = Site::start(&[]);
     // Ada is an operator, which gives her no access either.
     let (owner, other) = (site.device("bob").await, site.device("ada").await);

@@ -6,24 +6,9 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime};
 
-use gateway::{Config, Gateway};
-use testing::{Data, client, installed, program};
+use testing::{Data, client, installed, program, python};
 
 use crate::support::{Site, folder, random};
-
-/// Starts a gateway in front of all nodes, and returns its URL.
-async fn gateway(site: &Site) -> (Gateway, String) {
-    let upstreams = site.nodes.iter().enumerate();
-    let upstreams = upstreams
-        .map(|(id, node)| format!("[[upstream]]\nid = \"n{id}\"\nurl = \"{}\"\n", node.url("")));
-    let config = format!(
-        "listen = \"127.0.0.1:0\"\nconsole.listen = \"127.0.0.1:0\"\nlimit.rate = \"1000/s\"\n{}",
-        upstreams.collect::<Vec<_>>().concat()
-    );
-    let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
-    let url = format!("http://{}", gateway.address());
-    (gateway, url)
-}
 
 /// Runs rclone, for which `server:` is a WebDAV server. Returns its output.
 pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
@@ -62,6 +47,7 @@ fn litmus(url: &str) {
             104,
             "{output}"
         );
+        assert!(!output.to_lowercase().contains("warning"), "{output}");
     }
 }
 
@@ -117,18 +103,64 @@ fn sync_two_folders(url: &str) {
 }
 
 #[test]
-fn litmus_passes_and_rclone_syncs() {
+fn litmus_passes_without_warnings_and_rclone_syncs() {
     let site = Site::start(&[]);
     litmus(&site.nodes[0].url(""));
     sync_two_folders(&site.nodes[0].url(""));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn litmus_and_rclone_also_work_through_the_gateway() {
+#[test]
+fn webdav4_and_webdavclient3_work() {
     let site = Site::start(&[]);
-    let (_gateway, url) = gateway(&site).await;
-    litmus(&url);
-    sync_two_folders(&url);
+    let directory = folder(&site.data, "python");
+    let arguments = [&site.nodes[0].url("/dav"), directory.to_str().unwrap()];
+    python("files.py", &["webdav4", "webdav3"], &arguments);
+}
+
+#[test]
+fn cadaver_works() {
+    if !installed("cadaver") {
+        return;
+    }
+    let site = Site::start(&[]);
+    let home = folder(&site.data, "home");
+    let commands = [
+        "mkcol plans",
+        "cd plans",
+        "put up.bin bridge.bin",
+        "lock bridge.bin",
+        "put up.bin bridge.bin",
+        "discover bridge.bin",
+        "propset bridge.bin color red",
+        "unlock bridge.bin",
+        "copy bridge.bin copy.bin",
+        "move copy.bin moved.bin",
+        "propget moved.bin color",
+        "get moved.bin down.bin",
+        "delete bridge.bin",
+        "ls",
+        "cd ..",
+        "rmcol plans",
+    ];
+    fs::write(home.join("commands"), commands.join("\n") + "\n").unwrap();
+    fs::write(home.join(".netrc"), "machine 127.0.0.1 login ada password secret\n").unwrap();
+    fs::write(home.join("up.bin"), random(1, 50_000)).unwrap();
+
+    let mut cadaver = Command::new("cadaver");
+    cadaver
+        .arg(site.nodes[0].url("/dav/"))
+        .current_dir(&home)
+        .env("HOME", &home)
+        .env("LC_ALL", "C");
+    let output = cadaver.stdin(File::open(home.join("commands")).unwrap()).output().unwrap();
+    let output = String::from_utf8(output.stdout).unwrap();
+
+    // It exits with 0 even if commands fail.
+    assert_eq!(output.matches("succeeded").count(), 12, "{output}");
+    for shown in ["is: red", "urn:uuid:", "50000"] {
+        assert!(output.contains(shown) && !output.contains("failed"), "{shown}: {output}");
+    }
+    assert_eq!(fs::read(home.join("down.bin")).unwrap(), random(1, 50_000));
 }
 
 /// rclone sends no condition, so the server cannot tell a conflict from an edit.
@@ -154,34 +186,10 @@ async fn a_content_that_rclone_overwrites_stays_in_the_history() {
 }
 
 #[test]
-fn the_page_sends_only_the_changed_chunk_of_100_mb() {
+fn the_page_uploads_only_changes_and_renames_moves_and_restores() {
     let site = Site::start(&[]);
     client(
         "files-page.mjs",
         &[&site.nodes[0].url(""), folder(&site.data, "dropped").to_str().unwrap()],
     );
-}
-
-#[test]
-fn the_commands_of_the_readme_work() {
-    let site = Site::start(&[]);
-    let home = folder(&site.data, "home");
-    fs::write(folder(&site.data, "home/Documents").join("notes.txt"), "three arches").unwrap();
-    let lines =
-        include_str!("../../README.md").split("```").skip(1).step_by(2).flat_map(str::lines);
-    let script: Vec<_> =
-        lines.filter(|line| line.starts_with("curl ") || line.starts_with("rclone ")).collect();
-    let script = script
-        .join("\n")
-        .replace("http://localhost:8100", &site.nodes[0].url(""))
-        .replace("PASSWORD", "secret");
-    if installed("curl") && installed("rclone") {
-        let home = home.to_str().unwrap();
-        let output =
-            program("env", &["-C", home, &format!("HOME={home}"), "sh", "-ec", &script]).unwrap();
-        assert!(
-            output.contains(r#""kind":"file""#) && output.contains(r#""url":"/s/"#),
-            "{output}"
-        );
-    }
 }

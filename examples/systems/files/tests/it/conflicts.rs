@@ -1,4 +1,4 @@
-//! Several devices of one person.
+//! Several devices of one user.
 
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ async fn a_condition_of_webdav_still_holds_at_the_end_of_the_upload() {
 }
 
 #[tokio::test]
-async fn a_waiting_device_is_told_at_once() {
+async fn a_waiting_device_is_told_immediately() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     for round in 0..4 {

@@ -4,14 +4,15 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 use std::{fs, slice};
 
+use common::db::sql;
 use futures_util::future::join_all;
 use reqwest::RequestBuilder;
 use testing::{Data, FakeClock, SmallDisk, eventually, status, until};
 use tokio::time::sleep;
 
 use crate::support::{
-    Device, FILES, OPTIONS, SWEEP_OFTEN, Site, bytes, expire_chunks, hash, object_names, objects,
-    random, run, start,
+    Device, FILES, GC_OFTEN, OPTIONS, Site, bytes, database, expire_uploads, hash, large,
+    object_names, objects, random, run, start,
 };
 use crate::webdav::LOCK;
 
@@ -24,14 +25,22 @@ fn assert_intact(data: &Data) {
     assert!(verified.status.success(), "{verified:?}");
 }
 
-/// Uploads of the same few contents race with the sweep, which deletes these contents after each purge.
+/// Uploads of the same few contents race with the garbage collection, which deletes these contents after each purge.
 #[tokio::test]
 async fn crashes_during_uploads_and_deletions_lose_nothing() {
-    let mut site = Site::start(&SWEEP_OFTEN);
+    let mut site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
     let (acknowledged, is_over) = (RefCell::new(Vec::new()), Cell::new(false));
-    let content =
-        |seed: u64| random(seed, if seed.is_multiple_of(16) { 9_000_000 } else { 30_000 });
+    let content = |seed: u64| {
+        random(
+            seed,
+            match seed % 16 {
+                0 => 9_000_000,
+                1..6 => 4000,
+                _ => 30_000,
+            },
+        )
+    };
     let writers = (0..3).map(async |writer| {
         for step in (0..).take_while(|_| !is_over.get()) {
             // Contents that stay are unique, so that the others remain free to be deleted.
@@ -54,12 +63,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
     let crashes = async {
         for round in 0..6 {
             let goal = acknowledged.borrow().len() + 5;
-            eventually("more files are saved, and purged chunks expire", async || {
-                // SQLite does not queue other processes, so the writers can keep this one out.
-                expire_chunks(&site.data, "state = 'purged'").await.is_ok()
-                    && acknowledged.borrow().len() >= goal
-            })
-            .await;
+            eventually("more files are saved", async || acknowledged.borrow().len() >= goal).await;
             sleep(Duration::from_millis(fastrand::u64(..500))).await;
             let count = site.nodes.len();
             site.nodes[round % count].kill();
@@ -83,24 +87,25 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         ada.ok(&format!("DELETE /files{path}")).await;
     }
     ada.ok("DELETE /versions").await;
-    expire_chunks(&site.data, "true").await.unwrap();
-    eventually("all is gone", async || {
-        ada.used().await == 0 && object_names(&site.data).await.is_empty()
-    })
-    .await;
+    assert_eq!(ada.used().await, ada.unfinished().await);
+    ada.ok("DELETE /uploads").await;
+    assert_eq!(ada.used().await, 0);
+    expire_uploads(&site.data).await;
+    eventually("all is gone", async || object_names(&site.data).await.is_empty()).await;
 }
 
 #[tokio::test]
-async fn a_sweep_that_is_killed_continues_after_the_restart() {
-    let mut site = Site::start(&SWEEP_OFTEN);
+async fn a_garbage_collection_that_is_killed_continues_after_the_restart() {
+    let mut site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
-    ada.put("/file", "text").await;
-    let chunks: Vec<_> = (0..60).map(|number| number.to_string()).collect();
+    ada.put("/file", large("text")).await;
+    let chunks: Vec<_> = (0..60).map(|number| random(number, 17_000)).collect();
     for some in chunks.chunks(6) {
         join_all(some.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
     }
-    expire_chunks(&site.data, "true").await.unwrap();
-    until("the sweep begins", async || object_names(&site.data).await.len() <= chunks.len()).await;
+    expire_uploads(&site.data).await;
+    until("the deletion begins", async || object_names(&site.data).await.len() <= chunks.len())
+        .await;
     for node in &mut site.nodes {
         node.kill();
     }
@@ -110,9 +115,9 @@ async fn a_sweep_that_is_killed_continues_after_the_restart() {
     // No upload may rely on a chunk whose object is gone or about to go.
     let hashes: Vec<_> = chunks.iter().map(hash).collect();
     assert_eq!(ada.missing(&hashes).await, hashes);
-    eventually("the sweep ends", async || object_names(&site.data).await.len() == 1).await;
-    eventually("the quota is free", async || ada.used().await == 3 * 512 + 4).await;
-    assert_eq!(ada.get("/file").await, b"text");
+    eventually("the deletion ends", async || object_names(&site.data).await.len() == 1).await;
+    assert_eq!(ada.used().await, 3 * 512 + 20_000);
+    assert!(ada.get("/file").await == large("text").as_bytes());
 }
 
 #[tokio::test]
@@ -130,24 +135,26 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
     let before = ada.all_versions().await;
     assert_eq!(before.len(), 2);
 
-    // This upload fills the disk itself. It comes last, because its chunks stay for a day.
+    // This upload would fill the disk itself.
+    let used = ada.used().await;
     assert!(!succeeds(ada.request("PUT /dav/file").body(random(2, 70_000_000))).await);
     assert!(ada.all_versions().await == before);
+    eventually("its chunks are released", async || ada.used().await == used).await;
 }
 
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_loses_no_version() {
     let (Some(clock), data) = (FakeClock::new("+0"), Data::local()) else { return };
-    let node = clock.start(FILES, &data, &[&OPTIONS[..], &SWEEP_OFTEN].concat());
+    let node = clock.start(FILES, &data, &[&OPTIONS[..], &GC_OFTEN].concat());
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     ada.put("/file", "first").await;
     ada.put("/file", "second").await;
-    bytes(ada.chunk("unfinished")).await;
+    bytes(ada.chunk(large("unfinished"))).await;
 
     clock.set("+365d");
-    eventually("the unfinished upload expires", async || object_names(&data).await.len() == 2)
+    eventually("the unfinished upload expires", async || object_names(&data).await.is_empty())
         .await;
-    assert_eq!(status(ada.list_of("/other", &[hash("unfinished")], None)).await, 409);
+    assert_eq!(status(ada.list_of("/other", &[hash(large("unfinished"))], None)).await, 409);
     ada.put("/file", "third").await;
     bytes(ada.request("LOCK /dav/file").body(LOCK)).await;
 
@@ -162,42 +169,52 @@ async fn a_clock_that_jumps_by_a_year_loses_no_version() {
 async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
     let site = Site::start(&[]);
     let (ada, objects) = (site.device("ada").await, objects(&site.data));
-    for chunk in ["good", "flipped", "lost"] {
-        bytes(ada.chunk(chunk)).await;
-    }
+    let [good, flipped, lost] = ["good", "flipped", "lost"].map(large);
+    let small = "small".to_owned();
     let files = [
-        ("/good", &["good"][..]),
-        ("/late", &["good", "flipped"]),
-        ("/early", &["flipped"]),
-        ("/lost", &["lost"]),
+        ("/good", &[&good][..]),
+        ("/late", &[&good, &flipped]),
+        ("/early", &[&flipped]),
+        ("/lost", &[&lost]),
+        ("/small", &[&small]),
     ];
     for (path, chunks) in files {
+        join_all(chunks.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
         bytes(ada.list_of(path, &chunks.iter().map(hash).collect::<Vec<_>>(), None)).await;
     }
     assert_intact(&site.data);
+    let used = ada.used().await;
+
     for name in object_names(&site.data).await {
-        if name.contains(&hash("flipped")) {
-            objects.put(&name, "flopped".into()).await.unwrap();
-        } else if name.contains(&hash("lost")) {
+        if name.contains(&hash(&flipped)) {
+            objects.put(&name, large("flopped").into()).await.unwrap();
+        } else if name.contains(&hash(&lost)) {
             objects.delete(&name).await.unwrap();
         }
     }
+    let flip = sql!("update chunks set inline = :wrong where object is null", wrong = *b"smell");
+    database(&site.data).await.execute(flip).await.unwrap();
+
     assert_eq!(ada.status("GET /dav/early").await, 500);
+    assert_eq!(ada.status("GET /dav/small").await, 500);
     assert!(async { ada.request("GET /dav/late").send().await?.bytes().await }.await.is_err());
     assert_eq!(bytes(ada.request("GET /dav/late").header("range", "bytes=0-3")).await, b"good");
-    let hashes = ["flipped", "lost"].map(hash);
+    let hashes = [&flipped, &lost].map(hash);
     assert_eq!(ada.missing(&hashes).await, hashes[..1]);
 
     let verified = run(&site.data, &["--verify"]);
     let mut lines: Vec<_> = str::from_utf8(&verified.stdout).unwrap().lines().collect();
     lines.sort_unstable();
-    let expected = ["/early (version 3)", "/late (version 2)", "/lost (version 4)"];
+    let expected =
+        ["/early (version 3)", "/late (version 2)", "/lost (version 4)", "/small (version 5)"];
     assert_eq!(lines, expected.map(|version| format!("damaged: ada {version}")));
     assert!(!verified.status.success());
 
-    ada.put("/early", "flipped").await;
-    ada.put("/lost", "lost").await;
-    assert_eq!(ada.get("/late").await, b"goodflipped");
+    for (path, content) in [("/early", &flipped), ("/lost", &lost), ("/small", &small)] {
+        ada.put(path, content.clone()).await;
+    }
+    assert!(ada.get("/late").await == (good + &flipped).as_bytes());
+    assert_eq!(ada.used().await, used + 3 * 512);
     assert_intact(&site.data);
 }
 
@@ -208,7 +225,7 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
     let node = [start(&data, &[])];
     let ada = Device::of(&node, "ada").await;
     for path in ["/a", "/b"] {
-        ada.put(path, path).await;
+        ada.put(path, large(path)).await;
     }
     // Like a bad sector, a link to itself gives an error.
     for name in object_names(&data).await {
@@ -218,8 +235,8 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
     }
     let named = String::from_utf8(run(&data, &["--verify"]).stdout).unwrap();
     assert!(named.contains("ada /a (") && named.contains("ada /b ("), "{named}");
-    ada.put("/a", "/a").await;
-    assert_eq!(ada.get("/a").await, b"/a");
+    ada.put("/a", large("/a")).await;
+    assert!(ada.get("/a").await == large("/a").as_bytes());
 }
 
 #[tokio::test]
@@ -228,16 +245,14 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     let mut node = start(&data, &[]);
     let (ada, backup) =
         (Device::of(slice::from_ref(&node), "ada").await, place.folder().join("backup"));
-    ada.put("/file", "saved").await;
-    bytes(ada.chunk("unused")).await;
-    expire_chunks(&data, "true").await.unwrap();
+    let [saved, unused] = ["saved", "unused"].map(|word| large(word).into_bytes());
+    ada.put("/file", saved.clone()).await;
+    bytes(ada.chunk(&unused)).await;
     assert!(data.back_up(FILES, &backup));
     ada.ok("DELETE /files/file").await;
     let cursor = ada.cursor().await;
     ada.ok("DELETE /versions").await;
-    // A node sweeps when it starts.
-    node.kill();
-    node.restart();
+    ada.ok("DELETE /uploads").await;
     eventually("the unused chunk is deleted", async || object_names(&data).await.len() == 1).await;
 
     // Only the database returns, as with objects in S3.
@@ -247,9 +262,10 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     }
     fs::copy(backup.join("files.db"), data.folder().join("files.db")).unwrap();
     node.restart();
-    assert_eq!(ada.get("/file").await, b"saved");
-    ada.put("/other", "unused").await;
-    assert_eq!(ada.get("/other").await, b"unused");
+    assert!(ada.get("/file").await == saved);
+    // The restored database still lists the chunk whose object is gone.
+    ada.put("/other", unused.clone()).await;
+    assert!(ada.get("/other").await == unused);
     // The new version has the number in the cursor, so only the epoch reveals the restore.
     assert_eq!(ada.status(&format!("GET /changes?since={cursor}")).await, 410);
     assert_eq!(ada.status(&format!("DELETE /files/other?since={cursor}")).await, 410);
@@ -259,5 +275,5 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     fs::remove_dir_all(data.folder()).unwrap();
     fs::rename(backup, data.folder()).unwrap();
     node.restart();
-    assert_eq!(ada.all_versions().await, [("/file".to_owned(), b"saved".to_vec())]);
+    assert!(ada.all_versions().await == [("/file".to_owned(), saved)]);
 }

@@ -1,6 +1,4 @@
-//! The benchmarks of the README. They print figures, and fail only if bytes are wrong or memory grows.
-//!
-//! Without `VOUSSOIR_LONG`, they run with little data.
+//! The benchmarks of the README, and uploads on a slow line. Without `VOUSSOIR_LONG`, they run with little data.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -8,13 +6,16 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::slice;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use sha2::{Digest, Sha256};
-use testing::{Data, installed, is_long};
+use testing::{Data, installed, is_long, is_optimized, skip};
+use tokio::io::AsyncWriteExt;
+use tokio::time::sleep_until;
 
 use crate::clients::rclone;
-use crate::support::{Device, folder, random, start};
+use crate::support::{Device, folder, random, read_status, start};
 
 const MB: usize = 1_000_000;
 
@@ -45,6 +46,13 @@ impl Drop for Peer {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
+}
+
+/// Returns the CPU seconds that a process has used.
+fn cpu(process: u32) -> f64 {
+    let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
+    let fields = stat.rsplit(") ").next().unwrap().split(' ');
+    fields.skip(11).take(2).map(|ticks| ticks.parse::<f64>().unwrap() / 100.0).sum()
 }
 
 fn timed(work: impl FnOnce()) -> f64 {
@@ -113,7 +121,7 @@ async fn one_large_file() {
     let [up, down] = [put(&url), get(&url)].map(rate);
     println!("{megabytes} MB with files: {up} up, {down} down");
     let beside_cache = (node.peak_memory() as usize / MB).saturating_sub(128);
-    println!("{beside_cache} MB of memory beside the cache, {:.1?} of processor time", node.cpu());
+    println!("{beside_cache} MB of memory beside the cache, {:.1?} of CPU time", node.cpu());
     assert!(beside_cache < 200);
 
     let (mut sent, mut received) = (Sha256::new(), Sha256::new());
@@ -135,19 +143,32 @@ async fn many_small_files() {
     for seed in 0..count {
         fs::write(client.join(seed.to_string()), random(seed, 4000)).unwrap();
     }
-    let (peer, node) =
-        (Peer::start(&folder(&data, "peer")), start(&data, &["--limit", "unlimited"]));
-    for (name, url) in [("rclone serve webdav", peer.url.clone()), ("files", node.url("/dav"))] {
+    let peer = Peer::start(&folder(&data, "peer"));
+    let node = start(&data, &[]);
+    let servers = [
+        ("rclone serve webdav", peer.url.clone(), peer.process.id()),
+        ("files", node.url("/dav"), node.id()),
+    ];
+
+    let [theirs, ours] = servers.map(|(name, url, process)| {
         // rclone as the client would measure its own pause of 10 ms between requests.
-        let (names, parallel) =
-            (format!("[0-{}]", count - 1), ["--parallel", "--parallel-max", "8"]);
-        let run = |command: &mut Command| {
-            timed(|| assert!(command.args(parallel).status().unwrap().success()))
+        let names = format!("[0-{}]", count - 1);
+        let run = |what: &str, command: &mut Command| {
+            let before = cpu(process);
+            command.args(["--parallel", "--parallel-max", "8"]);
+            let seconds = timed(|| assert!(command.status().unwrap().success()));
+            let [rate, per_cpu] = [seconds, cpu(process) - before].map(|time| count as f64 / time);
+            println!("{count} {what} of 4 kB with {name}: {rate:.0} per second, {per_cpu:.0} per CPU second");
+            per_cpu
         };
-        let up = run(curl(&format!("{url}/")).current_dir(&client).args(["--upload-file", &names]));
-        let down = run(&mut curl(&format!("{url}/{names}")));
-        let [up, down] = [up, down].map(|seconds| count as f64 / seconds);
-        println!("{count} files of 4 kB with {name}: {up:.0} per second up, {down:.0} down");
+
+        let mut upload = curl(&format!("{url}/"));
+        let uploads = run("uploads", upload.current_dir(&client).args(["--upload-file", &names]));
+        run("downloads", &mut curl(&format!("{url}/{names}")));
+        uploads
+    });
+    if is_long() && is_optimized() && data.postgres().is_none() {
+        assert!(ours >= theirs / 3.0, "{:.2} of rclone's uploads per CPU second", ours / theirs);
     }
     assert_eq!(
         rclone(&node.url("/dav"), data.folder(), "lsf server:").lines().count() as u64,
@@ -155,10 +176,60 @@ async fn many_small_files() {
     );
 }
 
+/// The bar for the speed holds because of this number, which a test can check on any machine.
 #[tokio::test]
-async fn the_cost_of_a_change() {
-    let (node, old) =
-        (start(&Data::new().with_objects(), &[]), random(7, size(96 << 20, 12 << 20)));
+async fn a_small_upload_takes_one_transaction_with_few_statements() {
+    let node = start(&Data::local(), &[]);
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    let round_trips = async || {
+        let metrics = ada.ok("GET /metrics").await;
+        let line = metrics.lines().find(|line| line.starts_with("db_round_trips_total")).unwrap();
+        line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
+    };
+
+    // Work in the background can add to any single upload.
+    let mut fewest = u64::MAX;
+    for seed in 0..10 {
+        let before = round_trips().await;
+        ada.put(&format!("/{seed}"), random(seed, 4000)).await;
+        fewest = fewest.min(round_trips().await - before);
+    }
+    // One for the account, two for the transaction, and seven within it.
+    assert_eq!(fewest, 10);
+}
+
+/// Four uploads share 300 kbit/s, for longer than any deadline of the server.
+#[tokio::test]
+async fn uploads_finish_on_a_slow_line() {
+    if !is_long() {
+        return skip("it takes 107 s, so it needs VOUSSOIR_LONG=1");
+    }
+    let node = start(&Data::local().with_client_limits(), &[]);
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+
+    join_all((0..4).map(async |seed| {
+        let content = random(seed, MB);
+        let mut connection =
+            ada.begin_put(&format!("/{seed}"), "content-length: 1000000\r\n").await;
+        let mut next = tokio::time::Instant::now();
+        for piece in content.chunks(300_000 / 8 / 4) {
+            sleep_until(next).await;
+            next += Duration::from_secs(1);
+            connection.write_all(piece).await.unwrap();
+        }
+        assert_eq!(read_status(&mut connection).await, 201);
+        assert!(ada.get(&format!("/{seed}")).await == content);
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn a_changed_byte_costs_at_most_two_chunks() {
+    if !is_long() {
+        return skip("it needs VOUSSOIR_LONG=1");
+    }
+    let node = start(&Data::new().with_objects(), &[]);
+    let old = random(7, 96 << 20);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     let mut changed = old.clone();
     changed[old.len() / 2] ^= 1;
@@ -168,6 +239,8 @@ async fn the_cost_of_a_change() {
     {
         let before = ada.used().await;
         ada.put("/file", content).await;
-        println!("{name}: {:.1} MiB", (ada.used().await - before) as f64 / f64::from(1 << 20));
+        let cost = ada.used().await - before;
+        println!("{name}: {:.1} MiB", cost as f64 / f64::from(1 << 20));
+        assert!(before == 0 || cost < 16_100_000);
     }
 }

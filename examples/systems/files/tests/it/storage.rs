@@ -1,9 +1,9 @@
-//! Chunks, versions, the quota, and the deletion of unused chunks.
+//! Chunks, ranges, and the garbage collection.
 
 use futures_util::future::join_all;
 use testing::{eventually, ok, status};
 
-use crate::support::{SWEEP_OFTEN, Site, bytes, each, expire_chunks, hash, object_names, random};
+use crate::support::{GC_OFTEN, Site, bytes, expire_uploads, hash, large, object_names, random};
 
 #[tokio::test]
 async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
@@ -89,118 +89,52 @@ async fn an_inserted_byte_stores_one_chunk_and_a_copy_none() {
 }
 
 #[tokio::test]
-async fn versions_of_a_deleted_folder_can_be_restored() {
-    let site = Site::start(&[]);
-    let ada = site.device("ada").await;
-    let first = ada.save("/a/b/c", "first", None).await;
-    ada.put("/a/b/c", "second").await;
-    ada.ok("DELETE /dav/a").await;
-    assert_eq!(each(&ada.json("GET /versions/a/b/c").await, "kind"), ["deleted", "file", "file"]);
-    ada.ok(&format!("POST /versions/a/b/c?version={}", first["version"])).await;
-    assert_eq!(ada.get("/a/b/c").await, b"first");
-    let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
-    assert_eq!(contents, [&b"first"[..], b"second", b"first"]);
-}
-
-#[tokio::test]
 async fn only_chunks_that_nobody_needs_are_deleted() {
-    let site = Site::start(&SWEEP_OFTEN);
+    let site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
     for (path, content) in
         [("/a", "shared"), ("/b", "shared"), ("/a", "old"), ("/a", "new"), ("/b", "newer")]
     {
-        ada.put(path, content).await;
+        ada.put(path, large(content)).await;
     }
-    bytes(ada.chunk("abandoned")).await;
-    expire_chunks(&site.data, "true").await.unwrap();
+    bytes(ada.chunk(large("abandoned"))).await;
+    expire_uploads(&site.data).await;
     assert_eq!(ada.json("DELETE /versions/a").await["purged"], 2);
     eventually("two chunks are gone", async || object_names(&site.data).await.len() == 3).await;
     let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
-    assert_eq!(contents, [&b"newer"[..], b"new", b"shared"]);
+    assert!(contents == ["newer", "new", "shared"].map(|word| large(word).into_bytes()));
 
     for line in ["DELETE /files/a", "DELETE /files/b", "DELETE /versions"] {
         ada.ok(line).await;
     }
-    eventually("all is gone", async || {
-        object_names(&site.data).await.is_empty() && ada.used().await == 0
-    })
-    .await;
+    assert_eq!(ada.used().await, 0);
+    eventually("all is gone", async || object_names(&site.data).await.is_empty()).await;
 }
 
 #[tokio::test]
 async fn a_chunk_that_an_upload_relies_on_outlives_its_last_version() {
-    let site = Site::start(&SWEEP_OFTEN);
+    let site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
-    ada.put("/old", "content").await;
-    expire_chunks(&site.data, "true").await.unwrap();
-    assert!(ada.missing(&[hash("content")]).await.is_empty());
+    let content = large("content");
+    ada.put("/old", content.clone()).await;
+    // This chunk shows when the garbage collection has run.
+    ada.put("/old", large("marker")).await;
+    assert!(ada.missing(&[hash(&content)]).await.is_empty());
+
     ada.ok("DELETE /files/old").await;
     ada.ok("DELETE /versions").await;
-    // This chunk shows when the sweep has run.
-    bytes(ada.chunk("marker")).await;
-    expire_chunks(&site.data, &format!("hash = '{}'", hash("marker"))).await.unwrap();
-    let has_marker = async || object_names(&site.data).await.concat().contains(&hash("marker"));
-    eventually("the sweep has run", async || !has_marker().await).await;
-    bytes(ada.list_of("/new", &[hash("content")], None)).await;
-    assert_eq!(ada.get("/new").await, b"content");
+    eventually("one chunk is gone", async || object_names(&site.data).await.len() == 1).await;
+    bytes(ada.list_of("/new", &[hash(&content)], None)).await;
+    assert!(ada.get("/new").await == content.as_bytes());
 }
 
 #[tokio::test]
-async fn the_quota_counts_unused_chunks_and_a_purge_makes_room_once() {
-    let site = Site::start(&["--quota", "100kB"]);
-    let (ada, bob) = (site.device("ada").await, site.device("bob").await);
-    bytes(bob.chunk(random(0, 90_000))).await;
-    assert_eq!(status(bob.chunk(random(1, 20_000))).await, 507);
-
-    for seed in 0..2 {
-        ada.put("/file", random(seed, 90_000)).await;
-        assert_eq!(status(ada.request("PUT /dav/file").body(random(9, 20_000))).await, 507);
-        assert_eq!(ada.get("/file").await, random(seed, 90_000));
-        ada.ok("DELETE /dav/file").await;
-        ada.ok("DELETE /versions").await;
-    }
-    // The purged chunks stay for backups, and a third file would make them exceed the quota too.
-    assert_eq!(object_names(&site.data).await.len(), 3);
-    assert_eq!(status(ada.request("PUT /dav/file").body(random(2, 90_000))).await, 507);
-}
-
-#[tokio::test]
-async fn folders_and_empty_files_also_use_the_quota() {
-    let site = Site::start(&["--quota", "2048"]);
+async fn concurrent_uploads_of_one_content_store_it_once() {
+    let site = Site::start(&[]);
     let ada = site.device("ada").await;
-    for line in ["MKCOL /dav/a", "PUT /dav/a/b", "PUT /dav/a/c"] {
-        ada.ok(line).await;
-    }
-    assert_eq!(status(ada.request("COPY /dav/a").header("destination", "/dav/b")).await, 507);
-    assert_eq!(ada.paths("").await, ["/a"]);
-    ada.ok("DELETE /dav/a").await;
-}
+    let paths = ["/a", "/b", "/c", "/d", "/e", "/f"];
+    join_all(paths.map(|path| ada.put(path, random(1, 100_000)))).await;
 
-#[tokio::test]
-async fn long_paths_and_properties_use_the_quota_until_they_are_purged() {
-    let site = Site::start(&["--quota", "30kB"]);
-    let (ada, long) = (site.device("ada").await, format!("/dav/{}", "n".repeat(250)));
-    let send = |line: &str, to: &str| ada.request(line).header("destination", to);
-    let property = format!(
-        r#"<propertyupdate xmlns="DAV:"><set><prop><a xmlns="x">{}</a></prop></set></propertyupdate>"#,
-        "a".repeat(3500)
-    );
-    for line in ["MKCOL /dav/a", "PUT /dav/a/b", "PUT /dav/c"] {
-        ada.ok(line).await;
-    }
-    bytes(ada.request("PROPPATCH /dav/a/b").body(property)).await;
-    let before = ada.used().await;
-    assert!(before > 3 * 512 + 3500, "{before}");
-    bytes(send("COPY /dav/a", &long)).await;
-    assert_eq!(ada.used().await, before + 2 * 2048 + (before - 3 * 512));
-
-    ada.ok(&format!("PUT {long}/new")).await;
-    bytes(send("COPY /dav/c", &format!("{long}/b"))).await;
-    bytes(send("MOVE /dav/a/b", "/dav/c")).await;
-    assert_eq!(status(ada.request(&format!("DELETE {long}/b")).header("if-match", "x")).await, 412);
-    for url in [&long, "/dav/a", "/dav/c", "/versions"] {
-        ada.ok(&format!("DELETE {url}")).await;
-    }
-    ada.ok("MKCOL /dav/last").await;
-    assert_eq!(ada.used().await, 512);
+    assert_eq!(object_names(&site.data).await.len(), 1);
+    assert_eq!(ada.used().await, 100_000 + (2 + 6) * 512);
 }

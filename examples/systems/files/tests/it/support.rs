@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use clap::Parser;
-use common::Objects;
+use common::db::sql;
+use common::{Db, Objects};
 use futures_util::TryStreamExt;
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use sqlx::{AnyConnection, AssertSqlSafe, Connection};
 use testing::{Data, Program, ok, status};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -19,8 +19,8 @@ use tokio::net::TcpStream;
 pub(crate) const FILES: &str = env!("CARGO_BIN_EXE_files");
 pub(crate) const OPTIONS: [&str; 2] = ["--demo-password", "secret"];
 
-/// Makes each node sweep ten times per second.
-pub(crate) const SWEEP_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
+/// Makes each node collect garbage ten times per second.
+pub(crate) const GC_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
 
 /// One node with SQLite and a folder, or two nodes with the servers of the environment.
 pub(crate) struct Site {
@@ -58,16 +58,29 @@ pub(crate) async fn object_names(data: &Data) -> Vec<String> {
     objects(data).list("").map_ok(|object| object.name).try_collect().await.unwrap()
 }
 
-/// Ends the time for which some chunks are kept. With a short `--keep-uploads`, a slow upload would expire too.
-pub(crate) async fn expire_chunks(data: &Data, condition: &str) -> sqlx::Result<()> {
-    sqlx::any::install_default_drivers();
-    let mut connection = AnyConnection::connect(&data.store("files")).await?;
+pub(crate) async fn database(data: &Data) -> Db {
+    Db::open(&data.store("files"), &[]).await.unwrap()
+}
+
+/// Lets all unfinished uploads expire. With a short `--keep-uploads`, a slow upload would expire too.
+pub(crate) async fn expire_uploads(data: &Data) {
+    let db = database(data).await;
+    let mut tx = db.begin().await.unwrap();
     // Like each write of a node, this one locks the owners first.
-    let update = format!(
-        "begin; update owners set seq = seq; update chunks set keep_until = 0 where {condition}; commit"
-    );
-    sqlx::raw_sql(AssertSqlSafe(update)).execute(&mut connection).await?;
-    connection.close().await
+    let statements = [
+        sql!("update owners set seq = seq"),
+        sql!("update holds set expires = 0"),
+        sql!("update loose_objects set delete_after = 0"),
+    ];
+    for statement in statements {
+        tx.execute(statement).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+}
+
+/// Repeats a word until it is too large for the database, so that it becomes an object.
+pub(crate) fn large(word: &str) -> String {
+    word.repeat(20_000 / word.len())
 }
 
 /// Returns a new folder that ends with the data.
@@ -115,7 +128,7 @@ pub(crate) async fn read_status(connection: &mut TcpStream) -> u16 {
     first[9..12].parse().unwrap()
 }
 
-/// A device of a person. It sends each request to the next node.
+/// A device of a user. It sends each request to the next node.
 #[derive(Clone)]
 pub(crate) struct Device {
     pub(crate) token: String,
@@ -228,6 +241,24 @@ impl Device {
         self.json("GET /folders").await["used"].as_u64().unwrap()
     }
 
+    /// Returns the part of the quota that unfinished uploads use.
+    pub(crate) async fn unfinished(&self) -> u64 {
+        self.json("GET /uploads").await["used"].as_u64().unwrap()
+    }
+
+    /// Sends `COPY` or `MOVE`, and returns the status.
+    pub(crate) async fn transfer(&self, method: &str, from: &str, to: &str) -> u16 {
+        let request = self.request(&format!("{method} /dav{from}"));
+        status(request.header("destination", format!("/dav{to}"))).await
+    }
+
+    /// Locks a path, and returns the token with its angle brackets.
+    pub(crate) async fn lock(&self, path: &str, depth: &str) -> String {
+        let request = self.request(&format!("LOCK /dav{path}")).header("depth", depth);
+        let response = request.body(crate::webdav::LOCK).send().await.unwrap();
+        response.headers()["lock-token"].to_str().unwrap().to_owned()
+    }
+
     pub(crate) async fn cursor(&self) -> String {
         self.json("GET /changes").await["cursor"].as_str().unwrap().to_owned()
     }
@@ -236,19 +267,27 @@ impl Device {
         self.json(&format!("PUT /shares{path}")).await["url"].as_str().unwrap().to_owned()
     }
 
+    /// Returns the whole history, newest first.
+    pub(crate) async fn history(&self) -> Vec<Value> {
+        let mut all: Vec<Value> = Vec::new();
+        loop {
+            let before = all.last().map_or(i64::MAX, |last| last["version"].as_i64().unwrap());
+            let page = self.json(&format!("GET /versions?before={before}")).await;
+            let page = page.as_array().unwrap();
+            all.extend_from_slice(page);
+            if page.len() < 100 {
+                return all;
+            }
+        }
+    }
+
     /// Returns the path and the content of each version of each file, newest first.
     pub(crate) async fn all_versions(&self) -> Vec<(String, Vec<u8>)> {
-        let (mut all, mut before) = (Vec::new(), i64::MAX);
-        while let Value::Array(page) = self.json(&format!("GET /versions?before={before}")).await
-            && let Some(last) = page.last()
-        {
-            before = last["version"].as_i64().unwrap();
-            for file in page.iter().filter(|version| version["kind"] == "file") {
-                let path = file["path"].as_str().unwrap().to_owned();
-                let request =
-                    self.request(&format!("GET /files{path}?version={}", file["version"]));
-                all.push((path, bytes(request).await));
-            }
+        let mut all = Vec::new();
+        for file in self.history().await.iter().filter(|version| version["kind"] == "file") {
+            let path = file["path"].as_str().unwrap().to_owned();
+            let request = self.request(&format!("GET /files{path}?version={}", file["version"]));
+            all.push((path, bytes(request).await));
         }
         all
     }

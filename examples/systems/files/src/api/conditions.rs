@@ -1,0 +1,119 @@
+//! Parses the headers of conditional requests.
+
+use std::time::SystemTime;
+
+use http::header::{IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_UNMODIFIED_SINCE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, Method, Uri};
+
+use super::mount::Mount;
+use crate::error::{Error, Result};
+use crate::ids::LockToken;
+use crate::path::FilePath;
+use crate::preconditions::{Condition, List, Preconditions, State, Tag};
+
+/// Returns the preconditions of a request for `target`.
+pub(super) fn parse(request: &Parts, mount: &Mount, target: &FilePath) -> Result<Preconditions> {
+    let headers = &request.headers;
+    let is_download = matches!(request.method, Method::GET | Method::HEAD);
+
+    let mut lists = Vec::new();
+    for line in headers.get_all("if") {
+        let parsed = line.to_str().ok().and_then(|line| parse_if(line, mount, target));
+        let invalid = || Error::invalid("If", "lists such as `(<token> Not [\"etag\"])`");
+        lists.extend(parsed.ok_or_else(invalid)?);
+    }
+
+    Ok(Preconditions {
+        if_match: tags(headers, IF_MATCH),
+        if_none_match: tags(headers, IF_NONE_MATCH),
+        if_unmodified_since: date(headers, IF_UNMODIFIED_SINCE),
+        if_modified_since: date(headers, IF_MODIFIED_SINCE).filter(|_| is_download),
+        lists,
+    })
+}
+
+/// A line that is not ASCII matches no tag.
+fn tags(headers: &HeaderMap, name: HeaderName) -> Option<Vec<Tag>> {
+    let lines = headers.get_all(name).into_iter().map(|line| line.to_str().unwrap_or_default());
+    let tags: Vec<_> = lines.flat_map(|line| line.split(',')).map(tag).collect();
+    (!tags.is_empty()).then_some(tags)
+}
+
+/// Also accepts a tag without its quotes, as the JSON of the API shows it.
+fn tag(text: &str) -> Tag {
+    let unquoted = |text: &str| text.trim_matches('"').to_owned();
+    match text.trim() {
+        "*" => Tag::Any,
+        text => match text.strip_prefix("W/") {
+            Some(weak) => Tag::Weak(unquoted(weak)),
+            None => Tag::Strong(unquoted(text)),
+        },
+    }
+}
+
+/// RFC 9110 demands that an invalid date is ignored.
+fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
+    httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
+}
+
+/// Parses the grammar of RFC 4918, section 10.4.2.
+fn parse_if(mut rest: &str, mount: &Mount, target: &FilePath) -> Option<Vec<List>> {
+    let mut lists = Vec::new();
+    let mut resource = Some(target.clone());
+    loop {
+        if take(&mut rest, "<") {
+            let url: Uri = take_until(&mut rest, '>')?.parse().ok()?;
+            resource = mount.resolve(url.path()).ok();
+        }
+        if !take(&mut rest, "(") {
+            return None;
+        }
+
+        let mut conditions = vec![condition(&mut rest)?];
+        while !take(&mut rest, ")") {
+            conditions.push(condition(&mut rest)?);
+        }
+        lists.push(List { resource: resource.clone(), conditions });
+
+        if rest.trim().is_empty() {
+            return Some(lists);
+        }
+    }
+}
+
+fn condition(rest: &mut &str) -> Option<Condition> {
+    let is_negated = take(rest, "not");
+    if take(rest, "<") {
+        let token = LockToken(take_until(rest, '>')?.to_owned());
+        return Some(Condition { is_negated, state: State::Lock(token) });
+    }
+
+    if !take(rest, "[") {
+        return None;
+    }
+    let kind = if take(rest, "W/") { Tag::Weak } else { Tag::Strong };
+    if !take(rest, "\"") {
+        return None;
+    }
+    let tag = kind(take_until(rest, '"')?.to_owned());
+    take(rest, "]").then_some(Condition { is_negated, state: State::Tag(tag) })
+}
+
+/// Removes spaces, and then `word` in any case if it follows.
+fn take(rest: &mut &str, word: &str) -> bool {
+    *rest = rest.trim_start();
+    match rest.split_at_checked(word.len()) {
+        Some((start, after)) if start.eq_ignore_ascii_case(word) => {
+            *rest = after;
+            true
+        }
+        _ => false,
+    }
+}
+
+fn take_until<'t>(rest: &mut &'t str, end: char) -> Option<&'t str> {
+    let (taken, after) = rest.split_once(end)?;
+    *rest = after;
+    Some(taken)
+}

@@ -1,0 +1,193 @@
+//! Reads and writes the XML of WebDAV. In responses, the prefix `D` stands for its namespace.
+
+use std::fmt::Write;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use roxmltree::{Document, NS_XML_URI, Node};
+
+use crate::error::{Error, Result};
+use crate::properties::Name;
+use crate::upload::read_all;
+
+pub(super) const DAV: &str = "DAV:";
+
+pub(super) const MULTISTATUS_START: &str =
+    "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<D:multistatus xmlns:D=\"DAV:\">";
+pub(super) const MULTISTATUS_END: &str = "</D:multistatus>\n";
+
+const MAX_XML: usize = 16_384;
+
+/// The parser recurses for each level, so deep XML would overflow the stack.
+const MAX_TAGS: usize = 256;
+
+/// Reads a body in UTF-8 or UTF-16. Returns `None` if it is empty.
+pub(super) async fn read(body: Body) -> Result<Option<String>> {
+    let bytes = read_all(body, MAX_XML).await?;
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let (pairs, _) = bytes.as_chunks();
+        String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok()
+    };
+    let text = match *bytes {
+        [0xff, 0xfe, ..] | [b'<', 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, b'<', ..] => utf16(u16::from_be_bytes),
+        _ => String::from_utf8(bytes.to_vec()).ok(),
+    };
+    let text = text.ok_or_else(|| Error::invalid("body", "XML in UTF-8 or UTF-16"))?;
+
+    if text.matches('<').count() > MAX_TAGS {
+        return Err(Error::TooLarge { field: "body", limit: MAX_TAGS, unit: "tags" });
+    }
+    Ok((!text.trim().is_empty()).then_some(text))
+}
+
+/// Parses a document whose root is this element of WebDAV. The parser refuses a `DOCTYPE`, and so entities.
+pub(super) fn parse<'t>(text: &'t str, root: &str) -> Result<Document<'t>> {
+    let invalid = |reason: &str| {
+        Error::invalid("body", format!("well-formed XML without a DOCTYPE, but {reason:.200}"))
+    };
+    let document = Document::parse(text).map_err(|error| invalid(&error.to_string()))?;
+
+    let mut namespaces = document.descendants().flat_map(|node| node.namespaces());
+    if namespaces.any(|namespace| namespace.name().is_some() && namespace.uri().is_empty()) {
+        return Err(invalid("a prefix has an empty namespace"));
+    }
+    if !is(document.root_element(), root) {
+        return Err(Error::invalid(
+            "body",
+            format!("the element `{root}` of the namespace `DAV:`"),
+        ));
+    }
+    Ok(document)
+}
+
+/// Returns whether a node is this element of WebDAV.
+pub(super) fn is(node: Node<'_, '_>, name: &str) -> bool {
+    node.has_tag_name((DAV, name))
+}
+
+pub(super) fn child<'a, 't>(node: Node<'a, 't>, name: &str) -> Option<Node<'a, 't>> {
+    node.children().find(|child| is(*child, name))
+}
+
+/// Returns the names of some properties. Their size has a bound, because a response repeats them for each entry.
+pub(super) fn names<'a, 't: 'a>(elements: impl Iterator<Item = Node<'a, 't>>) -> Result<Vec<Name>> {
+    let mut names = Vec::new();
+    let mut bytes = 0;
+    for element in elements {
+        let tag = element.tag_name();
+        let namespace = tag.namespace().unwrap_or_default();
+        bytes += namespace.len() + tag.name().len();
+        if bytes > MAX_XML {
+            return Err(Error::TooLarge { field: "prop", limit: MAX_XML, unit: "bytes of names" });
+        }
+        names.push(Name { namespace: namespace.to_owned(), local: tag.name().to_owned() });
+    }
+    Ok(names)
+}
+
+/// Returns an element as it was sent, with the namespaces and the language that it has inherited (section 4.3).
+pub(super) fn standalone(element: Node<'_, '_>) -> String {
+    let source = &element.document().input_text()[element.range()];
+    let name_end =
+        source.find(|next: char| next.is_ascii_whitespace() || matches!(next, '/' | '>'));
+    let name = &source[1..name_end.unwrap_or(1)];
+
+    let mut xml = format!("<{name}");
+    for namespace in element.namespaces().filter(|namespace| namespace.name() != Some("xml")) {
+        let colon = if namespace.name().is_some() { ":" } else { "" };
+        let prefix = namespace.name().unwrap_or_default();
+        let _ = write!(xml, " xmlns{colon}{prefix}=\"{}\"", escape(namespace.uri()));
+    }
+
+    let language = (NS_XML_URI, "lang");
+    if !element.has_attribute(language)
+        && let Some(inherited) = element.ancestors().find_map(|node| node.attribute(language))
+    {
+        let _ = write!(xml, " xml:lang=\"{}\"", escape(inherited));
+    }
+    for attribute in element.attributes() {
+        xml.extend([" ", &element.document().input_text()[attribute.range()]]);
+    }
+
+    // The content is copied with its end tag, so prefixes, references, and whitespace stay as they are.
+    xml.push_str(&source[end_of_start_tag(source)..]);
+    xml
+}
+
+/// Returns the position of the `>` or `/>` that ends a start tag. A quoted value may contain these signs.
+fn end_of_start_tag(tag: &str) -> usize {
+    let mut quote = None;
+    for (position, sign) in tag.char_indices() {
+        match (quote, sign) {
+            (None, '/' | '>') => return position,
+            (None, '"' | '\'') => quote = Some(sign),
+            _ if quote == Some(sign) => quote = None,
+            _ => {}
+        }
+    }
+    tag.len()
+}
+
+/// Escapes a string for XML and HTML, in text and in attributes.
+pub(crate) fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            '"' => escaped.push_str("&quot;"),
+            // XML cannot express these two, but a name can have them.
+            '\u{fffe}' | '\u{ffff}' => escaped.push(char::REPLACEMENT_CHARACTER),
+            _ => escaped.push(character),
+        }
+    }
+    escaped
+}
+
+/// Returns the element of a property without a value.
+pub(super) fn empty_element(Name { namespace, local }: &Name) -> String {
+    match namespace.as_str() {
+        DAV => format!("<D:{local}/>"),
+        // This namespace must not be declared.
+        NS_XML_URI => format!("<xml:{local}/>"),
+        _ => format!("<{local} xmlns=\"{}\"/>", escape(namespace)),
+    }
+}
+
+pub(super) fn propstat(properties: &str, status: StatusCode, error: &str) -> String {
+    let status = self::status(status);
+    format!("<D:propstat><D:prop>{properties}</D:prop>{status}{error}</D:propstat>")
+}
+
+pub(super) fn status(status: StatusCode) -> String {
+    format!("<D:status>HTTP/1.1 {status}</D:status>")
+}
+
+/// Returns the part of a `multistatus` for one resource.
+pub(super) fn resource(href: &str, content: &str) -> String {
+    format!("<D:response><D:href>{href}</D:href>{content}</D:response>")
+}
+
+pub(super) fn multistatus(resources: &str) -> Response {
+    response(StatusCode::MULTI_STATUS, [MULTISTATUS_START, resources, MULTISTATUS_END].concat())
+}
+
+/// Answers with a precondition code of section 16.
+pub(super) fn error(status: StatusCode, code: &str, href: Option<&str>) -> Response {
+    let href = href.map(|href| format!("<D:href>{href}</D:href>")).unwrap_or_default();
+    response(status, document("error", &format!("<D:{code}>{href}</D:{code}>")))
+}
+
+pub(super) fn document(root: &str, content: &str) -> String {
+    format!(
+        "<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<D:{root} xmlns:D=\"DAV:\">{content}</D:{root}>\n"
+    )
+}
+
+pub(super) fn response(status: StatusCode, body: impl Into<Body>) -> Response {
+    (status, [(CONTENT_TYPE, "application/xml; charset=utf-8")], body.into()).into_response()
+}

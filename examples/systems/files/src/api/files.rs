@@ -1,0 +1,143 @@
+//! Lists, downloads, and deletes files, and reports changes.
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Query;
+use axum::response::{IntoResponse, Response};
+use common::objects::Download;
+use http::header::{CONTENT_DISPOSITION, ETAG, IF_RANGE, LAST_MODIFIED, RANGE};
+use http::request::Parts;
+use http::{HeaderMap, Method, StatusCode};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::versions::VersionQuery;
+use crate::entry::{Entry, Kind};
+use crate::error::{Error, Result};
+use crate::ids::Version;
+use crate::path::{FilePath, encode};
+use crate::preconditions::{Preconditions, Verdict};
+use crate::tree::Tree;
+use crate::{conflicts, db, download, sync};
+
+/// Names the last entry of the previous page.
+#[derive(Default, Deserialize)]
+pub(super) struct After {
+    #[serde(default)]
+    after: String,
+}
+
+impl After {
+    pub(super) async fn page(&self, tree: &Tree, folder: &FilePath) -> Result<Vec<Entry>> {
+        let after =
+            if self.after.is_empty() { folder.clone() } else { folder.child(&self.after)? };
+        tree.children(folder, &after).await
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Since {
+    since: Option<String>,
+}
+
+impl Since {
+    fn version(&self, tree: &Tree) -> Result<Option<Version>> {
+        self.since.as_ref().map(|cursor| sync::parse_cursor(&tree.app, cursor)).transpose()
+    }
+}
+
+pub(super) async fn list(
+    tree: Tree,
+    path: FilePath,
+    Query(after): Query<After>,
+) -> Result<Json<Value>> {
+    // The cursor comes first, so that it is never newer than the entries.
+    let counters = db::owners::counters(&tree.app.db, &tree.owner).await?;
+    if !tree.get(&path).await?.is_folder() {
+        return Err(Error::NotFound);
+    }
+
+    let entries = after.page(&tree, &path).await?;
+    Ok(Json(json!({
+        "cursor": sync::cursor(&tree.app, counters.latest),
+        "entries": entries,
+        "more": entries.len() == db::files::PAGE,
+        "used": counters.used,
+        "quota": tree.app.policy.quota,
+    })))
+}
+
+pub(super) async fn changes(tree: Tree, Query(since): Query<Since>) -> Result<Json<Value>> {
+    let (seen, changes) = match since.version(&tree)? {
+        Some(seen) => (seen, sync::wait_for_changes(&tree, seen).await?),
+        None => (db::owners::counters(&tree.app.db, &tree.owner).await?.latest, Vec::new()),
+    };
+    let cursor = sync::cursor(&tree.app, changes.last().map_or(seen, |last| last.version));
+    Ok(Json(json!({ "cursor": cursor, "changes": changes })))
+}
+
+pub(super) async fn download(
+    tree: Tree,
+    path: FilePath,
+    preconditions: Preconditions,
+    Query(VersionQuery { version }): Query<VersionQuery>,
+    request: Parts,
+) -> Result<Response> {
+    let file = match version {
+        Some(version) => {
+            let old = db::versions::get(&tree.app.db, &tree.owner, version).await?;
+            old.filter(|old| old.path == path && old.kind == Kind::File).ok_or(Error::NotFound)?
+        }
+        None => tree.get(&path).await?,
+    };
+    if file.is_folder() {
+        return Err(Error::IsAFolder(path));
+    }
+    send(&tree, file, &preconditions, &request).await
+}
+
+/// Answers `GET` or `HEAD` for a file.
+pub(super) async fn send(
+    tree: &Tree,
+    file: Entry,
+    preconditions: &Preconditions,
+    request: &Parts,
+) -> Result<Response> {
+    if preconditions.check_read(tree, &file).await? == Verdict::NotModified {
+        return Ok(
+            (StatusCode::NOT_MODIFIED, file.etag().map(|etag| [(ETAG, etag)]), ()).into_response()
+        );
+    }
+
+    // `Download` must not evaluate the other conditions again. Only `GET` has ranges, and an empty file has none.
+    let has_ranges = request.method == Method::GET && file.size > 0;
+    let mut range_headers = HeaderMap::new();
+    for name in [RANGE, IF_RANGE].into_iter().filter(|_| has_ranges) {
+        range_headers.extend(request.headers.get(&name).map(|value| (name, value.clone())));
+    }
+    let plan = Download::new(&range_headers, file.size, file.media_type(), Some(&file.content.0));
+
+    let range = plan.range();
+    let response = plan.response(if request.method == Method::HEAD || range.is_empty() {
+        Body::empty()
+    } else {
+        download::body(tree, file.content.clone(), range).await?
+    });
+
+    let disposition = response.headers()[CONTENT_DISPOSITION].to_str().unwrap_or("attachment");
+    let disposition = format!("{disposition}; filename*=UTF-8''{}", encode(file.path.name()));
+    let modified = httpdate::fmt_http_date(file.last_modified());
+    Ok(([(CONTENT_DISPOSITION, disposition), (LAST_MODIFIED, modified)], response).into_response())
+}
+
+pub(super) async fn delete(
+    tree: Tree,
+    path: FilePath,
+    preconditions: Preconditions,
+    Query(since): Query<Since>,
+) -> Result<StatusCode> {
+    let seen = since.version(&tree)?.unwrap_or(Version::MAX);
+    conflicts::delete_unless_changed(&tree, &path, &preconditions, seen).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

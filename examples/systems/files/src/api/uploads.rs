@@ -1,0 +1,91 @@
+//! An upload in three steps: ask which chunks are missing, send them in any order, and save their list. To resume, a
+//! client begins again.
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::Path;
+use common::problem;
+use http::StatusCode;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::chunking::{MAX_CHUNK, check_count};
+use crate::db::holds::Holds;
+use crate::entry::Entry;
+use crate::error::{Error, Result};
+use crate::hash::Hash;
+use crate::ids::{ContentId, UploadId};
+use crate::path::FilePath;
+use crate::preconditions::Preconditions;
+use crate::tree::Tree;
+use crate::upload::read_all;
+use crate::{conflicts, db, dedup, files, quota};
+
+pub(super) const MAX_JSON: usize = 2_000_000;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewVersion {
+    chunks: Vec<Hash>,
+    /// The `etag` of the version that the device has edited. A new file has none.
+    base: Option<ContentId>,
+    modified: Option<i64>,
+}
+
+pub(super) async fn missing(tree: Tree, body: Body) -> Result<Json<Vec<Hash>>> {
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
+    let hashes: Vec<Hash> = read_json(body).await?;
+    check_count(hashes.len())?;
+    dedup::missing(&tree, hashes).await.map(Json)
+}
+
+pub(super) async fn chunk(tree: Tree, Path(hash): Path<String>, body: Body) -> Result<StatusCode> {
+    let hash = Hash::try_from(hash)?;
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
+    let bytes = read_all(body, MAX_CHUNK).await?;
+    if bytes.is_empty() || Hash::of(bytes.clone()).await? != hash {
+        return Err(Error::invalid("body", "at least one byte, with the SHA-256 of the URL"));
+    }
+
+    dedup::store(&tree, &UploadId::chunked(), &hash, bytes).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(super) async fn save(
+    tree: Tree,
+    path: FilePath,
+    preconditions: Preconditions,
+    body: Body,
+) -> Result<Json<Entry>> {
+    if path.is_root() {
+        return Err(Error::invalid("path", "the name of a file"));
+    }
+    let _permit = tree.permit(&tree.app.limits.uploads).await?;
+    let NewVersion { chunks, base, modified } = read_json(body).await?;
+    check_count(chunks.len())?;
+
+    let mut tx = tree.begin().await?;
+    let old = files::find(&mut tx, &path).await?;
+    preconditions.check_write(&mut tx, old.as_ref()).await?;
+    let saved = conflicts::save_or_copy(&mut tx, &path, base.as_ref(), &chunks, modified).await?;
+    tree.commit(tx).await?;
+    Ok(Json(saved))
+}
+
+/// Shows the part of the quota that [`discard`] would release.
+pub(super) async fn unfinished(tree: Tree) -> Result<Json<Value>> {
+    let (chunks, bytes) = db::holds::unfinished(&tree.app.db, &tree.owner).await?;
+    Ok(Json(json!({ "chunks": chunks, "used": bytes + chunks * quota::ROW })))
+}
+
+pub(super) async fn discard(tree: Tree) -> Result<StatusCode> {
+    dedup::discard(&tree, Holds::All).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// A list of chunks can be large. An extractor would read it before the request has its permit.
+async fn read_json<T: DeserializeOwned>(body: Body) -> Result<T> {
+    let body = read_all(body, MAX_JSON).await?;
+    serde_json::from_slice(&body).map_err(|error| problem::invalid_json(&error).into())
+}

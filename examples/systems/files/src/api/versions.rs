@@ -1,0 +1,53 @@
+//! Lists, restores, and purges earlier versions.
+
+use axum::Json;
+use axum::extract::Query;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::entry::Entry;
+use crate::error::Result;
+use crate::ids::Version;
+use crate::path::FilePath;
+use crate::tree::Tree;
+use crate::{db, history};
+
+/// A misspelled field must not turn the purge of one version into that of all.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct VersionQuery {
+    pub(super) version: Option<Version>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Before {
+    before: Option<Version>,
+}
+
+pub(super) async fn list(
+    tree: Tree,
+    path: FilePath,
+    Query(Before { before }): Query<Before>,
+) -> Result<Json<Vec<Entry>>> {
+    let before = before.unwrap_or(Version::MAX);
+    Ok(Json(db::versions::before(&tree.app.db, &tree.owner, &path, before).await?))
+}
+
+pub(super) async fn restore(
+    tree: Tree,
+    path: FilePath,
+    Query(VersionQuery { version }): Query<VersionQuery>,
+) -> Result<Json<Entry>> {
+    let mut tx = tree.begin().await?;
+    let restored = history::restore(&mut tx, &path, version).await?;
+    tree.commit(tx).await?;
+    Ok(Json(restored))
+}
+
+pub(super) async fn purge(
+    tree: Tree,
+    path: FilePath,
+    Query(VersionQuery { version }): Query<VersionQuery>,
+) -> Result<Json<Value>> {
+    Ok(Json(json!({ "purged": history::purge(&tree, &path, version).await? })))
+}

@@ -1,0 +1,44 @@
+//! Content-defined chunking with `FastCDC`. The content decides where a chunk ends, so a byte that is inserted changes
+//! one chunk, and not all later ones.
+
+use fastcdc::v2020::{FastCDC, Normalization, get_gear_with_seed, select_masks};
+use serde_json::{Value, json};
+
+use crate::error::{Error, Result};
+
+const MIN_CHUNK: usize = 1 << 20;
+const AVERAGE_CHUNK: usize = 4 << 20;
+
+/// A sixteenth of the default of `--cache`, which is the heaviest entry that a cache always accepts.
+pub(crate) const MAX_CHUNK: usize = 8_000_000;
+
+/// About 100 GB. The list still fits into the 2 MB of a JSON body.
+const MAX_CHUNKS: usize = 25_000;
+
+/// Returns the size of the first chunk. `bytes` is the rest of a file, or its next [`MAX_CHUNK`] bytes.
+pub(crate) fn first_chunk(bytes: &[u8]) -> usize {
+    FastCDC::new(bytes, MIN_CHUNK, AVERAGE_CHUNK, MAX_CHUNK).cut(0, bytes.len()).1
+}
+
+pub(crate) fn check_count(chunks: usize) -> Result<()> {
+    if chunks > MAX_CHUNKS {
+        return Err(Error::TooLarge {
+            field: "chunks",
+            limit: MAX_CHUNKS,
+            unit: "chunks per file",
+        });
+    }
+    Ok(())
+}
+
+/// Returns the constants with which the page cuts at the same places. JavaScript gets each number of 64 bits
+/// as two halves.
+pub(crate) fn constants() -> Value {
+    let halves = |number: u64| [(number >> 32) as u32, number as u32];
+    let (strict, loose) = select_masks(AVERAGE_CHUNK, Normalization::Level1);
+    let gear: Vec<_> = get_gear_with_seed(0).0.iter().copied().flat_map(halves).collect();
+    json!({
+        "min": MIN_CHUNK, "average": AVERAGE_CHUNK, "max": MAX_CHUNK,
+        "strict": halves(strict), "loose": halves(loose), "gear": gear,
+    })
+}

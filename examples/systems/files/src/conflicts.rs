@@ -1,0 +1,99 @@
+//! What happens if two devices change the same path. No content is lost: two edits give two files, and an edit wins
+//! against a deletion.
+
+use crate::db::{self, TreeTx};
+use crate::entry::{Entry, Kind};
+use crate::error::{Error, Result};
+use crate::hash::Hash;
+use crate::ids::{ContentId, UploadId, Version};
+use crate::path::FilePath;
+use crate::preconditions::Preconditions;
+use crate::subtrees::Deletion;
+use crate::tree::Tree;
+use crate::{dedup, files, quota};
+
+pub(crate) const MAX_COPIES: usize = 100;
+
+/// Replaces `base`, the content that the device has edited. If another content is there, saves a copy next to it.
+///
+/// A file that was deleted meanwhile returns, with its folders. A repeated request changes nothing.
+pub(crate) async fn save_or_copy(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    base: Option<&ContentId>,
+    chunks: &[Hash],
+    modified: Option<i64>,
+) -> Result<Entry> {
+    let id = ContentId::of(chunks.iter());
+    files::add_ancestors(tx, path).await?;
+
+    for number in 0..=MAX_COPIES {
+        let place = if number == 0 { path.clone() } else { path.conflict_copy(number)? };
+        let old = files::find(tx, &place).await?;
+        let is_base = |old: &Entry| number == 0 && !old.is_folder() && base == Some(&old.content);
+        match old {
+            Some(old) if old.content == id => {
+                db::holds::settle(tx, &UploadId::chunked(), chunks).await?;
+                return Ok(old);
+            }
+            Some(old) if !is_base(&old) => {}
+            _ => {
+                files::check_writable(tx, &place, old.as_ref())?;
+                quota::check(tx, quota::version_cost(&place))?;
+                let content = dedup::add_content(tx, &UploadId::chunked(), chunks).await?;
+                return files::save(tx, &place, old, content, modified).await;
+            }
+        }
+    }
+    Err(too_many_copies())
+}
+
+pub(crate) fn too_many_copies() -> Error {
+    Error::TooLarge { field: "conflict copies", limit: MAX_COPIES, unit: "per file" }
+}
+
+/// Deletes a subtree, unless a precondition fails or something in it is newer than `seen`. In that case, the history
+/// shows that the path was kept.
+pub(crate) async fn delete_unless_changed(
+    tree: &Tree,
+    path: &FilePath,
+    preconditions: &Preconditions,
+    seen: Version,
+) -> Result<()> {
+    let mut tx = tree.begin().await?;
+    let entry = files::get(&mut tx, path).await?;
+
+    match preconditions.check_write(&mut tx, Some(&entry)).await {
+        Ok(()) => {
+            let deletion = Deletion::plan(&mut tx, &entry).await?;
+            if deletion.extent.newest <= seen {
+                deletion.apply(&mut tx).await?;
+                return tree.commit(tx).await;
+            }
+        }
+        Err(Error::PreconditionFailed) => {}
+        Err(error) => return Err(error),
+    }
+
+    log_kept(&mut tx, path).await?;
+    tree.commit(tx).await?;
+    Err(Error::PreconditionFailed)
+}
+
+/// Repeats add nothing, so the log may exceed the quota.
+async fn log_kept(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
+    if db::versions::latest(tx, path).await?.is_none_or(|(_, kind)| kind == Kind::Kept) {
+        return Ok(());
+    }
+
+    quota::overdraw(tx, quota::version_cost(path));
+    let kept = Entry {
+        version: tx.next_version(),
+        path: path.clone(),
+        kind: Kind::Kept,
+        modified: tx.now,
+        at: tx.now,
+        ..Entry::default()
+    };
+    Ok(db::versions::insert(tx, &[kept]).await?)
+}

@@ -1,0 +1,169 @@
+//! One row for each chunk of each user.
+
+use common::db::{self, Db, sql};
+
+use super::{Result, TreeTx};
+use crate::hash::Hash;
+use crate::ids::{ObjectName, Owner};
+
+/// A chunk, and the place of its content.
+pub(crate) struct Chunk {
+    pub(crate) hash: Hash,
+    pub(crate) size: u64,
+    pub(crate) object: Option<ObjectName>,
+    pub(crate) inline: Option<Vec<u8>>,
+}
+
+db::from_row!(Chunk { hash, size, object, inline });
+
+/// What decides about the quota and the lifetime of a chunk.
+pub(crate) struct Status {
+    pub(crate) hash: Hash,
+    pub(crate) size: u64,
+    pub(crate) object: Option<ObjectName>,
+    pub(crate) is_released: bool,
+    pub(crate) keep_until: i64,
+}
+
+db::from_row!(Status { hash, size, object, is_released, keep_until });
+
+/// Returns false if the owner has a chunk with this hash.
+pub(crate) async fn insert(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
+    let Chunk { hash, size, object, inline } = chunk;
+    let insert = sql!(
+        "insert into chunks(owner, hash, size, epoch, object, inline)
+         values (:owner, :hash, :size, :epoch, :object, :inline) on conflict do nothing",
+        hash,
+        size,
+        epoch = tx.policy.epoch,
+        object,
+        inline
+    );
+    Ok(tx.execute(insert).await? == 1)
+}
+
+pub(crate) async fn exists(tx: &mut TreeTx, hash: &Hash) -> Result<bool> {
+    tx.one(sql!("select count(*) from chunks where owner = :owner and hash = :hash", hash)).await
+}
+
+/// Returns the chunks that a new version can rely on.
+///
+/// In a restored backup, the object of an unused chunk may be gone. So such a chunk only counts in its own epoch, and
+/// while its time has not passed.
+pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
+    let select = sql!(
+        concat!(
+            "select hash, size, object, is_released, keep_until from chunks
+             where owner = :owner and hash in :hashes and is_damaged = 0
+                 and (epoch = :epoch and (is_released = 0 or keep_until > :now) or object is null or",
+            chunk_is_used!(),
+            ")"
+        ),
+        hashes = db::list(hashes),
+        epoch = tx.policy.epoch
+    );
+    tx.all(select).await
+}
+
+/// Marks usable chunks as needed.
+pub(crate) async fn revive(tx: &mut TreeTx, hashes: impl Iterator<Item = &Hash>) -> Result<()> {
+    let update = sql!(
+        "update chunks set is_released = 0, epoch = :epoch
+         where owner = :owner and hash in :hashes and (is_released = 1 or epoch <> :epoch)",
+        hashes = db::list(hashes),
+        epoch = tx.policy.epoch
+    );
+    tx.execute(update).await.map(drop)
+}
+
+/// Keeps the objects of chunks that have lost their last version. An inline chunk is in each backup anyway.
+pub(crate) async fn keep_for_backups(tx: &mut TreeTx, hashes: &[Hash]) -> Result<()> {
+    let update = sql!(
+        concat!(
+            "update chunks set keep_until = greatest(keep_until, :now + :keep)
+             where owner = :owner and hash in :hashes and object is not null and not",
+            chunk_is_used!()
+        ),
+        hashes = db::list(hashes),
+        keep = tx.policy.keep_purged
+    );
+    tx.execute(update).await.map(drop)
+}
+
+/// Releases those of the chunks that no version and no upload needs, and returns their sizes.
+pub(crate) async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<u64>> {
+    tx.all(sql!(
+        concat!(
+            "update chunks set is_released = 1
+             where owner = :owner and hash in :hashes and is_released = 0
+                 and not exists(select 1 from holds where holds.owner = :owner and holds.hash = chunks.hash)
+                 and not",
+            chunk_is_used!(),
+            "returning size"
+        ),
+        hashes = db::list(hashes)
+    ))
+    .await
+}
+
+/// Returns the released chunks whose time ends first.
+pub(crate) async fn oldest_released(tx: &mut TreeTx, limit: usize) -> Result<Vec<Status>> {
+    tx.all(sql!(
+        "select hash, size, object, is_released, keep_until from chunks
+         where owner = :owner and is_released = 1 order by keep_until limit :limit",
+        limit
+    ))
+    .await
+}
+
+pub(crate) async fn delete(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
+    tx.all(sql!(
+        "delete from chunks where owner = :owner and hash in :hashes
+         returning hash, size, object, is_released, keep_until",
+        hashes = db::list(hashes)
+    ))
+    .await
+}
+
+/// Does nothing if an upload has replaced the object meanwhile.
+pub(crate) async fn set_damaged(
+    db: &Db,
+    owner: &Owner,
+    chunk: &Chunk,
+    is_damaged: bool,
+) -> Result<()> {
+    let update = sql!(
+        "update chunks set is_damaged = :is_damaged
+         where owner = :owner and hash = :hash and coalesce(object, '') = coalesce(:object, '')",
+        owner,
+        hash = chunk.hash,
+        object = chunk.object,
+        is_damaged
+    );
+    db.execute(update).await.map(drop)
+}
+
+/// A chunk of any user.
+pub(crate) struct Listed {
+    pub(crate) owner: Owner,
+    pub(crate) is_damaged: bool,
+    pub(crate) chunk: Chunk,
+}
+
+impl db::FromRow for Listed {
+    fn from_row(row: &db::Row) -> Result<Self> {
+        let chunk = Chunk::from_row(row)?;
+        Ok(Self { owner: row.get("owner")?, is_damaged: row.get("is_damaged")?, chunk })
+    }
+}
+
+/// Returns a page of the chunks of all users.
+pub(crate) async fn list(db: &Db, after: Option<&Listed>) -> Result<Vec<Listed>> {
+    db.all(sql!(
+        "select owner, is_damaged, hash, size, object, inline from chunks
+         where (owner, hash) > (coalesce(:owner, ''), coalesce(:hash, '')) order by owner, hash limit 200",
+        owner = after.map(|last| &last.owner),
+        hash = after.map(|last| &last.chunk.hash)
+    ))
+    .await
+}

@@ -1,0 +1,186 @@
+//! The current version of each file and folder. The root has no row.
+
+use common::db::{self, Db, Sql, sql};
+
+use super::{Result, TreeTx};
+use crate::entry::Entry;
+use crate::ids::{Owner, Version};
+use crate::path::FilePath;
+use crate::properties::Properties;
+use crate::quota::{PATH_STEP, ROW};
+
+/// The number of entries that one read returns.
+pub(crate) const PAGE: usize = 500;
+
+macro_rules! select_entries {
+    ($rest:literal) => {
+        concat!(
+            "select seq as version, path, kind, content, size, modified, at, properties from files ",
+            $rest
+        )
+    };
+}
+
+/// The size of a subtree.
+pub(crate) struct Extent {
+    pub(crate) entries: usize,
+    pub(crate) longest_path: usize,
+    pub(crate) newest: Version,
+    /// The cost of one more version of each entry.
+    pub(crate) fees: u64,
+    /// The cost of all properties.
+    pub(crate) properties: u64,
+}
+
+db::from_row!(Extent { entries, longest_path, newest, fees, properties });
+
+/// Returns the entries of those paths that exist.
+pub(crate) async fn find(db: &Db, owner: &Owner, paths: &[&FilePath]) -> Result<Vec<Entry>> {
+    Ok(with_root(db.all(select(owner, paths)).await?, paths))
+}
+
+/// Like [`find`], within a transaction.
+pub(crate) async fn find_locked(tx: &mut TreeTx, paths: &[&FilePath]) -> Result<Vec<Entry>> {
+    let select = select(&tx.owner, paths);
+    Ok(with_root(tx.all(select).await?, paths))
+}
+
+fn select(owner: &Owner, paths: &[&FilePath]) -> Sql {
+    sql!(select_entries!("where owner = :owner and path in :paths"), owner, paths = db::list(paths))
+}
+
+fn with_root(mut entries: Vec<Entry>, paths: &[&FilePath]) -> Vec<Entry> {
+    entries.extend(paths.iter().any(|path| path.is_root()).then(Entry::root));
+    entries
+}
+
+/// Returns a page of the entries in a folder whose paths follow `after`.
+pub(crate) async fn children(
+    db: &Db,
+    owner: &Owner,
+    folder: &FilePath,
+    after: &FilePath,
+) -> Result<Vec<Entry>> {
+    db.all(sql!(
+        select_entries!(
+            "where owner = :owner and parent = :folder and path > :after order by path limit :page"
+        ),
+        owner,
+        folder,
+        after,
+        page = PAGE
+    ))
+    .await
+}
+
+/// Like [`children`], but with all levels.
+pub(crate) async fn descendants(
+    db: &Db,
+    owner: &Owner,
+    folder: &FilePath,
+    after: &FilePath,
+) -> Result<Vec<Entry>> {
+    let start = format!("{folder}/");
+    db.all(sql!(
+        select_entries!(
+            "where owner = :owner and path > :after and path < :folder || '0' order by path limit :page"
+        ),
+        owner,
+        folder,
+        after = after.as_str().max(start.as_str()),
+        page = PAGE
+    ))
+    .await
+}
+
+/// Creates or replaces entries. A replaced file keeps its properties.
+pub(crate) async fn upsert(tx: &mut TreeTx, entries: &[Entry]) -> Result<()> {
+    let rows = db::rows(entries.iter().map(|entry| {
+        let Entry { version, path, kind, content, size, modified, at, .. } = entry;
+        (&tx.owner, version, path, kind, content, size, modified, at, path.parent())
+    }));
+    let upsert = sql!(
+        "insert into files(owner, seq, path, kind, content, size, modified, at, parent) values :rows
+         on conflict(owner, path) do update set seq = excluded.seq, content = excluded.content,
+             size = excluded.size, modified = excluded.modified, at = excluded.at",
+        rows
+    );
+    tx.execute(upsert).await.map(drop)
+}
+
+pub(crate) async fn set_properties(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    properties: &Properties,
+) -> Result<()> {
+    let update = sql!(
+        "update files set properties = :properties where owner = :owner and path = :path",
+        path,
+        properties
+    );
+    tx.execute(update).await.map(drop)
+}
+
+/// Measures up to `limit` entries of an existing subtree, as if its path were `to`.
+pub(crate) async fn measure(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    to: &FilePath,
+    limit: usize,
+) -> Result<Extent> {
+    tx.one(sql!(
+        concat!(
+            "select count(*) as entries, max(bytes) as longest_path, max(seq) as newest,
+                 cast(sum(1 + bytes / :step) * :row as bigint) as fees, cast(sum(properties) as bigint) as properties
+             from (select octet_length(path) - octet_length(:path) + octet_length(:to) as bytes, seq,
+                     octet_length(properties) - length('[]') as properties
+                 from files where",
+            subtree!(),
+            "limit :limit) as subtree"
+        ),
+        path,
+        to,
+        limit,
+        step = PATH_STEP,
+        row = ROW
+    ))
+    .await
+}
+
+/// Copies a subtree, and numbers the copies after the latest version. Returns their number.
+pub(crate) async fn copy(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<u64> {
+    let insert = sql!(
+        concat!(
+            "insert into files(owner, seq, path, kind, content, size, modified, at, parent, properties)
+             select owner, :latest + row_number() over (order by path), :to || substr(path, length(:path) + 1),
+                 kind, content, size, modified, :now,
+                 case when path = :path then :parent else :to || substr(parent, length(:path) + 1) end, properties
+             from files where",
+            subtree!(),
+            "on conflict(owner, path) do update set seq = excluded.seq, content = excluded.content,
+                 size = excluded.size, modified = excluded.modified, at = excluded.at, properties = excluded.properties"
+        ),
+        path,
+        to,
+        parent = to.parent(),
+        latest = tx.counters.latest
+    );
+    tx.execute(insert).await
+}
+
+pub(crate) async fn delete(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
+    tx.execute(sql!(concat!("delete from files where", subtree!()), path)).await.map(drop)
+}
+
+/// Gives one entry another path, with its history and its link. Returns the number of its versions.
+pub(crate) async fn respell(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<u64> {
+    let mut changed = 0;
+    for update in [
+        "update files set path = :to, parent = :parent where owner = :owner and path = :path",
+        "update shares set path = :to where owner = :owner and path = :path",
+        "update versions set path = :to where owner = :owner and path = :path",
+    ] {
+        changed = tx.execute(sql!(update, path, to, parent = to.parent())).await?;
+    }
+    Ok(changed)
+}

@@ -1,0 +1,55 @@
+//! Objects that belong to no chunk. A row here exists before an object is written, and until it is deleted, so a crash
+//! leaves no object that the database does not know.
+
+use common::db::{self, Db, sql};
+
+use super::{Result, TreeTx};
+use crate::ids::ObjectName;
+
+/// The value of `delete_after` from which there is no way back, even if the clock jumps.
+pub(crate) const CONDEMNED: i64 = 0;
+
+pub(crate) async fn insert(
+    tx: &mut TreeTx,
+    objects: &[ObjectName],
+    delete_after: i64,
+) -> Result<()> {
+    let rows = db::rows(objects.iter().map(|object| (object, delete_after)));
+    let insert = sql!("insert into loose_objects(object, delete_after) values :rows", rows);
+    tx.execute(insert).await.map(drop)
+}
+
+/// Hands an object over to a chunk. Returns false if its deletion has begun.
+pub(crate) async fn adopt(tx: &mut TreeTx, object: &ObjectName) -> Result<bool> {
+    let delete =
+        sql!("delete from loose_objects where object = :object and delete_after > 0", object);
+    Ok(tx.execute(delete).await? == 1)
+}
+
+/// Begins the deletion of an object. Returns false if a chunk has adopted it.
+pub(crate) async fn condemn(db: &Db, object: &ObjectName) -> Result<bool> {
+    let update = sql!("update loose_objects set delete_after = 0 where object = :object", object);
+    Ok(db.execute(update).await? == 1)
+}
+
+/// Begins the deletion of some objects whose time has passed and whose names follow `after`. Returns them.
+pub(crate) async fn condemn_due(
+    db: &Db,
+    after: &ObjectName,
+    limit: usize,
+) -> Result<Vec<ObjectName>> {
+    db.all(sql!(
+        "update loose_objects set delete_after = 0 where object in array(
+             select object from loose_objects where delete_after <= now_ms() and object > :after
+             order by object limit :limit for update skip locked)
+         returning object",
+        after,
+        limit
+    ))
+    .await
+}
+
+pub(crate) async fn forget(db: &Db, objects: &[ObjectName]) -> Result<()> {
+    let objects = db::list(objects);
+    db.execute(sql!("delete from loose_objects where object in :objects", objects)).await.map(drop)
+}

@@ -1,0 +1,87 @@
+//! One row for each user, which is also the lock of their tree.
+
+use common::db::{self, Db, FromRow, Row, Tx, sql};
+
+use super::{Result, TreeTx};
+use crate::ids::{Owner, Version};
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Counters {
+    pub(crate) latest: Version,
+    /// The last deletion that was purged. A device that has not seen it must list its files again.
+    pub(crate) floor: Version,
+    /// The bytes that count toward the quota.
+    pub(crate) used: u64,
+    /// What the released chunks would cost.
+    pub(crate) retained: u64,
+    /// No lock lasts beyond this time.
+    pub(crate) locks_until: i64,
+    /// No link waits for its file beyond this time.
+    pub(crate) saves_until: i64,
+}
+
+db::from_row!(Counters { latest, floor, used, retained, locks_until, saves_until });
+
+struct Locked(Counters, i64);
+
+impl FromRow for Locked {
+    fn from_row(row: &Row) -> Result<Self> {
+        Ok(Self(Counters::from_row(row)?, row.get("now")?))
+    }
+}
+
+pub(crate) async fn counters(db: &Db, owner: &Owner) -> Result<Counters> {
+    let select = sql!(
+        "select seq as latest, floor, used, retained, locks_until, saves_until from owners where owner = :owner",
+        owner
+    );
+    Ok(db.optional(select).await?.unwrap_or_default())
+}
+
+/// Locks the row, and returns it with the current time.
+pub(super) async fn lock(tx: &mut Tx, owner: &Owner) -> Result<(Counters, i64)> {
+    let upsert = sql!(
+        "insert into owners(owner) values (:owner) on conflict(owner) do update set seq = owners.seq
+         returning seq as latest, floor, used, retained, locks_until, saves_until, now_ms() as now",
+        owner
+    );
+    let Locked(counters, now) = tx.one(upsert).await?;
+    Ok((counters, now))
+}
+
+pub(super) async fn update(tx: &mut Tx, owner: &Owner, counters: Counters) -> Result<()> {
+    let Counters { latest, floor, used, retained, locks_until, saves_until } = counters;
+    let update = sql!(
+        "update owners set seq = :latest, floor = :floor, used = :used, retained = :retained,
+             locks_until = :locks_until, saves_until = :saves_until
+         where owner = :owner",
+        owner,
+        latest,
+        floor,
+        used,
+        retained,
+        locks_until,
+        saves_until
+    );
+    tx.execute(update).await.map(drop)
+}
+
+/// Returns the users who have expired holds, released chunks whose time has passed, or too many released chunks.
+pub(crate) async fn with_garbage(db: &Db, max_retained: u64) -> Result<Vec<Owner>> {
+    db.all(sql!(
+        "select owner from owners where retained > :max_retained
+             or exists(select 1 from holds where holds.owner = owners.owner and expires <= now_ms())
+             or exists(select 1 from chunks
+                 where chunks.owner = owners.owner and is_released = 1 and keep_until <= now_ms())",
+        max_retained
+    ))
+    .await
+}
+
+pub(crate) async fn with_old_names(db: &Db) -> Result<Vec<Owner>> {
+    db.all(sql!("select owner from owners where has_old_names = 1")).await
+}
+
+pub(crate) async fn mark_normalized(tx: &mut TreeTx) -> Result<()> {
+    tx.execute(sql!("update owners set has_old_names = 0 where owner = :owner")).await.map(drop)
+}

@@ -1,0 +1,79 @@
+//! Share links. While `ends` is set, a link waits for its file to return, and does not work.
+
+use std::time::Duration;
+
+use common::db::{self, Db, sql};
+
+use super::{Result, TreeTx};
+use crate::ids::{LinkToken, Owner};
+use crate::path::FilePath;
+
+pub(crate) struct Share {
+    pub(crate) path: FilePath,
+    pub(crate) token: LinkToken,
+}
+
+db::from_row!(Share { path, token });
+
+pub(crate) async fn list(db: &Db, owner: &Owner) -> Result<Vec<Share>> {
+    db.all(sql!(
+        "select path, token from shares where owner = :owner and ends is null order by path",
+        owner
+    ))
+    .await
+}
+
+pub(crate) async fn find(db: &Db, token: &LinkToken) -> Result<Option<(Owner, FilePath)>> {
+    db.optional(sql!("select owner, path from shares where token = :token and ends is null", token))
+        .await
+}
+
+/// Returns the link of a path, which is `token` if it has no link that works.
+pub(crate) async fn upsert(tx: &mut TreeTx, path: &FilePath, token: &LinkToken) -> Result<Share> {
+    tx.execute(sql!(
+        "delete from shares where owner = :owner and (ends <= :now or ends is not null and path = :path)",
+        path
+    ))
+    .await?;
+    tx.one(sql!(
+        "insert into shares(owner, path, token) values (:owner, :path, :token)
+         on conflict(owner, path) do update set token = shares.token returning path, token",
+        path,
+        token
+    ))
+    .await
+}
+
+pub(crate) async fn count(tx: &mut TreeTx) -> Result<usize> {
+    tx.one(sql!("select count(*) from shares where owner = :owner")).await
+}
+
+/// Returns false if the path has no link.
+pub(crate) async fn delete(tx: &mut TreeTx, path: &FilePath) -> Result<bool> {
+    let delete = sql!("delete from shares where owner = :owner and path = :path", path);
+    Ok(tx.execute(delete).await? == 1)
+}
+
+pub(crate) async fn delete_subtree(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
+    tx.execute(sql!(concat!("delete from shares where", subtree!()), path)).await.map(drop)
+}
+
+/// Lets the link of a path wait. Returns false if the path has no link that works.
+pub(crate) async fn suspend(tx: &mut TreeTx, path: &FilePath, ends: i64) -> Result<bool> {
+    let update = sql!(
+        "update shares set ends = :ends where owner = :owner and path = :path and ends is null",
+        path,
+        ends
+    );
+    Ok(tx.execute(update).await? == 1)
+}
+
+/// Resumes the links whose files have returned in time. An end beyond `horizon` was set while the clock was wrong.
+pub(crate) async fn resume(tx: &mut TreeTx, horizon: Duration) -> Result<()> {
+    let update = sql!(
+        "update shares set ends = null where owner = :owner and ends - :now between 1 and :horizon
+             and exists(select 1 from files where files.owner = :owner and files.path = shares.path and kind = 'file')",
+        horizon
+    );
+    tx.execute(update).await.map(drop)
+}

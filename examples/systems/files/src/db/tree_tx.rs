@@ -1,0 +1,97 @@
+//! A transaction on the tree of one user.
+
+use std::sync::Arc;
+
+use common::db::{Db, FromRow, Sql, Tx};
+use voussoir::breaker::BulkheadPermit;
+
+use super::owners::{self, Counters};
+use super::{Result, locks};
+use crate::ids::{LockToken, Owner, Version};
+use crate::lock::Lock;
+use crate::options::Policy;
+
+/// A transaction that holds the row of its owner until the commit. So the changes of a tree become visible in the order
+/// of their numbers, and what a change has checked stays true. Dropping it rolls it back.
+pub(crate) struct TreeTx {
+    pub(crate) owner: Owner,
+    pub(crate) policy: Arc<Policy>,
+    /// By the clock of the database, so that one node with a wrong clock deletes nothing too early.
+    pub(crate) now: i64,
+    /// The commit stores them.
+    pub(crate) counters: Counters,
+    /// The WebDAV locks that held at the start.
+    pub(crate) locks: Vec<Lock>,
+    /// The lock tokens that the request has submitted.
+    pub(crate) tokens: Vec<LockToken>,
+    before: Counters,
+    tx: Tx,
+    turn: BulkheadPermit,
+}
+
+impl TreeTx {
+    pub(crate) async fn begin(
+        db: &Db,
+        owner: Owner,
+        policy: Arc<Policy>,
+        turn: BulkheadPermit,
+    ) -> Result<Self> {
+        let mut tx = db.begin().await?;
+        let (counters, now) = owners::lock(&mut tx, &owner).await?;
+        let mut locks = Vec::new();
+        if counters.locks_until > now {
+            locks = tx.all(locks::select(&owner)).await?;
+        }
+
+        let tokens = Vec::new();
+        Ok(Self { owner, policy, now, counters, locks, tokens, before: counters, tx, turn })
+    }
+
+    /// Returns the last version before this transaction.
+    pub(crate) fn base_version(&self) -> Version {
+        self.before.latest
+    }
+
+    pub(crate) fn has_new_versions(&self) -> bool {
+        self.counters.latest != self.before.latest
+    }
+
+    pub(crate) fn next_version(&mut self) -> Version {
+        self.counters.latest.0 += 1;
+        self.counters.latest
+    }
+
+    pub(crate) fn after_commit(&mut self, hook: impl FnOnce() + Send + 'static) {
+        self.tx.after_commit(hook);
+    }
+
+    pub(crate) async fn commit(mut self) -> Result<()> {
+        if self.counters != self.before {
+            owners::update(&mut self.tx, &self.owner, self.counters).await?;
+        }
+
+        // The next writes of this owner can then join the same group commit.
+        drop(self.turn);
+        self.tx.commit().await
+    }
+
+    pub(super) async fn execute(&mut self, sql: Sql) -> Result<u64> {
+        self.tx.execute(self.bind(sql)).await
+    }
+
+    pub(super) async fn one<T: FromRow>(&mut self, sql: Sql) -> Result<T> {
+        self.tx.one(self.bind(sql)).await
+    }
+
+    pub(super) async fn optional<T: FromRow>(&mut self, sql: Sql) -> Result<Option<T>> {
+        self.tx.optional(self.bind(sql)).await
+    }
+
+    pub(super) async fn all<T: FromRow>(&mut self, sql: Sql) -> Result<Vec<T>> {
+        self.tx.all(self.bind(sql)).await
+    }
+
+    fn bind(&self, sql: Sql) -> Sql {
+        sql.bind("owner", &self.owner).bind("now", &self.now)
+    }
+}

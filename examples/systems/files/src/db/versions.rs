@@ -1,0 +1,249 @@
+//! Each change of a path. This table is the history, and also the list of changes for devices.
+
+use common::db::{self, Db, sql};
+
+use super::{Result, TreeTx};
+use crate::entry::{Entry, Kind};
+use crate::hash::Hash;
+use crate::ids::{Owner, Version};
+use crate::path::FilePath;
+use crate::quota::{PATH_STEP, ROW};
+
+/// The number of versions that one read returns, and that one transaction purges.
+const PAGE: usize = 100;
+
+macro_rules! columns {
+    () => {
+        " seq as version, path, kind, content, size, modified, at, '[]' as properties "
+    };
+}
+
+/// Selects the entries that existed at the version `:as_of`, and whose paths are free now.
+macro_rules! is_missing {
+    () => {
+        " seq <= :as_of and kind in ('file', 'folder')
+          and not exists(select 1 from files where files.owner = :owner and files.path = versions.path)
+          and not exists(select 1 from versions as later where later.owner = :owner and later.path = versions.path
+              and later.seq > versions.seq and later.seq <= :as_of and later.kind <> 'kept') "
+    };
+}
+
+pub(crate) async fn get(db: &Db, owner: &Owner, version: Version) -> Result<Option<Entry>> {
+    db.optional(select(owner, version)).await
+}
+
+/// Like [`get`], within a transaction.
+pub(crate) async fn get_locked(tx: &mut TreeTx, version: Version) -> Result<Option<Entry>> {
+    let select = select(&tx.owner, version);
+    tx.optional(select).await
+}
+
+fn select(owner: &Owner, version: Version) -> db::Sql {
+    let text =
+        concat!("select", columns!(), "from versions where owner = :owner and seq = :version");
+    sql!(text, owner, version)
+}
+
+/// Returns a page of the versions of a subtree, newest first.
+pub(crate) async fn before(
+    db: &Db,
+    owner: &Owner,
+    path: &FilePath,
+    version: Version,
+) -> Result<Vec<Entry>> {
+    db.all(sql!(
+        concat!(
+            "select",
+            columns!(),
+            "from versions where",
+            subtree!(),
+            "and seq < :version order by seq desc limit :page"
+        ),
+        owner,
+        path,
+        version,
+        page = PAGE
+    ))
+    .await
+}
+
+/// Returns a page of the versions of the whole tree, oldest first.
+pub(crate) async fn after(db: &Db, owner: &Owner, version: Version) -> Result<Vec<Entry>> {
+    db.all(sql!(
+        concat!(
+            "select",
+            columns!(),
+            "from versions where owner = :owner and seq > :version order by seq limit :page"
+        ),
+        owner,
+        version,
+        page = PAGE
+    ))
+    .await
+}
+
+/// Returns the latest version of exactly this path.
+pub(crate) async fn latest(tx: &mut TreeTx, path: &FilePath) -> Result<Option<(Version, Kind)>> {
+    tx.optional(sql!(
+        "select seq, kind from versions where owner = :owner and path = :path order by seq desc limit 1",
+        path
+    ))
+    .await
+}
+
+/// Returns the last version before a deletion began.
+pub(crate) async fn before_deletion(tx: &mut TreeTx, deletion: Version) -> Result<Version> {
+    tx.one(sql!("select as_of from versions where owner = :owner and seq = :deletion", deletion))
+        .await
+}
+
+pub(crate) async fn insert(tx: &mut TreeTx, entries: &[Entry]) -> Result<()> {
+    let rows = db::rows(entries.iter().map(|entry| {
+        let Entry { version, path, kind, content, size, modified, at, .. } = entry;
+        (&tx.owner, version, path, kind, content, size, modified, at)
+    }));
+    let insert = sql!(
+        "insert into versions(owner, seq, path, kind, content, size, modified, at) values :rows",
+        rows
+    );
+    tx.execute(insert).await.map(drop)
+}
+
+/// Logs the current entries of a subtree, which were just created.
+pub(crate) async fn log_created(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
+    let insert = concat!(
+        "insert into versions(owner, seq, path, kind, content, size, modified, at)
+         select owner, seq, path, kind, content, size, modified, at from files where",
+        subtree!()
+    );
+    tx.execute(sql!(insert, path)).await.map(drop)
+}
+
+/// Logs the deletion of a subtree, and returns the number of its entries. The content of a folder comes before the
+/// folder, so that devices can follow in this order.
+pub(crate) async fn log_deleted(tx: &mut TreeTx, path: &FilePath) -> Result<u64> {
+    let insert = sql!(
+        concat!(
+            "insert into versions(owner, seq, path, kind, content, size, modified, at, as_of)
+             select owner, :latest + row_number() over (order by path desc), path, 'deleted', '', 0, :now, :now, :as_of
+             from files where",
+            subtree!()
+        ),
+        path,
+        latest = tx.counters.latest,
+        as_of = tx.base_version()
+    );
+    tx.execute(insert).await
+}
+
+/// Returns the number of entries that [`missing`] would return, up to `limit`, and the cost of restoring them.
+pub(crate) async fn measure_missing(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    as_of: Version,
+    limit: usize,
+) -> Result<(usize, u64)> {
+    tx.one(sql!(
+        concat!(
+            "select count(*), cast(coalesce(sum(1 + octet_length(path) / :step), 0) * :row as bigint)
+             from (select path from versions where",
+            subtree!(),
+            "and",
+            is_missing!(),
+            "limit :limit) as missing"
+        ),
+        path,
+        as_of,
+        limit,
+        step = PATH_STEP,
+        row = ROW
+    ))
+    .await
+}
+
+/// Returns a page of the entries that a subtree had at a version, and that it lacks now. Folders precede their content.
+pub(crate) async fn missing(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    as_of: Version,
+    after: Option<&FilePath>,
+) -> Result<Vec<Entry>> {
+    tx.all(sql!(
+        concat!(
+            "select",
+            columns!(),
+            "from versions where",
+            subtree!(":first"),
+            "and path <> coalesce(:after, '') and",
+            is_missing!(),
+            "order by path limit 1000"
+        ),
+        path,
+        as_of,
+        after,
+        first = after.unwrap_or(path)
+    ))
+    .await
+}
+
+/// Returns a page of the versions of a subtree that are not current, each with whether it has more than `many` chunks.
+pub(crate) async fn purgeable(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    first: &FilePath,
+    only: Option<Version>,
+    many: usize,
+) -> Result<Vec<(Version, bool)>> {
+    tx.all(sql!(
+        concat!(
+            "select seq, coalesce((select 1 from parts
+                 where parts.owner = :owner and parts.content = versions.content limit 1 offset :many), 0)
+             from versions where",
+            subtree!(":first"),
+            "and seq between :oldest and :newest and not exists(select 1 from files
+                 where files.owner = :owner and files.path = versions.path and files.seq = versions.seq)
+             order by path, seq limit :page"
+        ),
+        path,
+        many,
+        first,
+        oldest = only.unwrap_or_default(),
+        newest = only.unwrap_or(Version::MAX),
+        page = PAGE
+    ))
+    .await
+}
+
+pub(crate) async fn delete(tx: &mut TreeTx, versions: &[Version]) -> Result<Vec<Entry>> {
+    tx.all(sql!(
+        concat!(
+            "delete from versions where owner = :owner and seq in :versions returning",
+            columns!()
+        ),
+        versions = db::list(versions)
+    ))
+    .await
+}
+
+/// Returns the versions that use a chunk.
+pub(crate) async fn using(
+    db: &Db,
+    owner: &Owner,
+    chunk: &Hash,
+) -> Result<Vec<(FilePath, Version)>> {
+    db.all(sql!(
+        "select path, seq from versions
+         where owner = :owner and content in (select content from parts where owner = :owner and chunk = :chunk)",
+        owner,
+        chunk
+    ))
+    .await
+}
+
+/// Returns all paths in the history that are not ASCII. Folders precede their content.
+pub(crate) async fn paths_beyond_ascii(tx: &mut TreeTx) -> Result<Vec<FilePath>> {
+    tx.all(sql!(
+        "select distinct path from versions where owner = :owner and octet_length(path) <> length(path) order by path"
+    ))
+    .await
+}

@@ -1,0 +1,248 @@
+//! Stores each chunk of a user once. Deduplication never crosses users, because "I have it" would tell what others store.
+//!
+//! A chunk is needed while a version uses it, or while an unfinished upload *holds* it. Otherwise it is *released*: it
+//! costs no quota, and waits for the garbage collection. Until then, an upload can claim it again.
+
+use std::collections::HashMap;
+use std::slice;
+use std::time::Duration;
+
+use bytes::Bytes;
+use common::{disk, problem, time};
+
+use crate::db::chunks::Chunk;
+use crate::db::holds::Holds;
+use crate::db::{self, TreeTx};
+use crate::error::{Error, Result};
+use crate::hash::Hash;
+use crate::ids::{ContentId, ObjectName, UploadId};
+use crate::quota::{self, ROW, chunk_cost};
+use crate::tree::Tree;
+
+/// A chunk up to this size is stored in its row. That takes one transaction, while an object takes two, and two more
+/// waits for the disk.
+pub(crate) const MAX_INLINE: usize = 16 << 10;
+
+/// After this time, an object that was being written counts as the remains of a crash.
+const MAX_WRITE_TIME: Duration = Duration::from_hours(1);
+
+/// A stored list of chunks.
+pub(crate) struct Content {
+    pub(crate) id: ContentId,
+    pub(crate) size: u64,
+}
+
+/// Stores a chunk that matches `hash`, unless the owner has it, and holds it for an upload.
+pub(crate) async fn store(tree: &Tree, upload: &UploadId, hash: &Hash, bytes: Bytes) -> Result<()> {
+    let size = bytes.len() as u64;
+    let mut tx = tree.begin().await?;
+
+    let is_stored = if bytes.len() <= MAX_INLINE {
+        add(&mut tx, &inline(hash, &bytes)).await?;
+        true
+    } else {
+        !claim(&mut tx, slice::from_ref(hash)).await?.is_empty()
+    };
+    if is_stored {
+        db::holds::insert(&mut tx, upload, [hash].into_iter()).await?;
+        return tree.commit(tx).await;
+    }
+
+    // The repair of a damaged chunk needs no space.
+    if let Err(error) = quota::check(&tx, chunk_cost(size))
+        && !db::chunks::exists(&mut tx, hash).await?
+    {
+        return Err(error);
+    }
+    check_backlog(&tx)?;
+    let object = ObjectName::random(&tree.owner, hash);
+    let delete_after = tx.now + time::millis(MAX_WRITE_TIME);
+    db::loose_objects::insert(&mut tx, slice::from_ref(&object), delete_after).await?;
+    tree.commit(tx).await?;
+
+    // If this fails, the write may still happen, so the row stays until its time has passed.
+    tree.app.objects.put(&object.0, bytes).await?;
+
+    let chunk = Chunk { hash: hash.clone(), size, object: Some(object.clone()), inline: None };
+    let adopted = adopt(tree, upload, &chunk, &object).await;
+    if !matches!(adopted, Ok(true)) {
+        // If this fails too, the garbage collection deletes the object.
+        let _ = disk::with_reserve(abandon(tree, object)).await;
+    }
+    adopted.map(drop)
+}
+
+/// Turns a complete object into a chunk. Returns false if a concurrent upload of the same chunk was faster.
+async fn adopt(tree: &Tree, upload: &UploadId, chunk: &Chunk, object: &ObjectName) -> Result<bool> {
+    let mut tx = tree.begin().await?;
+    let is_added = add(&mut tx, chunk).await?;
+    if is_added && !db::loose_objects::adopt(&mut tx, object).await? {
+        return Err(Error::MissingChunks);
+    }
+
+    db::holds::insert(&mut tx, upload, [&chunk.hash].into_iter()).await?;
+    tree.commit(tx).await?;
+    Ok(is_added)
+}
+
+/// Deletes an object, unless a commit that has reported an error has adopted it after all.
+async fn abandon(tree: &Tree, object: ObjectName) -> Result<()> {
+    if db::loose_objects::condemn(&tree.app.db, &object).await? {
+        tree.app.objects.delete(&object.0).await?;
+        db::loose_objects::forget(&tree.app.db, &[object]).await?;
+    }
+    Ok(())
+}
+
+fn inline(hash: &Hash, bytes: &[u8]) -> Chunk {
+    let size = bytes.len() as u64;
+    Chunk { hash: hash.clone(), size, object: None, inline: Some(bytes.to_vec()) }
+}
+
+/// Adds a chunk, or claims the existing one and returns false. The transaction must then hold or use it.
+async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
+    check_backlog(tx)?;
+    if db::chunks::insert(tx, chunk).await? {
+        quota::charge(tx, chunk_cost(chunk.size))?;
+        return Ok(true);
+    }
+
+    let hashes = slice::from_ref(&chunk.hash);
+    if !claim(tx, hashes).await?.is_empty() {
+        return Ok(false);
+    }
+
+    // The existing chunk is damaged or may be gone. Backups may still need its object.
+    for old in db::chunks::delete(tx, hashes).await? {
+        let mut keep_until = tx.now + time::millis(tx.policy.keep_purged);
+        if old.is_released {
+            charge_again(tx, chunk_cost(old.size))?;
+            keep_until = old.keep_until;
+        }
+        db::loose_objects::insert(tx, old.object.as_slice(), keep_until).await?;
+    }
+    Ok(db::chunks::insert(tx, chunk).await?)
+}
+
+/// Makes uploads wait if the garbage collection falls behind (backpressure). It keeps the released chunks within the
+/// size of the quota, and one purge can add as much again.
+fn check_backlog(tx: &TreeTx) -> Result<()> {
+    if tx.counters.retained / 2 > tx.policy.quota {
+        return Err(problem::too_many("purged files that wait for their deletion", 1).into());
+    }
+    Ok(())
+}
+
+/// Returns the sizes of the chunks that exist, and charges the released ones. The transaction must then hold or use them.
+async fn claim(tx: &mut TreeTx, hashes: &[Hash]) -> Result<HashMap<Hash, u64>> {
+    let usable = db::chunks::usable(tx, hashes).await?;
+    if !usable.is_empty() {
+        let released = usable.iter().filter(|chunk| chunk.is_released);
+        charge_again(tx, released.map(|chunk| chunk_cost(chunk.size)).sum())?;
+        db::chunks::revive(tx, usable.iter().map(|chunk| &chunk.hash)).await?;
+    }
+    Ok(usable.into_iter().map(|chunk| (chunk.hash, chunk.size)).collect())
+}
+
+fn charge_again(tx: &mut TreeTx, cost: u64) -> Result<()> {
+    tx.counters.retained = tx.counters.retained.saturating_sub(cost);
+    quota::charge(tx, cost)
+}
+
+/// Holds the chunks that the owner has, and returns the others, each once.
+pub(crate) async fn missing(tree: &Tree, mut hashes: Vec<Hash>) -> Result<Vec<Hash>> {
+    let mut tx = tree.begin().await?;
+    let mut known = claim(&mut tx, &hashes).await?;
+    db::holds::insert(&mut tx, &UploadId::chunked(), known.keys()).await?;
+    tree.commit(tx).await?;
+
+    hashes.retain(|hash| known.insert(hash.clone(), 0).is_none());
+    Ok(hashes)
+}
+
+/// Stores the list of an upload's chunks, which must all exist. The transaction must then add a version that uses it.
+pub(crate) async fn add_content(
+    tx: &mut TreeTx,
+    upload: &UploadId,
+    hashes: &[Hash],
+) -> Result<Content> {
+    let sizes = claim(tx, hashes).await?;
+    let mut parts = Vec::with_capacity(hashes.len());
+    let mut stop = 0;
+    for hash in hashes {
+        stop += sizes.get(hash).ok_or(Error::MissingChunks)?;
+        parts.push((hash, stop));
+    }
+
+    let content = add_parts(tx, &parts).await?;
+    db::holds::settle(tx, upload, hashes).await?;
+    Ok(content)
+}
+
+/// Like [`add_content`], for a whole file of at most [`MAX_INLINE`] bytes.
+pub(crate) async fn add_small_content(tx: &mut TreeTx, bytes: Bytes) -> Result<Content> {
+    if bytes.is_empty() {
+        return Ok(Content { id: ContentId::of([].iter()), size: 0 });
+    }
+
+    let chunk = inline(&Hash::of(bytes.clone()).await?, &bytes);
+    add(tx, &chunk).await?;
+    add_parts(tx, &[(&chunk.hash, chunk.size)]).await
+}
+
+async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
+    let id = ContentId::of(parts.iter().map(|&(hash, _)| hash));
+
+    // Checks first, because thousands of rows that are rolled back take the writer's time and cost no quota.
+    // One more row is for the version.
+    if let Err(error) = quota::check(tx, ROW * (parts.len() as u64 + 1))
+        && !db::parts::exists(tx, &id).await?
+    {
+        return Err(error);
+    }
+    let added = db::parts::insert(tx, &id, parts).await?;
+    quota::charge(tx, ROW * added)?;
+    Ok(Content { id, size: parts.last().map_or(0, |&(_, stop)| stop) })
+}
+
+/// Removes those of the contents that no version uses anymore, and releases their chunks.
+pub(crate) async fn remove_contents(tx: &mut TreeTx, contents: &[ContentId]) -> Result<()> {
+    let hashes = db::parts::delete_unused(tx, contents.iter()).await?;
+    quota::refund(tx, ROW * hashes.len() as u64);
+    db::chunks::keep_for_backups(tx, &hashes).await?;
+    release(tx, &hashes).await
+}
+
+/// Ends a batch of holds, and releases their chunks. Returns false if there were none.
+pub(crate) async fn end_holds(tx: &mut TreeTx, holds: Holds<'_>) -> Result<bool> {
+    let hashes = db::holds::delete(tx, holds).await?;
+    release(tx, &hashes).await?;
+    Ok(!hashes.is_empty())
+}
+
+/// Ends all of these holds, in short transactions. It also works on a full disk.
+pub(crate) async fn discard(tree: &Tree, holds: Holds<'_>) -> Result<()> {
+    disk::with_reserve(async {
+        loop {
+            let mut tx = tree.begin().await?;
+            if !end_holds(&mut tx, holds).await? {
+                return tree.commit(tx).await;
+            }
+            tree.commit(tx).await?;
+            tree.app.gc.add(tree.owner.clone());
+        }
+    })
+    .await
+}
+
+/// Releases those of the chunks that nothing needs.
+async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<()> {
+    if hashes.is_empty() {
+        return Ok(());
+    }
+
+    let cost = db::chunks::release(tx, hashes).await?.into_iter().map(chunk_cost).sum();
+    quota::refund(tx, cost);
+    tx.counters.retained += cost;
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! A file, a folder, or one of their versions.
+
+use std::time::{Duration, SystemTime};
+
+use common::db;
+use serde::Serialize;
+
+use crate::ids::{ContentId, Version};
+use crate::path::FilePath;
+use crate::properties::Properties;
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub(crate) struct Entry {
+    pub(crate) version: Version,
+    pub(crate) path: FilePath,
+    pub(crate) kind: Kind,
+    #[serde(rename = "etag", skip_serializing_if = "ContentId::is_empty")]
+    pub(crate) content: ContentId,
+    pub(crate) size: u64,
+    /// The time that the device has named, in milliseconds since 1970.
+    pub(crate) modified: i64,
+    /// The time of the change.
+    pub(crate) at: i64,
+    /// Only current versions have them.
+    #[serde(skip)]
+    pub(crate) properties: Properties,
+}
+
+db::from_row!(Entry { version, path, kind, content, size, modified, at, properties });
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Kind {
+    File,
+    #[default]
+    Folder,
+    Deleted,
+    /// A device has tried to delete the path, but another device had changed it.
+    Kept,
+}
+
+db::text_enum!(Kind { File = "file", Folder = "folder", Deleted = "deleted", Kept = "kept" });
+
+impl Entry {
+    pub(crate) fn root() -> Self {
+        Self::default()
+    }
+
+    pub(crate) fn is_folder(&self) -> bool {
+        self.kind == Kind::Folder
+    }
+
+    /// Returns the entity tag of a file, with its quotes.
+    pub(crate) fn etag(&self) -> Option<String> {
+        (self.kind == Kind::File).then(|| format!("\"{}\"", self.content))
+    }
+
+    pub(crate) fn media_type(&self) -> &'static str {
+        mime_guess::from_path(self.path.name()).first_raw().unwrap_or("application/octet-stream")
+    }
+
+    /// Returns the time of the device.
+    pub(crate) fn modified_time(&self) -> SystemTime {
+        whole_seconds(self.modified)
+    }
+
+    /// Returns the value of `Last-Modified`, which must not be in the future (RFC 9110, section 8.8.2.1).
+    pub(crate) fn last_modified(&self) -> SystemTime {
+        whole_seconds(self.modified.min(self.at))
+    }
+
+    /// Evaluates the date of a precondition. An older file can replace a newer one, so an earlier time of the device
+    /// proves nothing.
+    pub(crate) fn is_unmodified_since(&self, date: SystemTime) -> bool {
+        date == self.last_modified() || date >= whole_seconds(self.at)
+    }
+}
+
+fn whole_seconds(time: i64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_secs(clamp_time(time).cast_unsigned() / 1000)
+}
+
+/// Returns the nearest time from 1970 to 9999, in milliseconds. An odd time is no reason to refuse a file.
+pub(crate) fn clamp_time(time: i64) -> i64 {
+    const YEAR_10000: i64 = 253_402_300_800_000;
+    time.clamp(0, YEAR_10000 - 1)
+}

@@ -1,0 +1,110 @@
+//! Changes of single files and folders. Each one adds a version, so nothing is overwritten.
+
+use std::slice;
+
+use crate::db::{self, TreeTx};
+use crate::dedup::Content;
+use crate::entry::{Entry, Kind, clamp_time};
+use crate::error::{Error, Result};
+use crate::locking::{self, Access};
+use crate::path::FilePath;
+use crate::properties::Properties;
+use crate::quota;
+
+pub(crate) async fn find(tx: &mut TreeTx, path: &FilePath) -> Result<Option<Entry>> {
+    Ok(db::files::find_locked(tx, &[path]).await?.pop())
+}
+
+pub(crate) async fn get(tx: &mut TreeTx, path: &FilePath) -> Result<Entry> {
+    find(tx, path).await?.ok_or(Error::NotFound)
+}
+
+/// Returns what a new entry at this path would replace. Fails unless its parent is a folder.
+pub(crate) async fn occupant(tx: &mut TreeTx, path: &FilePath) -> Result<Option<Entry>> {
+    let parent = path.parent();
+    let entries = db::files::find_locked(tx, &[path, &parent]).await?;
+    if !entries.iter().any(|entry| entry.path == parent && entry.is_folder()) {
+        return Err(Error::NotAFolder(parent));
+    }
+    Ok(entries.into_iter().find(|entry| entry.path == *path))
+}
+
+/// Checks that a file may replace the [`occupant`] of a path.
+pub(crate) fn check_writable(tx: &TreeTx, path: &FilePath, old: Option<&Entry>) -> Result<()> {
+    match old {
+        Some(old) if old.is_folder() => Err(Error::IsAFolder(path.clone())),
+        Some(_) => locking::check(tx, path, Access::Modify),
+        None => locking::check(tx, path, Access::Bind),
+    }
+}
+
+/// Replaces the [`occupant`] of a path with a file. `modified` is the time that the device has named.
+pub(crate) async fn save(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    old: Option<Entry>,
+    content: Content,
+    modified: Option<i64>,
+) -> Result<Entry> {
+    check_writable(tx, path, old.as_ref())?;
+    let modified = clamp_time(modified.unwrap_or(tx.now));
+    if let Some(old) = old.filter(|old| old.content == content.id && old.modified == modified) {
+        return Ok(old);
+    }
+
+    let mut file = Entry {
+        path: path.clone(),
+        kind: Kind::File,
+        content: content.id,
+        size: content.size,
+        modified,
+        ..Entry::default()
+    };
+    add_versions(tx, slice::from_mut(&mut file)).await?;
+    Ok(file)
+}
+
+/// Creates a folder at a path that has no [`occupant`].
+pub(crate) async fn add_folder(tx: &mut TreeTx, path: &FilePath) -> Result<Entry> {
+    locking::check(tx, path, Access::Bind)?;
+    let mut folder = Entry { path: path.clone(), modified: tx.now, ..Entry::default() };
+    add_versions(tx, slice::from_mut(&mut folder)).await?;
+    Ok(folder)
+}
+
+/// Creates the folders above a path, unless they exist.
+pub(crate) async fn add_ancestors(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
+    let ancestors = path.ancestors();
+    let existing = db::files::find_locked(tx, &ancestors.iter().collect::<Vec<_>>()).await?;
+    if let Some(file) = existing.iter().find(|entry| !entry.is_folder()) {
+        return Err(Error::NotAFolder(file.path.clone()));
+    }
+
+    // Each entry has its parent, so the existing folders are the first ones.
+    let missing = ancestors.into_iter().skip(existing.len());
+    let mut folders: Vec<_> =
+        missing.map(|path| Entry { path, modified: tx.now, ..Entry::default() }).collect();
+    let Some(first) = folders.first() else { return Ok(()) };
+    locking::check(tx, &first.path, Access::Bind)?;
+    add_versions(tx, &mut folders).await
+}
+
+/// Numbers some entries, and makes them the current versions of their paths.
+pub(crate) async fn add_versions(tx: &mut TreeTx, entries: &mut [Entry]) -> Result<()> {
+    for entry in &mut *entries {
+        quota::charge(tx, quota::version_cost(&entry.path))?;
+        entry.version = tx.next_version();
+        entry.at = tx.now;
+    }
+
+    db::files::upsert(tx, entries).await?;
+    Ok(db::versions::insert(tx, entries).await?)
+}
+
+pub(crate) async fn set_properties(tx: &mut TreeTx, entry: &Entry, new: &Properties) -> Result<()> {
+    locking::check(tx, &entry.path, Access::Modify)?;
+    let old = entry.properties.cost();
+    quota::charge(tx, new.cost().saturating_sub(old))?;
+    quota::refund(tx, old.saturating_sub(new.cost()));
+    Ok(db::files::set_properties(tx, &entry.path, new).await?)
+}

@@ -1,0 +1,155 @@
+//! Restores and purges earlier versions.
+
+use std::collections::HashSet;
+
+use crate::db::{self, TreeTx};
+use crate::dedup::{self, Content};
+use crate::entry::{Entry, Kind};
+use crate::error::{Error, Result};
+use crate::ids::Version;
+use crate::locking::{self, Access};
+use crate::path::FilePath;
+use crate::subtrees::{self, MAX_ENTRIES};
+use crate::tree::Tree;
+use crate::{files, quota};
+
+/// A version with more chunks ends a transaction of a purge. A whole page of them could have millions of rows.
+const MANY_CHUNKS: usize = 250;
+
+/// Restores a path, given a version from its history, and returns its entry.
+///
+/// | `version` | Effect |
+/// |---|---|
+/// | a content of this file | becomes the current content |
+/// | a deletion of the path, or of something in it | everything that the path had just before, and lacks now, returns |
+/// | any other change in this folder | the same for the moment after that change |
+/// | `None` | the deletion of the path is undone |
+pub(crate) async fn restore(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    version: Option<Version>,
+) -> Result<Entry> {
+    let version = match version {
+        Some(version) => version,
+        None if files::find(tx, path).await?.is_some() => {
+            return Err(Error::invalid("version", "a number, because the path is not deleted"));
+        }
+        None => db::versions::latest(tx, path).await?.ok_or(Error::NotFound)?.0,
+    };
+    let old = db::versions::get_locked(tx, version).await?;
+    let old = old.filter(|old| path.contains(&old.path)).ok_or(Error::NotFound)?;
+
+    let as_of = match old.kind {
+        Kind::File if old.path == *path => return restore_file(tx, old).await,
+        Kind::Deleted => db::versions::before_deletion(tx, version).await?,
+        _ => version,
+    };
+    restore_missing(tx, path, as_of).await?;
+    files::get(tx, path).await
+}
+
+async fn restore_file(tx: &mut TreeTx, old: Entry) -> Result<Entry> {
+    files::add_ancestors(tx, &old.path).await?;
+    let current = files::find(tx, &old.path).await?;
+
+    // With its old time, the file would look older than the copies on devices.
+    let content = Content { id: old.content, size: old.size };
+    files::save(tx, &old.path, current, content, None).await
+}
+
+/// Brings back what a subtree had at a version. Nothing that exists now is replaced.
+async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Result<()> {
+    locking::check(tx, path, Access::Bind)?;
+    let (entries, cost) = db::versions::measure_missing(tx, path, as_of, MAX_ENTRIES + 1).await?;
+    subtrees::check_count(entries)?;
+    quota::check(tx, cost)?;
+    files::add_ancestors(tx, path).await?;
+
+    let mut after = None;
+    loop {
+        let page = db::versions::missing(tx, path, as_of, after.as_ref()).await?;
+        let Some(last) = page.last() else { return Ok(()) };
+        after = Some(last.path.clone());
+        restore_page(tx, page).await?;
+    }
+}
+
+async fn restore_page(tx: &mut TreeTx, page: Vec<Entry>) -> Result<()> {
+    let parents: Vec<_> = page.iter().map(|entry| entry.path.parent()).collect();
+    let existing = db::files::find_locked(tx, &parents.iter().collect::<Vec<_>>()).await?;
+    let existing = existing.into_iter().filter(Entry::is_folder);
+    let mut folders: HashSet<_> = existing.map(|folder| folder.path).collect();
+
+    let mut restored = Vec::new();
+    for (entry, parent) in page.into_iter().zip(parents) {
+        if !folders.contains(&parent) {
+            // The version of the folder was purged, or a file has its name now.
+            files::add_versions(tx, &mut restored).await?;
+            restored.clear();
+            match files::add_ancestors(tx, &entry.path).await {
+                Err(Error::NotAFolder(_)) => continue,
+                added => added?,
+            }
+            folders.insert(parent);
+        }
+        if entry.is_folder() {
+            folders.insert(entry.path.clone());
+        }
+        restored.push(entry);
+    }
+    files::add_versions(tx, &mut restored).await
+}
+
+/// Removes the versions of a subtree that are not current, or only one. Returns their number.
+///
+/// It takes many short transactions, so that other users need not wait.
+pub(crate) async fn purge(tree: &Tree, path: &FilePath, only: Option<Version>) -> Result<usize> {
+    let mut total = 0;
+    let mut first = path.clone();
+    loop {
+        let mut tx = tree.begin().await?;
+        let purged = purge_page(&mut tx, path, &mut first, only).await?;
+        tree.commit(tx).await?;
+        if purged == 0 {
+            return Ok(total);
+        }
+
+        total += purged;
+        tree.app.gc.add(tree.owner.clone());
+    }
+}
+
+/// Begins at the path `first`, and moves it on. Otherwise, each page would skip the same current versions again.
+async fn purge_page(
+    tx: &mut TreeTx,
+    path: &FilePath,
+    first: &mut FilePath,
+    only: Option<Version>,
+) -> Result<usize> {
+    let mut versions = Vec::new();
+    for (version, has_many_chunks) in
+        db::versions::purgeable(tx, path, first, only, MANY_CHUNKS).await?
+    {
+        versions.push(version);
+        if has_many_chunks {
+            break;
+        }
+    }
+    if versions.is_empty() {
+        return Ok(0);
+    }
+
+    let mut contents = Vec::new();
+    for old in db::versions::delete(tx, &versions).await? {
+        quota::refund(tx, quota::version_cost(&old.path));
+        if old.kind == Kind::Deleted {
+            tx.counters.floor = tx.counters.floor.max(old.version);
+        }
+        if old.path > *first {
+            *first = old.path;
+        }
+        contents.push(old.content);
+    }
+    dedup::remove_contents(tx, &contents).await?;
+    Ok(versions.len())
+}

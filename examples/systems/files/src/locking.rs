@@ -1,0 +1,68 @@
+//! What write locks prevent (RFC 4918, section 7). Each change checks them in its own transaction, so they hold on
+//! all routes and nodes, and also against an upload that began before the lock.
+
+use bytes::Bytes;
+
+use crate::db::{self, TreeTx};
+use crate::entry::Entry;
+use crate::error::{Error, Result};
+use crate::lock::Lock;
+use crate::path::FilePath;
+use crate::{dedup, files};
+
+/// Each write of a user reads all locks of that user.
+const MAX_LOCKS: usize = 256;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Access {
+    /// Changes the content or the properties of a path.
+    Modify,
+    /// Creates, removes, or replaces a path. That also changes its folder, and everything below it.
+    Bind,
+}
+
+/// Fails unless the request has a token for each locked resource that it changes. One of several shared locks is enough.
+pub(crate) fn check(tx: &TreeTx, path: &FilePath, access: Access) -> Result<()> {
+    let parent = path.parent();
+    let mut resources = vec![path];
+    if access == Access::Bind {
+        resources.push(&parent);
+        resources.extend(tx.locks.iter().map(|lock| &lock.path).filter(|root| path.contains(root)));
+    }
+
+    for resource in resources {
+        let mut covering = tx.locks.iter().filter(|lock| lock.covers(resource));
+        if let Some(first) = covering.clone().next()
+            && !covering.any(|lock| tx.tokens.contains(&lock.token))
+        {
+            return Err(Error::Locked(first.path.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a lock that prevents a new one.
+pub(crate) fn conflict<'t>(tx: &'t TreeTx, new: &Lock) -> Option<&'t Lock> {
+    tx.locks.iter().find(|old| old.conflicts_with(new))
+}
+
+/// Adds a lock that has no [`conflict`]. A path without an occupant becomes an empty file, as section 7.3 demands.
+pub(crate) async fn add(tx: &mut TreeTx, lock: &Lock, occupant: Option<&Entry>) -> Result<()> {
+    if tx.locks.len() >= MAX_LOCKS {
+        return Err(Error::TooLarge { field: "locks", limit: MAX_LOCKS, unit: "locks" });
+    }
+
+    if occupant.is_none() {
+        let empty = dedup::add_small_content(tx, Bytes::new()).await?;
+        files::save(tx, &lock.path, None, empty, None).await?;
+    }
+    Ok(db::locks::upsert(tx, lock).await?)
+}
+
+/// Ends the locks of a subtree that has left its path. Locks do not move with their files.
+pub(crate) async fn forget(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
+    if tx.locks.iter().any(|lock| path.contains(&lock.path)) {
+        db::locks::delete_subtree(tx, path).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,153 @@
+//! Conditional requests: the headers of RFC 9110 (section 13), and the header `If` of RFC 4918 (section 10.4).
+//!
+//! A write evaluates them in its transaction, so they still hold at the end of a slow upload.
+
+use std::time::SystemTime;
+
+use crate::db::{self, TreeTx};
+use crate::entry::Entry;
+use crate::error::{Error, Result};
+use crate::ids::LockToken;
+use crate::lock::Lock;
+use crate::path::FilePath;
+use crate::tree::Tree;
+
+#[derive(Default)]
+pub(crate) struct Preconditions {
+    pub(crate) if_match: Option<Vec<Tag>>,
+    pub(crate) if_none_match: Option<Vec<Tag>>,
+    pub(crate) if_unmodified_since: Option<SystemTime>,
+    /// Only for `GET` and `HEAD`.
+    pub(crate) if_modified_since: Option<SystemTime>,
+    /// The header `If`. One list must hold.
+    pub(crate) lists: Vec<List>,
+}
+
+/// An entity tag, without its quotes.
+pub(crate) enum Tag {
+    Any,
+    Strong(String),
+    Weak(String),
+}
+
+/// Conditions for one resource, which must all hold.
+pub(crate) struct List {
+    /// `None` for a URL outside of the tree.
+    pub(crate) resource: Option<FilePath>,
+    pub(crate) conditions: Vec<Condition>,
+}
+
+pub(crate) struct Condition {
+    pub(crate) is_negated: bool,
+    pub(crate) state: State,
+}
+
+pub(crate) enum State {
+    Lock(LockToken),
+    Tag(Tag),
+}
+
+/// The result of preconditions that do not fail.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Proceed,
+    /// The client has the current version. For other methods than `GET` and `HEAD`, that is a failure.
+    NotModified,
+}
+
+impl Verdict {
+    pub(crate) fn require_proceed(self) -> Result<()> {
+        if self == Self::Proceed { Ok(()) } else { Err(Error::PreconditionFailed) }
+    }
+}
+
+impl Preconditions {
+    /// Evaluates the preconditions of a write to `target`, and submits their lock tokens to the transaction.
+    pub(crate) async fn check_write(&self, tx: &mut TreeTx, target: Option<&Entry>) -> Result<()> {
+        if !self.lists.is_empty() {
+            let entries = db::files::find_locked(tx, &self.resources()).await?;
+            self.check_lists(&entries, &tx.locks)?;
+            tx.tokens = self.tokens().cloned().collect();
+        }
+        self.evaluate(target)?.require_proceed()
+    }
+
+    pub(crate) async fn check_read(&self, tree: &Tree, target: &Entry) -> Result<Verdict> {
+        if !self.lists.is_empty() {
+            let entries = tree.find(&self.resources()).await?;
+            self.check_lists(&entries, &tree.locks().await?)?;
+        }
+        self.evaluate(Some(target))
+    }
+
+    /// Returns the submitted lock tokens. A token counts wherever it appears in the header.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = &LockToken> {
+        let conditions = self.lists.iter().flat_map(|list| &list.conditions);
+        conditions.filter_map(|condition| match &condition.state {
+            State::Lock(token) => Some(token),
+            State::Tag(_) => None,
+        })
+    }
+
+    /// Follows the order of RFC 9110, section 13.2.2.
+    fn evaluate(&self, target: Option<&Entry>) -> Result<Verdict> {
+        let is_expected = match (&self.if_match, self.if_unmodified_since.zip(target)) {
+            (Some(tags), _) => tags.iter().any(|tag| tag.matches_strongly(target)),
+            (None, Some((date, entry))) => entry.is_unmodified_since(date),
+            (None, None) => true,
+        };
+        if !is_expected {
+            return Err(Error::PreconditionFailed);
+        }
+
+        let is_known = match (&self.if_none_match, self.if_modified_since.zip(target)) {
+            (Some(tags), _) => tags.iter().any(|tag| tag.matches_weakly(target)),
+            (None, Some((date, entry))) => entry.is_unmodified_since(date),
+            (None, None) => false,
+        };
+        Ok(if is_known { Verdict::NotModified } else { Verdict::Proceed })
+    }
+
+    fn resources(&self) -> Vec<&FilePath> {
+        self.lists.iter().filter_map(|list| list.resource.as_ref()).collect()
+    }
+
+    fn check_lists(&self, entries: &[Entry], locks: &[Lock]) -> Result<()> {
+        if self.lists.iter().any(|list| list.holds(entries, locks)) {
+            Ok(())
+        } else {
+            Err(Error::PreconditionFailed)
+        }
+    }
+}
+
+impl List {
+    fn holds(&self, entries: &[Entry], locks: &[Lock]) -> bool {
+        let resource = self.resource.as_ref();
+        let entry = entries.iter().find(|entry| Some(&entry.path) == resource);
+        let is_covered = |lock: &Lock| resource.is_some_and(|path| lock.covers(path));
+
+        self.conditions.iter().all(|condition| {
+            let has_state = match &condition.state {
+                State::Lock(token) => {
+                    locks.iter().any(|lock| lock.token == *token && is_covered(lock))
+                }
+                State::Tag(tag) => tag.matches_strongly(entry),
+            };
+            has_state != condition.is_negated
+        })
+    }
+}
+
+impl Tag {
+    fn matches_strongly(&self, target: Option<&Entry>) -> bool {
+        !matches!(self, Self::Weak(_)) && self.matches_weakly(target)
+    }
+
+    fn matches_weakly(&self, target: Option<&Entry>) -> bool {
+        target.is_some_and(|entry| match self {
+            Self::Any => true,
+            Self::Strong(tag) | Self::Weak(tag) => !entry.is_folder() && entry.content.0 == *tag,
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! Copies, moves, and deletes a file, or a folder with everything in it. That is atomic, and touches no chunk.
+//!
+//! All checks come before the first change, because work that is rolled back takes the writer's time and costs no quota.
+
+use crate::db::files::Extent;
+use crate::db::{self, TreeTx};
+use crate::entry::Entry;
+use crate::error::{Error, Result};
+use crate::locking::{self, Access};
+use crate::path::{FilePath, MAX_PATH};
+use crate::{files, quota, sharing};
+
+/// The most entries that one transaction changes. With SQLite, all other writes wait meanwhile.
+pub(crate) const MAX_ENTRIES: usize = 100_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Transfer {
+    Copy,
+    /// Copies a folder without its content.
+    ShallowCopy,
+    Move,
+}
+
+/// A subtree that has passed the checks for its deletion.
+pub(crate) struct Deletion<'a> {
+    root: &'a Entry,
+    pub(crate) extent: Extent,
+}
+
+impl<'a> Deletion<'a> {
+    pub(crate) async fn plan(tx: &mut TreeTx, root: &'a Entry) -> Result<Self> {
+        if root.path.is_root() {
+            return Err(Error::forbidden("The root folder cannot be deleted."));
+        }
+        locking::check(tx, &root.path, Access::Bind)?;
+        Ok(Self { root, extent: measure(tx, &root.path, &root.path).await? })
+    }
+
+    pub(crate) async fn apply(self, tx: &mut TreeTx) -> Result<()> {
+        let path = &self.root.path;
+        quota::overdraw(tx, self.extent.fees);
+        quota::refund(tx, self.extent.properties);
+
+        let logged = db::versions::log_deleted(tx, path).await?;
+        tx.counters.latest.0 += logged.cast_signed();
+        db::files::delete(tx, path).await?;
+
+        locking::forget(tx, path).await?;
+        sharing::vacate(tx, self.root).await
+    }
+}
+
+/// Fails if a transfer would have to read what it writes.
+pub(crate) fn check_disjoint(from: &FilePath, to: &FilePath) -> Result<()> {
+    if from.contains(to) || to.contains(from) {
+        return Err(Error::forbidden("The source and the destination contain each other."));
+    }
+    Ok(())
+}
+
+/// Copies or moves `source` to a [disjoint](check_disjoint) path, and replaces its [occupant](files::occupant).
+pub(crate) async fn transfer(
+    tx: &mut TreeTx,
+    transfer: Transfer,
+    source: &Entry,
+    to: &FilePath,
+    occupant: Option<&Entry>,
+) -> Result<()> {
+    locking::check(tx, to, Access::Bind)?;
+    let is_shallow = transfer == Transfer::ShallowCopy;
+    let cost = if is_shallow {
+        quota::version_cost(to) + source.properties.cost()
+    } else {
+        let copy = measure(tx, &source.path, to).await?;
+        copy.fees + copy.properties
+    };
+
+    // Editors save by moving a new file onto the old one. That is a new version, which keeps the link and the lock.
+    let mut old_deletion = None;
+    let mut freed = 0;
+    match occupant {
+        Some(old) if old.is_folder() || source.is_folder() => {
+            old_deletion = Some(Deletion::plan(tx, old).await?);
+        }
+        Some(old) => freed = old.properties.cost(),
+        None => {}
+    }
+    let mut source_deletion = None;
+    if transfer == Transfer::Move {
+        source_deletion = Some(Deletion::plan(tx, source).await?);
+    }
+
+    let log = old_deletion.as_ref().map_or(0, |deletion| deletion.extent.fees);
+    let deletions = old_deletion.iter().chain(&source_deletion);
+    let properties: u64 = deletions.map(|deletion| deletion.extent.properties).sum();
+    quota::check(tx, (cost + log).saturating_sub(freed + properties))?;
+
+    quota::refund(tx, freed);
+    if let Some(deletion) = old_deletion {
+        deletion.apply(tx).await?;
+    }
+    if is_shallow {
+        let folder = files::add_folder(tx, to).await?;
+        return files::set_properties(tx, &folder, &source.properties).await;
+    }
+
+    quota::overdraw(tx, cost);
+    let copied = db::files::copy(tx, &source.path, to).await?;
+    tx.counters.latest.0 += copied.cast_signed();
+    db::versions::log_created(tx, to).await?;
+
+    match source_deletion {
+        Some(deletion) => deletion.apply(tx).await,
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn check_count(entries: usize) -> Result<()> {
+    if entries > MAX_ENTRIES {
+        return Err(Error::TooLarge { field: "folder", limit: MAX_ENTRIES, unit: "entries" });
+    }
+    Ok(())
+}
+
+/// Measures a subtree as if its path were `to`, and checks its limits.
+async fn measure(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<Extent> {
+    let extent = db::files::measure(tx, path, to, MAX_ENTRIES + 1).await?;
+    check_count(extent.entries)?;
+    if extent.longest_path > MAX_PATH {
+        return Err(FilePath::too_long());
+    }
+    Ok(extent)
+}

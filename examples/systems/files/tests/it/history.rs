@@ -1,0 +1,80 @@
+//! Restoring files and folders.
+
+use common::db::sql;
+
+use crate::support::{Site, database, each};
+
+#[tokio::test]
+async fn a_version_of_a_deleted_file_returns_with_its_folders() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    let first = ada.save("/a/b/c", "first", None).await;
+    ada.put("/a/b/c", "second").await;
+    ada.ok("DELETE /dav/a").await;
+    assert_eq!(each(&ada.json("GET /versions/a/b/c").await, "kind"), ["deleted", "file", "file"]);
+
+    ada.ok(&format!("POST /versions/a/b/c?version={}", first["version"])).await;
+    let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
+    assert_eq!(contents, [&b"first"[..], b"second", b"first"]);
+    assert_eq!(ada.get("/a/b/c").await, b"first");
+}
+
+#[tokio::test]
+async fn a_deleted_folder_returns_as_it_was() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    for path in ["/top/a/b/c", "/top/a/earlier", "/top/a b"] {
+        ada.save(path, "old", None).await;
+    }
+    ada.put("/top/a/b/c", "new").await;
+    ada.ok("MKCOL /dav/top/a/empty").await;
+    ada.ok("DELETE /dav/top/a/earlier").await;
+    let before = ada.ok("PROPFIND /dav/top/a").await;
+
+    ada.ok("DELETE /dav/top").await;
+    assert_eq!(ada.json("POST /versions/top/a").await["kind"], "folder");
+    assert_eq!(ada.ok("PROPFIND /dav/top/a").await, before);
+    assert_eq!(ada.paths("/top").await, ["/top/a"]);
+    assert_eq!(ada.get("/top/a/b/c").await, b"new");
+}
+
+#[tokio::test]
+async fn a_folder_that_was_deleted_file_by_file_returns_without_replacing_newer_files() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    for path in ["/a/1", "/a/2", "/a/b/3", "/a/z/4"] {
+        ada.save(path, "old", None).await;
+    }
+    for path in ["/a/1", "/a/2", "/a/b/3", "/a/b", "/a/z", "/a"] {
+        ada.ok(&format!("DELETE /dav{path}")).await;
+    }
+    ada.save("/a/2", "new", None).await;
+    ada.save("/a/z", "new", None).await;
+    // The versions of a folder can be purged while those of its files stay.
+    let folder = &ada.json("GET /versions/a/b").await[3];
+    ada.ok(&format!("DELETE /versions/a/b?version={}", folder["version"])).await;
+
+    let first_deletion = &ada.json("GET /versions/a/1").await[0]["version"];
+    ada.ok(&format!("POST /versions/a?version={first_deletion}")).await;
+    for (path, content) in [("/a/1", b"old"), ("/a/2", b"new"), ("/a/b/3", b"old")] {
+        assert_eq!(ada.get(path).await, content);
+    }
+    assert_eq!(ada.paths("/a").await, ["/a/1", "/a/2", "/a/b", "/a/z"]);
+}
+
+#[tokio::test]
+async fn a_folder_with_several_pages_of_entries_returns_completely() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.ok("MKCOL /dav/seed").await;
+    let fill = sql!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 2100)
+         insert into files select 'ada', 1, '/seed/' || n, 'folder', '', 0, 0, 0, '/seed', '[]' from numbers"
+    );
+    database(&site.data).await.execute(fill).await.unwrap();
+    assert_eq!(ada.transfer("COPY", "/seed", "/big").await, 201);
+
+    ada.ok("DELETE /dav/big").await;
+    ada.ok("POST /versions/big").await;
+    assert_eq!(ada.ok("PROPFIND /dav/big").await.matches("<D:response>").count(), 2101);
+}

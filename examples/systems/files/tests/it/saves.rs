@@ -1,0 +1,185 @@
+//! The requests with which editors save, and what they do to a share link.
+
+use std::slice;
+
+use testing::{Data, FakeClock, status};
+use tokio::io::AsyncWriteExt;
+
+use crate::support::{Device, FILES, OPTIONS, Site, bytes, read_status, text};
+use crate::webdav::LOCK;
+
+const WINDOWS_TIMES: &str = r#"<?xml version="1.0" encoding="utf-8" ?>
+    <D:propertyupdate xmlns:D="DAV:" xmlns:Z="urn:schemas-microsoft-com:"><D:set><D:prop>
+    <Z:Win32LastModifiedTime>Mon, 05 Jan 2026 10:00:00 GMT</Z:Win32LastModifiedTime>
+    <Z:Win32FileAttributes>00000020</Z:Win32FileAttributes></D:prop></D:set></D:propertyupdate>"#;
+
+async fn visit(device: &Device, link: &str) -> u16 {
+    status(device.anonymous(&format!("GET {link}"))).await
+}
+
+async fn assert_shares(device: &Device, link: &str, content: &str) {
+    assert_eq!(text(device.anonymous(&format!("GET {link}"))).await, content);
+}
+
+/// Creates an empty file, locks it, fills it, and sets its times, as the WebDAV client of Windows does.
+async fn write_like_windows(ada: &Device, path: &str, content: &'static str) {
+    assert_eq!(ada.status(&format!("PROPFIND /dav{path}")).await, 404);
+    ada.put(path, "").await;
+    let token = ada.lock(path, "0").await;
+    let locked = |method: &str| {
+        ada.request(&format!("{method} /dav{path}")).header("if", format!("({token})"))
+    };
+    bytes(locked("PUT").body(content)).await;
+    assert!(text(locked("PROPPATCH").body(WINDOWS_TIMES)).await.contains("200 OK"));
+    bytes(ada.request(&format!("UNLOCK /dav{path}")).header("lock-token", &token)).await;
+}
+
+#[tokio::test]
+async fn office_saves_in_place_and_through_temporary_files() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.put("/plan.docx", "old").await;
+    let link = ada.share("/plan.docx").await;
+
+    // With a URL, Office locks the file, refreshes the lock, and overwrites the file.
+    let options = ada.request("OPTIONS /dav/").send().await.unwrap();
+    assert_eq!(options.headers()["ms-author-via"], "DAV");
+    let lock = ada.request("LOCK /dav/plan.docx").header("timeout", "Second-3600").body(LOCK);
+    let token = lock.send().await.unwrap().headers()["lock-token"].to_str().unwrap().to_owned();
+    let locked = |method: &str| {
+        ada.request(&format!("{method} /dav/plan.docx")).header("if", format!("({token})"))
+    };
+    assert!(text(locked("LOCK").header("timeout", "Second-3600")).await.contains("Second-600"));
+    bytes(locked("PUT").body("in place")).await;
+    assert_shares(&ada, &link, "in place").await;
+
+    // On a drive, it writes a new file, and swaps the two.
+    write_like_windows(&ada, "/~$plan.docx", "owner").await;
+    write_like_windows(&ada, "/~WRD0001.tmp", "swapped").await;
+    bytes(locked("MOVE").header("destination", "/dav/~WRL0002.tmp").header("overwrite", "F")).await;
+    assert_eq!(visit(&ada, &link).await, 404);
+    assert_eq!(ada.transfer("MOVE", "/~WRD0001.tmp", "/plan.docx").await, 201);
+    ada.ok("DELETE /dav/~WRL0002.tmp").await;
+    ada.ok("DELETE /dav/~$plan.docx").await;
+
+    assert_shares(&ada, &link, "swapped").await;
+    assert_eq!(ada.paths("").await, ["/plan.docx"]);
+}
+
+/// Creates an empty file and a hidden file for its attributes, locks it, and sends it in chunks, as Finder does.
+async fn write_like_finder(ada: &Device, folder: &str, name: &str, content: &str) {
+    let path = format!("{folder}/{name}");
+    ada.put(&path, "").await;
+    ada.put(&format!("{folder}/._{name}"), vec![0; 4096]).await;
+    let token = ada.lock(&path, "0").await;
+
+    let size = content.len();
+    let headers = format!(
+        "if: ({token})\r\ntransfer-encoding: chunked\r\nx-expected-entity-length: {size}\r\n"
+    );
+    let mut connection = ada.raw(&format!("PUT /dav{path}"), &headers).await;
+    connection.write_all(format!("{size:x}\r\n{content}\r\n0\r\n\r\n").as_bytes()).await.unwrap();
+    assert_eq!(read_status(&mut connection).await, 204);
+    bytes(ada.request(&format!("UNLOCK /dav{path}")).header("lock-token", token)).await;
+}
+
+#[tokio::test]
+async fn finder_replaces_a_file_and_apps_save_through_a_temporary_folder() {
+    const NFD: &str = "U%CC%88bung.txt";
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.put("/Übung.txt", "old").await;
+    let link = ada.share("/Übung.txt").await;
+
+    let quota = "<D:propfind xmlns:D='DAV:'><D:prop><D:quota-available-bytes/><D:quota/></D:prop></D:propfind>";
+    let space = text(ada.request("PROPFIND /dav/").header("depth", "0").body(quota)).await;
+    assert!(space.contains(&format!(">{}<", 20_000_000_000 - ada.used().await)), "{space}");
+
+    ada.ok(&format!("DELETE /dav/{NFD}")).await;
+    write_like_finder(&ada, "", NFD, "replaced").await;
+    assert_shares(&ada, &link, "replaced").await;
+
+    let path = format!("/{NFD}");
+    let temporary = format!("{path}.sb-1a2b-new");
+    let backup = format!("{path}.sb-1a2b-old");
+    ada.ok(&format!("MKCOL /dav{temporary}/")).await;
+    write_like_finder(&ada, &temporary, NFD, "saved safely").await;
+    assert_eq!(ada.transfer("MOVE", &path, &backup).await, 201);
+    assert_eq!(ada.transfer("MOVE", &format!("{temporary}{path}"), &path).await, 201);
+    ada.ok(&format!("DELETE /dav{backup}")).await;
+    ada.ok(&format!("DELETE /dav{temporary}/")).await;
+
+    assert_shares(&ada, &link, "saved safely").await;
+    assert_eq!(ada.paths("").await, ["/._Übung.txt", "/Übung.txt"]);
+}
+
+/// Tries each way to leave a path with each way to fill it again.
+#[tokio::test]
+async fn a_link_survives_only_if_its_file_returns_within_a_minute() {
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let node = clock.start(FILES, &Data::local(), &OPTIONS);
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+
+    let mut offset = 0;
+    for (case, gap) in (0..10).flat_map(|case| [(case, 30), (case, 61)]) {
+        let path = &format!("/{case}-{gap}");
+        ada.put(path, "text").await;
+        let link = ada.share(path).await;
+        ada.put("/new", "text").await;
+
+        if case % 2 == 0 {
+            ada.ok(&format!("DELETE /dav{path}")).await;
+        } else {
+            ada.transfer("MOVE", path, "/old").await;
+        }
+        assert_eq!(visit(&ada, &link).await, 404);
+        offset += gap;
+        clock.set(&format!("+{offset}"));
+
+        match case / 2 {
+            0 => _ = ada.put(path, "text").await,
+            1 => _ = ada.save(path, "text", None).await,
+            2 => _ = ada.transfer("MOVE", "/new", path).await,
+            3 => _ = ada.transfer("COPY", "/new", path).await,
+            _ => _ = ada.ok(&format!("POST /versions{path}")).await,
+        }
+        assert_eq!(ada.get(path).await, b"text");
+        assert_eq!(visit(&ada, &link).await, if gap < 60 { 200 } else { 404 }, "{path}");
+        assert_eq!(ada.share(path).await == link, gap < 60, "{path}");
+    }
+}
+
+#[tokio::test]
+async fn a_link_that_waits_for_its_file_shares_nothing_else() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    let mut links = Vec::new();
+    for path in ["/folder", "/revoked", "/others"] {
+        ada.put(path, "text").await;
+        links.push(ada.share(path).await);
+        ada.ok(&format!("DELETE /dav{path}")).await;
+    }
+
+    ada.save("/folder/secret", "text", None).await;
+    ada.ok("DELETE /shares/revoked").await;
+    ada.put("/revoked", "secret").await;
+    site.device("bob").await.put("/others", "secret").await;
+    for link in links {
+        assert_eq!(visit(&ada, &link).await, 404);
+    }
+}
+
+#[tokio::test]
+async fn a_visitor_who_stalls_a_request_sees_no_later_folder() {
+    let site = Site::start(&[]);
+    let ada = site.device("ada").await;
+    ada.ok("MKCOL /dav/open").await;
+    let line = format!("PROPFIND {}", ada.share("/open").await);
+    let mut stalled = ada.raw(&line, "expect: 100-continue\r\ncontent-length: 1\r\n").await;
+    assert_eq!(read_status(&mut stalled).await, 100);
+
+    ada.ok("DELETE /dav/open").await;
+    ada.save("/open/secret", "text", None).await;
+    stalled.write_all(b" ").await.unwrap();
+    assert_eq!(read_status(&mut stalled).await, 404);
+}
