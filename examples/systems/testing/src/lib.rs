@@ -2,7 +2,7 @@
 //!
 //! By default, each test has its own SQLite file. If `TEST_STORE` contains the address of a PostgreSQL
 //! server, each test creates a database there instead. `TEST_REDIS` contains the address of a Redis server.
-//! `TEST_OBJECTS` names a bucket of S3.
+//! `TEST_OBJECTS` names a bucket of S3. If `VOUSSOIR_RELEASE` names a directory, programs are taken from there.
 //!
 //! With the feature `conformance`, the module of that name has the suite that attacks every system.
 
@@ -18,12 +18,14 @@ pub mod conformance;
 mod faults;
 mod load;
 mod program;
+mod release;
 mod requests;
 
 pub use clients::{client, has_clients, has_python, installed, program, python, require, skip};
 pub use faults::{FakeClock, SmallDisk};
 pub use load::{Load, load};
 pub use program::{Data, Program};
+pub use release::is_optimized;
 pub use requests::{answer, ok, status};
 
 /// Returns whether `VOUSSOIR_LONG` asks for large runs and benchmarks.

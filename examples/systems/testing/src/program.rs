@@ -10,6 +10,8 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
+use crate::release::executable;
+
 /// A place for the data of a test. Several nodes can share it.
 #[derive(Clone, Debug)]
 pub struct Data {
@@ -127,8 +129,10 @@ pub struct Program {
 
 impl Program {
     /// Starts a program on a free port, and waits until it is ready.
+    ///
+    /// If `VOUSSOIR_RELEASE` names a directory, the program of the same name is taken from there.
     pub fn start(path: &str, data: &Data, options: &[&str]) -> Self {
-        Self::start_command(&[path], data, options)
+        Self::start_command(&[&executable(path)], data, options)
     }
 
     /// Starts two nodes if the data is in PostgreSQL, and otherwise one.

@@ -1,6 +1,5 @@
 //! What a system tells the suite about itself.
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use super::client::Client;
 use super::request::LISTEN;
 use super::route::Route;
 use super::{Result, routes};
-use crate::require;
+use crate::release::executable;
 
 /// A system under test: its description, and what its users do.
 // Each scene runs on one thread, so the futures need not be `Send`.
@@ -94,14 +93,11 @@ impl Description {
     pub fn new(program: impl AsRef<Path>, directory: impl Into<PathBuf>, port: u16) -> Self {
         let program = program.as_ref();
         let name = program.file_name().expect("the path of a program").to_string_lossy();
-        let release = env::var_os("VOUSSOIR_RELEASE").map(|path| Path::new(&path).join(&*name));
-        let release = release.filter(|path| {
-            require(path.is_file(), &format!("there is no release build of {name}"))
-        });
+        let executable = executable(program.to_str().expect("a path in UTF-8"));
         Self {
             name: name.into_owned(),
-            is_optimized: release.is_some() || !cfg!(debug_assertions),
-            program: std::path::absolute(release.as_deref().unwrap_or(program)).unwrap(),
+            is_optimized: Path::new(&executable) != program || !cfg!(debug_assertions),
+            program: std::path::absolute(executable).unwrap(),
             directory: directory.into(),
             options: Vec::new(),
             low_rate_limit: vec!["--client-rate".to_owned(), "1/min burst 10".to_owned()],
