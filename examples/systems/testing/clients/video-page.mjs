@@ -1,4 +1,5 @@
 // Uploads good and bad files on the page, and then searches, likes, comments, subscribes, and deletes.
+// In the end, another site uploads too.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { open } from "./browser.mjs";
@@ -47,5 +48,15 @@ page.on("dialog", dialog => dialog.accept());
 await page.locator("#delete").click();
 await page.locator("#title", { hasText: "Test picture" }).waitFor();
 assert.equal(await page.getByRole("link", { name: "My cat" }).count(), 0);
+
+// A page of another origin uploads with tus-js-client and a token.
+const authorization = `Basic ${btoa("bob:secret")}`;
+const { token } = await (await fetch(new URL("/account/tokens", url), { method: "POST", headers: { authorization } })).json();
+await page.goto(new URL("/healthz", url).href.replace("127.0.0.1", "localhost"));
+await page.addScriptTag({ path: "node_modules/tus-js-client/dist/tus.min.js" });
+await page.evaluate(([endpoint, token]) => new Promise((onSuccess, onError) => {
+  const options = { endpoint, headers: { authorization: `Bearer ${token}` }, chunkSize: 6, onSuccess: () => onSuccess(), onError };
+  new tus.Upload(new Blob(["three small chunks"]), options).start();
+}), [new URL("/uploads", url).href, token]);
 await browser.close();
 console.log("passed");

@@ -1,61 +1,82 @@
-// Plays a silent video, and the sample in its second language, with hls.js and dash.js on a page of another origin.
+// Plays videos to their end with hls.js, dash.js, and Shaka Player (in both formats), on a page of another origin.
 //
-// The language is chosen before the start, and nothing repeats, so no step depends on the speed of the machine. dash.js
-// loses subtitles that are chosen while others load, and it may stop at the end of a video that should repeat.
+// Nothing repeats, and no step has a short deadline, so none depends on the speed of the machine.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
-import { until } from "./video.mjs";
 
-const [url, silentId] = process.argv.slice(2);
-const site = createServer((_, response) => response.setHeader("content-type", "text/html").end("<video muted></video>"));
+const [url, ...ids] = process.argv.slice(2);
+const site = createServer((_, response) => response.setHeader("content-type", "text/html").end("<body></body>"));
 await once(site.listen(0, "127.0.0.1"), "listening");
 const { browser, page } = await open(`http://127.0.0.1:${site.address().port}`);
-page.setDefaultTimeout(90_000);
-const [sample, silent] = await Promise.all(["sample", silentId].map(async id => (await fetch(`${url}/videos/${id}`)).json()));
+for (const script of ["hls.js/dist/hls.min.js", "dashjs/dist/modern/umd/dash.all.min.js", "shaka-player/dist/shaka-player.compiled.js"]) {
+  await page.addScriptTag({ path: `node_modules/${script}` });
+}
 
-const players = {
-  hls: {
-    script: "node_modules/hls.js/dist/hls.min.js",
-    load: source => {
-      window.player = new Hls({ audioPreference: { lang: "deu" }, subtitlePreference: { lang: "deu" } });
+// Runs in the page. Returns what a viewer has seen at the end, or the error.
+async function play([name, source]) {
+  const video = document.body.appendChild(Object.assign(document.createElement("video"), { muted: true, width: 64 }));
+  const { promise: ended, resolve: end } = Promise.withResolvers();
+  const event = type => new Promise(resolve => video.addEventListener(type, resolve, { once: true }));
+
+  const players = {
+    "hls.js": () => {
+      const player = new Hls();
+      player.on(Hls.Events.ERROR, (_, error) => error.fatal && end(error.details));
       player.loadSource(source);
-      player.attachMedia(document.querySelector("video"));
+      player.attachMedia(video);
+      return { player, audio: () => player.audioTracks[player.audioTrack]?.lang, texts: () => player.subtitleTracks };
     },
-    languages: () => [player.audioTracks, player.subtitleTracks].map(tracks => tracks.map(track => track.lang)),
-  },
-  dash: {
-    script: "node_modules/dashjs/dist/modern/umd/dash.all.min.js",
-    load: source => {
-      window.player = dashjs.MediaPlayer().create();
-      player.initialize(document.querySelector("video"), null, false);
-      for (const kind of ["audio", "text"]) player.setInitialMediaSettingsFor(kind, { lang: "de" });
-      player.attachSource(source);
+    "dash.js": () => {
+      const player = dashjs.MediaPlayer().create();
+      // Otherwise, it prefers the language of the previous video.
+      player.updateSettings({ streaming: { lastMediaSettingsCachingInfo: { enabled: false } } });
+      player.on("error", ({ error }) => end(error.message));
+      player.initialize(video, source, false);
+      return { player, audio: () => player.getCurrentTrackFor("audio")?.lang, texts: () => player.getTracksFor("text") };
     },
-    languages: () => ["audio", "text"].map(kind => player.getTracksFor(kind).map(track => track.lang)),
-  },
-};
+    "Shaka Player": () => {
+      const player = new shaka.Player();
+      player.addEventListener("error", ({ detail }) => end(`error ${detail.code}`));
+      player.attach(video).then(() => player.load(source)).catch(error => end(`error ${error.code}`));
+      return { player, audio: () => player.getAudioTracks().find(track => track.active)?.language, texts: () => player.getTextTracks() };
+    },
+  };
+  const { player, audio, texts } = players[name]();
 
-// Loads a video, waits for some of its files, and plays its first second.
-async function play({ script, load }, path, files = []) {
-  await page.reload();
-  await page.addScriptTag({ path: script });
-  const downloads = files.map(async file => (await page.waitForResponse(`**/${file}`)).finished());
-  await Promise.all([page.evaluate(load, url + path), ...downloads]);
-  await until(page, video => video.readyState >= video.HAVE_CURRENT_DATA);
-  await page.locator("video").evaluate(video => video.play());
-  await until(page, video => video.currentTime > 1 && video.videoHeight > 0);
+  event("loadeddata").then(() => Object.assign(video, { playbackRate: 4 }).play()).catch(() => {});
+  event("ended").then(() => end());
+  event("error").then(() => end(video.error.message));
+  setTimeout(() => end(`stalled at ${video.currentTime} of ${video.duration} s`), 90_000);
+  const error = await ended;
+
+  const seen = error ? { error } : { position: video.currentTime, height: video.videoHeight, audio: audio(), subtitles: texts().length };
+  await player.destroy();
+  video.remove();
+  return seen;
 }
 
-for (const [format, player] of Object.entries(players)) {
-  await play(player, silent[format]);
-  await play(player, sample[format], ["3-1.m4s", "subtitles-1.vtt"]);
-  await until(page, video => video.webkitAudioDecodedByteCount > 0);
-  await until(page, video => [...video.textTracks].some(track => [...track.cues ?? []].some(cue => /Regler|gröber/.test(cue.text))));
-  const canonical = (await page.evaluate(player.languages)).map(Intl.getCanonicalLocales);
-  assert.deepEqual(canonical, [["en", "de"], ["en", "de"]], format);
+async function check(id) {
+  const video = await (await fetch(`${url}/videos/${id}`)).json();
+  const { seconds, audio, subtitles } = video.media;
+
+  const plays = [["hls.js", "hls"], ["dash.js", "dash"], ["Shaka Player", "hls"], ["Shaka Player", "dash"]];
+  await Promise.all(plays.map(async ([name, format]) => {
+    const seen = await page.evaluate(play, [name, url + video[format]]);
+    const context = `${name} with ${format}, "${video.title}" of ${seconds} s: ${JSON.stringify(seen)}`;
+    // The reordering of frames delays the picture by up to two frames of 0.2 s.
+    assert.ok(Math.abs(seen.position - seconds) < 0.5 && seen.height > 0, context);
+    assert.equal(seen.subtitles, subtitles.length, context);
+    if (audio.length > 1) assert.deepEqual(Intl.getCanonicalLocales(seen.audio), Intl.getCanonicalLocales(audio[0]), context);
+  }));
 }
+
+// Three videos play at a time.
+const waiting = ids.values();
+await Promise.all([1, 2, 3].map(async () => {
+  for (const id of waiting) await check(id);
+}));
 await browser.close();
 site.close();
 console.log("passed");

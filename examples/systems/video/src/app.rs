@@ -1,75 +1,76 @@
-//! The state that all requests and jobs share.
+//! The parts of a node, which all requests and jobs share.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::State;
-use common::accounts::{self, Account, Accounts};
+use common::accounts::{self, Accounts};
+use common::db::Db;
 use common::jobs::{self, Jobs};
 use common::problem::within_limit;
-use common::{Error, Metrics, Objective, Objects, Problem, Shutdown, Store};
-use voussoir::breaker::Bulkhead;
+use common::{Error, Metrics, Objective, Objects, Shutdown};
 use voussoir::ratelimit::RateLimiter;
 
-use crate::catalog::Catalog;
 use crate::edge::Edge;
+use crate::error::Result;
 use crate::feed::Feed;
-use crate::id;
-use crate::likes::{self, LikeCounts};
+use crate::ids::{self, UserName};
+use crate::likes::LikeCounts;
 use crate::options::Options;
-use crate::pace::Pace;
-use crate::tables;
+use crate::quota::Quota;
+use crate::search::Search;
+use crate::throttle::Throttle;
+use crate::upload::Uploads;
+use crate::{db, likes};
 
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
-
-/// Each running upload holds one part in memory.
-const MAX_UPLOADS: u32 = 64;
-const MAX_UPLOADS_PER_PERSON: u32 = 4;
-
-pub(crate) type Shared = State<Arc<App>>;
 
 pub(crate) struct App {
     pub(crate) options: Options,
     pub(crate) shutdown: Shutdown,
     pub(crate) metrics: Metrics,
-    pub(crate) store: Store,
+    pub(crate) db: Db,
     pub(crate) jobs: Jobs,
     pub(crate) accounts: Accounts,
     pub(crate) objects: Objects,
+    pub(crate) quota: Quota,
+    pub(crate) uploads: Uploads,
     pub(crate) edge: Edge,
-    pub(crate) pace: Pace,
-    pub(crate) catalog: Catalog,
+    pub(crate) throttle: Throttle,
+    pub(crate) search: Search,
     pub(crate) like_counts: LikeCounts,
     pub(crate) feed: Option<Feed>,
-    pub(crate) uploads: Bulkhead,
     changes: RateLimiter,
 }
 
 impl App {
     pub(crate) async fn open(options: Options) -> Result<Self, Error> {
-        let schemas = [tables::SCHEMA, accounts::SCHEMA, jobs::SCHEMA];
-        let store = Store::open(&options.service.store("video")?, &schemas).await?;
-        let objects = options.objects.open(&options.service, store.db(), id::LAYOUT).await?;
+        // The jobs come first, because a migration of the videos adds some.
+        let schemas = [jobs::SCHEMA, accounts::SCHEMA, db::SCHEMA];
+        let db = Db::open(&options.service.store("video")?, &schemas).await?;
+        let objects = options.objects.open(&options.service, &db, ids::LAYOUT).await?;
         let shutdown = Shutdown::default();
+        let quota = Quota::new(options.quota);
+
         Ok(Self {
             metrics: Metrics::new("video", OBJECTIVE),
-            jobs: Jobs::start(store.db(), &shutdown),
-            shutdown,
-            accounts: Accounts::new(store.db().clone(), "video")?,
-            edge: Edge::new(store.clone(), objects.clone(), options.cache)?,
-            pace: Pace::new(options.bandwidth),
-            catalog: Catalog::new(store.clone())?,
-            like_counts: likes::counts(store.clone()).await?,
+            jobs: Jobs::start(&db, &shutdown),
+            accounts: Accounts::new(db.clone(), "video")?,
+            uploads: Uploads::new(&db, &objects, quota),
+            edge: Edge::new(&db, &objects, options.cache)?,
+            throttle: Throttle::new(options.bandwidth),
+            search: Search::new(&db)?,
+            like_counts: likes::counts(&db).await?,
             feed: Feed::new(&options)?,
             changes: RateLimiter::new(options.limit),
-            uploads: Bulkhead::builder(MAX_UPLOADS).max_per_key(MAX_UPLOADS_PER_PERSON).build(),
             options,
-            store,
+            shutdown,
+            db,
             objects,
+            quota,
         })
     }
 
-    pub(crate) fn count_change(&self, account: &Account) -> Result<(), Problem> {
-        within_limit(self.changes.check(&account.name), "changes")
+    /// Counts a request that adds rows against `--limit`, which is far lower than the server's limit for all requests.
+    pub(crate) fn count_change(&self, user: &UserName) -> Result<()> {
+        within_limit(self.changes.check(user), "changes")
     }
 }

@@ -1,4 +1,4 @@
-//! Posts a link to each new video in the system `feed`, in the name of its owner.
+//! Design 10: each new video becomes a post in the system `feed`, in the name of its owner.
 
 use std::time::Duration;
 
@@ -7,8 +7,8 @@ use http::StatusCode;
 use reqwest::{Client, Url};
 use serde_json::json;
 
+use crate::db::videos::Video;
 use crate::options::Options;
-use crate::tables::videos::Video;
 
 pub(crate) struct Feed {
     client: Client,
@@ -24,6 +24,7 @@ impl Feed {
         if !["http", "https"].contains(&url.scheme()) {
             return Err(format!("invalid --feed {url}: expected http://HOST:PORT").into());
         }
+
         Ok(Some(Self {
             client: Client::builder().timeout(Duration::from_secs(10)).build()?,
             statuses: format!("{}/api/v1/statuses", url.as_str().trim_end_matches('/')).parse()?,
@@ -36,14 +37,15 @@ impl Feed {
         let Video { id, owner, title, .. } = video;
         let request = self.client.post(self.statuses.clone()).bearer_auth(&self.token);
         let response = request
-            .header("act-for", owner)
+            .header("act-for", owner.to_string())
             .header("idempotency-key", format!("video {id}"))
             .json(&json!({ "status": format!("{title} {origin}/?watch={id}") }))
             .send()
             .await?;
+
         // Further attempts would not help, and the video is of use without the post.
         if [StatusCode::NOT_FOUND, StatusCode::UNPROCESSABLE_ENTITY].contains(&response.status()) {
-            tracing::warn!(owner, %id, "no post: feed does not know the person or refuses the text");
+            tracing::warn!(%owner, %id, "no post: feed does not know the user or refuses the text");
             return Ok(());
         }
         response.error_for_status().map(drop)

@@ -1,13 +1,15 @@
-//! Everything that knows ffmpeg: it examines an original, and writes all files of a video into a folder.
+//! Everything that knows ffmpeg: it examines an original, and writes all files of a video into a directory.
 
-mod failure;
+mod filters;
 mod manifests;
 mod probe;
 mod process;
+mod renditions;
+mod scan;
+mod source;
 mod transcode;
-mod versions;
 
-pub(crate) use failure::Failure;
-pub(crate) use probe::{Source, probe};
+pub(crate) use probe::probe;
 pub(crate) use process::{Limits, ORIGINAL, is_installed};
+pub(crate) use source::Source;
 pub(crate) use transcode::transcode;

@@ -1,42 +1,55 @@
 //! A video service built with voussoir.
 //!
-//! A video takes this way through the code:
+//! A video takes seven steps, and each of them is one file:
 //!
-//! 1. `uploads` stores the original in parts. The last part adds a job, as soon as `tables::turns` allows it.
-//! 2. `saga` runs the job in steps, and `ffmpeg` does the work of two of them.
-//! 3. `saga::cleanup` deletes the original, or undoes the steps after a failure.
-//! 4. `catalog` sees the new video on each node, and adds its title to the search.
-//! 5. `playback` sends its files from the cache of `edge`, at the speed that `pace` allows.
+//! 1. `upload`: the original is stored in parts, so that any node can resume after the last one.
+//! 2. `scheduling`: a probe estimates the cost of the video. The cost chooses its queue, and its owner is charged with it.
+//! 3. `saga`: a worker transcodes, stores, publishes, and announces the video. `ffmpeg` does the work on the file.
+//! 4. `cleanup`: a job deletes the original, or undoes the steps after a failure (compensation).
+//! 5. `search`: each node follows the published videos, and indexes their titles.
+//! 6. `edge`: viewers share one read of each segment, and cached segments outlast an outage of the database.
+//! 7. `throttle`: each viewer gets a limited bandwidth.
+//!
+//! Three more ideas surround these steps:
+//!
+//! 8. `quota`: the space of a user is the sum of the videos that the user can see and delete.
+//! 9. `likes`: many likes share one update of their video (write-behind).
+//! 10. `feed`: each new video becomes a post in another system.
+//!
+//! `api` has the HTTP routes, and `db` has all SQL.
 
 #![forbid(unsafe_code)]
 
-mod app;
-mod catalog;
+// The design.
+mod cleanup;
 mod edge;
 mod feed;
 mod ffmpeg;
-mod id;
 mod likes;
-mod media;
-mod options;
-mod pace;
-mod playback;
-mod problems;
-mod reactions;
+mod quota;
 mod saga;
+mod scheduling;
+mod search;
+mod throttle;
+mod upload;
+
+// The data.
+mod ids;
+mod media;
 mod sample;
-mod tables;
-mod uploads;
-mod videos;
+
+// The parts that every system has.
+mod api;
+mod app;
+mod db;
+mod error;
+mod options;
 
 use std::sync::Arc;
 
-use axum::Json;
-use common::routes::{Routes, get};
-use common::{Error, Page, Running, Server, accounts};
-use serde_json::{Value, json};
+use common::{Error, Running, Server};
 
-use app::{App, Shared};
+use app::App;
 pub use options::Options;
 
 /// Starts the service.
@@ -48,49 +61,22 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(options).await?);
     let welcome = app.accounts.set_up(&app.options.accounts).await?;
     if !app.options.accounts.no_demo {
-        sample::add(&app.store, &app.objects).await?;
+        sample::add(&app.db, &app.objects).await?;
     }
 
-    let router = Routes::new()
-        .route("/", get(page()))
-        .route("/status", get(status))
-        .merge(uploads::routes())
-        .merge(videos::routes())
-        .merge(reactions::routes())
-        .merge(playback::routes());
-    let router = router.with_state(Arc::clone(&app));
-    let server = Server::new(&app.options.service.server)
+    // `/readyz` ignores the database and the objects, because a node without them still serves its cached segments.
+    let running = Server::new(&app.options.service.server)
         .metrics(&app.metrics)
         .accounts(&app.accounts)
-        .needs("database", common::db::all_up);
-    let running =
-        server.start(app.options.service.listen(8000), router, app.shutdown.clone()).await?;
+        .rejection_response(api::rejection)
+        .start(app.options.service.listen(8000), api::routes(&app), app.shutdown.clone())
+        .await?;
 
-    app.shutdown.spawn(saga::start(Arc::clone(&app)));
-    app.shutdown.spawn(app.catalog.clone().follow(app.edge.clone()));
+    cleanup::start(&app);
+    app.shutdown.spawn(scheduling::start(Arc::clone(&app)));
+    app.shutdown.spawn(app.search.clone().follow(app.edge.clone()));
     app.shutdown.spawn(app.like_counts.run());
     welcome.print(running.address());
+
     Ok(running.at_stop(async move { tracing::info!("{}", app.metrics) }))
-}
-
-async fn status(app: Shared) -> Json<Value> {
-    Json(json!({
-        "needs_ffmpeg": app.options.workers > 0 && !ffmpeg::is_installed(),
-        "bandwidths": pace::CHOICES,
-        "object_reads": app.edge.reads(),
-    }))
-}
-
-fn page() -> Page {
-    let script = concat!(
-        include_str!("page/common.js"),
-        include_str!("page/player.js"),
-        include_str!("page/graph.js"),
-        include_str!("page/watch.js"),
-        include_str!("page/upload.js"),
-        include_str!("page/page.js")
-    );
-    let page =
-        Page::new("Video", include_str!("page/style.css"), include_str!("page/page.html"), script);
-    page.with_head(accounts::SIGN_IN)
 }

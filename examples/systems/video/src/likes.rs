@@ -1,39 +1,36 @@
-//! Updates the number of a video's likes later, so that people who like the same video do not wait for its row.
+//! Design 9: many likes share one update of their video (write-behind), so they do not wait for each other at its row.
 //!
-//! The like itself is stored at once. The queue only holds the ids of videos, so a crash loses nothing.
+//! The like itself is stored immediately. The queue only holds the ids of videos, so a crash loses nothing.
 
 use std::time::Duration;
 
-use common::{Error, Store};
-use tokio::time::timeout;
+use common::Error;
+use common::db::{Db, DbError};
 use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 
-use crate::id::Id;
-use crate::tables::likes;
+use crate::db;
+use crate::ids::VideoId;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-
-pub(crate) type LikeCounts = WriteBehind<Id, ()>;
+/// The videos whose sum of likes is outdated.
+pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
 /// Creates the queue, with the videos that were in it when a node stopped.
-pub(crate) async fn counts(store: Store) -> Result<LikeCounts, Error> {
-    let uncounted = likes::uncounted(&store).await?;
-    let counts = WriteBehind::builder().interval(Duration::from_secs(1)).build(Table(store))?;
-    for id in uncounted {
-        counts.put(id, ())?;
+pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
+    let counts = WriteBehind::builder().interval(Duration::from_secs(1)).build(Sums(db.clone()))?;
+    for video in db::likes::uncounted(db).await? {
+        counts.put(video, ())?;
     }
     Ok(counts)
 }
 
-struct Table(Store);
+struct Sums(Db);
 
-impl write_behind::Store<Id, ()> for Table {
-    type Error = Error;
+impl write_behind::Store<VideoId, ()> for Sums {
+    type Error = DbError;
 
-    async fn write_batch(&self, writes: &[Write<Id, ()>]) -> Result<(), BatchError<Error>> {
+    async fn write_batch(&self, writes: &[Write<VideoId, ()>]) -> Result<(), BatchError<DbError>> {
         for write in writes {
-            let count = timeout(TIMEOUT, likes::count(&self.0, write.key.to_string()));
-            count.await.map_err(Error::from)?.map_err(Error::from)?;
+            db::likes::count(&self.0, &write.key).await?;
         }
         Ok(())
     }

@@ -7,15 +7,17 @@ use serde::{Deserialize, Serialize};
 pub(crate) const HLS: &str = "master.m3u8";
 pub(crate) const DASH: &str = "stream.mpd";
 
-/// The smallest version with the first audio track, for browsers that cannot play HLS.
+/// The smallest rendition with the first audio track, for browsers that cannot play HLS.
 pub(crate) const PLAIN: &str = "plain.mp4";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Media {
+    /// The duration of the longest stream of the original.
     pub(crate) seconds: f64,
-    /// The smallest version comes first.
-    pub(crate) versions: Vec<Version>,
-    /// The language of each track, such as `eng`, or `und` if it is unknown.
+    /// The smallest rendition comes first.
+    #[serde(alias = "versions")]
+    pub(crate) renditions: Vec<Rendition>,
+    /// The language of each track, such as `eng`, or `und` if it is unknown. The default track comes first.
     pub(crate) audio: Vec<String>,
     pub(crate) subtitles: Vec<String>,
     pub(crate) thumbnails: usize,
@@ -23,7 +25,7 @@ pub(crate) struct Media {
 
 /// The picture in one size.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Version {
+pub(crate) struct Rendition {
     pub(crate) width: u32,
     pub(crate) height: u32,
     /// The rate that the encoder may use, in kbit/s.
@@ -33,13 +35,13 @@ pub(crate) struct Version {
 impl Media {
     /// Returns the files that players need for the first seconds.
     pub(crate) fn first_files(&self) -> impl Iterator<Item = String> {
-        let streams = 0..self.versions.len() + self.audio.len().min(1);
+        let streams = 0..self.renditions.len() + self.audio.len().min(1);
         let starts = streams.flat_map(|at| [playlist(at), segment(at, 0), segment(at, 1)]);
         [HLS, DASH].map(String::from).into_iter().chain(starts)
     }
 }
 
-/// Returns the name of a stream's playlist, which ffmpeg chooses. The audio tracks follow the versions.
+/// Returns the name of a stream's playlist, which ffmpeg chooses. The audio tracks follow the renditions.
 pub(crate) fn playlist(stream: usize) -> String {
     format!("media_{stream}.m3u8")
 }
@@ -59,7 +61,13 @@ pub(crate) fn thumbnail(number: impl Display) -> String {
 
 /// Returns `None` for a name that no file of a video can have.
 pub(crate) fn content_type(file: &str) -> Option<&'static str> {
-    Some(match file.split_once('.')?.1 {
+    let (name, extension) = file.split_once('.')?;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    if name.len() > 32 || !name.bytes().all(is_plain) {
+        return None;
+    }
+
+    Some(match extension {
         "m3u8" => "application/vnd.apple.mpegurl",
         "mpd" => "application/dash+xml",
         "m4s" | "mp4" => "video/mp4",

@@ -21,10 +21,10 @@ pub struct Options {
     /// The place for originals and segments.
     #[command(flatten)]
     pub objects: common::objects::Options,
-    /// Changes per person and node, such as new uploads, likes, and comments
+    /// Changes per user and node, such as new uploads, likes, and comments
     #[arg(long, value_name = "LIMIT", default_value = "60/min burst 120")]
     pub limit: Limit,
-    /// Space for the videos of each person
+    /// Space for the videos of each user
     #[arg(long, value_name = "SIZE", default_value = "20GB", value_parser = size)]
     pub quota: u64,
     /// Speed at which a node sends to one viewer, in kbit/s. 0 means no limit
@@ -33,9 +33,12 @@ pub struct Options {
     /// Memory for segments
     #[arg(long, value_name = "SIZE", default_value = "256MB", value_parser = size)]
     pub cache: u64,
-    /// Number of videos that this node transcodes at once. With 0, it needs no ffmpeg
+    /// Number of long videos that this node transcodes concurrently. With 0, it transcodes nothing and needs no ffmpeg
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub workers: u8,
+    /// Number of short videos that this node transcodes concurrently, in addition to the long ones
+    #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = value_parser!(u8).range(1..))]
+    pub express_workers: u8,
     /// Time that ffmpeg may take for one video
     #[arg(long, value_name = "DURATION", default_value = "4h", value_parser = voussoir::duration::parse)]
     pub time_limit: Duration,

@@ -1,80 +1,267 @@
-//! Turns an original into a published video, in steps that `cleanup` can undo.
+//! Design 3: a worker turns an original into a published video, in steps that `cleanup` can undo (a saga).
 //!
-//! The first steps work in a folder of one node. So after a crash, the next worker begins again under a new attempt,
-//! unless the video is published already.
+//! The first steps work in a directory of one node. So after a crash, the next worker begins again under a new attempt,
+//! unless the video is published already. The original is kept until the last step has succeeded.
 
-mod cleanup;
-mod folder;
-mod run;
+mod scratch;
 
-use std::sync::Arc;
+use std::path::Path;
 use std::time::Duration;
 
-use common::jobs::{Attempt, JobError, QueueOptions};
+use common::db::DbError;
+use common::objects::ObjectError;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::fs::File;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
-use self::run::Run;
+use self::scratch::Scratch;
+pub(crate) use self::scratch::delete_abandoned as delete_abandoned_scratch;
 use crate::app::App;
-use crate::ffmpeg::{self, Failure};
-use crate::id::Id;
-use crate::tables::queues::{Failed, Saga};
-use crate::tables::{steps, videos};
+use crate::db::attempts::{Progress, Step, StepState};
+use crate::db::videos::Video;
+use crate::error::Failure;
+use crate::ffmpeg::{self, Limits, ORIGINAL, Source};
+use crate::ids::{AttemptId, VideoId};
+use crate::media::Media;
+use crate::{cleanup, db};
 
-/// The time for all steps but ffmpeg.
-const TRANSFER_TIME: Duration = Duration::from_secs(3600);
+/// The time between two reports of a step's progress, and between two writes that fail.
+const TICK: Duration = Duration::from_secs(1);
 
-/// Starts the workers of this node.
-pub(crate) async fn start(app: Arc<App>) {
-    // A cleanup must not die, or its video would never reach an end.
-    let options =
-        QueueOptions { timeout: TRANSFER_TIME, attempts: u32::MAX, ..QueueOptions::default() };
-    let shared = Arc::clone(&app);
-    app.jobs.spawn(options, move |cleanup, job| {
-        let app = Arc::clone(&shared);
-        async move { Ok(cleanup::run(&app, cleanup, job).await?) }
-    });
+type Result<T, E = Failure> = std::result::Result<T, E>;
 
-    start_transcoding(&app).await;
+/// One attempt to publish a video.
+pub(crate) struct Saga<'a> {
+    app: &'a App,
+    /// The video at the start of the attempt.
+    video: Video,
+    attempt: AttemptId,
+    /// The progress of the running step.
+    percent: watch::Sender<u16>,
 }
 
-/// Takes no job without ffmpeg, so uploads wait for its installation or for another node.
-async fn start_transcoding(app: &Arc<App>) {
-    if app.options.workers == 0 {
-        return;
-    }
-    folder::delete_abandoned(&app.options.service.data).await;
-    if !ffmpeg::is_installed() {
-        tracing::warn!("uploads wait until ffmpeg and ffprobe are installed");
-    }
-    while !ffmpeg::is_installed() {
-        tokio::time::sleep(Duration::from_secs(3)).await;
-    }
-    let options = QueueOptions {
-        workers: app.options.workers.into(),
-        timeout: app.options.time_limit.saturating_add(TRANSFER_TIME),
-        attempts: app.options.attempts,
-        // A transcoding would not end in time, and repeating it has no visible effect.
-        stop_timeout: Duration::ZERO,
-        ..QueueOptions::default()
-    };
-    let shared = Arc::clone(app);
-    app.jobs.spawn(options, move |Saga(id), job| {
-        let app = Arc::clone(&shared);
-        async move { attempt(&app, id, job).await }
-    });
-}
+impl<'a> Saga<'a> {
+    /// Continues the attempt that has published a video, or else begins a new one. Returns `None` if nothing is left to do.
+    pub(crate) async fn resume(app: &'a App, id: &VideoId) -> Result<Option<Self>, DbError> {
+        let Some(video) = db::videos::find(&app.db, id).await? else { return Ok(None) };
+        let attempt = match video.published_attempt() {
+            Some(attempt) => Some(attempt.clone()),
+            None => db::attempts::begin(&app.db, id).await?,
+        };
 
-async fn attempt(app: &App, id: Id, job: Attempt) -> Result<(), JobError> {
-    let result = match videos::find(&app.store, &id).await? {
-        Some(video) => Run::all_steps(app, video).await,
-        // An earlier attempt may have stored files after the deletion.
-        None => Ok(()),
-    };
-    match result {
-        Ok(()) => steps::complete(&app.store, id, job).await?,
-        Err(Failure::File(error)) => {
-            steps::give_up(&app.store, Failed { payload: id, error }, job).await?;
+        Ok(attempt.map(|attempt| Self { app, video, attempt, percent: watch::Sender::new(0) }))
+    }
+
+    pub(crate) fn video(&self) -> &Video {
+        &self.video
+    }
+
+    /// Runs the steps that find out what the original contains.
+    pub(crate) async fn probe(&self) -> Result<Source> {
+        let scratch = self.step(Step::Fetch, self.fetch()).await?;
+        self.step(Step::Probe, ffmpeg::probe(scratch.path(), self.app.options.memory_limit)).await
+    }
+
+    /// Runs the remaining steps. They may run hours after the probe and on another node, so they fetch the original again.
+    pub(crate) async fn publish(&self, source: &Source) -> Result<()> {
+        if !self.video.is_ready() {
+            let scratch = self.step(Step::Fetch, self.fetch()).await?;
+            self.record(Step::Probe, StepState::Done, 100).await?;
+
+            let (media, size) =
+                self.step(Step::Transcode, self.transcode(&scratch, source)).await?;
+            self.step(Step::Store, self.store(&scratch)).await?;
+            self.step(Step::Publish, self.make_visible(&media, size)).await?;
         }
-        Err(Failure::Service(error)) => return Err(error.into()),
+        self.step(Step::Announce, self.announce()).await
     }
-    Ok(())
+
+    /// Runs a step, and stores its progress each second. Cancels it if the video is deleted.
+    async fn step<T>(&self, step: Step, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let report = async {
+            loop {
+                sleep(TICK).await;
+                let percent = *self.percent.borrow();
+                if let Err(failure) = self.record(step, StepState::Running, percent).await {
+                    return failure;
+                }
+            }
+        };
+        let run = async {
+            self.percent.send_replace(0);
+            self.record(step, StepState::Running, 0).await?;
+            let output = tokio::select! { result = work => result?, failure = report => return Err(failure) };
+            self.record(step, StepState::Done, 100).await?;
+            Ok(output)
+        };
+
+        // In a box, because the futures of all steps together would be too large for the stack.
+        Box::pin(run).await.map_err(|failure| match failure {
+            // The owner sees the error of the last attempt, but must not see our paths and addresses.
+            Failure::Service(error) => {
+                tracing::warn!(%error, video = %self.video.id, ?step, "a step failed");
+                format!("The server could not {}.", task(step)).into()
+            }
+            Failure::File(_) => failure,
+        })
+    }
+
+    async fn record(&self, step: Step, state: StepState, percent: u16) -> Result<()> {
+        let progress = Progress { step, state, percent };
+        let record = || db::attempts::record(&self.app.db, &self.video.id, &self.attempt, progress);
+        if outlast_outage(record).await? { Ok(()) } else { Err(replaced()) }
+    }
+
+    fn advance(&self, done: usize, all: usize) {
+        self.percent.send_replace((100 * done / all) as u16);
+    }
+
+    /// Joins the parts of the original in a new directory.
+    async fn fetch(&self) -> Result<Scratch> {
+        let App { db, objects, options, .. } = self.app;
+
+        // The files of earlier attempts must not fill the disk. A copy of the database may delete nothing.
+        if objects.is_owned() {
+            cleanup::delete_abandoned_attempts(self.app, &self.video.id).await?;
+        }
+
+        let scratch = Scratch::create(&options.service.data).await?;
+        scratch.check_space(self.video.size)?;
+
+        let mut original = File::create(scratch.path().join(ORIGINAL)).await?;
+        let parts = db::uploads::parts(db, &self.video.id).await?;
+        for (done, name) in parts.iter().enumerate() {
+            self.advance(done, parts.len());
+            match objects.get(name).await {
+                // A backup of the database can be older than the objects.
+                Err(ObjectError::NotFound(_)) => {
+                    return Err(Failure::file("The original is lost. Upload it again."));
+                }
+                part => original.write_all(&part?).await?,
+            }
+        }
+
+        original.flush().await?;
+        Ok(scratch)
+    }
+
+    /// Also returns the size of the output. A tiny file can become huge, so ffmpeg ends at the owner's quota.
+    async fn transcode(&self, scratch: &Scratch, source: &Source) -> Result<(Media, u64)> {
+        let App { db, quota, options, .. } = self.app;
+        let mut tx = db.begin().await?;
+        let available = quota.available(&mut tx, &self.video.owner, &self.video.id).await?;
+        drop(tx);
+
+        let output_size = async || {
+            let size = scratch.output_size().await?;
+            if size > available { Err(over_quota(available)) } else { Ok(size) }
+        };
+        let watch = async {
+            loop {
+                sleep(TICK).await;
+                output_size().await?;
+                scratch.check_space(0)?;
+            }
+        };
+
+        let limits = Limits { time: options.time_limit, memory: options.memory_limit };
+        let transcode = ffmpeg::transcode(scratch.path(), source, limits, &self.percent);
+        let media = tokio::select! { result = transcode => result, result = watch => result }?;
+        Ok((media, output_size().await?))
+    }
+
+    /// Stores the files that ffmpeg has written.
+    async fn store(&self, scratch: &Scratch) -> Result<()> {
+        let names = scratch.outputs().await?;
+        let all = names.len();
+        let stores = stream::iter(names).map(|name| self.store_file(scratch.path(), name));
+        let mut stores = stores.buffer_unordered(4);
+
+        let mut done = 0;
+        while stores.try_next().await?.is_some() {
+            done += 1;
+            self.advance(done, all);
+        }
+        Ok(())
+    }
+
+    async fn store_file(&self, directory: &Path, name: String) -> Result<u64> {
+        let file = File::open(directory.join(&name)).await?;
+        let content = stream::try_unfold(file, async |mut file| {
+            let mut piece = Vec::with_capacity(256 << 10);
+            let is_end = file.read_buf(&mut piece).await? == 0;
+            Ok((!is_end).then(|| (piece.into(), file)))
+        });
+
+        let object = format!("{}/{name}", self.video.id.files(&self.attempt));
+        self.app.objects.put_stream(&object, content).await
+    }
+
+    /// Checks the quota again, because the owner's other videos may have grown during the transcoding.
+    async fn make_visible(&self, media: &Media, size: u64) -> Result<()> {
+        let Video { id, owner, .. } = &self.video;
+        let publish = || async {
+            let mut tx = self.app.db.begin().await?;
+            let available = self.app.quota.available(&mut tx, owner, id).await?;
+            if size <= available {
+                db::attempts::publish(&mut tx, id, &self.attempt, media, size).await?;
+                tx.commit().await?;
+            }
+            Ok(available)
+        };
+
+        let available = outlast_outage(publish).await?;
+        if size > available { Err(over_quota(available)) } else { Ok(()) }
+    }
+
+    /// Tells the cache of this node and the feed.
+    async fn announce(&self) -> Result<()> {
+        let App { db, edge, feed, .. } = self.app;
+        let video = db::videos::find(db, &self.video.id).await?.ok_or_else(replaced)?;
+        edge.preload(&video).await;
+
+        if let Some(feed) = feed {
+            let upload = db::uploads::find(db, &video.id, &video.owner).await?;
+            feed.post(&video, &upload.ok_or_else(replaced)?.origin).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Repeats a write while the database is down, because a short outage must not end hours of work. The timeout of the
+/// job bounds the wait.
+async fn outlast_outage<T, F>(write: impl Fn() -> F) -> Result<T, DbError>
+where
+    F: Future<Output = Result<T, DbError>>,
+{
+    loop {
+        match write().await {
+            Err(error) if error.is_transient() => sleep(TICK).await,
+            result => return result,
+        }
+    }
+}
+
+/// Returns the end of the sentence "The server could not …".
+fn task(step: Step) -> &'static str {
+    match step {
+        Step::Fetch => "fetch the original",
+        Step::Probe => "examine the original",
+        Step::Transcode => "transcode the video",
+        Step::Store => "store the segments",
+        Step::Publish => "publish the video",
+        Step::Announce => "tell the feed",
+    }
+}
+
+fn over_quota(available: u64) -> Failure {
+    Failure::file(format!(
+        "The transcoded video needs more than the {available} bytes that are free in your quota."
+    ))
+}
+
+fn replaced() -> Failure {
+    "the video is deleted, or another worker has taken it over".into()
 }

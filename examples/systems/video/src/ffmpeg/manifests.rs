@@ -1,86 +1,92 @@
-//! Completes the manifests of ffmpeg, which lack the subtitles, and in HLS also the languages.
+//! Completes the manifests of ffmpeg, which lack the subtitles and the exact duration, and in HLS also the languages.
 
 use std::io;
 use std::path::Path;
 
 use tokio::fs;
 
-use crate::media::{self, DASH, HLS, Media, Version};
+use crate::media::{self, DASH, HLS, Media, Rendition};
 
-/// The facts about a version that only its segments reveal.
+/// The facts about a rendition that only its segments reveal.
 struct Encoded<'a> {
-    version: Version,
+    rendition: Rendition,
     codec: &'a str,
     /// The highest rate with sound, in bit/s.
     peak: u64,
 }
 
-/// Returns the length of each segment of a playlist.
-pub(super) fn lengths(playlist: &str) -> impl Iterator<Item = f64> {
+/// Returns the duration of each segment of a playlist.
+pub(super) fn durations(playlist: &str) -> impl Iterator<Item = f64> {
     let segments = playlist.lines().filter_map(|line| line.strip_prefix("#EXTINF:"));
     segments.filter_map(|seconds| seconds.trim_end_matches(',').parse().ok())
 }
 
-pub(super) async fn write(folder: &Path, media: &Media) -> io::Result<()> {
-    let dash = fs::read_to_string(folder.join(DASH)).await?;
+pub(super) async fn write(directory: &Path, media: &Media) -> io::Result<()> {
+    let dash = fs::read_to_string(directory.join(DASH)).await?;
     let codecs = dash.split(" codecs=\"").skip(1).filter_map(|rest| rest.split('"').next());
-    let (mut sound, mut versions) = (0, Vec::new());
+
+    let mut sound = 0;
     for track in 0..media.audio.len() {
-        sound = sound.max(peak(folder, media.versions.len() + track).await?);
+        sound = sound.max(peak(directory, media.renditions.len() + track).await?);
     }
-    for (&version, codec) in media.versions.iter().zip(codecs) {
-        let peak = sound + peak(folder, versions.len()).await?;
-        versions.push(Encoded { version, codec, peak });
+
+    let mut renditions = Vec::new();
+    for (&rendition, codec) in media.renditions.iter().zip(codecs) {
+        let peak = sound + peak(directory, renditions.len()).await?;
+        renditions.push(Encoded { rendition, codec, peak });
     }
 
     let audio: Vec<_> = media.audio.iter().enumerate().collect();
     let mut files = vec![
-        (HLS.to_owned(), master(&versions, &audio, &media.subtitles)),
-        (DASH.to_owned(), with_subtitles(&dash, media)),
+        (HLS.to_owned(), master(&renditions, &audio, &media.subtitles)),
+        (DASH.to_owned(), with_subtitles(&with_duration(&dash, media.seconds), media)),
     ];
     // The player of Chromium cannot change the language, so the page loads a playlist with only one.
     for track in 0..audio.len().max(1) {
         let only = audio.get(track..=track).unwrap_or_default();
-        files.push((format!("master-{track}.m3u8"), master(&versions, only, &[])));
+        files.push((format!("master-{track}.m3u8"), master(&renditions, only, &[])));
     }
     for track in 0..media.subtitles.len() {
         files
             .push((subtitle_playlist(track), one_segment(&media::subtitles(track), media.seconds)));
     }
+
     for (name, content) in files {
-        fs::write(folder.join(name), content).await?;
+        fs::write(directory.join(name), content).await?;
     }
     Ok(())
 }
 
 /// Returns the highest rate of a stream's segments. A calm video stays far below the rate that it may use.
 #[allow(clippy::cast_sign_loss)]
-async fn peak(folder: &Path, stream: usize) -> io::Result<u64> {
-    let playlist = fs::read_to_string(folder.join(media::playlist(stream))).await?;
+async fn peak(directory: &Path, stream: usize) -> io::Result<u64> {
+    let playlist = fs::read_to_string(directory.join(media::playlist(stream))).await?;
+
     let mut peak = 0;
-    for (number, seconds) in (1..).zip(lengths(&playlist)) {
-        let bytes = fs::metadata(folder.join(media::segment(stream, number))).await?.len();
+    for (number, seconds) in (1..).zip(durations(&playlist)) {
+        let bytes = fs::metadata(directory.join(media::segment(stream, number))).await?.len();
         // The last segment can consist of one key frame.
         peak = peak.max((8.0 * bytes as f64 / seconds.max(1.0)) as u64);
     }
     Ok(peak)
 }
 
-/// Returns the main playlist of HLS. Players begin with its first version, which is the smallest.
-fn master(versions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[String]) -> String {
+/// Returns the main playlist of HLS. Players begin with its first rendition, which is the smallest.
+fn master(renditions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[String]) -> String {
     let mut lines = vec!["#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-INDEPENDENT-SEGMENTS".to_owned()];
     for &(track, language) in audio {
-        let playlist = media::playlist(versions.len() + track);
-        lines.push(rendition("AUDIO", track, language, track == audio[0].0, &playlist));
+        let playlist = media::playlist(renditions.len() + track);
+        lines.push(media_tag("AUDIO", track, language, track == audio[0].0, &playlist));
     }
     for (track, language) in texts.iter().enumerate() {
-        lines.push(rendition("SUBTITLES", track, language, false, &subtitle_playlist(track)));
+        lines.push(media_tag("SUBTITLES", track, language, false, &subtitle_playlist(track)));
     }
-    let (audio_codec, audio_group) =
-        if audio.is_empty() { ("", "") } else { (",mp4a.40.2", r#",AUDIO="AUDIO""#) };
+
+    let audio_codec = if audio.is_empty() { "" } else { ",mp4a.40.2" };
+    let audio_group = if audio.is_empty() { "" } else { r#",AUDIO="AUDIO""# };
     let text_group = if texts.is_empty() { "" } else { r#",SUBTITLES="SUBTITLES""# };
-    for (at, Encoded { version, codec, peak }) in versions.iter().enumerate() {
-        let Version { width, height, .. } = version;
+    for (at, Encoded { rendition, codec, peak }) in renditions.iter().enumerate() {
+        let Rendition { width, height, .. } = rendition;
         lines.push(format!(
             "#EXT-X-STREAM-INF:BANDWIDTH={peak},RESOLUTION={width}x{height},\
              CODECS=\"{codec}{audio_codec}\"{audio_group}{text_group}"
@@ -90,8 +96,9 @@ fn master(versions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[String]
     lines.join("\n") + "\n"
 }
 
-fn rendition(kind: &str, track: usize, language: &str, is_default: bool, playlist: &str) -> String {
-    let (number, default) = (track + 1, if is_default { "YES" } else { "NO" });
+fn media_tag(kind: &str, track: usize, language: &str, is_default: bool, playlist: &str) -> String {
+    let number = track + 1;
+    let default = if is_default { "YES" } else { "NO" };
     format!(
         "#EXT-X-MEDIA:TYPE={kind},GROUP-ID=\"{kind}\",NAME=\"{number}: {language}\",\
          LANGUAGE=\"{language}\",DEFAULT={default},URI=\"{playlist}\""
@@ -110,9 +117,20 @@ fn one_segment(file: &str, seconds: f64) -> String {
     )
 }
 
+/// ffmpeg rounds the duration down to a tenth of a second, which cuts off the end, and makes a single frame empty.
+fn with_duration(dash: &str, seconds: f64) -> String {
+    const NAME: &str = "mediaPresentationDuration=\"";
+    let replaced = dash.split_once(NAME).and_then(|(before, rest)| {
+        let (_, after) = rest.split_once('"')?;
+        Some(format!("{before}{NAME}PT{seconds:.3}S\"{after}"))
+    });
+    replaced.unwrap_or_else(|| dash.to_owned())
+}
+
 fn with_subtitles(dash: &str, media: &Media) -> String {
     let sets = media.subtitles.iter().enumerate().map(|(track, language)| {
-        let (id, file) = (1 + media.audio.len() + track, media::subtitles(track));
+        let id = 1 + media.audio.len() + track;
+        let file = media::subtitles(track);
         format!(
             r#"	<AdaptationSet id="{id}" contentType="text" mimeType="text/vtt" lang="{language}">
 			<Representation id="text{track}" bandwidth="256"><BaseURL>{file}</BaseURL></Representation>

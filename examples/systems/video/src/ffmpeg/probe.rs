@@ -1,59 +1,101 @@
-//! Finds out what an original contains, and refuses files that cannot become a video.
+//! Finds out what an original contains, and rejects files that cannot become a video.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use serde_json::Value;
+use tokio::fs::File;
+use tokio::io::AsyncReadExt;
 
-use super::failure::Failure;
 use super::process::{self, Limits, MAX_PIXELS, ORIGINAL};
+use super::scan::scan;
+use super::source::{Picture, Source, Track, Transfer};
+use crate::error::Failure;
 
-pub(super) const MAX_SECONDS: f64 = 4.0 * 3600.0;
+const MAX_SECONDS: f64 = 4.0 * 3600.0;
 const MAX_TRACKS: usize = 32;
+
+/// All streams end with a whole frame. With the lowest rate, that still changes the duration by less than 0.2 s.
+const MIN_FRAME_RATE: f64 = 5.0;
 const MAX_FRAME_RATE: f64 = 60.0;
-const TIME_LIMIT: Duration = Duration::from_secs(60);
+
+/// How often the output may repeat a frame on average, unless it has the lowest rate already.
+const MAX_REPEATS: f64 = 100.0;
+
+/// The time for reading the whole file.
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// The size of the longest description that is read. The tags of a file can have any size.
 const MAX_OUTPUT: usize = 1 << 20;
 
-const ENTRIES: &str = "format=duration:stream=index,codec_type,codec_name,width,height,\
-    sample_aspect_ratio,r_frame_rate,avg_frame_rate,duration:stream_tags=language:\
-    stream_disposition=attached_pic:stream_side_data=rotation";
+const ENTRIES: &str = "format=format_name,duration:stream=index,codec_type,codec_name,width,height,\
+    sample_aspect_ratio,r_frame_rate,avg_frame_rate,time_base,nb_frames,field_order,color_transfer:\
+    stream_tags=language:stream_disposition=attached_pic,default:stream_side_data=rotation";
 
-/// Other subtitles are pictures.
+/// Other subtitles are images.
 const TEXT_CODECS: [&str; 6] = ["subrip", "ass", "ssa", "mov_text", "webvtt", "text"];
 
-#[derive(Debug)]
-pub(crate) struct Source {
-    /// The index of the stream with the picture.
-    pub(super) picture: u64,
-    /// The size as viewers see it: upright, and with square pixels.
-    pub(super) width: f64,
-    pub(super) height: f64,
-    pub(super) frame_rate: f64,
-    /// Recordings of browsers do not state their length.
-    pub(super) seconds: Option<f64>,
-    pub(super) audio: Vec<Track>,
-    pub(super) subtitles: Vec<Track>,
-}
-
-#[derive(Debug)]
-pub(super) struct Track {
-    pub(super) stream: u64,
-    pub(super) language: String,
-}
-
-pub(crate) async fn probe(folder: &Path, memory: u64) -> Result<Source, Failure> {
+pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failure> {
     let limits = Limits { time: TIME_LIMIT, memory };
-    let (arguments, mut output) = (["-of", "json", "-show_entries", ENTRIES], String::new());
-    let outcome = process::run("ffprobe", folder, ORIGINAL, &arguments, limits, |line| {
+    let description = describe(directory, limits).await?;
+
+    let mut audio = streams(&description, "audio");
+    // Not all players follow the mark of the default track, but all of them fall back to the first one.
+    audio.sort_by_key(|stream| stream["disposition"]["default"] != 1);
+    let mut subtitles = streams(&description, "subtitle");
+    subtitles.retain(|stream| TEXT_CODECS.iter().any(|codec| stream["codec_name"] == *codec));
+    let audio = tracks(&audio, "audio")?;
+    let subtitles = tracks(&subtitles, "subtitle")?;
+
+    // The cover of a song is its picture only if there is no other one.
+    let videos = streams(&description, "video");
+    let video = videos.iter().min_by_key(|stream| stream["disposition"]["attached_pic"] == 1);
+    let video = video.ok_or_else(|| Failure::file("The file contains no picture."))?;
+    let mut picture = picture(video)?;
+
+    let mut indexes = vec![picture.stream];
+    indexes.extend(audio.iter().chain(&subtitles).map(|track| track.stream));
+    let scan = scan(directory, &indexes, limits).await?;
+    picture.frames = scan.streams[0].packets;
+
+    // A stray subtitle is no reason to reject a video.
+    let (essential, texts) = scan.streams.split_at(1 + audio.len());
+    let texts = texts.iter().filter(|stream| stream.end <= MAX_SECONDS);
+    let seconds = essential.iter().chain(texts).map(|stream| stream.end).fold(0.0, f64::max);
+
+    let stated = stated_seconds(&description["format"], video);
+    let is_short = stated.is_some_and(|stated| seconds < 0.98 * stated - 0.2);
+    if (is_short && scan.is_damaged) || is_truncated_wmv(directory).await? {
+        return Err(incomplete());
+    }
+    if picture.frames == 0 {
+        return Err(Failure::file("The picture of the file has no frames."));
+    }
+    if seconds > MAX_SECONDS {
+        let hours = MAX_SECONDS / 3600.0;
+        return Err(Failure::file(format!("The video is too long: the limit is {hours} hours.")));
+    }
+
+    let frame_rate = frame_rate(video, picture.frames as f64 / seconds);
+    // Audio codecs add a few milliseconds, which are not worth another frame.
+    let frames = (seconds * frame_rate - 0.25).ceil().max(1.0);
+    Ok(Source { picture, audio, subtitles, seconds: frames / frame_rate, frame_rate })
+}
+
+/// Returns what the headers of the file say.
+async fn describe(directory: &Path, limits: Limits) -> Result<Value, Failure> {
+    let mut output = String::new();
+    let read = |line: &str| {
         if output.len() < MAX_OUTPUT {
             output.push_str(line);
         }
-    });
-    let outcome = outcome.await?;
+    };
+    let arguments = ["-of", "json", "-show_entries", ENTRIES];
+    let outcome = process::run("ffprobe", directory, ORIGINAL, &arguments, limits, read).await?;
+
     match serde_json::from_str(&output) {
-        Ok(description) if outcome.is_success => source(&description),
+        Ok(description) if outcome.is_success => Ok(description),
         _ if outcome.errors.contains("moov atom not found") => Err(incomplete()),
         _ => Err(Failure::file(
             "The file is not a video in one of these formats: MP4, MOV, MKV, WebM, AVI, MPEG, FLV, Ogg, WMV.",
@@ -61,82 +103,110 @@ pub(crate) async fn probe(folder: &Path, memory: u64) -> Result<Source, Failure>
     }
 }
 
-pub(super) fn incomplete() -> Failure {
+fn incomplete() -> Failure {
     Failure::file("The file is incomplete or damaged: it ends too early.")
 }
 
-pub(super) fn too_long() -> Failure {
-    Failure::file(format!("The video is too long: the limit is {} hours.", MAX_SECONDS / 3600.0))
+/// Leaves out streams without a known codec, such as the spatial audio of a phone.
+fn streams<'a>(description: &'a Value, kind: &str) -> Vec<&'a Value> {
+    let streams = description["streams"].as_array().into_iter().flatten();
+    streams.filter(|it| it["codec_type"] == kind && it["codec_name"].is_string()).collect()
 }
 
-fn source(description: &Value) -> Result<Source, Failure> {
-    let streams = description["streams"].as_array().map_or(&[][..], Vec::as_slice);
-    // A stream without a known codec cannot be decoded, such as the spatial audio of a phone.
-    let of = |kind: &'static str| {
-        streams.iter().filter(move |it| it["codec_type"] == kind && it["codec_name"].is_string())
-    };
-    let picture = of("video").find(|stream| stream["disposition"]["attached_pic"] != 1);
-    let picture = picture.ok_or_else(|| Failure::file("The file contains no moving picture."))?;
-    let (width, height) = size(picture).ok_or_else(|| {
-        Failure::file(format!("The picture is unreadable, or has more than {MAX_PIXELS} pixels."))
-    })?;
-    let seconds = number(&picture["duration"]).or(number(&description["format"]["duration"]));
-    if seconds.is_some_and(|seconds| seconds > MAX_SECONDS) {
-        return Err(too_long());
+fn picture(video: &Value) -> Result<Picture, Failure> {
+    let width = video["width"].as_f64().unwrap_or(0.0);
+    let height = video["height"].as_f64().unwrap_or(0.0);
+    let pixels = width * height;
+    if !(1.0..=MAX_PIXELS as f64).contains(&pixels) {
+        return Err(Failure::file(format!(
+            "The picture is unreadable, or has more than {MAX_PIXELS} pixels."
+        )));
     }
-    let is_text = |stream: &&Value| TEXT_CODECS.iter().any(|codec| stream["codec_name"] == *codec);
-    Ok(Source {
-        picture: picture["index"].as_u64().unwrap_or(0),
-        width,
-        height,
-        frame_rate: frame_rate(picture),
-        seconds,
-        audio: tracks(of("audio"), "audio")?,
-        subtitles: tracks(of("subtitle").filter(is_text), "subtitle")?,
+
+    // Squeezes one side instead of stretching the other, which would invent pixels.
+    let aspect = number(&video["sample_aspect_ratio"]).unwrap_or(1.0);
+    let mut sides = [width * aspect.min(1.0), height / aspect.max(1.0)];
+    let mut side_data = video["side_data_list"].as_array().into_iter().flatten();
+    let rotation = side_data.find_map(|data| data["rotation"].as_i64()).unwrap_or(0);
+    if rotation.rem_euclid(180) == 90 {
+        sides.reverse();
+    }
+
+    Ok(Picture {
+        stream: video["index"].as_u64().unwrap_or(0),
+        width: sides[0],
+        height: sides[1],
+        pixels,
+        frames: 0,
+        is_interlaced: matches!(video["field_order"].as_str(), Some("tt" | "bb" | "tb" | "bt")),
+        hdr: match video["color_transfer"].as_str() {
+            Some("smpte2084") => Some(Transfer::Pq),
+            Some("arib-std-b67") => Some(Transfer::Hlg),
+            _ => None,
+        },
     })
 }
 
-fn size(picture: &Value) -> Option<(f64, f64)> {
-    let (width, height) = (picture["width"].as_f64()?, picture["height"].as_f64()?);
-    if width < 1.0 || height < 1.0 || width * height > MAX_PIXELS as f64 {
-        return None;
+fn tracks(streams: &[&Value], kind: &str) -> Result<Vec<Track>, Failure> {
+    if streams.len() > MAX_TRACKS {
+        return Err(Failure::file(format!("The file has more than {MAX_TRACKS} {kind} tracks.")));
     }
-    // Squeezes one side instead of stretching the other, which would invent pixels.
-    let aspect = number(&picture["sample_aspect_ratio"]).unwrap_or(1.0);
-    let (width, height) = (width * aspect.min(1.0), height / aspect.max(1.0));
-    let mut side_data = picture["side_data_list"].as_array().into_iter().flatten();
-    let rotation = side_data.find_map(|data| data["rotation"].as_i64()).unwrap_or(0);
-    Some(if rotation.rem_euclid(180) == 90 { (height, width) } else { (width, height) })
-}
 
-/// Chooses a constant rate. With a variable one, the nominal rate can be in the thousands.
-fn frame_rate(picture: &Value) -> f64 {
-    let nominal = number(&picture["r_frame_rate"]).filter(|&rate| rate <= MAX_FRAME_RATE);
-    let average = number(&picture["avg_frame_rate"]).unwrap_or(30.0).round();
-    nominal.unwrap_or(average.clamp(24.0, MAX_FRAME_RATE)).max(1.0)
-}
-
-fn tracks<'a>(streams: impl Iterator<Item = &'a Value>, kind: &str) -> Result<Vec<Track>, Failure> {
     // The language becomes a part of arguments, playlists, and XML.
     let is_plain = |language: &&str| {
         (2..=12).contains(&language.len())
             && language.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
-    let track = |stream: &Value| Track {
+    let track = |stream: &&Value| Track {
         stream: stream["index"].as_u64().unwrap_or(0),
         language: stream["tags"]["language"].as_str().filter(is_plain).unwrap_or("und").to_owned(),
     };
-    let tracks: Vec<_> = streams.map(track).collect();
-    if tracks.len() > MAX_TRACKS {
-        return Err(Failure::file(format!("The file has more than {MAX_TRACKS} {kind} tracks.")));
-    }
-    Ok(tracks)
+    Ok(streams.iter().map(track).collect())
 }
 
-/// Reads a positive number from a text such as `1.5`, `30000/1001`, or `16:15`.
+/// Chooses a constant rate, given the frames per second that the file really has.
+fn frame_rate(video: &Value, real: f64) -> f64 {
+    // With a variable rate, the nominal one can be in the thousands.
+    let nominal = number(&video["r_frame_rate"]).filter(|&rate| rate <= MAX_FRAME_RATE);
+    let average = number(&video["avg_frame_rate"]).unwrap_or(30.0).round();
+    let stated = nominal.unwrap_or(average.clamp(24.0, MAX_FRAME_RATE));
+
+    stated.min((MAX_REPEATS * real).floor()).max(MIN_FRAME_RATE)
+}
+
+/// Returns the duration that the file had when it was written, if its format records that.
+fn stated_seconds(format: &Value, video: &Value) -> Option<f64> {
+    match format["format_name"].as_str()? {
+        // ffprobe guesses their duration from the timestamps at the end.
+        "mpegts" | "mpeg" | "ogg" => None,
+        // ffprobe shortens the duration to fit the size of the file.
+        "avi" => Some(number(&video["nb_frames"])? * number(&video["time_base"])?),
+        _ => number(&format["duration"]),
+    }
+}
+
+/// Compares the size of a WMV file with the one in its header. ffmpeg reports nothing if they differ.
+async fn is_truncated_wmv(directory: &Path) -> io::Result<bool> {
+    // The GUIDs of the Header Object and the File Properties Object, from the ASF specification, 3.1 and 3.2.
+    const HEADER: [u8; 16] = 0x3026_b275_8e66_cf11_a6d9_00aa_0062_ce6c_u128.to_be_bytes();
+    const PROPERTIES: [u8; 16] = 0xa1dc_ab8c_47a9_cf11_8ee4_00c0_0c20_5365_u128.to_be_bytes();
+
+    let file = File::open(directory.join(ORIGINAL)).await?;
+    let size = file.metadata().await?.len();
+    let mut start = Vec::new();
+    file.take(64 << 10).read_to_end(&mut start).await?;
+
+    let stated_size = || {
+        let mut objects = start.strip_prefix(&HEADER)?.windows(92);
+        let properties = objects.find(|object| object.starts_with(&PROPERTIES))?;
+        let is_broadcast = properties[88] & 1 == 1;
+        let size = u64::from_le_bytes(*properties[40..].first_chunk()?);
+        (!is_broadcast).then_some(size)
+    };
+    // The index at the end of the file is not needed.
+    Ok(stated_size().is_some_and(|stated| size < stated - stated / 50))
+}
+
 fn number(value: &Value) -> Option<f64> {
-    let text = value.as_str()?;
-    let (above, below) = text.split_once(['/', ':']).unwrap_or((text, "1"));
-    let number = above.parse::<f64>().ok()? / below.parse::<f64>().ok()?;
-    (number.is_finite() && number > 0.0).then_some(number)
+    process::ratio(value.as_str()?)
 }

@@ -2,16 +2,16 @@
 
 use std::env;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{ChildStderr, Command};
 use tokio::time::timeout;
 
-use super::failure::Failure;
+use crate::error::Failure;
 
-/// The name of the original in the folder. It has no extension, so only its content decides the format.
+/// The name of the original in the directory. It has no extension, so only its content decides the format.
 pub(crate) const ORIGINAL: &str = "original";
 
 /// Containers that cannot name other files or addresses, as playlists and concat files do.
@@ -36,8 +36,15 @@ ulimit -d "$0" 2>/dev/null
 exec nice "$@" </dev/null 3<&-
 "#;
 
-/// Messages that blame the machine, and not the file.
-const SHORTAGES: [&str; 3] = ["No space left", "Disk quota exceeded", "Too many open files"];
+/// Messages that blame the machine or its build of ffmpeg. The file is kept then, because a later attempt may work.
+const SERVER_FAULTS: [&str; 6] = [
+    "No space left",
+    "Disk quota exceeded",
+    "Too many open files",
+    "Unknown encoder",
+    "No such filter",
+    "Unrecognized option",
+];
 
 /// Messages about the limit of memory.
 const OUT_OF_MEMORY: [&str; 4] = [
@@ -57,7 +64,7 @@ pub(crate) struct Limits {
 
 pub(crate) fn is_installed() -> bool {
     let path = env::var_os("PATH").unwrap_or_default();
-    let exists = |name| env::split_paths(&path).any(|folder| folder.join(name).is_file());
+    let exists = |name| env::split_paths(&path).any(|directory| directory.join(name).is_file());
     exists("ffmpeg") && exists("ffprobe")
 }
 
@@ -67,10 +74,24 @@ pub(super) struct Outcome {
     pub(super) errors: String,
 }
 
-/// Runs a program on a file of the folder, and passes each line of its output to `read`.
+impl Outcome {
+    /// Blames the file if the program has failed to do something with it, such as `read`.
+    pub(super) fn check(&self, task: &str) -> Result<(), Failure> {
+        if self.is_success {
+            return Ok(());
+        }
+
+        // A message begins with the name and the memory address of its source, which the owner must not see.
+        let first = self.errors.lines().next().unwrap_or("it gives no reason");
+        let first = first.rsplit("] ").next().unwrap_or(first).replace(char::is_control, " ");
+        Err(Failure::file(format!("ffmpeg cannot {task} the file: {first:.200}")))
+    }
+}
+
+/// Runs a program on a file of the directory, and passes each line of its output to `read`.
 pub(super) async fn run(
     program: &str,
-    folder: &Path,
+    directory: &Path,
     input: &str,
     arguments: &[&str],
     Limits { time, memory }: Limits,
@@ -80,9 +101,12 @@ pub(super) async fn run(
     command.args(["-c", SUPERVISOR, &(memory / 1024).to_string()]);
     command.args([program, "-v", "error", "-threads", THREADS]);
     command.args(["-protocol_whitelist", "file", "-format_whitelist", FORMATS]);
+    // Otherwise, ffmpeg drops each subtitle that is not UTF-8.
+    command.args(["-sub_charenc_mode", "ignore"]);
     command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", input]).args(arguments);
+
     // The environment contains the keys of S3.
-    command.current_dir(folder).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
+    command.current_dir(directory).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // `kill -9 0` ends all processes of the group.
     #[cfg(unix)]
@@ -93,6 +117,7 @@ pub(super) async fn run(
     let (Some(_keeps_alive), Some(output), Some(errors)) = pipes else {
         return Err("the child has no pipes".into());
     };
+
     let output = each_line(output, |line| {
         read(line);
         Ok(())
@@ -102,12 +127,35 @@ pub(super) async fn run(
     let ((), errors, status) = ended.await.map_err(|_| {
         Failure::file(format!("{program} did not finish within its limit of {time:?}."))
     })??;
+
+    if has_crashed(status) {
+        return Err(Failure::file(format!("The file makes {program} crash.")));
+    }
     // The shell uses 126 and 127 for a program that it cannot start.
     let is_broken = matches!(status.code(), None | Some(126 | 127));
-    if is_broken || SHORTAGES.iter().any(|shortage| errors.contains(shortage)) {
+    if is_broken || SERVER_FAULTS.iter().any(|message| errors.contains(message)) {
         return Err(format!("{program} ended with {status}: {errors}").into());
     }
     Ok(Outcome { is_success: status.success(), errors })
+}
+
+/// Reads a positive number as ffmpeg prints it, such as `1.5`, `30000/1001`, or `16:15`.
+pub(super) fn ratio(input: &str) -> Option<f64> {
+    let (above, below) = input.split_once(['/', ':']).unwrap_or((input, "1"));
+    let number = above.parse::<f64>().ok()? / below.parse::<f64>().ok()?;
+    (number.is_finite() && number > 0.0).then_some(number)
+}
+
+/// Returns whether a program has ended with SIGABRT, SIGFPE, or SIGSEGV. Other signals come from outside.
+#[cfg(unix)]
+fn has_crashed(status: ExitStatus) -> bool {
+    use std::os::unix::process::ExitStatusExt;
+    matches!(status.signal(), Some(6 | 8 | 11))
+}
+
+#[cfg(not(unix))]
+fn has_crashed(_: ExitStatus) -> bool {
+    false
 }
 
 /// Returns the start of the error messages. A damaged file can cause a message for each frame.

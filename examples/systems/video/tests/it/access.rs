@@ -1,14 +1,15 @@
-//! A second person, a guest, and the page of another site.
+//! What the conformance suite does not try: an operator with a user's ids, pages of other sites, and paths.
 
 use serde_json::json;
 use testing::{ok, status};
 
-use crate::support::{NO_WORKER, Person, get, http, new_data, start, text};
+use crate::support::{NO_WORKER, SAMPLE, User, get, http, new_data, start};
 
 #[tokio::test]
 async fn only_the_owner_sees_continues_or_deletes_a_video() {
     let node = start(&new_data(), &NO_WORKER);
-    let (ada, bob) = (Person::new(&node, "ada").await, Person::new(&node, "bob").await);
+    let ada = User::new(&node, "ada").await;
+    let bob = User::new(&node, "bob").await;
     // Ada is an operator, which gives her no right to Bob's videos.
     let id = bob.create("Private", 10).await;
     for line in [
@@ -43,10 +44,20 @@ async fn only_the_owner_sees_continues_or_deletes_a_video() {
 }
 
 #[tokio::test]
-async fn guests_and_pages_of_other_sites_change_nothing() {
+async fn the_name_of_a_file_cannot_lead_to_other_objects() {
     let node = start(&new_data(), &NO_WORKER);
-    let ada = Person::new(&node, "ada").await;
+    for file in ["..%2F1%2Fmaster.m3u8", "%2E%2E%2F..%2F..%2Fvideo.mp4", "a%00.m4s", "original"] {
+        let request = http().get(node.url(&format!("/videos/sample/1/{file}")));
+        assert_eq!(status(request).await, 404, "{file}");
+    }
+}
+
+#[tokio::test]
+async fn pages_of_other_sites_may_play_but_change_nothing_with_a_cookie() {
+    let node = start(&new_data(), &NO_WORKER);
+    let ada = User::new(&node, "ada").await;
     let id = ada.create("Cat", 10).await;
+
     for line in [
         "POST /uploads",
         &format!("PATCH /uploads/{id}"),
@@ -60,26 +71,22 @@ async fn guests_and_pages_of_other_sites_change_nothing() {
         "PUT /subscriptions/bob",
     ] {
         let (method, path) = line.split_once(' ').unwrap();
-        let guest = || {
-            http().request(method.parse().unwrap(), node.url(path)).header("tus-resumable", "1.0.0")
-        };
-        assert_eq!(status(guest()).await, 401, "{line}");
-        let visitor = guest().header("cookie", format!("video_session={}", ada.token));
-        assert_eq!(status(visitor.header("origin", "https://evil.example")).await, 403, "{line}");
+        let request = http()
+            .request(method.parse().unwrap(), node.url(path))
+            .header("tus-resumable", "1.0.0")
+            .header("cookie", format!("video_session={}", ada.token))
+            .header("origin", "https://evil.example");
+        assert_eq!(status(request).await, 403, "{line}");
     }
-    // Other sites may play a video, but not read what a visitor has liked or uploaded.
-    let hls = text(&get(&node, "/videos/sample").await["hls"]).to_owned();
-    for (path, is_shared) in [(&hls[..], true), ("/videos/sample", false), ("/unfinished", false)] {
+
+    for (path, is_shared) in [
+        (&format!("{SAMPLE}/master.m3u8")[..], true),
+        (&format!("{SAMPLE}/missing.m4s"), true),
+        ("/videos/sample", false),
+        ("/unfinished", false),
+    ] {
         let response = ada.request(&format!("GET {path}")).send().await.unwrap();
         assert_eq!(response.headers().contains_key("access-control-allow-origin"), is_shared);
-    }
-}
-
-#[tokio::test]
-async fn the_name_of_a_file_cannot_lead_to_other_objects() {
-    let node = start(&new_data(), &NO_WORKER);
-    for file in ["..%2F1%2Fmaster.m3u8", "%2E%2E%2F..%2F..%2Fvideo.mp4", "a%00.m4s", "original"] {
-        let request = http().get(node.url(&format!("/videos/sample/1/{file}")));
-        assert_eq!(status(request).await, 404, "{file}");
+        assert!(!response.headers().contains_key("access-control-allow-credentials"));
     }
 }

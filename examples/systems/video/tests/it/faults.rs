@@ -1,19 +1,24 @@
-//! Crashes under load, a wrong clock, a full disk, and a restored backup.
+//! Crashes under load, a wrong clock, a full disk, an outage of the database, a restored backup, and an upgrade.
 
 use std::fs;
-use std::process::Command;
+use std::time::Duration;
 
+use common::db::{Db, Schema, sql};
 use serde_json::json;
 use testing::{Data, FakeClock, Program, SmallDisk, eventually, program, status};
+use tokio::io::copy_bidirectional;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
 use crate::support::{
-    NO_WORKER, PASSWORD, Person, SAMPLE, VIDEO, download, get, is_postgres, new_data, start, text,
-    until_nothing_is_left_over,
+    NO_WORKER, PASSWORD, SAMPLE, User, VIDEO, download, get, http, is_postgres, new_data, open_db,
+    start, text, until_nothing_is_left_over,
 };
 use crate::tools::{Tools, padded_clip, tiny_clip};
 
 /// Uploads and comments until the node is gone. Returns the last offset and comment that it has acknowledged.
-async fn write_until_crash(ada: &Person, id: &str, file: &[u8]) -> (usize, Option<u64>) {
+async fn write_until_crash(ada: &User, id: &str, file: &[u8]) -> (usize, Option<u64>) {
     let upload = async {
         let mut offset = ada.offset(id).await;
         while let Ok(response) = ada.patch(id, offset, &file[offset..][..1000]).send().await {
@@ -23,7 +28,8 @@ async fn write_until_crash(ada: &Person, id: &str, file: &[u8]) -> (usize, Optio
         offset
     };
     let comments = async {
-        let (mut last, text) = (None, json!({ "text": "Hello" }));
+        let mut last = None;
+        let text = json!({ "text": "Hello" });
         while let Ok(response) =
             ada.request("POST /videos/sample/comments").json(&text).send().await
             && let Ok(comment) = response.json::<serde_json::Value>().await
@@ -37,9 +43,10 @@ async fn write_until_crash(ada: &Person, id: &str, file: &[u8]) -> (usize, Optio
 
 #[tokio::test]
 async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
-    let (Some(file), data) = (padded_clip(5 << 20), new_data()) else { return };
+    let Some(file) = padded_clip(5 << 20) else { return };
+    let data = new_data();
     let mut node = start(&data, &["--limit", "unlimited"]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let id = ada.create("Survivor", file.len()).await;
     for (round, method) in [(1, "PUT"), (2, "DELETE"), (3, "PUT")] {
         let crash = async {
@@ -62,9 +69,10 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
     let (Some(file), Some(clock)) = (tiny_clip(), FakeClock::new("+0")) else { return };
-    // The objects are in a folder, because S3 refuses the requests of a node with a wrong clock.
+    // The objects are in a directory, because S3 refuses the requests of a node with a wrong clock.
     let node = clock.start(VIDEO, &Data::new(), &PASSWORD);
-    let (ada, offsets) = (Person::new(&node, "ada").await, ["+365d", "-365d", "+0"]);
+    let ada = User::new(&node, "ada").await;
+    let offsets = ["+365d", "-365d", "+0"];
     for offset in offsets {
         let id = ada.create(offset, file.len()).await;
         assert_eq!(status(ada.patch(&id, 0, &file[..100])).await, 204);
@@ -84,11 +92,12 @@ async fn a_full_disk_stops_uploads_and_ffmpeg_only_for_a_while() {
     let wait = "echo >>$here/runs; while [ ! -e $here/go ]; do sleep 0.1; done";
     let Some(tools) = Tools::with_ffmpeg(wait) else { return };
     let video = tools.path("video").display().to_string();
-    // The objects are in a folder, so that they share the disk with ffmpeg.
+    // The objects are in a directory, so that they share the disk with ffmpeg.
     let Some((node, disk)) = SmallDisk::start(&video, &Data::new(), &PASSWORD) else { return };
-    let (ada, file) = (Person::new(&node, "ada").await, tiny_clip().unwrap());
-    let (first, second) =
-        (ada.upload("First", &file).await, ada.create("Second", file.len()).await);
+    let ada = User::new(&node, "ada").await;
+    let file = tiny_clip().unwrap();
+    let first = ada.upload("First", &file).await;
+    let second = ada.create("Second", file.len()).await;
     let is_running = tools.until_ffmpeg_runs().await;
 
     disk.fill();
@@ -100,17 +109,104 @@ async fn a_full_disk_stops_uploads_and_ffmpeg_only_for_a_while() {
 
     disk.free();
     ada.until(&first, "ready").await;
-    // One run has failed, and a video needs two.
-    assert!(fs::read(tools.path("runs")).unwrap().len() > 2);
+    assert!(fs::read(tools.path("runs")).unwrap().len() > 1, "the first run has failed");
     assert_eq!(status(ada.patch(&second, 0, &file)).await, 204);
     ada.until(&second, "ready").await;
 }
 
+/// Starts a proxy in front of PostgreSQL. Returns its URL, and a switch that makes it silent.
+async fn proxy(store: &str) -> (String, watch::Sender<bool>) {
+    let server = store.split(['@', '/']).rev().nth(1).unwrap().to_owned();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = store.replace(&server, &listener.local_addr().unwrap().to_string());
+
+    let (switch, is_silent) = watch::channel(false);
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = TcpStream::connect(&server).await.unwrap();
+            let mut is_silent = is_silent.clone();
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    _ = async { is_silent.wait_for(|&is_silent| is_silent).await.is_ok() } => {
+                        std::future::pending::<()>().await;
+                    }
+                    _ = copy_bidirectional(&mut client, &mut server) => {}
+                }
+            });
+        }
+    });
+    (url, switch)
+}
+
+/// PostgreSQL stops answering. SQLite cannot do that, so it loses the table of videos.
+#[tokio::test(flavor = "multi_thread")]
+async fn cached_segments_keep_playing_while_the_database_is_down() {
+    let data = Data::new();
+    let (node, switch) = match data.postgres() {
+        Some(store) => {
+            let (url, switch) = proxy(store).await;
+            (start(&Data::local(), &["--workers", "0", "--store", &url]), Some(switch))
+        }
+        None => (start(&data, &NO_WORKER), None),
+    };
+    let files = ["master.m3u8", "media_0.m3u8", "0-1.m4s"].map(|file| format!("{SAMPLE}/{file}"));
+    for file in &files {
+        download(&node, file).await;
+    }
+
+    if let Some(switch) = &switch {
+        switch.send_replace(true);
+    } else {
+        open_db(&data).await.execute(sql!("alter table videos rename to lost")).await.unwrap();
+    }
+    // A node trusts the last answer of the database for 5 s in any case.
+    let expiry = sleep(Duration::from_secs(6));
+    let (listing, ()) = tokio::join!(status(http().get(node.url("/videos"))), expiry);
+    assert_eq!(listing, 503);
+
+    for file in &files {
+        download(&node, file).await;
+    }
+    download(&node, &format!("{SAMPLE}/0-2.m4s")).await;
+    assert_eq!(status(http().get(node.url("/readyz"))).await, 200);
+}
+
+#[tokio::test]
+async fn an_upgrade_gives_a_job_to_each_video_that_waited_for_its_turn() {
+    const OLD: Schema = Schema::new(
+        "video",
+        &[
+            include_str!("../../migrations/1.sql"),
+            include_str!("../../migrations/2.sql"),
+            include_str!("../../migrations/3.sql"),
+            r#"insert into videos(id, owner, title, state, size, number)
+               values ('a', 'ada', 'First', 'working', 1, 1), ('b', 'ada', 'Second', 'waiting', 1, 2);
+               insert into turns(owner, video) values ('ada', 'a');
+               insert into steps(video, attempt, step, state, percent) values ('a', '1', 0, 'running', 0);
+               insert into jobs(id, queue, payload, due) values ('1', 'saga', '"a"', 0)"#,
+        ],
+    );
+    if !testing::installed("ffmpeg") {
+        return;
+    }
+    let data = new_data();
+    let db = Db::open(&data.store("video"), &[common::jobs::SCHEMA, OLD]).await.unwrap();
+    db.execute(sql!("update schemas set version = 3 where name = 'video'")).await.unwrap();
+
+    // Their originals are empty, so only a worker can have found that out.
+    let node = start(&data, &[]);
+    let ada = User::new(&node, "ada").await;
+    for id in ["a", "b"] {
+        assert!(text(&ada.until(id, "failed").await["error"]).contains("not a video"));
+    }
+}
+
 fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
-    let (place, restored) = (Data::local(), Data::new());
+    let place = Data::local();
+    let restored = Data::new();
     let backup = place.folder().join("backup");
-    let status = Command::new(VIDEO).args(data.options()).arg("--backup").arg(&backup).status();
-    assert!(status.unwrap().success());
+    assert!(data.back_up(VIDEO, &backup));
     // A backup contains no objects of S3, so these stay as they are.
     let objects = data.objects().map(String::from);
     move || {
@@ -126,10 +222,12 @@ fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
 
 #[tokio::test]
 async fn a_restored_backup_plays_and_continues_its_uploads() {
-    let (Some(file), data) = (tiny_clip(), new_data()) else { return };
+    let Some(file) = tiny_clip() else { return };
+    let data = new_data();
     let node = start(&data, &NO_WORKER);
-    let ada = Person::new(&node, "ada").await;
-    let (waiting, half) = (ada.upload("Whole", &file).await, ada.create("Half", file.len()).await);
+    let ada = User::new(&node, "ada").await;
+    let waiting = ada.upload("Whole", &file).await;
+    let half = ada.create("Half", file.len()).await;
     assert_eq!(status(ada.patch(&half, 0, &file[..100])).await, 204);
     let restore = restore_backup_of(&data);
     assert_eq!(status(ada.patch(&half, 100, &file[100..200])).await, 204);

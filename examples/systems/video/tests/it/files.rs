@@ -1,105 +1,287 @@
-//! Files as people have them, and as attackers make them.
+//! Files as users have them. Each one must become a video that three players play to its end.
 
 use std::fs;
-use std::net::TcpListener;
 
+use fastrand::Rng;
 use serde_json::{Value, json};
-use testing::{Data, Program, eventually, program};
+use testing::{Data, Program, client, installed, is_long, program};
 
-use crate::support::{Person, download, new_data, start_nodes, text, until_nothing_is_left_over};
-use crate::tools::{TINY, Tools, clip, clip_in, streams, tiny_clip};
+use crate::support::{User, download, new_data, start_nodes, text, until_nothing_is_left_over};
+use crate::tools::{TINY, clip, clip_in, streams};
 
-/// Returns the sizes of the pictures that ffprobe finds in HLS.
-fn sizes(node: &Program, video: &Value) -> Value {
-    let pictures = streams(&node.url(text(&video["hls"]))).into_iter();
-    let pictures = pictures.filter(|stream| stream["codec_type"] == "video");
-    pictures.map(|stream| json!([stream["width"], stream["height"]])).collect()
+/// The color of the HDR files, before their conversion.
+const RED: [u8; 3] = [0xa0, 0x30, 0x20];
+
+/// A user who uploads files, and the videos that they have become.
+struct Library {
+    node: Program,
+    user: User,
+    /// For the inputs of ffmpeg.
+    directory: Data,
+    videos: Vec<Value>,
 }
 
-#[tokio::test]
-async fn versions_reach_from_360p_to_4k() {
-    let Some(file) = clip("-f lavfi -i color=size=4096x2304:rate=1 -frames 1 -c:v mjpeg a.avi")
-    else {
-        return;
-    };
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Large", &file).await;
-    assert_eq!(sizes(&node, &video), json!([[640, 360], [1280, 720], [1920, 1080], [3840, 2160]]));
-}
-
-#[tokio::test]
-async fn a_small_silent_file_keeps_its_size_and_only_the_segments_stay() {
-    let (Some(file), data) = (tiny_clip(), new_data()) else { return };
-    let (node, _worker) = start_nodes(&data, &[]);
-    let video = Person::new(&node, "ada").await.publish("Small", &file).await;
-    for format in ["hls", "dash", "mp4"] {
-        let [picture] = &streams(&node.url(text(&video[format])))[..] else { panic!("{format}") };
-        assert_eq!((&picture["width"], &picture["height"]), (&json!(64), &json!(48)));
+impl Library {
+    fn make(&self, arguments: &str) -> Vec<u8> {
+        clip_in(&self.directory, arguments).unwrap()
     }
-    until_nothing_is_left_over(&data, &video).await;
+
+    /// Publishes a file, and checks that its description, DASH, and each stream last as long as its longest stream.
+    async fn publish(&mut self, title: &str, file: &[u8], seconds: f64) -> Value {
+        let video = self.user.publish(title, file).await;
+        let mut durations = vec![video["media"]["seconds"].as_f64().unwrap()];
+
+        let dash = self.text(&video, "stream.mpd").await;
+        let stated = dash.split("mediaPresentationDuration=\"PT").nth(1).unwrap();
+        durations.push(stated.split_once('S').unwrap().0.parse().unwrap());
+
+        let count = |field: &str| video["media"][field].as_array().unwrap().len();
+        for stream in 0..count("renditions") + count("audio") {
+            durations.push(self.segments(&video, stream).await.iter().sum());
+        }
+
+        // The output ends with a whole frame, which lasts up to 0.2 s.
+        let is_right = |duration: &f64| (-0.1..0.3).contains(&(duration - seconds));
+        assert!(durations.iter().all(is_right), "{title}: {durations:?}, expected {seconds}");
+        self.videos.push(video.clone());
+        video
+    }
+
+    async fn add(&mut self, title: &str, arguments: &str, seconds: f64) -> Value {
+        self.publish(title, &self.make(arguments), seconds).await
+    }
+
+    fn url(&self, video: &Value, file: &str) -> String {
+        self.node.url(&format!("{}{file}", text(&video["files"])))
+    }
+
+    async fn text(&self, video: &Value, file: &str) -> String {
+        let content = download(&self.node, &format!("{}{file}", text(&video["files"]))).await;
+        String::from_utf8(content).unwrap()
+    }
+
+    /// Returns the duration of each segment of a stream.
+    async fn segments(&self, video: &Value, stream: usize) -> Vec<f64> {
+        let playlist = self.text(video, &format!("media_{stream}.m3u8")).await;
+        let durations = playlist.lines().filter_map(|line| line.strip_prefix("#EXTINF:"));
+        durations.map(|seconds| seconds.trim_end_matches(',').parse().unwrap()).collect()
+    }
+
+    /// Returns the sizes of the pictures that ffprobe finds in HLS.
+    fn sizes(&self, video: &Value) -> Value {
+        let mut pictures = streams(&self.url(video, "master.m3u8"));
+        pictures.retain(|stream| stream["codec_type"] == "video");
+        pictures.iter().map(|stream| json!([stream["width"], stream["height"]])).collect()
+    }
+}
+
+/// Publishes some files, and then plays all of them with hls.js, dash.js, and Shaka Player.
+async fn check_and_play(publish: impl AsyncFnOnce(&mut Library)) {
+    if !installed("ffmpeg") {
+        return;
+    }
+    let data = new_data();
+    let (node, _worker) = start_nodes(&data, &[]);
+    let user = User::new(&node, "ada").await;
+    let mut library = Library { node, user, directory: Data::local(), videos: Vec::new() };
+
+    publish(&mut library).await;
+    for video in &library.videos {
+        until_nothing_is_left_over(&data, video).await;
+    }
+
+    let url = library.node.url("");
+    let mut arguments = vec![&url[..]];
+    arguments.extend(library.videos.iter().map(|video| text(&video["id"])));
+    client("video-players.mjs", &arguments);
 }
 
 #[tokio::test]
-async fn a_rotation_tag_turns_the_picture_and_the_place_is_removed() {
-    let folder = Data::local();
-    let Some(mut file) = clip_in(&folder, &format!("{TINY} -metadata location=+48.8+2.2/ a.mov"))
-    else {
-        return;
-    };
+async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
+    check_and_play(async |library| {
+        let song = "-f lavfi -i sine=duration=6";
+        library.add("Long song", &format!("{TINY} {song} a.mp4"), 6.0).await;
+
+        let still = "-f lavfi -i testsrc=size=64x48:rate=25:duration=0.04";
+        library.add("Still image", &format!("{still} {song} a.mp4"), 6.0).await;
+        library.add("One frame", &format!("{still} a.mp4"), 0.04).await;
+
+        let cover = "-map 0 -map 1 -c:v png -disposition:v attached_pic";
+        library.add("Cover", &format!("{still} {song} {cover} a.m4a"), 6.0).await;
+
+        let nothing = "-f lavfi -i sine=duration=1 -af aselect=0 -c:a flac";
+        let video = library.add("Empty audio", &format!("{TINY} {nothing} a.mkv"), 3.0).await;
+        assert_eq!(video["media"]["audio"], json!(["und"]));
+
+        // The timestamps of the second recording start again.
+        let recording = library.make(&format!("{TINY} -c:v libx264 a.ts"));
+        library.publish("Joined", &recording.repeat(2), 6.0).await;
+
+        variable_frame_rate(library).await;
+        tracks(library).await;
+        generated(library).await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn any_picture_becomes_upright_progressive_sdr_and_plays_to_its_end() {
+    check_and_play(async |library| {
+        let odd = "-f lavfi -i testsrc=size=65x49:rate=5:duration=1 -c:v ffv1 a.mkv";
+        let video = library.add("Odd size", odd, 1.0).await;
+        assert_eq!(library.sizes(&video), json!([[64, 48]]));
+
+        let video = library.add("Wide pixels", &format!("{TINY} -vf setsar=2 a.wmv"), 3.0).await;
+        assert_eq!(library.sizes(&video), json!([[64, 24]]));
+
+        rotation(library).await;
+        changing_size(library).await;
+        interlacing(library).await;
+        for transfer in ["smpte2084", "arib-std-b67"] {
+            high_dynamic_range(library, transfer).await;
+        }
+    })
+    .await;
+}
+
+/// Streams of random durations and delays, in random containers.
+async fn generated(library: &mut Library) {
+    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("seed {seed}");
+    let mut random = Rng::with_seed(seed);
+
+    for _ in 0..if is_long() { 30 } else { 3 } {
+        let rate = random.choice([1, 10, 25, 30, 60]).unwrap();
+        let container = random.choice(["mp4", "mkv", "webm", "ts", "flv", "mov"]).unwrap();
+        let picture = f64::from(random.u32(1..=5 * rate)) / f64::from(rate);
+        let audio = f64::from(random.u32(2..60)) / 10.0;
+        let delay = random.choice([0.0, 0.0, 0.7]).unwrap();
+
+        let codecs =
+            if container == "webm" { "-c:v libvpx" } else { "-c:v libx264 -bf 0 -c:a aac" };
+        let arguments = format!(
+            "-f lavfi -i testsrc=size=64x48:rate={rate}:duration={picture:.3} \
+             -itsoffset {delay} -f lavfi -i sine=duration={audio} -pix_fmt yuv420p {codecs} a.{container}"
+        );
+        library.add(&arguments, &arguments, picture.max(delay + audio)).await;
+    }
+}
+
+async fn variable_frame_rate(library: &mut Library) {
+    // The frames have ever longer gaps. The last one is at 10 s, and the file does not state its duration.
+    let frames = "-vf settb=1/1000,setpts=N*N*100 -frames 11 -vsync vfr -live 1";
+    let arguments = format!("-f lavfi -i testsrc=size=64x48:rate=10 {frames} a.mkv");
+    let video = library.add("Screen", &arguments, 10.1).await;
+
+    assert_eq!(library.segments(&video, 0).await[..5], [2.0; 5]);
+    assert_eq!(video["media"]["thumbnails"], 2);
+}
+
+/// The second audio track is the default, and the only one that is not silent. One subtitle is in Latin-1.
+async fn tracks(library: &mut Library) {
+    let cue = |words: &[u8]| [b"1\n00:00:00,500 --> 00:00:02,000\n", words, b"\n"].concat();
+    fs::write(library.directory.folder().join("a.srt"), cue("Grüße".as_bytes())).unwrap();
+    fs::write(library.directory.folder().join("b.srt"), cue(b"caf\xe9")).unwrap();
+    let arguments = format!(
+        "{TINY} -f lavfi -i anullsrc=channel_layout=5.1:duration=3 -f lavfi -i sine=duration=3.6 \
+         -i {{}}/a.srt -i {{}}/b.srt -map 0 -map 1 -map 2 -map 3 -map 4 -c:a aac -c:s copy \
+         -metadata:s:1 language=fra -metadata:s:2 language=jpn -disposition:1 0 -disposition:2 default \
+         -metadata:s:3 language=deu -metadata:s:4 language=\"><evil a.mkv"
+    );
+    let video = library.add("Languages", &arguments, 3.6).await;
+
+    assert_eq!(video["media"]["audio"], json!(["jpn", "fra"]));
+    for manifest in ["master.m3u8", "stream.mpd"] {
+        let mut audio = streams(&library.url(&video, manifest));
+        audio.retain(|stream| stream["codec_type"] == "audio");
+        let languages: Vec<_> = audio.iter().map(|stream| &stream["tags"]["language"]).collect();
+        assert_eq!(languages, ["jpn", "fra"], "{manifest}");
+    }
+    let samples = clip(&format!("-i {} -f s8 a.raw", library.url(&video, "plain.mp4"))).unwrap();
+    assert!(samples.iter().any(|sample| sample.cast_signed() > 5), "the MP4 file is silent");
+
+    assert_eq!(video["media"]["subtitles"], json!(["deu", "und"]));
+    assert!(library.text(&video, "subtitles-0.vtt").await.contains("Grüße"));
+    assert!(library.text(&video, "subtitles-1.vtt").await.contains("café"));
+}
+
+async fn rotation(library: &mut Library) {
+    let mut file = library.make(&format!("{TINY} -metadata location=+48.8+2.2/ a.mov"));
     assert!(file.windows(5).any(|bytes| bytes == b"+48.8"));
     // The matrix of the track, for a quarter turn. The versions of ffmpeg have no common option for it.
     let matrix = file.windows(4).position(|name| name == b"tkhd").unwrap() + 44;
     let turned = [0, 1 << 16, 0, -1 << 16, 0].map(i32::to_be_bytes).concat();
     file[matrix..][..turned.len()].copy_from_slice(&turned);
 
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Upright", &file).await;
-    assert_eq!(sizes(&node, &video), json!([[48, 64]]));
-    let plain = node.url(text(&video["mp4"]));
+    let video = library.publish("Rotated", &file, 3.0).await;
+    let plain = library.url(&video, "plain.mp4");
     let all =
         program("ffprobe", &["-v", "error", "-show_format", "-show_streams", &plain]).unwrap();
+    assert!(all.contains("\nwidth=48\nheight=64\n"), "{all}");
     assert!(!all.contains("rotation") && !all.contains("TAG:location"), "{all}");
 }
 
+async fn changing_size(library: &mut Library) {
+    let part = |size, start| {
+        let source = format!("-f lavfi -i testsrc=size={size}:rate=5:duration=6");
+        library.make(&format!("{source} -c:v libx264 -bf 0 -output_ts_offset {start} a.ts"))
+    };
+    let file = [part("64x48", 0), part("96x48", 6)].concat();
+
+    let video = library.publish("Call", &file, 12.0).await;
+    assert_eq!(video["media"]["thumbnails"], 2);
+}
+
+/// A white bar grows to the right. All rows of a progressive frame are equal, so only combs make them differ.
+async fn interlacing(library: &mut Library) {
+    let bar = "color=size=128x48:rate=50:duration=0.4,geq=lum=125+109*sgn(6*N-X):cb=128:cr=128";
+    let encoder = "-vf tinterlace=interleave_top -flags +ildct+ilme -c:v mpeg2video -q:v 2";
+    let video = library.add("Broadcast", &format!("-f lavfi -i {bar} {encoder} a.ts"), 0.4).await;
+
+    let combed_pixels = |input: &str| {
+        let frames = library.make(&format!("-i {input} -f rawvideo -pix_fmt gray a.raw"));
+        let rows = frames.chunks(128 * 48).flat_map(|frame| frame.iter().zip(&frame[128..]));
+        rows.filter(|(above, below)| above.abs_diff(**below) > 60).count()
+    };
+    let before = combed_pixels("{}/a.ts");
+    let after = combed_pixels(&library.url(&video, "master.m3u8"));
+    assert!(before > 2000 && after < before / 10, "{before} combed pixels became {after}");
+}
+
+/// Without tone mapping, the red becomes a grayish brown.
+async fn high_dynamic_range(library: &mut Library, transfer: &str) {
+    let [red, green, blue] = RED;
+    let arguments = format!(
+        "-f lavfi -i color=0x{red:x}{green:x}{blue:x}:size=64x48:rate=5:duration=1,format=gbrp \
+         -vf zscale=tin=bt709:pin=bt709:t={transfer}:p=bt2020:m=bt2020nc:r=tv:npl=100,format=yuv420p10 \
+         -color_trc {transfer} -color_primaries bt2020 -colorspace bt2020nc -c:v ffv1 a.mkv"
+    );
+    let video = library.add(transfer, &arguments, 1.0).await;
+
+    let [picture] = &streams(&library.url(&video, "plain.mp4"))[..] else { panic!("{video}") };
+    assert_eq!([&picture["color_transfer"], &picture["color_primaries"]], ["bt709"; 2]);
+    for file in ["master.m3u8", "thumbnail-0.jpg"] {
+        let input = library.url(&video, file);
+        let pixels =
+            library.make(&format!("-i {input} -frames 1 -f rawvideo -pix_fmt rgb24 a.raw"));
+        let is_close =
+            pixels.iter().zip(RED).all(|(value, expected)| value.abs_diff(expected) < 20);
+        assert!(is_close, "{transfer}, {file}: {:?}, expected {RED:?}", &pixels[..3]);
+    }
+}
+
 #[tokio::test]
-async fn odd_sizes_and_wide_pixels_get_no_more_pixels() {
-    let Some(odd) = clip("-f lavfi -i testsrc=size=65x49:rate=5:duration=1 -c:v ffv1 a.mkv") else {
+async fn renditions_reach_from_360p_to_4k() {
+    let Some(file) = clip("-f lavfi -i color=size=4096x2304:rate=5 -frames 1 -c:v mjpeg a.avi")
+    else {
         return;
     };
-    let wide = clip(&format!("{TINY} -vf setsar=2 -c:v libx264 a.ts")).unwrap();
     let (node, _worker) = start_nodes(&new_data(), &[]);
-    let ada = Person::new(&node, "ada").await;
-    assert_eq!(sizes(&node, &ada.publish("Odd", &odd).await), json!([[64, 48]]));
-    assert_eq!(sizes(&node, &ada.publish("Wide", &wide).await), json!([[64, 24]]));
-}
+    let video = User::new(&node, "ada").await.publish("Large", &file).await;
 
-#[tokio::test]
-async fn a_variable_frame_rate_gets_even_segments_and_a_thumbnail_every_10_s() {
-    // The frames have ever longer gaps. The last one is at 22.5 s, and the file does not state its length.
-    let frames = "-vf settb=1/1000,setpts=N*N*100 -frames 16 -vsync vfr";
-    let source = "-f lavfi -i testsrc=size=64x48:rate=10";
-    let Some(file) = clip(&format!("{source} {frames} -live 1 a.mkv")) else { return };
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Screen", &file).await;
-    let files = text(&video["files"]);
-    let playlist = download(&node, &format!("{files}media_0.m3u8")).await;
-    let lengths = str::from_utf8(&playlist).unwrap().lines();
-    let lengths: Vec<_> = lengths.filter_map(|line| line.strip_prefix("#EXTINF:")).collect();
-    assert_eq!(lengths[..lengths.len() - 1], ["2.000000,"; 11]);
-    assert_eq!(video["media"]["thumbnails"], 3);
-    assert!(download(&node, &format!("{files}thumbnail-2.jpg")).await.starts_with(b"\xff\xd8"));
-}
-
-#[tokio::test]
-async fn a_picture_that_changes_its_size_gets_a_thumbnail_every_10_s() {
-    let part = |size, start| {
-        let source = format!("-f lavfi -i testsrc=size={size}:rate=5:duration=22");
-        clip(&format!("{source} -c:v libx264 -output_ts_offset {start} a.ts"))
-    };
-    let Some((first, second)) = part("64x48", 0).zip(part("96x48", 23)) else { return };
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Call", &[first, second].concat()).await;
-    assert_eq!(video["media"]["thumbnails"], 5);
+    let pictures = streams(&node.url(text(&video["hls"])));
+    let heights: Vec<_> = pictures.iter().map(|stream| &stream["height"]).collect();
+    assert_eq!(heights, [360, 720, 1080, 2160]);
 }
 
 #[tokio::test]
@@ -107,121 +289,10 @@ async fn the_first_segments_of_noise_leave_time_to_start_at_one_megabit() {
     let noise = "-f lavfi -i testsrc2=size=640x360,noise=alls=30:allf=t -f lavfi -i anoisesrc";
     let Some(file) = clip(&format!("{noise} -t 2.5 -preset ultrafast a.mp4")) else { return };
     let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Noise", &file).await;
+    let video = User::new(&node, "ada").await.publish("Noise", &file).await;
     let mut bytes = 0;
     for file in ["0-0.m4s", "0-1.m4s", "1-0.m4s", "1-1.m4s"] {
         bytes += download(&node, &format!("{}{file}", text(&video["files"]))).await.len();
     }
     assert!(8 * bytes < 1_350_000, "{bytes} bytes");
-}
-
-#[tokio::test]
-async fn a_tiny_file_cannot_grow_beyond_the_quota() {
-    // Four frames, which would become 5,400 segments or more.
-    let Some(bomb) = clip("-f lavfi -i testsrc=size=640x360:rate=1/3600 -frames 4 a.mkv") else {
-        return;
-    };
-    let data = new_data();
-    let (node, _worker) = start_nodes(&data, &["--quota", "1MB"]);
-    let ada = Person::new(&node, "ada").await;
-    let video = ada.until(&ada.upload("Bomb", &bomb).await, "failed").await;
-    assert!(text(&video["error"]).contains("the 1000000 bytes that are free"), "{video}");
-    let folders = || fs::read_dir(data.folder().join("video-work")).unwrap().count();
-    eventually("the versions are deleted", async || folders() == 0).await;
-
-    // A short video ends before the first look at its size, and other videos count too.
-    let file = tiny_clip().unwrap();
-    ada.create("Large", 1_000_000 - bomb.len() - file.len()).await;
-    let video = ada.until(&ada.upload("Small", &file).await, "failed").await;
-    assert!(text(&video["error"]).contains(&format!("the {} bytes", file.len())), "{video}");
-}
-
-#[tokio::test]
-async fn sound_and_subtitles_keep_their_languages() {
-    let folder = Data::local();
-    fs::write(folder.folder().join("a.srt"), "1\n00:00:00,500 --> 00:00:02,000\nGrüße\n").unwrap();
-    let Some(file) = clip_in(
-        &folder,
-        &format!(
-            "{TINY} -f lavfi -i sine=duration=3 -i {{}}/a.srt -map 0 -map 1 -map 1 -map 2 -map 2 \
-             -metadata:s:1 language=fra -metadata:s:2 language=jpn -ac:a:1 6 \
-             -metadata:s:3 language=deu -metadata:s:4 language=\"><evil a.mkv"
-        ),
-    ) else {
-        return;
-    };
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Languages", &file).await;
-    for format in ["hls", "dash"] {
-        let mut sound = streams(&node.url(text(&video[format])));
-        sound.retain(|stream| stream["codec_type"] == "audio");
-        let languages: Vec<_> = sound.iter().map(|stream| &stream["tags"]["language"]).collect();
-        assert_eq!(languages, ["fra", "jpn"], "{format}");
-    }
-    assert_eq!(video["media"]["subtitles"], json!(["deu", "und"]));
-    let subtitles = download(&node, &format!("{}subtitles-0.vtt", text(&video["files"]))).await;
-    assert!(String::from_utf8(subtitles).unwrap().contains("Grüße"));
-}
-
-#[tokio::test]
-async fn an_empty_audio_track_becomes_silence() {
-    let sound = "-f lavfi -i sine=duration=1 -af aselect=0 -c:a flac";
-    let Some(file) = clip(&format!("{TINY} {sound} a.mkv")) else { return };
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Empty", &file).await;
-    assert_eq!(streams(&node.url(text(&video["hls"]))).len(), 2);
-}
-
-#[tokio::test]
-async fn broken_files_end_with_a_reason() {
-    let Some(index_last) = tiny_clip() else { return };
-    let cut = |file: Vec<u8>| file[..file.len() * 2 / 3].to_vec();
-    let files = [
-        (cut(index_last), "incomplete"),
-        (cut(clip(&format!("{TINY} -g 1 -movflags +faststart a.mp4")).unwrap()), "incomplete"),
-        (cut(clip(&format!("{TINY} -g 1 a.mkv")).unwrap()), "incomplete"),
-        (b"Dear Ada, this is a letter.".to_vec(), "not a video"),
-        (clip(&format!("{TINY} -frames 1 a.png")).unwrap(), "not a video"),
-        (clip("-f lavfi -i sine=duration=1 a.m4a").unwrap(), "no moving picture"),
-        (clip("-f lavfi -i color=size=16x16:rate=1/3600 -frames 6 a.mkv").unwrap(), "too long"),
-    ];
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let ada = Person::new(&node, "ada").await;
-    for (number, (file, reason)) in files.iter().enumerate() {
-        let video = ada.until(&ada.upload(&number.to_string(), file).await, "failed").await;
-        assert!(text(&video["error"]).contains(reason), "{video}");
-    }
-}
-
-#[tokio::test]
-async fn an_upload_cannot_make_ffmpeg_read_other_files_or_addresses() {
-    let folder = Data::local();
-    let Some(_) = clip_in(&folder, &format!("{TINY} secret.ts")) else { return };
-    let secret = folder.folder().join("secret.ts").display().to_string();
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.set_nonblocking(true).unwrap();
-    let address = format!("http://{}/a.ts", listener.local_addr().unwrap());
-
-    let playlist =
-        |to| format!("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:3,\n{to}\n#EXT-X-ENDLIST\n");
-    let concat = |to| format!("ffconcat version 1.0\nfile '{to}'\n");
-    let (node, _worker) = start_nodes(&new_data(), &[]);
-    let ada = Person::new(&node, "ada").await;
-    for file in [playlist(&secret), playlist(&address), concat(&secret), concat(&address)] {
-        let video = ada.until(&ada.upload("Attack", file.as_bytes()).await, "failed").await;
-        assert!(text(&video["error"]).contains("not a video"), "{video}");
-    }
-    assert!(listener.accept().is_err());
-}
-
-/// ffmpeg itself allows a concat file to name its neighbors, so only the list of formats stops this one.
-#[tokio::test]
-async fn a_concat_file_cannot_even_read_its_own_folder() {
-    let Some(tools) = Tools::with_ffmpeg("") else { return };
-    fs::write(tools.path("secret.mp4"), tiny_clip().unwrap()).unwrap();
-    tools.wrap("ffprobe", "ln -s $here/secret.mp4 .");
-    let node = tools.start(&new_data(), &[]);
-    let ada = Person::new(&node, "ada").await;
-    let id = ada.upload("Attack", b"ffconcat version 1.0\nfile secret.mp4\n").await;
-    assert!(text(&ada.until(&id, "failed").await["error"]).contains("not a video"));
 }

@@ -2,14 +2,16 @@
 
 mod access;
 mod clients;
+mod conformance;
 mod faults;
 mod files;
 mod memory;
 mod playback;
 mod reactions;
+mod rejections;
 mod saga;
 mod scale;
+mod scheduling;
 mod support;
 mod tools;
-mod turns;
 mod uploads;

@@ -4,7 +4,7 @@ use std::fs;
 
 use testing::eventually;
 
-use crate::support::{Person, new_data, start_nodes};
+use crate::support::{User, new_data, start_nodes};
 use crate::tools::{TINY, Tools, clip};
 
 #[tokio::test]
@@ -14,7 +14,7 @@ async fn a_tiny_file_cannot_take_more_memory_than_the_limit() {
     let Some(gap) = clip(&format!("{TINY} {gap} a.mkv")) else { return };
     let large = clip("-f lavfi -i color=size=3840x2160:rate=1 -frames 1 -c:v mjpeg a.avi").unwrap();
     let (node, _worker) = start_nodes(&new_data(), &["--memory-limit", "600MB"]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     for file in [gap, large] {
         let video = ada.until(&ada.upload("Bomb", &file).await, "failed").await;
         assert_eq!(video["error"], "The file needs more memory than the limit of 600 MB.");
@@ -26,18 +26,19 @@ async fn ffprobe_has_the_same_limit_of_memory() {
     let Some(tools) = Tools::with_ffmpeg("") else { return };
     tools.wrap("ffprobe", "ulimit -d >$here/limit");
     let node = tools.start(&new_data(), &["--memory-limit", "1024MB"]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     ada.until(&ada.upload("Letter", b"Dear Ada").await, "failed").await;
     assert_eq!(fs::read_to_string(tools.path("limit")).unwrap(), "1000000\n");
 }
 
 #[tokio::test]
 async fn many_cores_get_no_more_threads_which_would_need_more_memory() {
-    let endless_on_64_cores = r#"set -- -cpucount 64 -re -stream_loop -1 "$@""#;
-    let Some(tools) = Tools::with_ffmpeg(endless_on_64_cores) else { return };
-    let file = clip(&format!("{TINY} -f lavfi -i sine=duration=3 a.mp4")).unwrap();
+    let slow_on_64_cores = r#"set -- -cpucount 64 -readrate 10 "$@""#;
+    let Some(tools) = Tools::with_ffmpeg(slow_on_64_cores) else { return };
+    let picture = "-f lavfi -i color=size=64x48:rate=5:duration=600";
+    let file = clip(&format!("{picture} -f lavfi -i sine=duration=3 a.mp4")).unwrap();
     let node = tools.start(&new_data(), &[]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let id = ada.upload("Small", &file).await;
     let percent = async || ada.video(&id).await["steps"][2]["percent"].as_u64();
     eventually("the encoders run", async || percent().await > Some(0)).await;

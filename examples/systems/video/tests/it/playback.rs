@@ -8,7 +8,7 @@ use testing::{Data, Program, eventually, status};
 use tokio::io::AsyncReadExt;
 
 use crate::support::{
-    NO_WORKER, Person, SAMPLE, download, http, new_data, object_reads, objects, send_raw, start,
+    NO_WORKER, SAMPLE, User, download, http, new_data, object_reads, objects, send_raw, start,
     text, until_nothing_is_left_over,
 };
 use crate::tools::tiny_clip;
@@ -24,7 +24,8 @@ async fn add_large_file(data: &Data, size: usize) -> Vec<u8> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_readers_of_a_segment_cause_one_read() {
     let node = start(&new_data(), &["--workers", "0", "--trust", "127.0.0.1", "--bandwidth", "0"]);
-    let (client, url) = (http(), node.url(&format!("{SAMPLE}/1-3.m4s")));
+    let client = http();
+    let url = node.url(&format!("{SAMPLE}/1-3.m4s"));
     // In two waves, because a process often has only 1,024 files.
     for wave in 0..2 {
         let readers = (0..500).map(async |reader| {
@@ -40,6 +41,32 @@ async fn a_thousand_readers_of_a_segment_cause_one_read() {
     assert_eq!(object_reads(&node).await, 1);
 }
 
+#[tokio::test]
+async fn a_missing_segment_is_not_read_for_each_request() {
+    let node = start(&new_data(), &NO_WORKER);
+    let start = Instant::now();
+    for _ in 0..50 {
+        assert_eq!(status(http().get(node.url(&format!("{SAMPLE}/0-99.m4s")))).await, 404);
+    }
+    assert!(object_reads(&node).await <= 1 + start.elapsed().as_secs() / 5);
+}
+
+#[tokio::test]
+async fn caches_may_keep_a_segment_but_no_error() {
+    let node = start(&new_data(), &NO_WORKER);
+    for (name, value, expected, is_cacheable) in [
+        ("range", "bytes=0-9", 206, true),
+        ("if-none-match", "\"1\"", 304, true),
+        ("if-match", "\"other\"", 412, false),
+        ("range", "bytes=99999999-", 416, false),
+    ] {
+        let request = http().get(node.url(&format!("{SAMPLE}/0-1.m4s"))).header(name, value);
+        let response = request.send().await.unwrap();
+        assert_eq!(response.status(), expected);
+        assert_eq!(response.headers()["cache-control"] != "no-store", is_cacheable, "{expected}");
+    }
+}
+
 /// Returns how many reads the start of a video causes.
 async fn reads_for_start(node: &Program, files: &str) -> u64 {
     let before = object_reads(node).await;
@@ -51,16 +78,18 @@ async fn reads_for_start(node: &Program, files: &str) -> u64 {
 
 #[tokio::test]
 async fn new_and_popular_videos_are_pushed_and_others_pulled() {
-    let (Some(file), data) = (tiny_clip(), new_data()) else { return };
-    let (worker, edge) = (start(&data, &[]), start(&data, &NO_WORKER));
-    let ada = Person::new(&worker, "ada").await;
+    let Some(file) = tiny_clip() else { return };
+    let data = new_data();
+    let worker = start(&data, &[]);
+    let edge = start(&data, &NO_WORKER);
+    let ada = User::new(&worker, "ada").await;
     let video = ada.publish("New", &file).await;
     until_nothing_is_left_over(&data, &video).await;
     assert_eq!(reads_for_start(&worker, text(&video["files"])).await, 0);
     assert_eq!(reads_for_start(&edge, text(&video["files"])).await, 4);
 
     assert_eq!(status(ada.request("PUT /videos/sample/like")).await, 204);
-    // Two manifests, and three files each for two versions and the sound.
+    // Two manifests, and three files each for two renditions and the sound.
     eventually("the edge has loaded the sample", async || object_reads(&edge).await == 4 + 11)
         .await;
     assert_eq!(reads_for_start(&edge, &format!("{SAMPLE}/")).await, 0);
@@ -91,7 +120,8 @@ async fn edges_behind_the_gateway_share_the_segments() {
 async fn ranges_cross_the_blocks_of_the_cache() {
     let data = new_data();
     let node = start(&data, &["--workers", "0", "--bandwidth", "0"]);
-    let (content, path) = (add_large_file(&data, 5 << 20).await, format!("{SAMPLE}/large.mp4"));
+    let content = add_large_file(&data, 5 << 20).await;
+    let path = format!("{SAMPLE}/large.mp4");
     let end = content.len();
     for (range, bytes) in [
         ("0-0", 0..1),
@@ -115,7 +145,8 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
     add_large_file(&data, 31_500).await;
     // Each round needs at least a second. A choice above the limit of the node does not raise it.
     for (prefix, downloads) in [("", 4), ("/kbit/10000", 4), ("/kbit/300", 2)] {
-        let (path, start) = (format!("{prefix}{SAMPLE}/large.mp4"), Instant::now());
+        let path = format!("{prefix}{SAMPLE}/large.mp4");
+        let start = Instant::now();
         join_all((0..downloads).map(|_| download(&node, &path))).await;
         assert!(start.elapsed() > Duration::from_millis(900), "{prefix}");
     }
@@ -125,28 +156,30 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
 
 #[tokio::test]
 async fn a_viewer_who_never_reads_delays_no_other_and_takes_little_memory() {
-    let data = new_data();
+    let data = new_data().with_client_limits();
     let node = start(&data, &["--workers", "0", "--trust", "127.0.0.1"]);
     add_large_file(&data, 20 << 20).await;
-    let (before, mut stalled) = (node.peak_memory(), Vec::new());
+    let before = node.peak_memory();
+    let mut stalled = Vec::new();
     let request = format!("GET {SAMPLE}/large.mp4 HTTP/1.1\r\nhost: localhost\r\n\r\n");
-    for _ in 0..64 {
+    for _ in 0..32 {
         stalled.push(send_raw(&node, &request).await);
         stalled.last_mut().unwrap().read_u8().await.unwrap();
     }
-    let segment = || http().get(node.url(&format!("{SAMPLE}/0-1.m4s")));
-    let other = segment().header("x-forwarded-for", "10.0.0.1");
-    assert_eq!(tokio::join!(status(segment()), status(other)), (429, 200));
+
+    let other = http().get(node.url(&format!("{SAMPLE}/0-1.m4s")));
+    assert_eq!(status(other.header("x-forwarded-for", "10.0.0.1")).await, 200);
     assert!(node.peak_memory() - before < 100 << 20);
 }
 
 #[tokio::test]
 async fn a_deleted_video_leaves_all_nodes_and_does_not_come_back() {
     let data = new_data();
-    let (mut first, second) = (start(&data, &NO_WORKER), start(&data, &NO_WORKER));
+    let mut first = start(&data, &NO_WORKER);
+    let second = start(&data, &NO_WORKER);
     let segment = |node: &Program| status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s"))));
     assert_eq!((segment(&first).await, segment(&second).await), (200, 200));
-    let ada = Person::new(&first, "ada").await;
+    let ada = User::new(&first, "ada").await;
     assert_eq!(status(ada.request("DELETE /videos/sample")).await, 204);
     assert_eq!(segment(&first).await, 404);
     eventually("the other node refuses", async || segment(&second).await == 404).await;

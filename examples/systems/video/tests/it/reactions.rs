@@ -1,10 +1,12 @@
 //! Search, likes, comments, and subscriptions.
 
-use common::Store;
+use std::time::Duration;
+
+use common::db::sql;
 use serde_json::{Value, json};
 use testing::{eventually, ok, status};
 
-use crate::support::{NO_WORKER, Person, get, new_data, start, start_nodes, text};
+use crate::support::{NO_WORKER, User, get, new_data, open_db, start, start_nodes, text};
 use crate::tools::tiny_clip;
 
 fn column(rows: &Value, field: &str) -> Vec<Value> {
@@ -15,7 +17,7 @@ fn column(rows: &Value, field: &str) -> Vec<Value> {
 async fn the_search_finds_words_of_titles_and_prefers_likes() {
     let Some(file) = tiny_clip() else { return };
     let (node, _worker) = start_nodes(&new_data(), &[]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let mut ids = Vec::new();
     for title in ["A cat in the café", "A cat in the café", "The café of my CAT"] {
         ids.push(ada.publish(title, &file).await["id"].clone());
@@ -38,8 +40,8 @@ async fn thousands_of_videos_have_pages_and_can_be_found() {
     let copies = "with recursive copies(n) as (select 2 union all select n + 1 from copies where n < 6000) \
         insert into videos(id, owner, title, state, size, attempt, media, number, changed) \
         select 'v' || n, owner, 'Copy ' || n, state, size, attempt, media, n, n from copies, videos";
-    let store = Store::open(&data.store("video"), &[]).await.unwrap();
-    store.execute(sqlx::query(copies)).await.unwrap();
+    open_db(&data).await.with_timeout(Duration::from_secs(60)).execute(sql!(copies)).await.unwrap();
+
     let numbers = async |query| column(&get(&node, &format!("/videos?{query}")).await, "number");
     assert_eq!(numbers("before=100").await, (76..100).rev().collect::<Vec<_>>());
     eventually("the last title is found", async || numbers("q=6000+copy").await == [6000]).await;
@@ -48,29 +50,32 @@ async fn thousands_of_videos_have_pages_and_can_be_found() {
 }
 
 #[tokio::test]
-async fn a_like_counts_once_and_at_once_on_all_nodes() {
+async fn a_like_counts_once_and_immediately_on_all_nodes() {
     let data = new_data();
-    let (first, second) = (start(&data, &NO_WORKER), start(&data, &NO_WORKER));
-    let (ada, bob) = (Person::new(&first, "ada").await, Person::new(&second, "bob").await);
-    for (person, method, likes) in [
+    let first = start(&data, &NO_WORKER);
+    let second = start(&data, &NO_WORKER);
+    let ada = User::new(&first, "ada").await;
+    let bob = User::new(&second, "bob").await;
+    for (user, method, likes) in [
         (&ada, "PUT", 1),
         (&ada, "PUT", 1),
         (&bob, "PUT", 2),
         (&ada, "DELETE", 1),
         (&ada, "DELETE", 1),
     ] {
-        assert_eq!(status(person.request(&format!("{method} /videos/sample/like"))).await, 204);
+        assert_eq!(status(user.request(&format!("{method} /videos/sample/like"))).await, 204);
         assert_eq!(get(&second, "/videos").await[0]["likes"], likes);
-        assert_eq!(person.video("sample").await["liked"], method == "PUT");
+        assert_eq!(user.video("sample").await["liked"], method == "PUT");
     }
 }
 
 #[tokio::test]
 async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
     let node = start(&new_data(), &["--workers", "0", "--limit", "60/h"]);
-    let (ada, bob) = (Person::new(&node, "ada").await, Person::new(&node, "bob").await);
-    let comment = |person: &Person, text: &str| {
-        status(person.request("POST /videos/sample/comments").json(&json!({ "text": text })))
+    let ada = User::new(&node, "ada").await;
+    let bob = User::new(&node, "bob").await;
+    let comment = |user: &User, text: &str| {
+        status(user.request("POST /videos/sample/comments").json(&json!({ "text": text })))
     };
     assert_eq!(comment(&ada, "First").await, 201);
     for text in [" ", "a\0b", &"a".repeat(2001)] {
@@ -79,8 +84,8 @@ async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
     for _ in 2..=53 {
         assert_eq!(comment(&bob, "Again").await, 201);
     }
-    for (person, number, expected) in [(&bob, 1, 404), (&bob, 2, 204), (&ada, 53, 204)] {
-        let request = person.request(&format!("DELETE /videos/sample/comments/{number}"));
+    for (user, number, expected) in [(&bob, 1, 404), (&bob, 2, 204), (&ada, 53, 204)] {
+        let request = user.request(&format!("DELETE /videos/sample/comments/{number}"));
         assert_eq!(status(request).await, expected);
     }
     let newest = column(&get(&node, "/videos/sample/comments").await, "number");
@@ -94,7 +99,7 @@ async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
 #[tokio::test]
 async fn a_subscription_lists_the_videos_of_its_owner() {
     let node = start(&new_data(), &NO_WORKER);
-    let bob = Person::new(&node, "bob").await;
+    let bob = User::new(&node, "bob").await;
     for (line, expected, videos) in [
         ("PUT /subscriptions/nobody", 404, 0),
         ("PUT /subscriptions/ada", 204, 1),

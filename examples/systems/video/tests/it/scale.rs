@@ -1,4 +1,4 @@
-//! The benchmarks of the README. They print figures, and run only with `VOUSSOIR_LONG`.
+//! The benchmarks of the README. They print measurements, and run only with `VOUSSOIR_LONG`.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -8,7 +8,7 @@ use std::time::Instant;
 use testing::{Data, Program, eventually, installed, program};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{NO_WORKER, Person, SAMPLE, new_data, objects, send_raw, start, text};
+use crate::support::{NO_WORKER, SAMPLE, User, new_data, objects, send_raw, start, text};
 use crate::tools::clip;
 
 fn is_long() -> bool {
@@ -29,17 +29,17 @@ fn cpu_of_children(node: &Program) -> f64 {
 #[tokio::test]
 async fn transcoding_and_playback_at_one_megabit() {
     const SECONDS: f64 = 20.0;
-    // The noise makes each version use its whole rate.
+    // The noise makes each rendition use its whole rate.
     let source = format!(
         "-f lavfi -i testsrc2=size=1280x720:rate=30,noise=alls=20:allf=t -f lavfi -i anoisesrc \
          -t {SECONDS} -preset ultrafast -b:v 3M a.mp4"
     );
     if !is_long() {
-        return testing::skip("set VOUSSOIR_LONG=1");
+        return;
     }
     let Some(file) = clip(&source) else { return };
     let node = start(&new_data(), &[]);
-    let video = Person::new(&node, "ada").await.publish("Noise", &file).await;
+    let video = User::new(&node, "ada").await.publish("Noise", &file).await;
     let cost = cpu_of_children(&node) / SECONDS;
     let cores = cost * 9.0 * 60.0 * 5e6 / 86_400.0;
     println!(
@@ -53,10 +53,10 @@ async fn transcoding_and_playback_at_one_megabit() {
 async fn memory_of_a_large_upload() {
     const MIB: usize = 2048;
     if !is_long() {
-        return testing::skip("set VOUSSOIR_LONG=1");
+        return;
     }
     let node = start(&new_data(), &NO_WORKER);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let (id, piece, start) =
         (ada.create("Large", MIB << 20).await, vec![7; 1 << 20], Instant::now());
     let head = ada.patch_head(&id, &format!("content-length: {}", MIB << 20));
@@ -92,11 +92,12 @@ async fn cached_segments_against_nginx() {
     let data = Data::local();
     let node = start(&data, &["--workers", "0", "--bandwidth", "0"]);
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-    let (folder, config) = (data.folder().display(), data.folder().join("nginx.conf"));
+    let directory = data.folder().display();
+    let config = data.folder().join("nginx.conf");
     let text = format!(
-        "daemon off; user root; worker_processes auto; pid {folder}/pid; error_log stderr; events {{}}
+        "daemon off; user root; worker_processes auto; pid {directory}/pid; error_log stderr; events {{}}
          http {{ access_log off; sendfile on; tcp_nopush on; keepalive_requests 1000000;
-                 server {{ listen {address}; root {folder}/video-objects; }} }}"
+                 server {{ listen {address}; root {directory}/video-objects; }} }}"
     );
     fs::write(&config, text).unwrap();
     let mut nginx = Command::new("nginx").arg("-c").arg(config).spawn().unwrap();

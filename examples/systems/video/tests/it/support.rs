@@ -1,10 +1,10 @@
-//! Nodes, people, and their requests.
+//! Nodes, users, and their requests.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use common::{Objects, objects};
+use common::{Db, Objects, objects};
 use futures_util::TryStreamExt;
 use reqwest::{Client, RequestBuilder};
-use serde_json::Value;
+use serde_json::{Value, json};
 use testing::{Data, Program, eventually, ok, status};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
@@ -32,7 +32,11 @@ pub(crate) fn start_nodes(data: &Data, options: &[&str]) -> (Program, Option<Pro
 }
 
 pub(crate) fn is_postgres(data: &Data) -> bool {
-    data.store("video").starts_with("postgres")
+    data.postgres().is_some()
+}
+
+pub(crate) async fn open_db(data: &Data) -> Db {
+    Db::open(&data.store("video"), &[]).await.unwrap()
 }
 
 /// Keeps no connection, because nodes restart.
@@ -55,7 +59,7 @@ pub(crate) async fn object_reads(node: &Program) -> u64 {
 }
 
 pub(crate) fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_else(|| panic!("{value} is not a text"))
+    value.as_str().unwrap_or_else(|| panic!("{value} is not a string"))
 }
 
 /// Opens a connection, and sends the start of a request.
@@ -83,24 +87,30 @@ pub(crate) async fn until_nothing_is_left_over(data: &Data, video: &Value) {
     eventually("nothing is left over", async || {
         let mut names = names_below(data, &format!("videos/{id}")).await;
         names.extend(names_below(data, &format!("uploads/{id}")).await);
-        let folders = std::fs::read_dir(data.folder().join("video-work"));
+        let directories = std::fs::read_dir(data.folder().join("video-work"));
         names.iter().all(|name| kept.is_some_and(|kept| name.starts_with(kept)))
-            && folders.into_iter().flatten().count() == 0
+            && directories.into_iter().flatten().count() == 0
     })
     .await;
 }
 
-/// A person at one node.
+/// A user at one node.
 #[derive(Clone, Debug)]
-pub(crate) struct Person {
+pub(crate) struct User {
     pub(crate) token: String,
     url: String,
 }
 
-impl Person {
+impl User {
     pub(crate) async fn new(node: &Program, name: &str) -> Self {
         let request = http().post(node.url("/account/tokens")).basic_auth(name, Some("secret"));
         Self { token: text(&ok(request).await["token"]).to_owned(), url: node.url("") }
+    }
+
+    /// Creates another user, if this one is an operator.
+    pub(crate) async fn add_user(&self, name: &str) -> Self {
+        let account = ok(self.request("POST /accounts").json(&json!({ "name": name }))).await;
+        Self { token: text(&account["token"]).to_owned(), ..self.clone() }
     }
 
     pub(crate) fn at(&self, node: &Program) -> Self {

@@ -12,13 +12,13 @@ use crate::support::{PASSWORD, VIDEO};
 /// The start of a command for a clip that costs next to nothing.
 pub(crate) const TINY: &str = "-f lavfi -i testsrc=size=64x48:rate=5:duration=3";
 
-/// Runs ffmpeg, whose last argument is the name of a file, and returns that file. `{}` stands for its folder.
-pub(crate) fn clip_in(folder: &Data, arguments: &str) -> Option<Vec<u8>> {
+/// Runs ffmpeg, whose last argument is the name of a file, and returns that file. `{}` stands for its directory.
+pub(crate) fn clip_in(directory: &Data, arguments: &str) -> Option<Vec<u8>> {
     let (arguments, name) = arguments.rsplit_once(' ').unwrap();
     let line = format!("-v error -y {arguments} {{}}/{name}");
-    let line = line.replace("{}", folder.folder().to_str().unwrap());
+    let line = line.replace("{}", directory.folder().to_str().unwrap());
     program("ffmpeg", &line.split_whitespace().collect::<Vec<_>>())?;
-    Some(fs::read(folder.folder().join(name)).unwrap())
+    Some(fs::read(directory.folder().join(name)).unwrap())
 }
 
 pub(crate) fn clip(arguments: &str) -> Option<Vec<u8>> {
@@ -38,6 +38,11 @@ pub(crate) fn padded_clip(size: usize) -> Option<Vec<u8>> {
     Some(padded)
 }
 
+/// Returns a few kilobytes that last for many seconds: two black frames in 360p.
+pub(crate) fn long_clip(seconds: u32) -> Option<Vec<u8>> {
+    clip(&format!("-f lavfi -i color=size=640x360:rate=2/{seconds} -frames 2 a.mkv"))
+}
+
 /// Returns the streams that ffprobe finds at an address.
 pub(crate) fn streams(url: &str) -> Vec<Value> {
     let arguments = ["-v", "error", "-of", "json", "-show_streams", url];
@@ -52,14 +57,14 @@ pub(crate) struct Tools(Data);
 impl Tools {
     pub(crate) fn without_ffmpeg() -> Self {
         let tools = Self(Data::local());
-        for name in ["sh", "nice", "sleep", "ln"] {
+        for name in ["sh", "nice", "sleep", "ln", "mkfifo"] {
             std::os::unix::fs::symlink(find(name), tools.path(name)).unwrap();
         }
         tools.script("video", &format!("PATH={} exec {VIDEO} \"$@\"", tools.path("").display()));
         tools
     }
 
-    /// Lets ffmpeg run a line of the shell first, in which `$here` is this folder.
+    /// Lets ffmpeg run a line of the shell before it transcodes, in which `$here` is this directory.
     pub(crate) fn with_ffmpeg(before: &str) -> Option<Self> {
         installed("ffmpeg").then(|| {
             let tools = Self::without_ffmpeg();
@@ -74,13 +79,16 @@ impl Tools {
     }
 
     pub(crate) fn install(&self, before: &str) {
-        self.wrap("ffmpeg", &format!("echo $$ >$here/pid\n{before}"));
+        let transcoding = format!("echo $$ >$here/pid\n{before}");
+        self.wrap("ffmpeg", &format!("case \"$*\" in *-filter_complex*) {transcoding}\nesac"));
         self.wrap("ffprobe", "");
     }
 
     pub(crate) fn wrap(&self, name: &str, before: &str) {
-        let (here, real) = (self.path(""), find(name));
-        let (here, real) = (here.display(), real.display());
+        let here = self.path("");
+        let real = find(name);
+        let here = here.display();
+        let real = real.display();
         self.script(name, &format!("here={here}\n{before}\nexec {real} \"$@\""));
     }
 
@@ -104,7 +112,7 @@ impl Tools {
         move || is_running(pid)
     }
 
-    /// Returns the id of the last process of ffmpeg.
+    /// Returns the id of the last process that has transcoded.
     pub(crate) fn last_ffmpeg(&self) -> Option<u32> {
         fs::read_to_string(self.path("pid")).ok()?.trim().parse().ok()
     }
@@ -122,5 +130,8 @@ pub(crate) fn is_running(pid: u32) -> bool {
 
 fn find(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap();
-    std::env::split_paths(&path).map(|folder| folder.join(name)).find(|it| it.is_file()).unwrap()
+    std::env::split_paths(&path)
+        .map(|directory| directory.join(name))
+        .find(|it| it.is_file())
+        .unwrap()
 }

@@ -1,16 +1,19 @@
 //! The rules of tus, and the limits of uploads.
 
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
 use testing::{Data, eventually, ok, status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{NO_WORKER, Person, http, names_below, new_data, objects, send_raw, start};
+use crate::support::{NO_WORKER, User, http, names_below, new_data, objects, send_raw, start};
 
 /// Joins the objects of an upload.
 pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
     let mut names = names_below(data, &format!("uploads/{id}")).await;
     names.sort_by_key(|name| name.split(['/', '-']).nth(2).unwrap().parse::<u64>().unwrap());
-    let (objects, mut original) = (objects(data), Vec::new());
+    let objects = objects(data);
+    let mut original = Vec::new();
     for name in names {
         // A request that has lost a race deletes its object.
         original.extend_from_slice(&objects.get(&name).await.unwrap_or_default());
@@ -21,8 +24,9 @@ pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
 #[tokio::test]
 async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
     let data = new_data();
-    let (first, second) = (start(&data, &NO_WORKER), start(&data, &NO_WORKER));
-    let ada = Person::new(&first, "ada").await;
+    let first = start(&data, &NO_WORKER);
+    let second = start(&data, &NO_WORKER);
+    let ada = User::new(&first, "ada").await;
     let (file, sent): (Vec<_>, _) =
         ((0..9_usize << 20).map(|at| (at % 251) as u8).collect(), 8_500_000);
     let id = ada.create("Large", file.len()).await;
@@ -36,11 +40,37 @@ async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
     assert!(original(&data, &id).await == file);
 }
 
+/// The connections stay open, so the server ends them only after 30 s. There are more of them than a user has buffers.
+#[tokio::test]
+async fn an_upload_whose_line_goes_silent_resumes_where_it_stopped() {
+    let data = new_data();
+    let nodes = [start(&data, &NO_WORKER), start(&data, &NO_WORKER)];
+    let ada = User::new(&nodes[0], "ada").await;
+    let file: Vec<_> = (0..6_000_000_usize).map(|at| (at % 251) as u8).collect();
+
+    let resume = async |sent: usize| {
+        let id = ada.create("Phone", file.len()).await;
+        let head = ada.patch_head(&id, &format!("content-length: {}", file.len()));
+        let mut silent = send_raw(&nodes[0], &head).await;
+        silent.write_all(&file[..sent]).await.unwrap();
+
+        let start = Instant::now();
+        let ada = ada.at(&nodes[sent % 2]);
+        eventually("the bytes are stored", async || ada.offset(&id).await == sent).await;
+        assert!(start.elapsed() < Duration::from_secs(29), "they were stored by the timeout");
+
+        assert_eq!(status(ada.patch(&id, sent, &file[sent..])).await, 204);
+        assert!(original(&data, &id).await == file);
+        silent
+    };
+    join_all([1, 1000, 70_001, 4 << 20, 5_000_000, 5_999_999].map(resume)).await;
+}
+
 #[tokio::test]
 async fn only_one_of_several_requests_at_one_offset_counts() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let id = ada.create("Race", 100).await;
     let bodies = [&b"a"[..], b"bb", b"ccc", b"dddd"];
     let statuses = join_all(bodies.map(|body| status(ada.patch(&id, 0, body)))).await;
@@ -52,7 +82,7 @@ async fn only_one_of_several_requests_at_one_offset_counts() {
 #[tokio::test]
 async fn invalid_requests_name_their_field_and_change_nothing() {
     let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let id = ada.create("Cat", 10).await;
     let create = |length| ada.request("POST /uploads").header("upload-length", length);
     let patch = format!("PATCH /uploads/{id}");
@@ -72,10 +102,11 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
         (ada.patch("%00", 0, b"a"), 400, "id"),
     ] {
         let response = request.send().await.unwrap();
-        let (status, text) = (response.status(), response.text().await.unwrap());
+        let status = response.status();
+        let text = response.text().await.unwrap();
         assert!(status == expected && text.contains(field), "{status} {text}, expected {field}");
     }
-    let chunks = "a\r\n0123456789\r\n1\r\n!\r\n0\r\n\r\n";
+    let chunks = "b\r\n0123456789!\r\n0\r\n\r\n";
     let request = ada.patch_head(&id, "transfer-encoding: chunked") + chunks;
     let mut line = [0; 12];
     send_raw(&node, &request).await.read_exact(&mut line).await.unwrap();
@@ -88,7 +119,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
 #[tokio::test]
 async fn simultaneous_uploads_cannot_pass_the_quota_and_a_deletion_frees_it() {
     let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     let id = ada.create("First", 400_000).await;
     let mut statuses = join_all((0..8).map(|_| status(ada.creation("More", 400_000)))).await;
     statuses.sort_unstable();
@@ -98,24 +129,12 @@ async fn simultaneous_uploads_cannot_pass_the_quota_and_a_deletion_frees_it() {
 }
 
 #[tokio::test]
-async fn a_person_has_at_most_20_unfinished_videos() {
+async fn a_user_has_at_most_20_unfinished_videos() {
     let node = start(&new_data(), &NO_WORKER);
-    let ada = Person::new(&node, "ada").await;
+    let ada = User::new(&node, "ada").await;
     for _ in 0..20 {
         ada.create("One", 1).await;
     }
     assert_eq!(status(ada.creation("More", 1)).await, 409);
-    Person::new(&node, "bob").await.create("Other", 1).await;
-}
-
-#[tokio::test]
-async fn uploads_that_never_finish_do_not_stop_other_people() {
-    let node = start(&new_data(), &NO_WORKER);
-    let (ada, bob) = (Person::new(&node, "ada").await, Person::new(&node, "bob").await);
-    let (id, mut stalled) = (ada.create("Endless", 100).await, Vec::new());
-    for _ in 0..70 {
-        stalled.push(send_raw(&node, &(ada.patch_head(&id, "content-length: 100") + "a")).await);
-    }
-    eventually("Ada has to wait", async || status(ada.patch(&id, 0, b"")).await == 429).await;
-    bob.upload("Other", b"content").await;
+    User::new(&node, "bob").await.create("Other", 1).await;
 }

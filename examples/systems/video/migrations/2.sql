@@ -1,0 +1,1 @@
+create table turns(owner text primary key, video text unique);

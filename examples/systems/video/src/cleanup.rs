@@ -1,0 +1,157 @@
+//! Design 4: jobs undo a saga that has failed (compensation), and delete the objects that a video no longer needs.
+//!
+//! A job is added in the transaction that makes objects useless, so no crash can leave them behind.
+//!
+//! | End of the video | Original | Transcoded files | Quota |
+//! |---|---|---|---|
+//! | published | deleted | kept | their size |
+//! | the file cannot be processed | deleted | deleted | nothing |
+//! | the service has failed too often | kept, so that the owner can retry | deleted | the original |
+//! | deleted by its owner | deleted | deleted | nothing |
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::Error;
+use common::db::{DbError, Tx};
+use common::jobs::{self, Attempt, Job, NewJob, QueueOptions};
+use serde::{Deserialize, Serialize};
+
+use crate::app::App;
+use crate::db;
+use crate::db::videos::Video;
+use crate::ids::VideoId;
+
+/// The time until the second sweep, which finds the objects that a slow or frozen node has stored after the first.
+const SECOND_SWEEP: Duration = Duration::from_secs(3600);
+
+const TIMEOUT: Duration = Duration::from_secs(3600);
+
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Cleanup {
+    Undo(Undo),
+    /// Delete the objects that a video no longer needs.
+    Sweep(VideoId),
+}
+
+#[derive(Serialize, Deserialize)]
+struct Undo {
+    #[serde(alias = "payload")]
+    video: VideoId,
+    /// The reason that the owner sees.
+    error: String,
+    /// Whether the file is to blame.
+    #[serde(default)]
+    is_rejected: bool,
+}
+
+impl Job for Cleanup {
+    const QUEUE: &str = "cleanup";
+
+    fn frees_space(&self) -> bool {
+        true
+    }
+}
+
+/// Returns the job for a file that cannot be processed.
+pub(crate) fn reject(video: VideoId, reason: String) -> NewJob {
+    NewJob::new(&Cleanup::Undo(Undo { video, error: reason, is_rejected: true }))
+}
+
+/// Returns the job for a saga that has used up its attempts.
+pub(crate) fn undo_but_keep_original(video: VideoId, error: &str) -> NewJob {
+    NewJob::new(&Cleanup::Undo(Undo { video, error: error.to_owned(), is_rejected: false }))
+}
+
+/// Lets a job delete the original of a video.
+pub(crate) async fn release_original(tx: &mut Tx, video: &VideoId) -> Result<(), DbError> {
+    db::uploads::delete_parts(tx, video).await?;
+    schedule_sweeps(tx, video).await
+}
+
+/// Deletes a video, and lets a job delete its objects. A worker notices it within a second, and stops ffmpeg.
+pub(crate) async fn delete(app: &App, video: &Video) -> Result<(), DbError> {
+    let mut tx = app.db.begin().await?;
+    if db::videos::delete(&mut tx, &video.id).await? {
+        schedule_sweeps(&mut tx, &video.id).await?;
+    }
+    tx.commit().await?;
+
+    app.edge.withdraw(video);
+    Ok(())
+}
+
+/// Starts the workers of this node.
+pub(crate) fn start(app: &Arc<App>) {
+    // A cleanup must not become a dead letter, or its video would never reach an end.
+    let options = QueueOptions { timeout: TIMEOUT, attempts: u32::MAX, ..QueueOptions::default() };
+    let shared = Arc::clone(app);
+
+    app.jobs.spawn(options, move |job, attempt| {
+        let app = Arc::clone(&shared);
+        async move {
+            match job {
+                Cleanup::Undo(job) => Ok(undo(&app, job, &attempt).await?),
+                Cleanup::Sweep(video) => Ok(sweep(&app, &video).await?),
+            }
+        }
+    });
+}
+
+pub(crate) async fn schedule_sweeps(tx: &mut Tx, video: &VideoId) -> Result<(), DbError> {
+    let sweep = NewJob::new(&Cleanup::Sweep(video.clone()));
+    jobs::enqueue_all(tx, vec![sweep.clone(), sweep.delay(SECOND_SWEEP)]).await
+}
+
+/// Undoes the steps in reverse order, and only then shows the reason to the owner. It is safe to repeat.
+async fn undo(app: &App, job: Undo, attempt: &Attempt) -> Result<(), Error> {
+    let Some(video) = db::videos::find(&app.db, &job.video).await? else {
+        return sweep(app, &job.video).await;
+    };
+    let id = &video.id;
+
+    if let Some(published) = video.published_attempt() {
+        db::attempts::unpublish(&app.db, id, published).await?;
+        app.edge.withdraw(&video);
+    }
+
+    // A copy of the database may delete nothing. The sweep catches up after it has taken over the objects.
+    if app.objects.is_owned() {
+        if let Some(attempt) = &video.attempt {
+            app.objects.delete_all(&id.files(attempt)).await?;
+        }
+        if job.is_rejected {
+            app.objects.delete_all(&id.original()).await?;
+        }
+    }
+
+    let mut tx = app.db.begin().await?;
+    attempt.finish(&mut tx).await?;
+    db::videos::mark_failed(&mut tx, id, &job.error, !job.is_rejected).await?;
+    db::attempts::mark_undone(&mut tx, id).await?;
+    if job.is_rejected {
+        db::uploads::delete_parts(&mut tx, id).await?;
+    }
+    schedule_sweeps(&mut tx, id).await?;
+    Ok(tx.commit().await?)
+}
+
+/// Deletes only objects that no later change can need, so it may run at any time.
+async fn sweep(app: &App, video: &VideoId) -> Result<(), Error> {
+    if db::uploads::parts(&app.db, video).await?.is_empty() {
+        app.objects.delete_all(&video.original()).await?;
+    }
+
+    match db::videos::find(&app.db, video).await? {
+        Some(_) => delete_abandoned_attempts(app, video).await,
+        None => Ok(app.objects.delete_all(&video.attempts()).await?),
+    }
+}
+
+pub(crate) async fn delete_abandoned_attempts(app: &App, video: &VideoId) -> Result<(), Error> {
+    for attempt in db::attempts::abandoned(&app.db, video).await? {
+        app.objects.delete_all(&video.files(&attempt)).await?;
+    }
+    Ok(())
+}

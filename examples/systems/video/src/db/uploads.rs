@@ -1,0 +1,100 @@
+//! The rows of uploads. The rows of their parts exist as long as the original is needed.
+
+use common::db::{self, Db, Tx, sql};
+
+use super::{Result, next_position};
+use crate::ids::{UserName, VideoId};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Upload {
+    pub(crate) video: VideoId,
+    pub(crate) owner: UserName,
+    /// In bytes, like `received`.
+    pub(crate) length: u64,
+    pub(crate) received: u64,
+    pub(crate) parts: u32,
+    /// The header `Upload-Metadata`.
+    pub(crate) metadata: String,
+    /// The address under which the owner knows this service.
+    pub(crate) origin: String,
+}
+
+db::from_row!(Upload { video, owner, length, received, parts, metadata, origin });
+
+/// Adds an upload and its video, which takes the whole length from the owner's quota.
+pub(crate) async fn insert(tx: &mut Tx, upload: &Upload, title: &str) -> Result<()> {
+    let Upload { video, owner, length, metadata, origin, .. } = upload;
+    let position = next_position(tx).await?;
+
+    let insert_video = sql!(
+        "insert into videos(id, owner, title, state, size, number)
+         values (:video, :owner, :title, 'uploading', :length, :position)",
+        video,
+        owner,
+        title,
+        length,
+        position
+    );
+    tx.execute(insert_video).await?;
+
+    let insert_upload = sql!(
+        "insert into uploads(video, length, metadata, origin) values (:video, :length, :metadata, :origin)",
+        video,
+        length,
+        metadata,
+        origin
+    );
+    tx.execute(insert_upload).await.map(drop)
+}
+
+pub(crate) async fn find(db: &Db, video: &VideoId, owner: &UserName) -> Result<Option<Upload>> {
+    db.optional(sql!(
+        "select video, owner, length, received, parts, metadata, origin
+         from uploads join videos on id = video where video = :video and owner = :owner",
+        video,
+        owner
+    ))
+    .await
+}
+
+/// Appends the part from `start` to `end`. Returns false if the upload is deleted, or no longer ends at `start`.
+pub(crate) async fn append(
+    tx: &mut Tx,
+    video: &VideoId,
+    object: &str,
+    start: u64,
+    end: u64,
+) -> Result<bool> {
+    // A deletion also locks the video before the upload.
+    tx.optional::<VideoId>(sql!("select id from videos where id = :video for update", video))
+        .await?;
+
+    let advance = sql!(
+        "update uploads set received = :end, parts = parts + 1 where video = :video and received = :start",
+        video,
+        start,
+        end
+    );
+    if tx.execute(advance).await? == 0 {
+        return Ok(false);
+    }
+
+    let insert = sql!(
+        "insert into parts(video, start, object) values (:video, :start, :object)",
+        video,
+        start,
+        object
+    );
+    tx.execute(insert).await?;
+    Ok(true)
+}
+
+/// Returns the names of the objects that form the original, in their order.
+pub(crate) async fn parts(db: &Db, video: &VideoId) -> Result<Vec<String>> {
+    db.all(sql!("select object from parts where video = :video order by start", video)).await
+}
+
+/// Gives up the original, so that a sweep deletes its objects.
+pub(crate) async fn delete_parts(tx: &mut Tx, video: &VideoId) -> Result<()> {
+    tx.execute(sql!("delete from parts where video = :video", video)).await.map(drop)
+}

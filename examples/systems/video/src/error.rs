@@ -1,0 +1,50 @@
+//! The errors of requests, which are problem details (RFC 9457), and the failures of jobs.
+
+use common::problem::invalid;
+use common::{Error, Problem};
+use http::StatusCode;
+
+pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+/// The two ways in which the work on a video fails.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// The file cannot be processed, so another attempt would fail too. The string explains that to its owner.
+    File(String),
+    /// A disk, a server, or a process has failed, and may work later.
+    Service(Error),
+}
+
+impl Failure {
+    pub(crate) fn file(reason: impl Into<String>) -> Self {
+        Self::File(reason.into())
+    }
+}
+
+impl<E: Into<Error>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Self::Service(error.into())
+    }
+}
+
+/// Also the answer for a video that belongs to another user.
+pub(crate) fn unknown(what: &str) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, "video:unknown", format!("There is no such {what}."))
+}
+
+pub(crate) fn conflict(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::CONFLICT, "video:conflict", detail)
+}
+
+pub(crate) fn too_large(detail: impl Into<String>) -> Problem {
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "video:too-large", detail)
+}
+
+/// Returns a trimmed string, if it is one short line. PostgreSQL cannot store the character 0.
+pub(crate) fn line<'a>(field: &str, input: &'a str, max: usize) -> Result<&'a str> {
+    let line = input.trim();
+    if !(1..=max).contains(&line.chars().count()) || line.contains(char::is_control) {
+        return Err(invalid(field, format!("one line of 1 to {max} characters")));
+    }
+    Ok(line)
+}

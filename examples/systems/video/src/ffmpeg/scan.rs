@@ -1,0 +1,79 @@
+//! Finds the real end of each stream by reading all packets, without decoding them.
+//!
+//! Headers cannot be trusted with that. Recordings of browsers state no duration, Matroska states only one for all
+//! streams, and an attacker states any. ffmpeg does the reading, because it repairs timestamps that jump in the same
+//! way when it transcodes. ffprobe would report two joined recordings as long as one.
+
+use std::path::Path;
+
+use super::process::{self, Limits, ORIGINAL};
+use crate::error::Failure;
+
+/// The flags of a packet: it is cut off or damaged, or an edit list hides it.
+const CORRUPT: u32 = 2;
+const DISCARD: u32 = 4;
+
+pub(super) struct Scan {
+    /// In the order in which they were requested.
+    pub(super) streams: Vec<Extent>,
+    pub(super) is_damaged: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Extent {
+    pub(super) packets: u64,
+    /// The end of the last packet, in seconds after the start of the file.
+    pub(super) end: f64,
+    /// The unit of the timestamps, in seconds.
+    time_base: f64,
+}
+
+pub(super) async fn scan(
+    directory: &Path,
+    streams: &[u64],
+    limits: Limits,
+) -> Result<Scan, Failure> {
+    let maps: Vec<_> = streams.iter().map(|stream| format!("-map 0:{stream}")).collect();
+    let line =
+        format!("-nostdin {} -c copy -copyinkf -flush_packets 0 -f framecrc -", maps.join(" "));
+    let arguments: Vec<_> = line.split(' ').collect();
+
+    let mut scan = Scan { streams: vec![Extent::default(); streams.len()], is_damaged: false };
+    let read = |line: &str| _ = scan.read(line);
+    let outcome = process::run("ffmpeg", directory, ORIGINAL, &arguments, limits, read).await?;
+
+    outcome.check("read")?;
+    scan.is_damaged |= !outcome.errors.is_empty();
+    Ok(scan)
+}
+
+impl Scan {
+    /// Reads a line such as `#tb 0: 1/1000`, or a packet: stream, DTS, PTS, duration, size, checksum, and `F=FLAGS`.
+    fn read(&mut self, line: &str) -> Option<()> {
+        if let Some(line) = line.strip_prefix("#tb ") {
+            let (stream, time_base) = line.split_once(": ")?;
+            self.stream(stream)?.time_base = process::ratio(time_base)?;
+            return Some(());
+        }
+
+        let fields: Vec<_> = line.split(',').map(str::trim).collect();
+        let [stream, dts, pts, duration, rest @ ..] = &fields[..] else { return None };
+        let flags = rest.iter().find_map(|field| field.strip_prefix("F=0x"));
+        let flags = flags.and_then(|flags| u32::from_str_radix(flags, 16).ok()).unwrap_or(0);
+        self.is_damaged |= flags & CORRUPT != 0;
+
+        let stream = self.stream(stream)?;
+        stream.packets += 1;
+        if flags & DISCARD == 0 {
+            // A missing timestamp is the lowest number.
+            let start = f64::max(dts.parse().ok()?, pts.parse().ok()?);
+            let end = (start + duration.parse::<f64>().ok()?) * stream.time_base;
+            stream.end = stream.end.max(end);
+        }
+        Some(())
+    }
+
+    fn stream(&mut self, number: &str) -> Option<&mut Extent> {
+        self.streams.get_mut(number.parse::<usize>().ok()?)
+    }
+}

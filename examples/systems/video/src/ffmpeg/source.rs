@@ -1,0 +1,95 @@
+//! What a probe has found in an original, and what it will cost to transcode.
+
+use serde::{Deserialize, Serialize};
+
+use super::renditions;
+use crate::media::Rendition;
+
+/// The pixels that ffmpeg scales and encodes in one CPU second. It is fitted to 720p with noise, on one machine. Only the
+/// ratios between videos matter for their order.
+const PIXELS_PER_SECOND: f64 = 70e6;
+
+/// The cost of decoding and of tone mapping a pixel, relative to encoding one.
+const DECODING: f64 = 0.25;
+const TONE_MAPPING: f64 = 4.0;
+
+/// Even the smallest frame costs as much as this many pixels.
+const MIN_PIXELS: f64 = 10_000.0;
+
+/// The CPU seconds for one second of an audio track.
+const AUDIO: f64 = 0.02;
+
+/// The CPU seconds for storing one second of a stream's segments.
+const STORING: f64 = 0.005;
+
+/// It is part of a job, so a new version of this type must still read the old form.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Source {
+    pub(super) picture: Picture,
+    /// The default track comes first.
+    pub(super) audio: Vec<Track>,
+    pub(super) subtitles: Vec<Track>,
+    /// The duration of the longest stream, rounded to whole frames.
+    pub(super) seconds: f64,
+    /// The constant frame rate of the output.
+    pub(super) frame_rate: f64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Picture {
+    pub(super) stream: u64,
+    /// The size as viewers see it: upright, and with square pixels.
+    pub(super) width: f64,
+    pub(super) height: f64,
+    /// The pixels of a stored frame.
+    pub(super) pixels: f64,
+    /// The number of stored frames.
+    pub(super) frames: u64,
+    /// Whether the container says so. Single frames can say so too.
+    pub(super) is_interlaced: bool,
+    /// The transfer function, if the picture has a high dynamic range.
+    pub(super) hdr: Option<Transfer>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Transfer {
+    /// Perceptual quantizer, as in HDR10.
+    Pq,
+    /// Hybrid log-gamma, which phones and broadcasters use.
+    Hlg,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Track {
+    pub(super) stream: u64,
+    pub(super) language: String,
+}
+
+impl Source {
+    pub(super) fn renditions(&self) -> Vec<Rendition> {
+        renditions::choose(self.picture.width, self.picture.height)
+    }
+
+    /// Estimates the CPU seconds of the transcoding.
+    #[allow(clippy::cast_sign_loss)]
+    pub(crate) fn cost(&self) -> u32 {
+        let Self { picture, audio, seconds, frame_rate, .. } = self;
+        let renditions = self.renditions();
+        let pixels = |it: &Rendition| f64::from(it.width * it.height).max(MIN_PIXELS);
+
+        // The plain MP4 file repeats the smallest rendition, and the first audio track.
+        let mut per_frame: f64 = renditions.iter().chain(renditions.first()).map(pixels).sum();
+        if picture.hdr.is_some() {
+            per_frame += TONE_MAPPING * renditions.last().map_or(0.0, pixels);
+        }
+        let encoded = seconds * frame_rate * per_frame;
+        let decoded = picture.frames as f64 * picture.pixels.max(MIN_PIXELS);
+
+        let tracks = audio.len() + audio.len().min(1);
+        let streams = renditions.len() + audio.len();
+        let per_second = AUDIO * tracks as f64 + STORING * streams as f64;
+
+        // The cast saturates.
+        ((encoded + DECODING * decoded) / PIXELS_PER_SECOND + seconds * per_second).ceil() as u32
+    }
+}

@@ -1,0 +1,95 @@
+//! Design 5: each node follows the published videos, and keeps their titles in an index in memory.
+//!
+//! Each publication and each new sum of likes has a position, so a node only reads the changes after the last position
+//! that it has seen.
+
+use std::time::Duration;
+
+use common::Error;
+use common::db::{Db, DbError};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use voussoir::trie::{Fold, Index, Suggester};
+
+use crate::db;
+use crate::db::videos::{PAGE, Video};
+use crate::edge::Edge;
+use crate::ids::Position;
+
+/// The time between two queries for changes.
+const POLL: Duration = Duration::from_secs(2);
+
+/// A search reads each title that has changed since the last compaction.
+const MAX_CHANGES: usize = 5000;
+
+#[derive(Clone)]
+pub(crate) struct Search {
+    db: Db,
+    /// The weight of a title is its number of likes.
+    titles: Suggester,
+}
+
+impl Search {
+    pub(crate) fn new(db: &Db) -> Result<Self, Error> {
+        let titles = Index::builder().fold(Fold::ALL).terms(true).build()?;
+        Ok(Self { db: db.clone(), titles: Suggester::new(titles) })
+    }
+
+    /// Returns the most liked videos whose titles contain all words. The last word may be incomplete.
+    pub(crate) async fn find(&self, words: &str) -> Result<Vec<Video>, DbError> {
+        let titles: Vec<_> =
+            self.titles.reader().search(words).take(2 * PAGE).map(|hit| hit.display()).collect();
+
+        let mut found = Vec::new();
+        for title in titles {
+            let videos = db::videos::with_title(&self.db, &title).await?;
+            // A deleted video leaves no row that `follow` could see.
+            if videos.is_empty() {
+                _ = self.titles.remove(&title);
+            }
+
+            found.extend(videos);
+            if found.len() >= PAGE {
+                break;
+            }
+        }
+
+        found.truncate(PAGE);
+        Ok(found)
+    }
+
+    /// Applies all changes, and lets the edge prefetch the videos that are popular after them. Never returns.
+    pub(crate) async fn follow(self, edge: Edge) {
+        let mut seen = Position(0);
+        loop {
+            if let Err(error) = self.catch_up(&mut seen, &edge).await {
+                tracing::warn!(%error, "cannot read the new videos");
+            }
+            sleep(POLL).await;
+        }
+    }
+
+    async fn catch_up(&self, seen: &mut Position, edge: &Edge) -> Result<(), Error> {
+        let before = *seen;
+        while let changes @ [_, ..] = &db::videos::changes(&self.db, *seen).await?[..] {
+            for change in changes {
+                // Folding can make a title too long for the index. The other titles must not wait for it.
+                _ = self.titles.upsert(&change.title, change.likes);
+                *seen = change.changed;
+            }
+        }
+
+        if self.titles.reader().changes() > MAX_CHANGES {
+            let titles = self.titles.clone();
+            let (index, checkpoint) = spawn_blocking(move || titles.compact()).await??;
+            self.titles.swap(index, checkpoint)?;
+        }
+
+        if *seen > before {
+            for video in db::videos::popular(&self.db).await? {
+                edge.preload(&video).await;
+            }
+        }
+        Ok(())
+    }
+}

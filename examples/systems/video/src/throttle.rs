@@ -1,0 +1,74 @@
+//! Design 7: each viewer gets a limited bandwidth. A viewer is a network address.
+//!
+//! The limit is a token bucket whose tokens are bytes. All downloads of a viewer share it. The server itself bounds
+//! their number.
+
+use common::problem::invalid;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+
+use crate::error::Result;
+
+/// The bandwidths that viewers can choose for themselves, in kbit/s.
+pub(crate) const CHOICES: [u32; 5] = [80, 300, 1000, 3000, 10_000];
+
+pub(crate) struct Throttle {
+    /// The limit of `--bandwidth`.
+    default: Option<Bandwidth>,
+    choices: [Bandwidth; CHOICES.len()],
+}
+
+impl Throttle {
+    pub(crate) fn new(kbit: u32) -> Self {
+        let default = (kbit > 0).then(|| Bandwidth::new(kbit));
+        Self { default, choices: CHOICES.map(Bandwidth::new) }
+    }
+
+    /// Returns the limits of a download. A chosen bandwidth applies in addition to that of the node.
+    pub(crate) fn line(&self, viewer: &str, chosen: Option<u32>) -> Result<Line> {
+        let mut limits = Vec::new();
+        if let Some(kbit) = chosen {
+            let choice = self.choices.iter().find(|choice| choice.kbit == kbit);
+            let choice = choice.ok_or_else(|| invalid("kbit", format!("one of {CHOICES:?}")))?;
+            limits.push(choice.clone());
+        }
+
+        limits.extend(self.default.clone());
+        Ok(Line { viewer: viewer.to_owned(), limits })
+    }
+}
+
+/// The limits of one viewer.
+pub(crate) struct Line {
+    viewer: String,
+    limits: Vec<Bandwidth>,
+}
+
+impl Line {
+    /// Waits until some of the `wanted` bytes may be sent, and returns their number.
+    pub(crate) async fn allow(&self, wanted: usize) -> usize {
+        let piece = self.limits.iter().map(|limit| limit.piece).fold(wanted, usize::min);
+        for limit in &self.limits {
+            // Only a piece above the burst could be denied.
+            _ = limit.bytes.until_ready_n(&self.viewer, piece as u32).await;
+        }
+        piece
+    }
+}
+
+#[derive(Clone)]
+struct Bandwidth {
+    kbit: u32,
+    bytes: RateLimiter,
+    /// The largest piece of a body.
+    piece: usize,
+}
+
+impl Bandwidth {
+    fn new(kbit: u32) -> Self {
+        let per_second = kbit.saturating_mul(1000 / 8);
+        // Players measure their downloads. With a burst of a whole segment, they would see no limit.
+        let burst = per_second / 20;
+        let bytes = RateLimiter::new(TokenBucket::per_second(per_second).burst(burst));
+        Self { kbit, bytes, piece: burst as usize / 2 }
+    }
+}

@@ -1,0 +1,210 @@
+//! Design 1: the original is stored in parts, so that any node can resume after the last one.
+//!
+//! Each part becomes an object, and then a row. A part ends when it is full, or two seconds after its first byte. That
+//! second bound matters on bad lines. A phone that loses its network does not close its connection: it falls silent, and
+//! resumes on a new one long before the server gives up on the old one. By then, all that has arrived is stored.
+
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, Bytes};
+use common::db::Db;
+use common::problem::{busy, invalid};
+use common::{Objects, Problem};
+use futures_util::StreamExt;
+use http::StatusCode;
+use tokio::time::timeout;
+use voussoir::breaker::Bulkhead;
+
+use crate::db::uploads::Upload;
+use crate::db::videos::State;
+use crate::error::{Result, conflict, too_large, unknown};
+use crate::ids::{UserName, VideoId, random_name};
+use crate::quota::Quota;
+use crate::{db, scheduling};
+
+/// The size of a full part.
+const PART: usize = 4 << 20;
+
+/// The longest time for which a part stays in memory.
+const LINGER: Duration = Duration::from_secs(2);
+
+/// Keeps a client from filling the database with tiny parts. Full parts are always accepted.
+const MAX_PARTS: u32 = 20_000;
+
+/// The parts that may be in the memory of a node.
+const MAX_BUFFERS: u32 = 64;
+const MAX_BUFFERS_PER_USER: u32 = 4;
+
+/// The longest wait for a buffer, and for another request's part of the same upload.
+const MAX_WAIT: Duration = Duration::from_secs(10);
+
+/// The number of a user's videos that may be on their way to publication.
+const MAX_PENDING: u32 = 20;
+
+/// The number of a user's rejected files whose reason is kept. They take no quota, so nothing else bounds them.
+const MAX_REJECTED: u32 = 100;
+
+pub(crate) struct Uploads {
+    db: Db,
+    objects: Objects,
+    quota: Quota,
+    /// A request has a permit only while it fills or stores a part, so a silent connection holds none.
+    buffers: Bulkhead,
+    /// One permit for each upload, which is held for the same time.
+    turns: Bulkhead,
+}
+
+impl Uploads {
+    pub(crate) fn new(db: &Db, objects: &Objects, quota: Quota) -> Self {
+        let bulkhead = |permits, per_key| {
+            Bulkhead::builder(permits).max_per_key(per_key).queue(4096).max_wait(MAX_WAIT).build()
+        };
+        Self {
+            db: db.clone(),
+            objects: objects.clone(),
+            quota,
+            buffers: bulkhead(MAX_BUFFERS, MAX_BUFFERS_PER_USER),
+            turns: bulkhead(u32::MAX, 1),
+        }
+    }
+
+    /// Adds an upload, if its whole length fits into the owner's quota.
+    pub(crate) async fn create(&self, upload: &Upload, title: &str) -> Result<()> {
+        let Upload { video, owner, length, .. } = upload;
+        let mut tx = self.db.begin().await?;
+
+        let free = self.quota.available(&mut tx, owner, video).await?;
+        if *length > free {
+            let limit = self.quota.limit;
+            return Err(too_large(format!(
+                "`Upload-Length` is too large: {free} bytes of your {limit} bytes are free."
+            )));
+        }
+        if db::videos::count_pending(&mut tx, owner).await? >= MAX_PENDING {
+            return Err(conflict(format!(
+                "You have {MAX_PENDING} unfinished videos. Wait for them, or delete one."
+            )));
+        }
+
+        db::uploads::insert(&mut tx, upload, title).await?;
+        db::videos::prune_failed(&mut tx, owner, MAX_REJECTED).await?;
+        Ok(tx.commit().await?)
+    }
+
+    pub(crate) async fn find(&self, video: &VideoId, owner: &UserName) -> Result<Upload> {
+        db::uploads::find(&self.db, video, owner).await?.ok_or_else(|| unknown("upload"))
+    }
+
+    /// Like [`find`](Self::find), but first waits for the part that this node is receiving.
+    pub(crate) async fn find_settled(&self, video: &VideoId, owner: &UserName) -> Result<Upload> {
+        // Strangers must not get into the queue of an upload.
+        self.find(video, owner).await?;
+
+        // After a timeout, the stored offset is still a valid one.
+        drop(self.turns.for_key(video).acquire_async().await);
+        self.find(video, owner).await
+    }
+
+    /// Appends a body to an upload. If the connection breaks, the bytes that have arrived are kept.
+    pub(crate) async fn receive(&self, upload: &mut Upload, body: Body) -> Result<()> {
+        let mut body = Parts::new(body);
+
+        while body.has_more().await {
+            let turn = self.turns.for_key(&upload.video).acquire_async().await;
+            let _turn = turn.map_err(|_| locked())?;
+            let buffer = self.buffers.for_key(&upload.owner).acquire_async().await;
+            let _buffer = buffer.map_err(|error| busy("uploads", error))?;
+
+            // An upload that takes many hours must not use up its parts.
+            let linger = if upload.parts < MAX_PARTS / 2 { LINGER } else { Duration::MAX };
+            let part = body.next_part(linger).await;
+
+            check_length(upload, (part.len() + body.pending.len()) as u64)?;
+            self.store(upload, part).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores a part. The transaction of the last one also adds the first job of the video.
+    async fn store(&self, upload: &mut Upload, part: Bytes) -> Result<()> {
+        let start = upload.received;
+        let end = start + part.len() as u64;
+        if upload.parts >= MAX_PARTS && part.len() < PART && end < upload.length {
+            return Err(invalid("body", format!("at least {PART} bytes after {MAX_PARTS} parts")));
+        }
+
+        // Two nodes can write at the same offset, so the offset is not enough for a name.
+        let object = format!("{}/{start}-{}", upload.video.original(), random_name());
+        self.objects.put(&object, part).await?;
+
+        let mut tx = self.db.begin().await?;
+        if !db::uploads::append(&mut tx, &upload.video, &object, start, end).await? {
+            drop(tx);
+            // After an error, the sweep of the video deletes the object.
+            _ = self.objects.delete(&object).await;
+            return Err(conflict("Another request has continued or deleted this upload."));
+        }
+        if end == upload.length {
+            scheduling::submit(&mut tx, &upload.video, &upload.owner, State::Uploading).await?;
+        }
+        tx.commit().await?;
+
+        upload.received = end;
+        upload.parts = upload.parts.saturating_add(1);
+        Ok(())
+    }
+}
+
+/// Fails if an upload has no place for this many more bytes.
+pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
+    if upload.received.saturating_add(bytes) > upload.length {
+        return Err(too_large(format!("The body ends after `Upload-Length`, {}.", upload.length)));
+    }
+    Ok(())
+}
+
+/// Clients of tus retry after this status.
+fn locked() -> Problem {
+    Problem::new(StatusCode::LOCKED, "video:locked", "Another request is writing to this upload.")
+}
+
+/// Cuts a body into parts. An error ends the body.
+struct Parts {
+    /// `None` after the end.
+    chunks: Option<BodyDataStream>,
+    /// Bytes that have arrived, and are in no part yet.
+    pending: Bytes,
+}
+
+impl Parts {
+    fn new(body: Body) -> Self {
+        Self { chunks: Some(body.into_data_stream()), pending: Bytes::new() }
+    }
+
+    /// Waits until bytes are pending, or the body has ended. It is safe to cancel.
+    async fn has_more(&mut self) -> bool {
+        while self.pending.is_empty()
+            && let Some(chunks) = &mut self.chunks
+        {
+            match chunks.next().await {
+                Some(Ok(chunk)) => self.pending = chunk,
+                Some(Err(_)) | None => self.chunks = None,
+            }
+        }
+        !self.pending.is_empty()
+    }
+
+    /// Returns the bytes that arrive within `linger`, up to a full part.
+    async fn next_part(&mut self, linger: Duration) -> Bytes {
+        let mut part = Vec::with_capacity(PART);
+        let fill = async {
+            while part.len() < PART && self.has_more().await {
+                let length = self.pending.len().min(PART - part.len());
+                part.extend_from_slice(&self.pending.split_to(length));
+            }
+        };
+
+        _ = timeout(linger, fill).await;
+        part.into()
+    }
+}

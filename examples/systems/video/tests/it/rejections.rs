@@ -1,0 +1,96 @@
+//! Files that cannot be processed, by accident or by design.
+
+use std::fs;
+use std::net::TcpListener;
+
+use testing::{Data, status};
+
+use crate::support::{User, names_below, new_data, start_nodes, text, until_nothing_is_left_over};
+use crate::tools::{TINY, Tools, clip, clip_in, long_clip, tiny_clip};
+
+const QUOTA: usize = 1_000_000;
+
+/// Checks that a file fails with a reason, and that nothing else is left of it by then.
+async fn assert_rejected(data: &Data, user: &User, file: &[u8], reason: &str) {
+    let id = user.upload(reason, file).await;
+    let video = user.until(&id, "failed").await;
+    assert!(text(&video["error"]).contains(reason), "{video}");
+
+    for prefix in ["uploads", "videos"] {
+        assert_eq!(names_below(data, &format!("{prefix}/{id}")).await, [""; 0], "{video}");
+    }
+    assert_eq!(video["size"], 0);
+    assert_eq!(status(user.request(&format!("POST /videos/{id}/retry"))).await, 409);
+    until_nothing_is_left_over(data, &video).await;
+}
+
+#[tokio::test]
+async fn a_file_that_cannot_be_processed_gets_a_reason_and_leaves_nothing() {
+    let Some(index_last) = tiny_clip() else { return };
+    let cut = |file: Vec<u8>| file[..file.len() * 2 / 3].to_vec();
+    let mut files = vec![
+        (cut(index_last), "incomplete"),
+        (b"Dear Ada, this is a letter.".to_vec(), "not a video"),
+        (clip(&format!("{TINY} -frames 1 a.png")).unwrap(), "not a video"),
+        (clip("-f lavfi -i sine=duration=1 a.m4a").unwrap(), "no picture"),
+        (long_clip(15_000).unwrap(), "too long"),
+        // Thousands of segments, each of which takes a block of the disk.
+        (clip("-f lavfi -i color=size=16x16:rate=1/3600 -frames 2 a.mkv").unwrap(), "your quota"),
+    ];
+    for output in ["-movflags +faststart a.mp4", "a.mkv", "a.avi", "a.flv", "a.wmv"] {
+        files.push((cut(clip(&format!("{TINY} -g 1 {output}")).unwrap()), "incomplete"));
+    }
+
+    let data = new_data();
+    let (node, _worker) = start_nodes(&data, &["--quota", &QUOTA.to_string()]);
+    let ada = User::new(&node, "ada").await;
+    for (file, reason) in files {
+        assert_rejected(&data, &ada, &file, reason).await;
+    }
+
+    // The whole quota is free again. The clip ends before the first check of its size, and other videos count too.
+    let file = tiny_clip().unwrap();
+    ada.create("Large", QUOTA - file.len()).await;
+    assert_rejected(&data, &ada, &file, &format!("the {} bytes that are free", file.len())).await;
+}
+
+#[tokio::test]
+async fn a_file_that_crashes_ffmpeg_is_not_tried_again() {
+    let Some(tools) = Tools::with_ffmpeg("ulimit -c 0; kill -SEGV $$") else { return };
+    let data = new_data();
+    let node = tools.start(&data, &[]);
+    assert_rejected(&data, &User::new(&node, "ada").await, &tiny_clip().unwrap(), "crash").await;
+}
+
+#[tokio::test]
+async fn an_upload_cannot_make_ffmpeg_read_other_files_or_addresses() {
+    let directory = Data::local();
+    let Some(_) = clip_in(&directory, &format!("{TINY} secret.ts")) else { return };
+    let secret = directory.folder().join("secret.ts").display().to_string();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let address = format!("http://{}/a.ts", listener.local_addr().unwrap());
+
+    let playlist =
+        |to| format!("#EXTM3U\n#EXT-X-TARGETDURATION:3\n#EXTINF:3,\n{to}\n#EXT-X-ENDLIST\n");
+    let concat = |to| format!("ffconcat version 1.0\nfile '{to}'\n");
+    let (node, _worker) = start_nodes(&new_data(), &[]);
+    let ada = User::new(&node, "ada").await;
+    for file in [playlist(&secret), playlist(&address), concat(&secret), concat(&address)] {
+        let video = ada.until(&ada.upload("Attack", file.as_bytes()).await, "failed").await;
+        assert!(text(&video["error"]).contains("not a video"), "{video}");
+    }
+    assert!(listener.accept().is_err());
+}
+
+/// ffmpeg itself allows a concat file to name its neighbors, so only the list of formats stops this one.
+#[tokio::test]
+async fn a_concat_file_cannot_even_read_its_own_directory() {
+    let Some(tools) = Tools::with_ffmpeg("") else { return };
+    fs::write(tools.path("secret.mp4"), tiny_clip().unwrap()).unwrap();
+    tools.wrap("ffprobe", "ln -s $here/secret.mp4 .");
+    let node = tools.start(&new_data(), &[]);
+    let ada = User::new(&node, "ada").await;
+    let id = ada.upload("Attack", b"ffconcat version 1.0\nfile secret.mp4\n").await;
+    assert!(text(&ada.until(&id, "failed").await["error"]).contains("not a video"));
+}
