@@ -6,7 +6,7 @@ use common::Error;
 
 use crate::message::{Request, Response, Status, Task, UNEXPECTED};
 use crate::peers::Peers;
-use crate::store::{Disk, Saved};
+use crate::db::{Disk, Saved};
 use crate::topology::{Members, NodeId};
 
 /// Copies the records of a node into a new data folder.

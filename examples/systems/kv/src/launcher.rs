@@ -44,9 +44,9 @@ pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
     shutdown.spawn(watch(Arc::clone(&launcher)));
     let page = Page::new(
         "voussoir key-value store",
-        include_str!("page/style.css"),
-        include_str!("page/page.html"),
-        include_str!("page/page.js"),
+        include_str!("../web/style.css"),
+        include_str!("../web/page.html"),
+        include_str!("../web/page.js"),
     );
     let (shown, draining) = (Arc::clone(&launcher), shutdown.draining.clone());
     let app = Routes::new()

@@ -9,7 +9,7 @@ use voussoir::quorum::{
     ConsistencyLevel, MerkleNode, SweepRound, TombstoneStatus, VectorClock, View,
 };
 
-use crate::item::{Record, Records};
+use crate::record::{Record, Records};
 use crate::topology::{Members, NodeId};
 
 /// A request to a node.

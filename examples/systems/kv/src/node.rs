@@ -13,7 +13,7 @@ use crate::links::Links;
 use crate::message::{Failure, Outcome, Progress, Request, Response, Status};
 use crate::metrics::Metrics;
 use crate::peers::Peers;
-use crate::store::{Disk, Saved, Store};
+use crate::db::{Disk, Saved, Store};
 use crate::time::Time;
 use crate::topology::{Members, NodeId, Topology};
 

@@ -10,7 +10,7 @@ use voussoir::quorum::{
     ReplicaSet,
 };
 
-use crate::item::{Item, Record};
+use crate::record::{Item, Record};
 use crate::message::{Consistency, Failure, Outcome, Response, Task, invalid, unavailable};
 use crate::node::Node;
 use crate::topology::{NodeId, REPLICAS, Topology};

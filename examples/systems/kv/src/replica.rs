@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use common::Error;
 
-use crate::item::{Record, Records};
+use crate::record::{Record, Records};
 use crate::message::{Heartbeat, Outcome, Request, Response, Task, unavailable};
 use crate::node::Node;
-use crate::store::PAGE;
+use crate::db::PAGE;
 use crate::time::wall;
 use crate::topology::{NodeId, Topology, position};
 

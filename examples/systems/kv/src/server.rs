@@ -22,7 +22,7 @@ use crate::message::{Outcome, Progress, Request, Response, unavailable};
 use crate::node::Node;
 use crate::options::{HTTP_PORTS, Kv};
 use crate::peers::{self, Peers, TIMEOUT};
-use crate::store::{Disk, START_EMPTY, Saved};
+use crate::db::{Disk, START_EMPTY, Saved};
 use crate::topology::{Members, NodeId, REPLICAS};
 use crate::{admin, clients, links, time};
 

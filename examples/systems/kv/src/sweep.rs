@@ -8,10 +8,10 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 use voussoir::quorum::{SweepRound, TombstoneStatus};
 
-use crate::item::{Record, Records};
+use crate::record::{Record, Records};
 use crate::message::{Response, Task};
 use crate::node::Node;
-use crate::store::PAGE;
+use crate::db::PAGE;
 use crate::topology::Topology;
 
 /// The number of sweeps within the grace period: one every 10 minutes by default.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use voussoir::quorum::{Clock, Hints, QueryStep, WriteContext, WriteOutcome, WriteReply};
 
-use crate::item::{Item, Record};
+use crate::record::{Item, Record};
 use crate::message::{Consistency, Failure, Outcome, Request, Response, Task, Write};
 use crate::message::{UNEXPECTED, invalid, unavailable};
 use crate::node::Node;

@@ -13,7 +13,7 @@ use voussoir::quorum::{Clock, MerkleExchange};
 
 use crate::message::{Response, Task, UNEXPECTED};
 use crate::node::Node;
-use crate::store::{PAGE, PAGE_BYTES};
+use crate::db::{PAGE, PAGE_BYTES};
 use crate::topology::{NodeId, Topology};
 
 /// How often a node looks for hints to hand over.

@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use common::resp::Reply;
 
-use crate::item::{Item, Record};
+use crate::record::{Item, Record};
 use crate::message::{Consistency, Outcome, Status, Write, invalid};
 use crate::node::Node;
 use arguments::{expiry, limited, number};

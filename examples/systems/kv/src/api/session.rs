@@ -2,7 +2,7 @@
 
 use common::resp::Reply;
 
-use crate::commands::{Command, level, needs_consensus};
+use super::commands::{Command, level, needs_consensus};
 use crate::message::{Consistency, Outcome, invalid};
 
 const NO_PASSWORDS: &str = "this store has no passwords";

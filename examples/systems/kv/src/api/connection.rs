@@ -13,9 +13,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::commands::Command;
+use super::commands::Command;
 use crate::node::Node;
-use crate::session::Session;
+use super::session::Session;
 
 /// How long a client may read nothing while replies wait for it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

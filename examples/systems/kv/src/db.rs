@@ -17,7 +17,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 use voussoir::quorum::MerkleTree;
 
-use crate::item::Record;
+use crate::record::Record;
 use crate::topology::{NodeId, Topology};
 pub(crate) use disk::{Disk, PAGE, PAGE_BYTES, START_EMPTY, Saved};
 use trees::Trees;

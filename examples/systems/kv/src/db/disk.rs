@@ -13,7 +13,7 @@ use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, KvSeparationOption
 use serde::{Deserialize, Serialize};
 use voussoir::quorum::DvvSet;
 
-use crate::item::{Record, Records};
+use crate::record::{Record, Records};
 use crate::topology::{Members, NodeId, position};
 
 /// The number of records in one message.
