@@ -10,7 +10,7 @@ use std::{env, fs};
 use tempfile::TempDir;
 
 use super::Result;
-use super::ports::{MAX_PORTS, PortRange};
+use super::ports::{BLOCK, PortRange};
 use super::process::{Process, is_listening, output};
 use super::readme::{self, Step};
 use super::server::{Server, s3_env};
@@ -55,7 +55,8 @@ impl<'a> Reader<'a> {
     fn new(description: &'a Description) -> Result<Self> {
         let mut ports = Vec::new();
         for &(_, default) in &description.ports {
-            ports.push((default, PortRange::reserve(MAX_PORTS)?));
+            let wide = description.readme_ports.iter().find(|(port, _)| *port == default);
+            ports.push((default, PortRange::reserve(wide.map_or(BLOCK, |(_, count)| *count))?));
         }
         let directory = TempDir::new()?;
         Ok(Self { description, nodes: BTreeMap::new(), servers: BTreeMap::new(), ports, directory })
@@ -168,7 +169,7 @@ impl<'a> Reader<'a> {
             .iter()
             .filter_map(|(default, range)| Some((port.checked_sub(*default)?, range)));
         let (offset, range) = offsets.min_by_key(|&(offset, _)| offset)?;
-        (offset < MAX_PORTS).then(|| range.address(offset))
+        (offset < range.count()).then(|| range.address(offset))
     }
 
     /// Runs the program until it listens, or until it has done a task such as `--backup`.

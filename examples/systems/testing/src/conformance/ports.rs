@@ -4,30 +4,36 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
 use super::Result;
 
-/// Each range starts at a multiple of this number, and has at most this many ports.
-pub(super) const MAX_PORTS: u16 = 20;
+/// Ranges consist of blocks with this many ports.
+pub(super) const BLOCK: u16 = 20;
 
 /// Consecutive ports, below those that Linux gives to outgoing connections.
 #[derive(Debug)]
 pub(super) struct PortRange {
     first: u16,
-    /// The UDP port with the first number. It tells other scenes, also in other processes, that the range is taken.
-    _claim: UdpSocket,
+    count: u16,
+    /// The UDP ports with the first number of each block. They tell other scenes, also in other processes, that the
+    /// block is taken.
+    _claims: Vec<UdpSocket>,
 }
 
 impl PortRange {
     pub(super) fn reserve(count: u16) -> Result<Self> {
-        assert!(count <= MAX_PORTS);
         for _ in 0..1_000 {
-            let first = fastrand::u16(28_000 / MAX_PORTS..32_700 / MAX_PORTS) * MAX_PORTS;
+            let first = fastrand::u16(28_000 / BLOCK..(32_700 - count) / BLOCK) * BLOCK;
             let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-            if let Ok(claim) = UdpSocket::bind((Ipv4Addr::LOCALHOST, first))
+            let claim = |port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
+            if let Ok(claims) = (first..first + count).step_by(BLOCK.into()).map(claim).collect()
                 && (first..first + count).all(is_free)
             {
-                return Ok(Self { first, _claim: claim });
+                return Ok(Self { first, count, _claims: claims });
             }
         }
         Err(format!("found no {count} free ports").into())
+    }
+
+    pub(super) fn count(&self) -> u16 {
+        self.count
     }
 
     pub(super) fn address(&self, index: u16) -> SocketAddr {

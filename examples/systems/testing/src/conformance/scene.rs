@@ -108,7 +108,8 @@ fn all(description: &Description) -> Vec<Scene> {
     }
 
     let cluster = (!description.dependencies.is_empty()).then_some(Layout::Cluster);
-    for layout in [Layout::Single].into_iter().chain(cluster) {
+    let single = description.runs_alone.then_some(Layout::Single);
+    for layout in single.into_iter().chain(cluster) {
         scenes.push(Scene::Access(layout));
         scenes.extend(attacked.iter().map(|route| Scene::Isolation(layout, route.clone().into())));
     }
@@ -191,7 +192,9 @@ impl<S: System> Stage<'_, S> {
         let mut deployment = match scene {
             Scene::Documentation => return documentation::play(&self.description),
             Scene::Routes | Scene::RateLimits | Scene::Connections => {
-                Deployment::start(self, Layout::Single, None)?
+                let layout =
+                    if self.description.runs_alone { Layout::Single } else { Layout::Cluster };
+                Deployment::start(self, layout, None)?
             }
             Scene::Isolation(layout, _) | Scene::Access(layout) => {
                 Deployment::start(self, *layout, None)?

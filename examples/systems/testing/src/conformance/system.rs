@@ -77,6 +77,8 @@ pub struct Description {
     pub(super) ports: Vec<(&'static str, u16)>,
     pub(super) peer_port: Option<&'static str>,
     pub(super) nodes: usize,
+    pub(super) runs_alone: bool,
+    pub(super) readme_ports: Vec<(u16, u16)>,
     pub(super) dependencies: Vec<(Dependency, &'static str)>,
     pub(super) routes: Vec<Route>,
     pub(super) has_http2: bool,
@@ -109,6 +111,8 @@ impl Description {
             ports: vec![(LISTEN, port)],
             peer_port: None,
             nodes: 2,
+            runs_alone: true,
+            readme_ports: Vec::new(),
             dependencies: Vec::new(),
             routes: Vec::new(),
             has_http2: false,
@@ -153,6 +157,12 @@ impl Description {
     pub fn peers(mut self, nodes: usize, option: &'static str) -> Self {
         self.nodes = nodes;
         self.peer_port = Some(option);
+        self
+    }
+
+    /// Says that a single node cannot work, so that every scene starts a cluster.
+    pub fn only_cluster(mut self) -> Self {
+        self.runs_alone = false;
         self
     }
 
@@ -204,6 +214,12 @@ impl Description {
     /// Sets a shell script that creates the files that the README expects its reader to have, such as `cat.mp4`.
     pub fn readme_setup(mut self, script: &str) -> Self {
         script.clone_into(&mut self.readme_setup);
+        self
+    }
+
+    /// Says that the commands of the README use `count` ports from a default port on, instead of 20.
+    pub fn readme_ports(mut self, default: u16, count: u16) -> Self {
+        self.readme_ports.push((default, count));
         self
     }
 
