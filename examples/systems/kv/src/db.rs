@@ -1,9 +1,12 @@
-//! The records of a node, with one `fsync` for many writes.
+//! The records of a node, with group commit: one `fsync` for many writes.
 //!
 //! Reads return only what is on the disk. A replica therefore never reports a write that a crash could
 //! take back, and the process can end at any moment.
 
 mod disk;
+mod health;
+mod metadata;
+mod seal;
 mod trees;
 
 use std::collections::HashMap;
@@ -15,11 +18,14 @@ use bytes::Bytes;
 use common::Error;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use voussoir::quorum::MerkleTree;
 
 use crate::record::Record;
 use crate::topology::{NodeId, Topology};
-pub(crate) use disk::{Disk, PAGE, PAGE_BYTES, START_EMPTY, Saved};
+pub(crate) use disk::{Disk, PAGE, PAGE_BYTES, START_EMPTY};
+pub(crate) use health::{DISK_TIMEOUT, DiskState};
+pub(crate) use metadata::{Metadata, MetadataStore, NO_CLUSTER};
 use trees::Trees;
 
 /// The shortest time between two `fsync`. Virtual disks often limit the number of operations per second. With
@@ -28,6 +34,9 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(4);
 
 /// The size of the changes that may wait for a slow disk.
 const MAX_QUEUED: usize = 256 << 20;
+
+/// How often a batch that does not fit looks for free space.
+const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The store of one node.
 pub(crate) struct Store {
@@ -63,10 +72,8 @@ struct Batch {
 }
 
 impl Store {
-    /// Counts the keys, and starts the thread that writes.
-    pub(crate) fn start(disk: Disk, me: NodeId) -> Result<Arc<Self>, Error> {
-        let keys = disk.snapshot().map(|entry| Ok(usize::from(entry?.1.exists())));
-        let keys = keys.sum::<Result<_, Error>>()?;
+    /// Starts the threads that write to a disk with this number of keys, and that probe it.
+    pub(crate) fn start(disk: Disk, me: NodeId, keys: usize) -> Result<Arc<Self>, Error> {
         let store = Arc::new(Self {
             disk,
             me,
@@ -77,6 +84,9 @@ impl Store {
             trees: Mutex::default(),
             built: Mutex::default(),
         });
+
+        let prober = Arc::clone(&store);
+        thread::Builder::new().name("probe".to_owned()).spawn(move || prober.disk.probe())?;
         let writer = Arc::clone(&store);
         thread::Builder::new().name("store".to_owned()).spawn(move || writer.write_batches())?;
         Ok(store)
@@ -95,10 +105,12 @@ impl Store {
         now: u64,
         change: impl FnOnce(&mut Record) -> T,
     ) -> Result<(T, u64), Error> {
+        self.disk.health.ensure_usable()?;
         let Queue { next, current, number, keys } = &mut *self.queue.lock();
         if next.bytes > MAX_QUEUED {
             return Err("too many writes wait for the disk".into());
         }
+
         let (old, batch) = match (next.changes.get(key), current.changes.get(key)) {
             (Some((_, record)), _) => (record.clone(), *number + 1),
             (None, Some((_, record))) => (record.clone(), *number),
@@ -109,6 +121,10 @@ impl Store {
         if record == old {
             return Ok((result, batch));
         }
+        if record.exists() && !self.disk.has_space_for_repairs() {
+            return Err(DiskState::Full.to_string().into());
+        }
+
         *keys = *keys + usize::from(record.exists()) - usize::from(old.exists());
         next.bytes += key.len() + record.size();
         next.time = next.time.max(now);
@@ -117,23 +133,29 @@ impl Store {
         Ok((result, *number + 1))
     }
 
-    /// Waits until a batch is on the disk.
-    pub(crate) async fn durable(&self, batch: u64) {
-        // The sender lives as long as the store.
-        let _ = self.written.subscribe().wait_for(|written| *written >= batch).await;
+    /// Waits until a batch is on the disk. After an error, it may still get there.
+    pub(crate) async fn durable(&self, batch: u64) -> Result<(), Error> {
+        let mut written = self.written.subscribe();
+        match timeout(DISK_TIMEOUT, written.wait_for(|written| *written >= batch)).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(self.disk.health.problem().unwrap_or("the disk is too slow".into()).into()),
+        }
     }
 
-    /// Returns the hashes of the keys that this node shares with another one.
+    /// Returns the Merkle tree of the keys that this node shares with another one.
     pub(crate) async fn tree(
         self: &Arc<Self>,
         topology: Arc<Topology>,
+        secret: u128,
         other: &str,
     ) -> Result<MerkleTree, Error> {
-        let (store, other) = (Arc::clone(self), other.to_owned());
+        let store = Arc::clone(self);
+        let other = other.to_owned();
         let tree = move || {
-            let (mut built, version) = (store.built.lock(), Some(topology.version));
+            let mut built = store.built.lock();
+            let version = Some(topology.version);
             if built.take() != version {
-                store.build(Trees::new(topology, store.me.clone())?)?;
+                store.build(Trees::new(topology, secret, store.me.clone())?)?;
             }
             *built = version;
             let _writing = store.writing.lock();
@@ -158,10 +180,11 @@ impl Store {
         Ok(())
     }
 
-    /// Writes batches forever. Everything that arrives during an `fsync` and the pause after it is in the next
+    /// Writes batches until the disk fails. Everything that arrives during an `fsync` and the pause after it is in the next
     /// batch.
     fn write_batches(&self) {
-        let (mut queue, mut synced) = (self.queue.lock(), Instant::now());
+        let mut queue = self.queue.lock();
+        let mut synced = Instant::now();
         loop {
             self.more.wait_while(&mut queue, |queue| queue.next.changes.is_empty());
             let pause = SYNC_INTERVAL.saturating_sub(synced.elapsed());
@@ -170,24 +193,31 @@ impl Store {
             let batch = Arc::new(std::mem::take(&mut queue.next));
             queue.current = Arc::clone(&batch);
             queue.number += 1;
-            MutexGuard::unlocked(&mut queue, || self.write(&batch));
+
+            if MutexGuard::unlocked(&mut queue, || self.write(&batch)).is_err() {
+                // After a failed `fsync`, nobody knows what is on the disk. A restart finds out.
+                return;
+            }
             queue.current = Arc::default();
             self.written.send_replace(queue.number);
         }
     }
 
-    fn write(&self, batch: &Batch) {
-        let _writing = self.writing.lock();
-        let records = batch.changes.iter().map(|(key, (_, record))| (key, record));
-        if let Err(error) = self.disk.write(batch.time, records) {
-            // Nothing after this would be safe. After a restart, the other replicas help.
-            eprintln!("error: cannot write to the disk: {error}");
-            std::process::abort();
+    fn write(&self, batch: &Batch) -> Result<(), Error> {
+        while !self.disk.has_space_for(batch.bytes) {
+            thread::sleep(SPACE_INTERVAL);
         }
+
+        let _writing = self.writing.lock();
+        let changes = batch.changes.iter();
+        let changes = changes.map(|(key, (before, record))| (key, before.as_deref(), record));
+        self.disk.write(batch.time, changes)?;
+
         if let Some(trees) = &mut *self.trees.lock() {
             for (key, (before, record)) in &batch.changes {
                 trees.update(key, before.as_deref(), record.version().as_deref());
             }
         }
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@ use std::time::Instant;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::error::UNEXPECTED;
 use crate::links::INTERVAL;
 use crate::message::{Response, Task};
 use crate::node::Node;
@@ -16,24 +17,38 @@ use crate::topology::NodeId;
 impl Node {
     /// Runs one task for each other member, so that a slow one delays no other.
     pub(crate) async fn watch_members(self: Arc<Self>) {
-        let (mut tasks, mut was_wrong) = (HashMap::new(), false);
+        let mut tasks = HashMap::new();
+        let mut was_wrong = false;
+        let mut last_disk_problem = None;
         loop {
             let others = self.topology().others(&self.me);
             for (gone, _) in tasks.extract_if(|node, _| !others.contains(node)) {
                 self.hints.lock().forget(&gone);
-                self.peers.cancel_bulk(&gone);
+                self.peers.forget(&gone);
             }
             self.links.retain(&others);
+
             for other in others {
                 tasks.entry(other.clone()).or_insert_with(|| {
                     AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self).watch(other)))
                 });
             }
+
             let warning = self.time.warning();
             match (std::mem::replace(&mut was_wrong, warning.is_some()), warning) {
                 (false, Some(warning)) => tracing::error!("{warning}: coordinating no writes"),
                 (true, None) => tracing::info!("the clock agrees with the other nodes again"),
                 _ => {}
+            }
+
+            let disk_problem = self.store.disk.health.problem();
+            if disk_problem != last_disk_problem {
+                if let Some(problem) = &disk_problem {
+                    tracing::error!("{problem}");
+                } else {
+                    tracing::info!("the disk works again");
+                }
+                last_disk_problem = disk_problem;
             }
             sleep(INTERVAL).await;
         }
@@ -53,14 +68,20 @@ impl Node {
     pub(crate) async fn heartbeat(&self, other: &NodeId) {
         let asked = Instant::now();
         let ask = |known: Arc<_>| async move { self.ask(&known, other, Task::Heartbeat).await };
-        let answer = if let Ok(Response::Heartbeat(answer)) = self.with_topology(ask).await {
-            Some(answer)
-        } else {
-            self.peers.cancel_bulk(other);
-            None
+        let answer = match self.with_topology(ask).await {
+            Ok(Response::Heartbeat(heartbeat)) => Ok(heartbeat),
+            Ok(_) => Err(UNEXPECTED.to_owned()),
+            Err(failure) => Err(failure.reason().to_owned()),
         };
-        if self.links.record(other, asked, answer) {
-            tracing::info!(node = other, answers = answer.is_some(), "a link has changed");
+        let has_changed = self.links.record(other, asked, answer);
+
+        if let Some(problem) = self.links.problem(other) {
+            self.peers.cancel_bulk(other);
+            if has_changed {
+                tracing::info!("{other} is down: {problem}");
+            }
+        } else if has_changed {
+            tracing::info!("{other} is up again");
         }
     }
 }

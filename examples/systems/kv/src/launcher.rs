@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use crate::admin;
 use crate::message::{Request, Response, Task};
-use crate::options::Kv;
+use crate::options::Options;
 use crate::time::wall;
 use crate::topology::{Members, Topology, position};
 use processes::{Action, Processes};
@@ -33,7 +33,7 @@ struct Launcher {
 }
 
 /// Starts a cluster.
-pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
+pub(crate) async fn start(options: Options) -> Result<Running, Error> {
     let address = options.listen.unwrap_or(([127, 0, 0, 1], 7500).into());
     let launcher = Arc::new(Launcher {
         processes: Processes::start(options.clone()).await?,
@@ -48,7 +48,8 @@ pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
         include_str!("../web/page.html"),
         include_str!("../web/page.js"),
     );
-    let (shown, draining) = (Arc::clone(&launcher), shutdown.draining.clone());
+    let shown = Arc::clone(&launcher);
+    let draining = shutdown.draining.clone();
     let app = Routes::new()
         .route("/", get(page))
         .route("/events", get(async move || shown.history.response(draining)).stream())
@@ -63,7 +64,8 @@ pub(crate) async fn start(options: Kv) -> Result<Running, Error> {
 
 /// Asks all members how they are, including those on other machines, and tells the page.
 async fn watch(launcher: Arc<Launcher>) {
-    let (processes, mut members) = (&launcher.processes, Members::default());
+    let processes = &launcher.processes;
+    let mut members = Members::default();
     loop {
         let local = processes.all();
         let remote = members.present().map(|it| &it.node).filter(|node| !local.contains(node));
@@ -78,7 +80,8 @@ async fn watch(launcher: Arc<Launcher>) {
         }
         let shown = nodes.iter().zip(statuses).map(|(node, status)| {
             let at = processes.clients(node).filter(|_| local.contains(node));
-            let (runs, state) = (at.is_none() || processes.runs(node), members.view.state(node));
+            let runs = at.is_none() || processes.runs(node);
+            let state = members.view.state(node);
             json!({ "node": node, "clients": at, "runs": runs, "state": state, "status": status.ok() })
         });
         let (shown, ring): (Vec<_>, _) = (shown.collect(), members.view.version().to_string());

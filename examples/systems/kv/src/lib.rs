@@ -1,69 +1,77 @@
-//! A key-value store without a leader, in the family of Dynamo, Riak, and Cassandra.
+//! A leaderless key-value store, in the family of Dynamo, Riak, and Cassandra.
 //!
-//! A command goes through these modules, from the client to the disk:
+//! Its design has eight ideas:
 //!
-//! | module | task |
-//! |---|---|
-//! | `clients`, `session` | connections of Redis clients, and their settings |
-//! | `commands` | what each command does |
-//! | `read`, `write` | operations on a quorum of replicas |
-//! | `topology` | members, the ring, and the replicas of a key |
-//! | `peers`, `message` | connections and messages between nodes |
-//! | `replica` | how a replica answers |
-//! | `store`, `item` | the disk, and what is on it |
+//! 1. `topology`: consistent hashing gives each key three replicas.
+//! 2. `read`, `write`: any node coordinates an operation on a quorum of them, with read repair. `replica` answers.
+//! 3. `record`, `time`: dotted version vectors detect concurrent writes, and a hybrid logical clock orders them.
+//! 4. `heartbeat`, `links`: each node detects failures by itself, including hung disks and wrong clocks.
+//! 5. `hints`, `anti_entropy`: hinted handoff and Merkle trees make the replicas converge.
+//! 6. `membership`: recovering, joining, and leaving are the same procedure.
+//! 7. `sweep`: a tombstone is collected only when no node and no accepted backup can bring its key back.
+//! 8. `cluster`, `bootstrap`: a cluster has an id, which `peers` checks on every connection.
 //!
-//! `server` starts a `node` and these tasks:
-//!
-//! | module | task |
-//! |---|---|
-//! | `heartbeat`, `links`, `time` | find out which nodes answer, and whether the clock is right |
-//! | `repair` | keep the replicas equal |
-//! | `membership` | recover, join, and leave |
-//! | `sweep` | remove records that the node no longer needs |
-//!
-//! For operators, there are `metrics` and `admin`. `launcher` starts five nodes and shows them on a page.
+//! `api` has the protocol of Redis and the HTTP routes, and `db` has the disk. To follow a command, start in
+//! `api/connection.rs`. `server` starts a `node`, `admin` has the tasks of operators, and `launcher` starts five nodes
+//! and shows them on a page.
 
 #![forbid(unsafe_code)]
 
-mod admin;
-mod clients;
-mod commands;
+// The design.
+mod anti_entropy;
+mod bootstrap;
 mod heartbeat;
-mod item;
-mod launcher;
+mod hints;
 mod links;
 mod membership;
-mod message;
-mod metrics;
-mod node;
-mod options;
-mod peers;
 mod read;
-mod repair;
 mod replica;
-mod server;
-mod session;
-mod store;
 mod sweep;
 mod time;
 mod topology;
 mod write;
 
-pub use common::{Error, Running};
-pub use options::Kv;
+// The data, and its way between nodes.
+mod cluster;
+mod message;
+mod peers;
+mod record;
 
-/// Starts one node if the options name it, and otherwise a cluster of processes. With `--backup` or
+// The program.
+mod admin;
+mod api;
+mod db;
+mod error;
+mod launcher;
+mod metrics;
+mod node;
+mod options;
+mod server;
+
+use common::{Error, Running};
+
+use admin::Admin;
+pub use cluster::ClusterId;
+pub use options::Options;
+
+/// Starts one node if the options name it, and otherwise a cluster of processes. With `--backup`, `--restore`, or
 /// `--remove`, ends the process when that task is done.
 ///
 /// # Errors
 ///
-/// Returns an error if an address or the data folder is not available.
-pub async fn start(options: Kv) -> Result<Running, Error> {
+/// Returns an error if an address or the data directory is not available, or if the task fails.
+pub async fn start(options: Options) -> Result<Running, Error> {
     let Some(node) = options.node.clone() else { return launcher::start(options).await };
-    match (&options.backup, &options.remove) {
-        (Some(folder), _) => admin::backup(&node, folder).await?,
-        (_, Some(member)) => admin::remove(&node, member, options.force).await?,
-        _ => return server::start(node, options).await,
+    let connect = || Admin::connect(&node, options.cluster);
+
+    if let Some(directory) = &options.backup {
+        connect().await?.backup(directory, options.force).await?;
+    } else if !options.restore.is_empty() {
+        connect().await?.restore(&options.restore, options.force).await?;
+    } else if !options.remove.is_empty() {
+        connect().await?.remove(&options.remove, options.force).await?;
+    } else {
+        return server::start(node, options).await;
     }
     std::process::exit(0)
 }

@@ -1,4 +1,4 @@
-//! The last heartbeat of each other node. A link can break while both of its nodes are fine, so
+//! The failure detector: the last heartbeat of each other node. A link can break while both of its nodes are fine, so
 //! the reports of third nodes do not count.
 
 use std::collections::BTreeMap;
@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 
+use crate::db::DiskState;
 use crate::message::{Heartbeat, Progress};
 use crate::topology::NodeId;
 
@@ -24,7 +25,8 @@ pub(crate) struct Links(RwLock<BTreeMap<NodeId, Link>>);
 
 #[derive(Default)]
 struct Link {
-    is_down: bool,
+    /// Why the node counts as down.
+    problem: Option<String>,
     last: Option<Answer>,
 }
 
@@ -36,13 +38,27 @@ struct Answer {
 }
 
 impl Links {
-    /// Records the answer to a heartbeat, or that there was none. Returns whether the link has changed
-    /// between up and down.
-    pub(crate) fn record(&self, node: &str, asked: Instant, answer: Option<Heartbeat>) -> bool {
-        let (mut links, received) = (self.0.write(), Instant::now());
+    /// Records the answer to a heartbeat, or why there was none. Returns whether the link has changed between up and
+    /// down.
+    pub(crate) fn record(
+        &self,
+        node: &str,
+        asked: Instant,
+        answer: Result<Heartbeat, String>,
+    ) -> bool {
+        let received = Instant::now();
+        let mut links = self.0.write();
         let link = links.entry(node.to_owned()).or_default();
-        link.last = answer.map(|heartbeat| Answer { heartbeat, asked, received }).or(link.last);
-        std::mem::replace(&mut link.is_down, answer.is_none()) != link.is_down
+        let was_up = link.problem.is_none();
+
+        link.problem = match answer {
+            Ok(heartbeat) => {
+                link.last = Some(Answer { heartbeat, asked, received });
+                (!heartbeat.disk.is_usable()).then(|| format!("{} on {node}", heartbeat.disk))
+            }
+            Err(problem) => Some(problem),
+        };
+        was_up != link.problem.is_none()
     }
 
     /// Forgets all nodes except these.
@@ -50,9 +66,14 @@ impl Links {
         self.0.write().retain(|node, _| nodes.contains(node));
     }
 
-    /// Returns `false` if the last heartbeat to a node has failed.
+    /// Returns `false` if the last heartbeat to a node has failed, or has reported a disk that is not usable.
     pub(crate) fn is_up(&self, node: &str) -> bool {
-        self.0.read().get(node).is_none_or(|link| !link.is_down)
+        self.0.read().get(node).is_none_or(|link| link.problem.is_none())
+    }
+
+    /// Returns why a node counts as down.
+    pub(crate) fn problem(&self, node: &str) -> Option<String> {
+        self.0.read().get(node)?.problem.clone()
     }
 
     /// Returns whether a heartbeat is overdue. This shows a broken link before the timeout does.
@@ -65,13 +86,20 @@ impl Links {
         self.last(node).map_or(Progress::Recovering, |last| last.heartbeat.progress)
     }
 
+    /// Returns whether a node has last reported a full disk.
+    pub(crate) fn is_full(&self, node: &str) -> bool {
+        self.last(node).is_some_and(|last| last.heartbeat.disk == DiskState::Full)
+    }
+
     /// Returns the median of the other clocks, if most clocks disagree with the time `ours`.
     ///
-    /// The monotonic clock carries their last readings forward. So a jump of this node's clock shows at
-    /// once, even during a partition.
+    /// The monotonic clock carries their last readings forward. So a jump of this node's clock shows
+    /// immediately, even during a partition.
     pub(crate) fn outvote(&self, ours: u64) -> Option<u64> {
-        let (links, now) = (self.0.read(), Instant::now());
-        let (mut times, mut against) = (Vec::new(), 0);
+        let links = self.0.read();
+        let now = Instant::now();
+        let mut times = Vec::new();
+        let mut against = 0;
         let answers = links.values().filter_map(|link| link.last);
         for answer in answers.filter(|answer| now - answer.asked < MAX_AGE) {
             // The node has read its clock at some moment between the question and the answer.
@@ -80,6 +108,7 @@ impl Links {
             against += usize::from(ours.clamp(earliest, latest).abs_diff(ours) > MAX_OFFSET);
             times.push(earliest);
         }
+
         times.sort_unstable();
         // This node has a vote, too.
         (2 * against > times.len() + 1).then(|| times[times.len() / 2])

@@ -1,34 +1,48 @@
-//! Recovers, joins, and leaves, all in the same way: after its start and after each change of the members, a
-//! node compares itself with all others, and reports its progress in its heartbeats.
+//! Recovers, joins, and leaves, all in the same way: after its start and after each change of the members, a node runs
+//! anti-entropy with all others, and reports its progress in its heartbeats.
 //!
-//! A replica that took part in a comparison refuses older topologies. So if at most one node was left out, no
-//! quorum of an older topology exists any more, and the comparisons have found all its writes.
+//! A replica that took part in anti-entropy refuses older topologies. So if at most one node was left out, no quorum of
+//! an older topology exists any more, and the node has found all its writes.
+//!
+//! A forced removal takes the same steps, but nobody waits for the *abandoned* node. It stays on the ring until the
+//! surviving copies have reached their new replicas. Otherwise, two empty replicas could outvote the last survivor.
 
 use common::Error;
 use tokio::time::sleep;
 use voussoir::quorum::MemberState::{Gone, Joining, Leaving, Up};
 
+use crate::error::{Outcome, invalid, unavailable};
 use crate::links::INTERVAL;
-use crate::message::{Outcome, Progress, invalid, unavailable};
+use crate::message::{Progress, Reasons};
 use crate::node::Node;
 use crate::topology::{NodeId, REPLICAS, Topology};
 
+const COPYING: &str = "this node is copying keys from it";
+const RECOVERING: &str = "it is recovering";
+
 impl Node {
-    /// Begins to remove a member, which does not have to be running.
-    pub(crate) fn remove(&self, node: &NodeId, force: bool) -> Outcome<()> {
-        let members = self.topology().members.clone();
-        let next = match members.state(node) {
-            Gone => return Err(invalid(format!("{node} is not a member"))),
-            Joining if force => Gone,
-            // A leaving node is a full replica, and this one does not have the data yet.
-            Joining => return Err(invalid(format!("{node} is joining: wait, or use --force"))),
-            _ if !members.can_spare(node) => {
-                return Err(invalid(format!("the cluster needs {REPLICAS} nodes: add one first")));
-            }
-            _ if force => Gone,
-            _ => Leaving,
-        };
-        self.learn(&members.with(node, next)).map_err(unavailable)
+    /// Begins to remove members, which do not have to be running.
+    pub(crate) async fn remove(&self, nodes: &[NodeId], force: bool) -> Outcome<()> {
+        let mut members = self.topology().members.clone();
+        for node in nodes {
+            members = match members.state(node) {
+                Gone => return Err(invalid(format!("{node} is not a member"))),
+                Joining if force => members.with(node, Gone),
+                // A leaving node is a full replica, and this one does not have the data yet.
+                Joining => return Err(invalid(format!("{node} is joining: wait, or use --force"))),
+                _ if force => members.with_abandoned(node),
+                _ => members.with(node, Leaving),
+            };
+        }
+
+        // Joining nodes count, because they may be waiting for the dead nodes to be abandoned.
+        let remaining = members.count(Up) + members.count(Joining);
+        if remaining < REPLICAS.into() && nodes.iter().any(|node| members.state(node) == Leaving) {
+            return Err(invalid(format!(
+                "the cluster needs {REPLICAS} nodes, but {remaining} would remain: first start more with --join"
+            )));
+        }
+        self.learn(&members).await.map_err(unavailable)
     }
 
     /// Follows the changes of the members until this node has left.
@@ -36,69 +50,155 @@ impl Node {
         while let topology = self.topology()
             && topology.members.state(&self.me) != Gone
         {
-            let (mut missing, mut partial) = (topology.others(&self.me), Vec::new());
+            let others = topology.others(&self.me).into_iter();
+            let mut missing: Reasons = others.map(|node| (node, COPYING.to_owned())).collect();
+            let mut partial = Vec::new();
             let is_recovering = |node: &NodeId| self.links.progress(node) == Progress::Recovering;
+            if self.is_recovering() || is_changing(&topology) {
+                *self.waiting_for.lock() = missing.clone();
+            }
+
             while self.topology().version == topology.version {
                 // A node gets its lost writes back while it recovers, so compare again afterwards.
-                missing.extend(partial.extract_if(.., |node| !is_recovering(node)));
-                for other in std::mem::take(&mut missing) {
+                let recovered = partial.extract_if(.., |node| !is_recovering(node));
+                missing.extend(recovered.map(|node| (node, COPYING.to_owned())));
+
+                for other in std::mem::take(&mut missing).into_keys() {
                     let was_recovering = is_recovering(&other);
-                    if !self.compare(&topology, &other).await {
-                        missing.push(other);
-                    } else if was_recovering {
-                        partial.push(other);
+                    match self.compare(&topology, &other).await {
+                        Err(error) => _ = missing.insert(other, error.to_string()),
+                        Ok(()) if was_recovering => partial.push(other),
+                        Ok(()) => {}
                     }
                 }
-                if let Err(error) = self.advance(&topology, &missing, &partial) {
-                    tracing::error!(%error, "cannot store the state of the node");
+
+                if self.topology().version == topology.version {
+                    let waits = self.advance(&topology, missing.clone(), &partial).await;
+                    let own_problem = |error: Error| [(self.me.clone(), error.to_string())].into();
+                    self.wait_for(waits.unwrap_or_else(own_problem));
                 }
                 sleep(INTERVAL).await;
             }
         }
     }
 
-    /// Takes the steps that are safe after comparisons with all nodes except `missing`. The nodes in
-    /// `partial` were recovering during their comparison.
-    fn advance(
+    /// Takes the steps that are safe after anti-entropy with all nodes except `missing`. The nodes in `partial` were
+    /// recovering at that time. Returns the nodes that the next step waits for.
+    async fn advance(
         &self,
         topology: &Topology,
-        missing: &[NodeId],
+        mut missing: Reasons,
         partial: &[NodeId],
-    ) -> Result<(), Error> {
-        let (members, synced) = (&topology.members, Progress::Synced(topology.version));
-        if missing.iter().any(|node| self.links.is_up(node)) {
-            return Ok(());
-        }
+    ) -> Result<Reasons, Error> {
+        let members = &topology.members;
+        missing.retain(|node, _| !members.is_abandoned(node));
+        let misses_running_node = missing.keys().any(|node| self.links.is_up(node));
+
         if self.is_recovering() {
             // Any node may have the only other copy of a write that this disk has lost.
-            let must_wait = missing.iter().any(|node| members.state(node) != Leaving);
-            if must_wait && !self.saved.lock().is_complete {
-                return Ok(());
+            if !missing.is_empty() && !self.metadata.get()?.is_complete {
+                return Ok(missing);
             }
-            self.save(|saved| saved.is_complete = true)?;
-            *self.progress.lock() = Progress::Recovered;
+            if misses_running_node {
+                missing.retain(|node, _| self.links.is_up(node));
+                return Ok(missing);
+            }
+            self.finish_recovery().await?;
+        }
+        if !is_changing(topology) {
+            return Ok(Reasons::new());
         }
 
-        let others = topology.others(&self.me);
-        let is_left_out = |node: &&NodeId| {
-            missing.contains(node)
-                || partial.contains(node)
-                || self.links.progress(node) == Progress::Recovering
-        };
-        if others.iter().filter(is_left_out).count() > 1 {
-            return Ok(());
+        let mut left_out = missing;
+        for node in topology.others(&self.me) {
+            let is_partial =
+                partial.contains(&node) || self.links.progress(&node) == Progress::Recovering;
+            if is_partial && !members.is_abandoned(&node) {
+                left_out.entry(node).or_insert_with(|| RECOVERING.to_owned());
+            }
         }
-        *self.progress.lock() = synced;
+        if misses_running_node || !self.can_do_without(topology, &left_out) {
+            return Ok(left_out);
+        }
+        *self.progress.lock() = Progress::Synced(topology.version);
+
         if members.state(&self.me) == Joining {
-            return self.learn(&members.clone().with(&self.me, Up));
+            let promoted = members.clone().with(&self.me, Up);
+            self.metadata.update(|metadata| metadata.members.merge(&promoted)).await?;
+            return Ok(Reasons::new());
         }
-        // All nodes have the same view here, so nodes that leave at the same time know of each other.
-        let can_go = |node: &&NodeId| {
-            members.state(node) == Leaving
-                && members.can_spare(node)
-                && others.iter().all(|other| other == *node || self.links.progress(other) == synced)
-        };
-        let gone = others.iter().filter(can_go);
-        self.learn(&gone.fold(members.clone(), |members, node| members.with(node, Gone)))
+        self.finish_removals(topology).await
     }
+
+    async fn finish_recovery(&self) -> Result<(), Error> {
+        let now = self.time.now();
+        let completed = self.metadata.update(|metadata| {
+            metadata.is_complete = true;
+            if metadata.backup_grace.take().is_some() {
+                metadata.ran = now;
+            }
+        });
+        completed.await?;
+
+        *self.progress.lock() = Progress::Recovered;
+        tracing::info!("the node has recovered");
+        Ok(())
+    }
+
+    /// Lets the leaving nodes go whose keys all others have copied. Returns the nodes that the rest waits for.
+    async fn finish_removals(&self, topology: &Topology) -> Result<Reasons, Error> {
+        let members = &topology.members;
+        let others = topology.others(&self.me);
+        let mut next = members.clone();
+        let mut waits = Reasons::new();
+
+        let mut behind = Reasons::new();
+        for node in others.iter().filter(|node| !members.is_abandoned(node)) {
+            if self.links.progress(node) != Progress::Synced(topology.version) {
+                let problem = self.links.problem(node);
+                behind.insert(
+                    node.clone(),
+                    problem.unwrap_or("it has not copied its keys yet".into()),
+                );
+            }
+        }
+
+        // All nodes have the same view here, so nodes that leave at the same time know of each other.
+        for node in others.iter().filter(|node| members.state(node) == Leaving) {
+            let mut behind = behind.clone();
+            behind.remove(node);
+            let is_copied = behind.is_empty()
+                || (members.is_abandoned(node) && self.can_do_without(topology, &behind));
+
+            if !is_copied {
+                waits.extend(behind);
+            } else if members.count(Up) < REPLICAS.into() {
+                let problem =
+                    format!("it cannot leave before {REPLICAS} other nodes are full members");
+                waits.insert(node.clone(), problem);
+            } else {
+                next = next.with(node, Gone);
+            }
+        }
+
+        self.learn(&next).await?;
+        Ok(waits)
+    }
+
+    /// Returns whether a change of the members may proceed without these nodes, none of which is abandoned.
+    fn can_do_without(&self, topology: &Topology, nodes: &Reasons) -> bool {
+        match topology.nodes.iter().filter(|node| topology.members.is_abandoned(node)).count() {
+            // Each acknowledged write is on two nodes.
+            0 => nodes.len() <= 1,
+            // The operator has accepted a loss, and each key still has its third replica. But a node that is
+            // running will soon have its copies ready.
+            1 => nodes.len() <= 1 && nodes.keys().all(|node| !self.links.is_up(node)),
+            // Any other node may have the last copy of a key.
+            _ => nodes.is_empty(),
+        }
+    }
+}
+
+fn is_changing(topology: &Topology) -> bool {
+    topology.members.count(Up) < topology.nodes.len()
 }

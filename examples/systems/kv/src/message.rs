@@ -1,6 +1,6 @@
 //! The messages between nodes.
 
-use std::fmt::Display;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
@@ -9,8 +9,12 @@ use voussoir::quorum::{
     ConsistencyLevel, MerkleNode, SweepRound, TombstoneStatus, VectorClock, View,
 };
 
+use crate::db::DiskState;
 use crate::record::{Record, Records};
 use crate::topology::{Members, NodeId};
+
+/// Nodes, each with a reason.
+pub(crate) type Reasons = BTreeMap<NodeId, String>;
 
 /// A request to a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -22,8 +26,8 @@ pub(crate) enum Request {
     Write(Bytes, Write, Consistency),
     /// Sends the members that the sender knows. Answered with [`Response::Members`].
     Members(Members),
-    /// Begins to remove a member.
-    Remove { node: NodeId, force: bool },
+    /// Begins to remove members.
+    Remove { nodes: Vec<NodeId>, force: bool },
     /// Cuts the connections to these nodes, and restores the rest.
     CutOff(Vec<NodeId>),
 }
@@ -49,7 +53,7 @@ pub(crate) enum Task {
     Forget(Records),
     /// Asks for a sign of life.
     Heartbeat,
-    /// Asks for the figures that operators see.
+    /// Asks for the status that operators see.
     Status,
 }
 
@@ -101,6 +105,7 @@ pub(crate) struct Heartbeat {
     /// The node's own clock, in milliseconds since 1970.
     pub(crate) time: u64,
     pub(crate) progress: Progress,
+    pub(crate) disk: DiskState,
 }
 
 /// How complete the data of a node is.
@@ -114,49 +119,23 @@ pub(crate) enum Progress {
     Synced(u64),
 }
 
-/// The result of a client's operation.
-pub(crate) type Outcome<T> = Result<T, Failure>;
-
-/// Why an operation has no result.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub(crate) enum Failure {
-    /// Nothing has changed. It is safe to try again.
-    #[error("UNAVAILABLE {0}")]
-    Unavailable(String),
-    /// The write may or may not take effect.
-    #[error("INDETERMINATE {0}; read the key to find out whether it was written")]
-    Indeterminate(String),
-    /// The request is not valid.
-    #[error("ERR {0}")]
-    Invalid(String),
-}
-
-impl Failure {
-    /// Returns the message without the kind of failure.
-    pub(crate) fn reason(&self) -> &str {
-        let (Self::Unavailable(text) | Self::Indeterminate(text) | Self::Invalid(text)) = self;
-        text
-    }
-}
-
-/// The error for a response that does not fit its request.
-pub(crate) const UNEXPECTED: &str = "unexpected answer: all nodes must run the same version";
-
-pub(crate) fn unavailable(reason: impl Display) -> Failure {
-    Failure::Unavailable(reason.to_string())
-}
-
-pub(crate) fn invalid(reason: impl Display) -> Failure {
-    Failure::Invalid(reason.to_string())
-}
-
-/// How a node is.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// What a node tells operators about itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Status {
+    /// The id of the cluster, or `None` while the node waits for the other `--members`.
+    pub(crate) cluster: Option<String>,
+    /// Why `/healthz` fails.
+    pub(crate) problem: Option<String>,
+    pub(crate) disk: DiskState,
+    /// Whether the node still runs anti-entropy with the others after its start.
+    pub(crate) recovering: bool,
+    /// The nodes that keep this one from starting, from recovering, or from finishing a change of the members.
+    pub(crate) waiting_for: Reasons,
+    /// The members that do not answer, have no usable disk, or whose address belongs to somebody else.
+    pub(crate) down: Vec<NodeId>,
+    pub(crate) down_because: Reasons,
     /// The number of keys, including those that have expired.
     pub(crate) keys: usize,
-    /// Whether the node still compares itself with the others after its start.
-    pub(crate) recovering: bool,
     /// The number of hints that wait for each node.
     pub(crate) hints: Vec<(NodeId, usize)>,
     /// The number of records that this node has repaired on itself or on others.
@@ -169,12 +148,8 @@ pub(crate) struct Status {
     pub(crate) failures: u64,
     /// The error of the last of them.
     pub(crate) last_failure: Option<String>,
-    /// The time of the cluster, in milliseconds since 1970.
-    pub(crate) time: u64,
     /// A warning if the clock disagrees with most others.
     pub(crate) wrong_clock: Option<String>,
     /// The members that this node knows.
     pub(crate) view: View<NodeId>,
-    /// The members that do not answer.
-    pub(crate) down: Vec<NodeId>,
 }

@@ -1,4 +1,4 @@
-//! The figures of one node, for Prometheus and for the page.
+//! The metrics of one node, for Prometheus and for the page.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -9,11 +9,13 @@ use parking_lot::Mutex;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::message::{Failure, Status};
+use crate::db::DiskState;
+use crate::error::Failure;
+use crate::message::Status;
 
 type Peer = [(&'static str, String); 1];
 
@@ -22,7 +24,9 @@ pub(crate) struct Metrics {
     pub(crate) seconds: Counter<f64, AtomicU64>,
     pub(crate) failures: Counter,
     pub(crate) last_failure: Mutex<Option<String>>,
+    pub(crate) throttled: Counter,
     pub(crate) repairs: Counter,
+    pub(crate) anti_entropy_failures: Counter,
     pub(crate) future_records: Counter,
     pub(crate) rejections: Rejections,
     latency: Histogram,
@@ -37,7 +41,9 @@ impl Metrics {
             seconds: Counter::default(),
             failures: Counter::default(),
             last_failure: Mutex::default(),
+            throttled: Counter::default(),
             repairs: Counter::default(),
+            anti_entropy_failures: Counter::default(),
             future_records: Counter::default(),
             rejections: Rejections::default(),
             latency: Histogram::new(BUCKETS),
@@ -64,8 +70,8 @@ impl Metrics {
         self.peer_failures.get_or_create(&peer).inc_by(failed.into());
     }
 
-    /// Returns the text for `/metrics`.
-    pub(crate) fn text(&self, status: &Status) -> String {
+    /// Returns the body of `/metrics`. `strangers` counts the members whose address somebody else has.
+    pub(crate) fn text(&self, status: &Status, strangers: usize) -> String {
         let mut registry = Registry::default();
         common::process::register_usage(&mut registry);
         let all = registry.sub_registry_with_prefix("kv");
@@ -77,15 +83,40 @@ impl Metrics {
         self.rejections.register(all);
         all.register("repairs", "Records that a replica lacked", self.repairs.clone());
         all.register("future_records", "Records that were refused", self.future_records.clone());
+        all.register(
+            "throttled",
+            "Commands beyond the share of their client",
+            self.throttled.clone(),
+        );
+        let failures = self.anti_entropy_failures.clone();
+        all.register(
+            "anti_entropy_failures",
+            "Failed comparisons with a node that is up",
+            failures,
+        );
+
+        let waiting_for = Family::<Peer, Gauge>::default();
+        for node in status.waiting_for.keys() {
+            waiting_for.get_or_create(&[("peer", node.clone())]).set(1);
+        }
+        all.register("waiting_for", "1 for each node that this one waits for", waiting_for);
+
+        let disk_is = |state| usize::from(status.disk == state);
         for (name, help, value) in [
+            ("healthy", "1 while /healthz succeeds", status.problem.is_none().into()),
+            ("disk_full", "1 while only deletions can be written", disk_is(DiskState::Full)),
+            ("disk_hung", "1 while a write does not return", disk_is(DiskState::Hung)),
+            ("disk_failed", "1 after a failed read or write", disk_is(DiskState::Failed)),
+            ("peers_foreign", "Members whose address another cluster or node has", strangers),
             ("copies", "Keys on this node", status.keys),
             ("hints", "Writes kept for others", status.hints.iter().map(|hints| hints.1).sum()),
-            ("peers_down", "Nodes that do not answer", status.down.len()),
+            ("peers_down", "Members that count as down", status.down.len()),
             ("recovering", "1 while this replica answers no reads", status.recovering.into()),
             ("wrong_clock", "1 while most clocks disagree", status.wrong_clock.is_some().into()),
         ] {
             all.register(name, help, ConstGauge::new(value as u64));
         }
+
         let mut text = String::new();
         // Writing to memory does not fail.
         let _ = encode(&mut text, &registry);

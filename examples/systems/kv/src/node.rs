@@ -1,19 +1,22 @@
 //! The state of one node, which all its tasks share.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use common::Error;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use voussoir::quorum::MemberState::{Joining, Leaving, Up};
 use voussoir::quorum::{Actor, Clock, HintStore, TombstoneGc};
 
+use crate::db::{MetadataStore, START_EMPTY, Store};
+use crate::error::{Failure, Outcome};
 use crate::links::Links;
-use crate::message::{Failure, Outcome, Progress, Request, Response, Status};
+use crate::message::{Progress, Reasons, Request, Response, Status};
 use crate::metrics::Metrics;
-use crate::peers::Peers;
-use crate::db::{Disk, Saved, Store};
+use crate::peers::{Greeting, Peers};
 use crate::time::Time;
 use crate::topology::{Members, NodeId, Topology};
 
@@ -27,6 +30,7 @@ const HINT_BYTES: usize = 16 << 20;
 pub(crate) struct Node {
     pub(crate) me: NodeId,
     pub(crate) store: Arc<Store>,
+    pub(crate) metadata: Arc<MetadataStore>,
     pub(crate) peers: Peers,
     pub(crate) links: Arc<Links>,
     pub(crate) time: Time,
@@ -35,44 +39,51 @@ pub(crate) struct Node {
     pub(crate) actor: Actor,
     pub(crate) metrics: Metrics,
     pub(crate) progress: Mutex<Progress>,
+    /// The nodes that keep this one from starting, from recovering, or from finishing a change of the members.
+    pub(crate) waiting_for: Mutex<Reasons>,
     /// The keys that other nodes have missed.
     pub(crate) hints: Mutex<HintStore<NodeId, Bytes>>,
-    /// Limits the reads and writes of clients that run at the same time. Under more load, they wait here and
-    /// not for other nodes, which would be reported as failures.
+    /// Limits the concurrent reads and writes of all clients. Under more load, they wait here and not for other nodes,
+    /// which would be reported as failures.
     pub(crate) running: Semaphore,
-    /// Held during a comparison, because two at once would copy the same records.
+    /// Held during anti-entropy, because two concurrent runs would copy the same records.
     pub(crate) comparing: tokio::sync::Mutex<()>,
     pub(crate) tombstones: TombstoneGc,
-    pub(crate) saved: Mutex<Saved>,
-    topology: RwLock<Arc<Topology>>,
 }
 
 impl Node {
-    /// Creates a node that remembers deleted keys for the time `grace`.
-    pub(crate) fn new(disk: Disk, saved: Saved, grace: Duration) -> Result<Self, Error> {
-        let (links, window) = (Arc::default(), HINT_WINDOW.min(grace / 2));
-        Ok(Self {
-            me: saved.node.clone(),
-            store: Store::start(disk, saved.node.clone())?,
+    /// Creates a node that keeps tombstones for the time `grace`.
+    pub(crate) fn new(
+        me: &NodeId,
+        store: Arc<Store>,
+        members: Members,
+        grace: Duration,
+    ) -> Result<Arc<Self>, Error> {
+        let links = Arc::default();
+        let window = HINT_WINDOW.min(grace / 2);
+
+        Ok(Arc::new(Self {
+            me: me.clone(),
+            metadata: MetadataStore::new(Arc::clone(&store), members)?,
+            store,
             peers: Peers::default(),
             time: Time::new(Arc::clone(&links))?,
             actor: Actor::random(),
             links,
             metrics: Metrics::new(),
-            // Even after a proper stop, because the folder may have been replaced with an older copy.
+            // Even after a graceful stop, because the directory may have been replaced with an older copy.
             progress: Mutex::new(Progress::Recovering),
+            waiting_for: Mutex::default(),
             hints: Mutex::new(HintStore::new().window(window).max_bytes_per_target(HINT_BYTES)),
             running: Semaphore::new(256),
             comparing: tokio::sync::Mutex::default(),
             tombstones: TombstoneGc::new(grace, window)?,
-            topology: RwLock::new(Arc::new(Topology::new(saved.members.clone())?)),
-            saved: Mutex::new(saved),
-        })
+        }))
     }
 
     /// Returns the current topology.
     pub(crate) fn topology(&self) -> Arc<Topology> {
-        Arc::clone(&self.topology.read())
+        self.metadata.topology()
     }
 
     /// Runs an operation, and runs it again if it was refused while the members changed.
@@ -89,27 +100,31 @@ impl Node {
         }
     }
 
-    /// Takes over what is later in `members`.
-    pub(crate) fn learn(&self, members: &Members) -> Result<(), Error> {
-        self.save(|saved| saved.members.merge(members))
-    }
-
-    /// Changes what the node stores about itself. The change takes effect when it is on the disk, so that
-    /// the node never accepts an older topology again after a crash.
-    pub(crate) fn save(&self, change: impl FnOnce(&mut Saved)) -> Result<(), Error> {
-        let mut saved = self.saved.lock();
-        let mut changed = saved.clone();
-        change(&mut changed);
-        if changed != *saved {
-            self.store.disk.save(&changed)?;
+    /// Takes over what is later in `members`. Ends the process if they show that its directory is from another life of
+    /// this address.
+    pub(crate) async fn learn(&self, members: &Members) -> Result<(), Error> {
+        let me = &self.me;
+        let ours = &self.topology().members;
+        let problem = match members.incarnation(me).cmp(&ours.incarnation(me)) {
+            // While the node was not a member, the others removed tombstones without asking it.
+            Ordering::Greater => Some(
+                "has left and joined again since this directory was written, so deleted keys could come back",
+            ),
+            // Only a node itself ends its join. So it has lost a disk, and has then asked a node that was cut off.
+            Ordering::Equal
+                if ours.state(me) == Joining && matches!(members.state(me), Up | Leaving) =>
+            {
+                Some(
+                    "was a full member with another directory, so this one lacks acknowledged writes",
+                )
+            }
+            _ => None,
+        };
+        if let Some(problem) = problem {
+            eprintln!("error: {me} {problem}; {START_EMPTY}");
+            std::process::exit(1);
         }
-        if changed.members != saved.members {
-            *self.topology.write() = Arc::new(Topology::new(changed.members.clone())?);
-            let members: Vec<_> = changed.members.present().map(ToString::to_string).collect();
-            tracing::info!("the members are {}", members.join(", "));
-        }
-        *saved = changed;
-        Ok(())
+        self.metadata.update(|metadata| metadata.members.merge(members)).await
     }
 
     /// Sends a request to another node, and counts it.
@@ -125,26 +140,75 @@ impl Node {
         *self.progress.lock() == Progress::Recovering
     }
 
-    /// Returns how this node is.
+    /// Notes whom this node waits for, and logs what is new.
+    pub(crate) fn wait_for(&self, waits: Reasons) {
+        let before = self.waiting_for.lock().clone();
+        for (node, reason) in
+            waits.iter().filter(|(node, reason)| before.get(*node) != Some(reason))
+        {
+            tracing::info!("waiting for {node}: {reason}");
+        }
+        *self.waiting_for.lock() = waits;
+    }
+
+    /// Returns why this node is not a complete replica, or `None` if it is healthy.
+    pub(crate) fn problem(&self) -> Option<String> {
+        if let Some(problem) = self.store.disk.health.problem() {
+            return Some(problem);
+        }
+        if !self.is_recovering() {
+            return None;
+        }
+
+        let mut parts =
+            vec![self.metadata.get().err().unwrap_or("the node is recovering").to_owned()];
+        let waits = self.waiting_for.lock();
+        parts.extend(waits.iter().map(|(node, reason)| format!("waiting for {node}: {reason}")));
+        Some(parts.join("; "))
+    }
+
+    pub(crate) fn greeting(&self) -> Greeting {
+        // In this order, because a node that enters a cluster gets its members first.
+        let cluster = self.metadata.get().ok().map(|metadata| metadata.cluster.clone());
+        let members = self.topology().members.clone();
+
+        let node = self.me.clone();
+        Greeting { node, cluster, members, time: self.time.now(), grace: self.tombstones.grace() }
+    }
+
     pub(crate) fn status(&self) -> Status {
-        let (topology, hints) = (self.topology(), self.hints.lock());
-        let now = Clock::system().now();
-        let waiting =
-            hints.targets().map(|target| (target.clone(), hints.pending(now, target).count()));
+        let topology = self.topology();
+        let down = topology
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.clone(), self.links.problem(node)?)));
+        let down_because: Reasons = down.collect();
+        let waiting_for = self.waiting_for.lock().clone();
+        let last_failure = self.metrics.last_failure.lock().clone();
 
         Status {
-            keys: self.store.keys(),
+            cluster: self.metadata.get().ok().map(|metadata| metadata.cluster.id.to_string()),
+            problem: self.problem(),
+            disk: self.store.disk.health.state(),
             recovering: self.is_recovering(),
-            hints: waiting.collect(),
+            waiting_for,
+            down: down_because.keys().cloned().collect(),
+            down_because,
+            wrong_clock: self.time.warning(),
+            keys: self.store.keys(),
+            hints: self.pending_hints(),
             repairs: self.metrics.repairs.get(),
             commands: self.metrics.commands.get(),
             seconds: self.metrics.seconds.get(),
             failures: self.metrics.failures.get(),
-            last_failure: self.metrics.last_failure.lock().clone(),
-            time: self.time.now(),
-            wrong_clock: self.time.warning(),
+            last_failure,
             view: topology.members.view.clone(),
-            down: topology.nodes.iter().filter(|node| !self.links.is_up(node)).cloned().collect(),
         }
+    }
+
+    fn pending_hints(&self) -> Vec<(NodeId, usize)> {
+        let now = Clock::system().now();
+        let hints = self.hints.lock();
+        hints.targets().map(|target| (target.clone(), hints.pending(now, target).count())).collect()
     }
 }

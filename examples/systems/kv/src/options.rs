@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::{ArgGroup, value_parser};
 use common::ServerOptions;
 
+use crate::cluster::ClusterId;
 use crate::topology::NodeId;
 
 /// The default distance between the ports of a node for Redis clients and for HTTP.
@@ -17,14 +18,15 @@ pub(crate) const HTTP_PORTS: u16 = 50;
 ///
 /// Starts a cluster on this machine, or one node of a cluster with `--node`.
 #[derive(Clone, Debug, clap::Parser)]
-#[command(group(ArgGroup::new("task").args(["members", "join", "backup", "remove"]).requires("node")))]
-pub struct Kv {
+#[command(group(ArgGroup::new("task").args(["members", "join", "backup", "restore", "remove"]).requires("node")))]
+#[command(group(ArgGroup::new("admin").args(["backup", "restore", "remove"])))]
+pub struct Options {
     /// Address of the page [default: 127.0.0.1:7500], or of the metrics of one node [default: 127.0.0.1, 50
     /// ports above --resp]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<SocketAddr>,
-    /// Folder for the data
-    #[arg(long, value_name = "FOLDER", default_value = "data")]
+    /// Directory for the data
+    #[arg(long, value_name = "DIRECTORY", default_value = "data")]
     pub data: PathBuf,
     /// Address for Redis clients. The nodes of a local cluster use this port and the following ones
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7600")]
@@ -36,25 +38,35 @@ pub struct Kv {
     #[arg(long, value_name = "NUMBER", default_value_t = 5, conflicts_with = "node")]
     #[arg(value_parser = value_parser!(u16).range(3..=20))]
     pub nodes: u16,
-    /// Start one node, at this address for other nodes. With --backup or --remove: the running node to ask
+    /// Start one node, at this address for other nodes. With --backup, --restore, or --remove: the running node to ask
     #[arg(long, value_name = "HOST:PORT", value_parser = node)]
     pub node: Option<NodeId>,
-    /// Nodes of a new cluster, including this one
+    /// Address to listen on for other nodes, if it differs from --node, as in a container
+    #[arg(long, value_name = "ADDRESS:PORT", requires = "node")]
+    pub bind: Option<SocketAddr>,
+    /// Nodes of a new cluster, including this one. All of them need the same list
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
     pub members: Vec<NodeId>,
     /// Any nodes of a running cluster, to join it
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
     pub join: Vec<NodeId>,
-    /// Copy the data of a running node to a new folder
-    #[arg(long, value_name = "FOLDER")]
+    /// Refuse a data directory or a node that belongs to another cluster than this one
+    #[arg(long, value_name = "ID", requires = "node")]
+    pub cluster: Option<ClusterId>,
+    /// Copy the data of a running node to a new directory
+    #[arg(long, value_name = "DIRECTORY")]
     pub backup: Option<PathBuf>,
-    /// Remove a running or dead node from the cluster, after the others have copied its keys
-    #[arg(long, value_name = "HOST:PORT", value_parser = node)]
-    pub remove: Option<NodeId>,
-    /// Remove the node before its keys are copied. Reads can miss writes until they are
-    #[arg(long, requires = "remove")]
+    /// Load the backups of one cluster into a new, empty cluster
+    #[arg(long, value_name = "DIRECTORY,…", value_delimiter = ',')]
+    pub restore: Vec<PathBuf>,
+    /// Remove running or dead nodes from the cluster, after the others have copied their keys
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
+    pub remove: Vec<NodeId>,
+    /// Accept a loss of data. With --remove: give up the data of the nodes. With --backup: copy a node that no other
+    /// one confirms. With --restore: load incomplete backups, or into a cluster that is not empty
+    #[arg(long, requires = "admin")]
     pub force: bool,
-    /// Time for which all replicas remember a deleted key. Older data folders and backups are refused
+    /// Time for which all replicas keep the tombstone of a deleted key. Older data directories and backups are refused
     #[arg(long, value_name = "DURATION", default_value = "10d", value_parser = grace)]
     pub grace: Duration,
     /// The limits of clients.

@@ -1,9 +1,12 @@
 //! Connections between nodes, on which many requests wait at the same time.
 //!
-//! A frame is its length in 4 bytes, followed by a request number and a message in `postcard`.
+//! After the `handshake`, a frame is its length in 4 bytes, followed by a request number and a message in `postcard`.
+
+mod handshake;
 
 use std::collections::HashMap;
 use std::io;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,8 +19,13 @@ use tokio::time::timeout;
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 use tokio_util::sync::CancellationToken;
 
-use crate::message::{Failure, Outcome, Request, Response, Task, unavailable};
+use crate::cluster::ClusterId;
+use crate::db::NO_CLUSTER;
+use crate::error::{Failure, Outcome, unavailable};
+use crate::message::{Request, Response, Task};
 use crate::topology::NodeId;
+use handshake::Mismatch;
+pub(crate) use handshake::{Greeting, greet};
 
 /// How long a node waits for the answer of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,9 +43,11 @@ const MAX_FRAME: usize = 128 << 20;
 /// The number of requests of one connection that wait to be sent, and that a node works on.
 const MAX_REQUESTS: usize = 4096;
 
-/// The connections to other nodes, opened when they are needed.
+/// The connections to the nodes of one cluster, opened when they are needed.
 #[derive(Default)]
 pub(crate) struct Peers {
+    cluster: OnceLock<ClusterId>,
+    strangers: Arc<Strangers>,
     connections: Mutex<HashMap<(NodeId, Traffic), Connection>>,
     /// Nodes that this one pretends not to reach, to try out partitions.
     pub(crate) cut_off: Mutex<Vec<NodeId>>,
@@ -60,7 +70,31 @@ struct Connection {
 
 type Call = (Request, oneshot::Sender<Outcome<Response>>);
 
+/// The addresses at which another node than the expected one answers.
+#[derive(Default)]
+struct Strangers(Mutex<HashMap<NodeId, Mismatch>>);
+
+impl Strangers {
+    /// Notes the result of a handshake, and logs a stranger once.
+    fn note(&self, address: &str, mismatch: Option<&Mismatch>) {
+        let Some(mismatch) = mismatch.filter(|it| **it != Mismatch::NoCluster) else {
+            self.0.lock().remove(address);
+            return;
+        };
+
+        let before = self.0.lock().insert(address.to_owned(), mismatch.clone());
+        if before.as_ref() != Some(mismatch) {
+            tracing::error!("{address} {mismatch}; it counts as down");
+        }
+    }
+}
+
 impl Peers {
+    /// Sets the cluster. Until then, all calls fail, and later it cannot change.
+    pub(crate) fn set_cluster(&self, id: ClusterId) {
+        self.cluster.get_or_init(|| id);
+    }
+
     /// Sends a request and waits for the answer.
     ///
     /// # Errors
@@ -70,6 +104,7 @@ impl Peers {
     pub(crate) async fn call(&self, to: &NodeId, request: Request) -> Outcome<Response> {
         use Task::{Forget, HandOver, Hashes, Range, Sweep};
 
+        let cluster = *self.cluster.get().ok_or_else(|| unavailable(NO_CLUSTER))?;
         if self.cut_off.lock().contains(to) {
             return Err(unavailable(format!("{to} is cut off")));
         }
@@ -82,10 +117,12 @@ impl Peers {
             Request::Write(..) => (Traffic::Commands, 3 * TIMEOUT),
             _ => (Traffic::Commands, TIMEOUT),
         };
-        let Connection { calls, closed, mut heard } = self.connection(to, traffic);
+
+        let Connection { calls, closed, mut heard } = self.connection(cluster, to, traffic);
         let (answer, mut answered) = oneshot::channel();
         let queued = calls.try_send((request, answer));
         queued.map_err(|_| unavailable(format!("{to} accepts no more requests")))?;
+
         for _ in 0..BUSY_TIMEOUTS {
             heard.mark_unchanged();
             match timeout(limit, &mut answered).await {
@@ -94,6 +131,7 @@ impl Peers {
                 _ => break,
             }
         }
+
         // After a partition, TCP would wait for up to two minutes before it tries this connection again.
         closed.cancel();
         Err(Failure::Indeterminate(format!("{to} does not answer")))
@@ -106,22 +144,45 @@ impl Peers {
         }
     }
 
-    fn connection(&self, to: &NodeId, traffic: Traffic) -> Connection {
-        let (mut connections, key) = (self.connections.lock(), (to.clone(), traffic));
+    /// Forgets a node that has left.
+    pub(crate) fn forget(&self, node: &NodeId) {
+        self.cancel_bulk(node);
+        self.strangers.note(node, None);
+    }
+
+    /// Returns the number of members whose address belongs to another cluster or node.
+    pub(crate) fn strangers(&self) -> usize {
+        self.strangers.0.lock().len()
+    }
+
+    fn connection(&self, cluster: ClusterId, to: &NodeId, traffic: Traffic) -> Connection {
+        let mut connections = self.connections.lock();
+        let key = (to.clone(), traffic);
         if let Some(open) = connections.get(&key).filter(|open| !open.closed.is_cancelled()) {
             return open.clone();
         }
+
         let (calls, mut queue) = mpsc::channel(MAX_REQUESTS);
         let (on_answer, heard) = watch::channel(());
         let connection = Connection { calls, closed: CancellationToken::new(), heard };
-        let (to, closed) = (to.clone(), connection.closed.clone());
+        let to = to.clone();
+        let closed = connection.closed.clone();
+        let strangers = Arc::clone(&self.strangers);
+
         tokio::spawn(async move {
-            let result = closed.run_until_cancelled(exchange(&to, &mut queue, on_answer)).await;
-            tracing::debug!(node = to, ?result, "connection ended");
+            let run = async {
+                let stream = open(cluster, &to, &strangers).await?;
+                let ended = exchange(stream, &mut queue, on_answer).await;
+                ended.map_err(|error| format!("cannot be reached ({error})"))
+            };
+            let problem = closed.run_until_cancelled(run).await.and_then(Result::err);
+            let problem = problem.as_deref().unwrap_or("cannot be reached");
+            tracing::debug!("the connection has ended: {to} {problem}");
+
             closed.cancel();
             queue.close();
             while let Some((_, answer)) = queue.recv().await {
-                let _ = answer.send(Err(unavailable(format!("{to} cannot be reached"))));
+                let _ = answer.send(Err(unavailable(format!("{to} {problem}"))));
             }
         });
         connections.insert(key, connection.clone());
@@ -129,20 +190,34 @@ impl Peers {
     }
 }
 
-/// Connects to a node, sends it the requests, and hands out its answers.
+/// Connects to a node, or returns what is wrong with it.
+async fn open(cluster: ClusterId, to: &NodeId, strangers: &Strangers) -> Result<TcpStream, String> {
+    let connected = handshake::connect(to, Some((cluster, to.clone()))).await;
+    let mismatch =
+        connected.as_ref().ok().and_then(|(_, greeting)| greeting.check(cluster, to).err());
+    strangers.note(to, mismatch.as_ref());
+
+    match (connected, mismatch) {
+        (Ok((stream, _)), None) => Ok(stream),
+        (Ok(_), Some(mismatch)) => Err(mismatch.to_string()),
+        (Err(error), _) => Err(format!("cannot be reached ({error})")),
+    }
+}
+
+/// Sends the requests to a node, and hands out its answers.
 async fn exchange(
-    to: &str,
+    mut stream: TcpStream,
     queue: &mut mpsc::Receiver<Call>,
     on_answer: watch::Sender<()>,
 ) -> io::Result<()> {
-    let mut stream = timeout(TIMEOUT, TcpStream::connect(to)).await??;
-    stream.set_nodelay(true)?;
     // Closing discards unsent bytes. Otherwise, they would share a slow link with their own repetition.
     socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
     let (reader, writer) = stream.split();
     let waiting = Mutex::new(HashMap::new());
+
     let send = async {
-        let (mut writer, mut number) = (FramedWrite::new(writer, frames()), 0_u64);
+        let mut writer = FramedWrite::new(writer, frames());
+        let mut number = 0_u64;
         while let Some((request, answer)) = queue.recv().await {
             number += 1;
             waiting.lock().insert(number, answer);
@@ -165,6 +240,7 @@ async fn exchange(
         }
         Ok(())
     };
+
     tokio::select! {
         result = send => result,
         result = receive => result,
@@ -174,10 +250,16 @@ async fn exchange(
 /// Answers the requests of another node until it closes the connection. While that node does not read, its
 /// requests wait.
 pub(crate) async fn serve<F: Future<Output = Outcome<Response>>>(
-    stream: TcpStream,
+    mut stream: TcpStream,
+    greeting: Greeting,
     answer: impl Fn(Request) -> F,
 ) -> io::Result<()> {
-    let ((reader, writer), answer) = (stream.into_split(), &answer);
+    if !handshake::accept(&mut stream, &greeting).await? {
+        return Ok(());
+    }
+
+    let (reader, writer) = stream.into_split();
+    let answer = &answer;
     let responses = FramedRead::new(reader, frames()).map(|frame| async move {
         let (number, request) = postcard::from_bytes(&frame?).map_err(io::Error::other)?;
         encode(number, &answer(request).await)

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use voussoir::quorum::{
-    ConfigError, ConsistencyLevel, DvvSet, Quorum, ReadMode, ReadOutcome, ReadReply, ReplicaPlan,
-    ReplicaSet,
+    ConsistencyLevel, DvvSet, Quorum, ReadMode, ReadOutcome, ReadReply, ReplicaPlan, ReplicaSet,
 };
 
-use crate::record::{Item, Record};
-use crate::message::{Consistency, Failure, Outcome, Response, Task, invalid, unavailable};
+use crate::error::{Failure, Outcome, invalid, unavailable};
+use crate::message::{Consistency, Response, Task};
 use crate::node::Node;
+use crate::record::{Item, Record};
 use crate::topology::{NodeId, REPLICAS, Topology};
 
 /// The maximum length of a key. The store adds 8 bytes and allows 65,535.
@@ -53,17 +53,21 @@ impl Operation {
         key: &Bytes,
         levels: Consistency,
     ) -> Outcome<Self> {
+        // Without a cluster, even a write at `ONE` would have no place to go.
+        node.metadata.get().map_err(unavailable)?;
         let zones = [""; REPLICAS as usize];
         let quorum = Quorum::builder(REPLICAS)
             .read_rule(levels.read.read_rule(&zones, "")?)
             .write_rule(levels.write.write_rule(&zones, "")?)
             .reads_may_miss_writes()
             .build()?;
+
         let plan = topology.plan(key).map_err(unavailable)?;
         let up = plan.up(|replica| node.links.is_up(replica));
         let down = plan.nodes_of(plan.up(|_| true) - up);
-        let problems = Mutex::new(down.map(|node| format!("{node} does not answer")).collect());
-        let (node, key) = (Arc::clone(node), key.clone());
+        let problems = Mutex::new(down.filter_map(|replica| node.links.problem(replica)).collect());
+        let node = Arc::clone(node);
+        let key = key.clone();
         Ok(Self { node, key, plan, levels, quorum, up, topology, problems })
     }
 
@@ -105,6 +109,7 @@ impl Operation {
         };
         let mut read = self.plan.read_op(&self.quorum, mode)?;
         let (result, outcome) = oneshot::channel();
+
         // A task of its own, because repairs continue after the answer.
         tokio::spawn(async move {
             let send = |replica, repair: Option<&DvvSet<Item>>| {
@@ -118,18 +123,12 @@ impl Operation {
             let done = |outcome, newest: Option<&DvvSet<Item>>| {
                 let is_certain = matches!(outcome, ReadOutcome::Found { .. } | ReadOutcome::Absent);
                 let record = Record(newest.cloned().unwrap_or_default());
-                // The client may have left.
+                // The client may have disconnected.
                 let _ = result.send(if is_certain { Ok(record) } else { Err(self.too_few()) });
             };
             read.run(self.up, send, done).await;
         });
         outcome.await.map_err(|_| unavailable("the node is stopping"))?
-    }
-}
-
-impl From<ConfigError> for Failure {
-    fn from(error: ConfigError) -> Self {
-        invalid(error)
     }
 }
 

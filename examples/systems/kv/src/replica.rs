@@ -4,14 +4,38 @@ use std::sync::Arc;
 
 use common::Error;
 
-use crate::record::{Record, Records};
-use crate::message::{Heartbeat, Outcome, Request, Response, Task, unavailable};
-use crate::node::Node;
 use crate::db::PAGE;
+use crate::error::{Outcome, unavailable};
+use crate::message::{Heartbeat, Request, Response, Task};
+use crate::node::Node;
+use crate::record::{Record, Records};
 use crate::time::wall;
 use crate::topology::{NodeId, Topology, position};
 
 impl Node {
+    /// Answers a request of another node, or of an operator.
+    pub(crate) async fn answer(self: Arc<Self>, request: Request) -> Outcome<Response> {
+        match request {
+            Request::Replica(version, task) => self.serve(version, task).await,
+            Request::Write(key, write, levels) => {
+                // Boxed, so that the far more frequent tasks of replicas stay small.
+                Box::pin(self.coordinate(&key, &write, levels)).await.map(Response::Written)
+            }
+            Request::Members(members) => {
+                let learned = Box::pin(self.learn(&members)).await;
+                learned.map_err(|error| unavailable(format!("{}: {error}", self.me)))?;
+                Ok(Response::Members(self.topology().members.clone()))
+            }
+            Request::Remove { nodes, force } => {
+                Box::pin(self.remove(&nodes, force)).await.map(|()| Response::Done)
+            }
+            Request::CutOff(nodes) => {
+                *self.peers.cut_off.lock() = nodes;
+                Ok(Response::Done)
+            }
+        }
+    }
+
     /// Gives a task to a replica, which can be this node. Fails if `topology` turns out to be outdated.
     pub(crate) async fn ask(
         &self,
@@ -27,7 +51,8 @@ impl Node {
                 self.call(to, Request::Replica(version, task.clone())).await?
             };
             let Response::Members(theirs) = response else { return Ok(response) };
-            self.learn(&theirs).map_err(unavailable)?;
+
+            Box::pin(self.learn(&theirs)).await.map_err(unavailable)?;
             if self.topology().version != topology.version {
                 return Err(unavailable("the members have changed"));
             }
@@ -52,6 +77,10 @@ impl Node {
 
     async fn carry_out(&self, topology: Arc<Topology>, task: Task) -> Result<Response, Error> {
         let disk = &self.store.disk;
+        if !matches!(task, Task::Heartbeat | Task::Status) {
+            disk.health.ensure_usable()?;
+        }
+
         Ok(match task {
             Task::Read { .. } | Task::Keys { .. } | Task::Sweep(..) if self.is_recovering() => {
                 return Err("the node is recovering".into());
@@ -66,7 +95,7 @@ impl Node {
             },
             Task::HandOver(records) => Response::Refused(self.merge(records).await?.refused),
             Task::Hashes { with, of } => {
-                let tree = self.store.tree(topology, &with).await?;
+                let tree = self.tree(topology, &with).await?;
                 let children: Option<_> = of.iter().map(|it| tree.children(*it).copied()).collect();
                 Response::Hashes(tree.root(), children.ok_or("unknown tree node")?)
             }
@@ -92,7 +121,8 @@ impl Node {
                 Response::Done
             }
             Task::Heartbeat => {
-                Response::Heartbeat(Heartbeat { time: wall(), progress: *self.progress.lock() })
+                let progress = *self.progress.lock();
+                Response::Heartbeat(Heartbeat { time: wall(), progress, disk: disk.health.state() })
             }
             Task::Status => Response::Status(Box::new(self.status())),
         })
@@ -101,7 +131,9 @@ impl Node {
     /// Merges records into the store, and waits until they are on the disk. Leaves out records from the
     /// future, because no node could overwrite them.
     pub(crate) async fn merge(&self, records: Records) -> Result<Merged, Error> {
-        let (mut merged, mut last, now) = (Merged::default(), 0, self.time.now());
+        let mut merged = Merged::default();
+        let mut last = 0;
+        let now = self.time.now();
         for (key, record) in records {
             if self.time.is_future(record.time()) {
                 tracing::warn!(?key, "refused a record from the future: use REPAIR on its key");
@@ -109,11 +141,12 @@ impl Node {
                 merged.refused += 1;
                 continue;
             }
+
             let ((), batch) = self.store.update(&key, now, |ours| ours.0.sync(&record.0))?;
             last = last.max(batch);
             merged.changed += u64::from(batch > 0);
         }
-        self.store.durable(last).await;
+        self.store.durable(last).await?;
         Ok(merged)
     }
 
@@ -129,8 +162,7 @@ impl Node {
             last = last.max(batch);
         }
 
-        self.store.durable(last).await;
-        Ok(())
+        self.store.durable(last).await
     }
 }
 

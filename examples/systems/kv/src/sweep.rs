@@ -1,4 +1,7 @@
-//! Removes the records of keys that were deleted long ago, and of keys that other nodes store now.
+//! Garbage collection: removes old tombstones, and the records of keys that other nodes store now.
+//!
+//! A tombstone goes only when every member confirms that it has had no other version for the grace period. So no copy of
+//! a member's directory that is younger than that has the deleted value, and `bootstrap` refuses older ones.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -8,10 +11,10 @@ use futures_util::future::join_all;
 use tokio::time::sleep;
 use voussoir::quorum::{SweepRound, TombstoneStatus};
 
-use crate::record::{Record, Records};
+use crate::db::PAGE;
 use crate::message::{Response, Task};
 use crate::node::Node;
-use crate::db::PAGE;
+use crate::record::{Record, Records};
 use crate::topology::Topology;
 
 /// The number of sweeps within the grace period: one every 10 minutes by default.
@@ -19,7 +22,8 @@ const SWEEPS: u32 = 1440;
 
 impl Node {
     /// Sweeps from time to time, and after each change of the members.
-    pub(crate) async fn sweep_regularly(self: Arc<Self>, grace: Duration) {
+    pub(crate) async fn sweep_regularly(self: Arc<Self>) {
+        let grace = self.tombstones.grace();
         let mut swept = (Instant::now(), None);
         loop {
             sleep(Duration::from_secs(1)).await;
@@ -36,7 +40,12 @@ impl Node {
     }
 
     async fn sweep(&self, topology: &Topology) -> Result<(), Error> {
-        self.save(|saved| saved.ran = self.time.now())?;
+        let now = self.time.now();
+        // A backup keeps its age until it has caught up with its cluster.
+        if self.metadata.get()?.backup_grace.is_none() {
+            self.metadata.update(|metadata| metadata.ran = now).await?;
+        }
+
         let mut after = None;
         loop {
             let (records, last) = self.store.disk.range(&(0..=u64::MAX), after.as_deref(), PAGE)?;
@@ -66,6 +75,12 @@ impl Node {
             }
             records.retain(|(key, _)| !owns(key));
         }
+        if records.is_empty() {
+            return Ok(());
+        }
+
+        let now = self.time.now();
+        self.metadata.update(|metadata| metadata.dropped = now).await?;
         self.ask(topology, &self.me, Task::Forget(records)).await?;
         Ok(())
     }
@@ -124,11 +139,18 @@ impl Node {
 
     /// Compares a tombstone with the record on the disk. An expired value is a tombstone from its expiry on.
     fn tombstone_status(&self, key: &[u8], tombstone: &Record) -> Result<TombstoneStatus, Error> {
+        let now = self.time.now();
         let Some((stored, ours)) = self.store.disk.get_dated(key)? else {
-            return Ok(TombstoneStatus::Absent);
+            // Until recently, this node may have had the value, which is then in its backups.
+            let empty_for = Duration::from_millis(now.saturating_sub(self.metadata.get()?.dropped));
+            let is_settled = empty_for > self.tombstones.grace();
+            return Ok(if is_settled {
+                TombstoneStatus::Absent
+            } else {
+                TombstoneStatus::Different
+            });
         };
 
-        let now = self.time.now();
         let since = ours.dead_since(now).unwrap_or(now).max(stored);
         let age = Duration::from_millis(now.saturating_sub(since));
         Ok(TombstoneStatus::new(&tombstone.version(), Some((&ours.version(), age))))

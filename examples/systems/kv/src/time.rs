@@ -1,12 +1,14 @@
 //! The time of a node: its own clock, or that of the others while most of them disagree with it.
 
+use std::fmt::Display;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use voussoir::quorum::{ActorId, Clock, ConfigError, Hlc, HlcError, HlcTime, Nanos, Stamp};
 
+use crate::error::{Outcome, unavailable};
 use crate::links::Links;
-use crate::message::{Outcome, unavailable};
 
 /// The source of all times that a node stores or compares.
 pub(crate) struct Time {
@@ -65,6 +67,11 @@ impl Writer {
 fn agreed(links: &Links) -> u64 {
     let ours = wall();
     links.outvote(ours).unwrap_or(ours)
+}
+
+/// Formats a duration for operators, without fractions of a second.
+pub(crate) fn rounded(duration: Duration) -> impl Display {
+    voussoir::duration::text(Duration::from_secs(duration.as_secs()))
 }
 
 /// Returns the milliseconds since 1970 on the clock of this machine.

@@ -1,40 +1,48 @@
-//! The members of the cluster, their ring, and the replicas of each key.
+//! The members of the cluster, their consistent hash ring, and the replicas of each key.
+
+use std::collections::BTreeSet;
 
 use common::Error;
 use serde::{Deserialize, Serialize};
 use voussoir::hashring::{Ring, RingLayout};
 use voussoir::quorum::{Member, MemberState, ReplicaPlan, ReplicaPlanError, View};
 
-/// A node is named by the host and port at which it listens for other nodes.
+/// A node is named by the host and port at which other nodes reach it.
 pub(crate) type NodeId = String;
 
-/// The number of points of each node on the ring. Fewer than the default, so that people can see the ring.
+/// The number of points of each node on the ring. Fewer than the default, so that the page can draw them.
 const VNODES: u32 = 64;
 
 /// The number of replicas of each key.
 pub(crate) const REPLICAS: u8 = 3;
 
-/// The facts that two nodes must agree on before they work together.
+/// The facts that two nodes must agree on before they work together. They merge to the same result in any order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Members {
     pub(crate) view: View<NodeId>,
-    /// The secret of the hash trees. Each node of a new cluster draws one, and the highest wins.
-    pub(crate) secret: u128,
+    /// The nodes whose data an operator has given up with `--force`, each with its incarnation.
+    abandoned: BTreeSet<(NodeId, u64)>,
 }
 
 impl Members {
     /// Takes over what is later in `other`.
     pub(crate) fn merge(&mut self, other: &Self) {
         self.view.merge(&other.view);
-        self.secret = self.secret.max(other.secret);
+        self.abandoned.extend(other.abandoned.iter().cloned());
     }
 
     /// Moves a node to a later state. A node that joins begins a new incarnation.
     pub(crate) fn with(mut self, node: &str, state: MemberState) -> Self {
-        let known = self.view.members().iter().find(|member| member.node == node);
-        let incarnation = known.map_or(1, |member| member.incarnation);
-        self.view.set(node.into(), incarnation + u64::from(state == MemberState::Joining), state);
+        let incarnation = self.incarnation(node);
+        let begins = state == MemberState::Joining || incarnation == 0;
+        self.view.set(node.into(), incarnation + u64::from(begins), state);
         self
+    }
+
+    /// Lets a node leave, and gives up its data.
+    pub(crate) fn with_abandoned(mut self, node: &str) -> Self {
+        self.abandoned.insert((node.into(), self.incarnation(node)));
+        self.with(node, MemberState::Leaving)
     }
 
     /// Iterates over the members that have not left.
@@ -47,10 +55,27 @@ impl Members {
         self.view.state(node).unwrap_or(MemberState::Gone)
     }
 
-    /// Returns whether enough full members remain without this node.
-    pub(crate) fn can_spare(&self, node: &str) -> bool {
-        let others = self.present().filter(|member| member.node != node);
-        others.filter(|member| member.state == MemberState::Up).count() >= REPLICAS.into()
+    /// Returns how often a node has joined at this address.
+    pub(crate) fn incarnation(&self, node: &str) -> u64 {
+        let known = self.view.members().iter().find(|member| member.node == node);
+        known.map_or(0, |member| member.incarnation)
+    }
+
+    /// Returns whether nobody waits for the data of this node.
+    pub(crate) fn is_abandoned(&self, node: &str) -> bool {
+        self.abandoned.contains(&(node.into(), self.incarnation(node)))
+    }
+
+    /// Returns the number of members in a state.
+    pub(crate) fn count(&self, state: MemberState) -> usize {
+        self.view.members().iter().filter(|member| member.state == state).count()
+    }
+
+    fn version(&self) -> u64 {
+        let abandoned = self.abandoned.iter();
+        let hashes =
+            abandoned.map(|(node, number)| position(format!("{node} {number}").as_bytes()));
+        hashes.fold(self.view.version(), u64::wrapping_add)
     }
 }
 
@@ -58,7 +83,7 @@ impl Members {
 #[derive(Debug)]
 pub(crate) struct Topology {
     pub(crate) members: Members,
-    /// All members that have not left, including the joining ones.
+    /// All members that have not left, including the joining ones, sorted.
     pub(crate) nodes: Vec<NodeId>,
     pub(crate) ring: Ring,
     /// Equal in two nodes if `members` is equal.
@@ -70,15 +95,12 @@ impl Topology {
     pub(crate) fn new(members: Members) -> Result<Self, Error> {
         let nodes: Vec<_> = members.present().map(|member| member.node.clone()).collect();
         let ring = Ring::builder().nodes(nodes.clone()).vnodes(VNODES).build()?;
-        let version = members.view.version() ^ members.secret as u64;
-        Ok(Self { members, nodes, ring, version })
+        Ok(Self { version: members.version(), members, nodes, ring })
     }
 
     /// Returns the nodes that store a key.
     pub(crate) fn plan(&self, key: &[u8]) -> Result<ReplicaPlan<NodeId>, ReplicaPlanError> {
-        let nodes = self.ring.candidates_hashed(position(key));
-        let preference: Vec<_> = nodes.map(|node| node.id().to_owned()).collect();
-        ReplicaPlan::new(&self.members.view, &preference, REPLICAS, 0)
+        self.plan_at(position(key))
     }
 
     /// Returns the replicas and joining replicas of a key.
@@ -89,6 +111,31 @@ impl Topology {
     /// Returns all nodes except one.
     pub(crate) fn others(&self, node: &str) -> Vec<NodeId> {
         self.nodes.iter().filter(|other| *other != node).cloned().collect()
+    }
+
+    /// Returns the percentage of the ring that has exactly `replicas` of its replicas on these nodes.
+    pub(crate) fn percentage_on(&self, nodes: &[NodeId], replicas: usize) -> f64 {
+        let ends: Vec<_> = self.ring.ranges().map(|(range, _)| range.through()).collect();
+        let mut start = ends.last().copied().unwrap_or_default();
+        let mut positions = 0.0;
+
+        for end in ends {
+            let found = self.plan_at(end).map(|plan| {
+                let full = plan.nodes().iter().take(REPLICAS.into());
+                full.filter(|node| nodes.contains(node)).count()
+            });
+            if found == Ok(replicas) {
+                positions += end.wrapping_sub(start) as f64;
+            }
+            start = end;
+        }
+        100.0 * positions / u64::MAX as f64
+    }
+
+    fn plan_at(&self, position: u64) -> Result<ReplicaPlan<NodeId>, ReplicaPlanError> {
+        let nodes = self.ring.candidates_hashed(position);
+        let preference: Vec<_> = nodes.map(|node| node.id().to_owned()).collect();
+        ReplicaPlan::new(&self.members.view, &preference, REPLICAS, 0)
     }
 }
 

@@ -7,11 +7,12 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use voussoir::quorum::{Clock, Hints, QueryStep, WriteContext, WriteOutcome, WriteReply};
 
-use crate::record::{Item, Record};
-use crate::message::{Consistency, Failure, Outcome, Request, Response, Task, Write};
-use crate::message::{UNEXPECTED, invalid, unavailable};
+use crate::db::DiskState;
+use crate::error::{Failure, Outcome, UNEXPECTED, invalid, unavailable};
+use crate::message::{Consistency, Request, Response, Task, Write};
 use crate::node::Node;
 use crate::read::{Operation, check_key, needs_repair};
+use crate::record::{Item, Record};
 
 impl Node {
     /// Writes a key through the first replica that can coordinate. Returns whether it had a value before.
@@ -27,6 +28,7 @@ impl Node {
         let mut replicas: Vec<_> = plan.nodes().iter().take(plan.replicas().into()).collect();
         replicas.retain(|node| self.links.is_up(node));
         replicas.sort_by_cached_key(|node| (**node != self.me, self.links.is_late(node)));
+
         let mut refusal = None;
         for replica in replicas {
             let response = if *replica == self.me {
@@ -42,7 +44,8 @@ impl Node {
                 Ok(_) => return Err(Failure::Indeterminate(UNEXPECTED.into())),
             }
         }
-        let silent = || unavailable(format!("{} do not answer", plan.nodes().join(", ")));
+
+        let silent = || unavailable(format!("{} are down", plan.nodes().join(", ")));
         Err(refusal.unwrap_or_else(silent))
     }
 
@@ -56,9 +59,11 @@ impl Node {
         if let Some(warning) = self.time.warning() {
             return Err(unavailable(format!("{}: {warning}", self.me)));
         }
+
         let operation = |topology| Operation::new(self, topology, key, levels);
         let create = |topology| async move { operation(topology)?.create(write).await };
         let Some((record, existed)) = &self.with_topology(create).await? else { return Ok(false) };
+
         // If the members change now, the same version goes to the new replicas.
         let replicate =
             |topology| async move { operation(topology)?.replicate(record.clone()).await };
@@ -78,12 +83,18 @@ impl Operation {
         if !self.plan.write_op(&self.quorum, Hints::Off)?.rule().is_met(self.up) {
             return Err(self.too_few());
         }
+
         let (value, expires, seen) = match write {
             Write::Set { value, expires } => (Some(&**value), *expires, None),
             Write::Replace { value, seen } => (Some(&**value), 0, Some(seen)),
             Write::Delete => (None, 0, None),
             Write::Repair => return Ok(self.repair().await?.map(|record| (record, true))),
         };
+
+        if value.is_some() {
+            self.check_space()?;
+        }
+
         let known = self.known().await?;
         let record = self.update(|ours| {
             if time.is_future(ours.time()) {
@@ -105,6 +116,21 @@ impl Operation {
         Ok(Some((record, known.value(time.now()).is_some())))
     }
 
+    /// Refuses a new value if this replica, or too many others, would need their reserve for it.
+    fn check_space(&self) -> Outcome<()> {
+        let Node { me, store, links, .. } = &*self.node;
+        if store.disk.health.state() == DiskState::Full {
+            return Err(unavailable(format!("the disk is full on {me}")));
+        }
+
+        let full = self.plan.up(|replica| links.is_full(replica));
+        if !self.plan.write_op(&self.quorum, Hints::Off)?.rule().is_met(self.up - full) {
+            let names: Vec<_> = self.plan.nodes_of(full).cloned().collect();
+            return Err(unavailable(format!("the disk is full on {}", names.join(", "))));
+        }
+        Ok(())
+    }
+
     /// Returns the versions that the write must follow: those of a quorum, or those of this replica.
     async fn known(&self) -> Outcome<Record> {
         if !self.is_strong(self.levels.write) {
@@ -121,7 +147,9 @@ impl Operation {
 
     /// Writes the values of all replicas again, and backdates those from the future, if there are any.
     async fn repair(&self) -> Outcome<Option<Record>> {
-        let (mut all, mut is_needed, time) = (Record::default(), false, &self.node.time);
+        let mut all = Record::default();
+        let mut is_needed = false;
+        let time = &self.node.time;
         for replica in self.plan.up(|_| true).iter() {
             let answer =
                 self.ask(replica, Task::Read { key: self.key.clone(), values: true }).await;
@@ -162,6 +190,7 @@ impl Operation {
     async fn replicate(self, record: Record) -> Outcome<()> {
         let mut write = self.plan.write_op(&self.quorum, Hints::Off)?;
         let (result, outcome) = oneshot::channel();
+
         // A task of its own, because the slowest replica answers after the client has its result.
         tokio::spawn(async move {
             let send = |replica, _| {
@@ -170,14 +199,16 @@ impl Operation {
             };
             let done = |outcome| {
                 let is_committed = matches!(outcome, WriteOutcome::Committed { .. });
-                // The client may have left.
+                // The client may have disconnected.
                 let _ = result.send(if is_committed { Ok(()) } else { Err(self.too_few()) });
             };
             write.run(self.up, send, done).await;
-            let (Self { node, key, plan, .. }, now) = (&self, Clock::system().now());
+
+            let Self { node, key, plan, .. } = &self;
+            let now = Clock::system().now();
             for target in plan.nodes_of(write.missing()) {
                 if *target != node.me && node.topology().nodes.contains(target) {
-                    // If there is no room, the nodes find the difference when they compare their data.
+                    // If the hint does not fit, anti-entropy finds the difference.
                     let _ = node.hints.lock().push(now, target.clone(), key.clone(), key.len());
                 }
             }

@@ -65,7 +65,7 @@ function row(node, index) {
   const latency = more("commands") ? `${(1000 * more("seconds") / more("commands")).toFixed(1)} ms` : "–";
   const seenBy = nodes.filter(other => other.status?.down.includes(node.node)).length;
   const state = node.state === "gone" ? "left" : !node.runs ? "killed" : !status ? "no answer"
-    : node.state !== "up" ? node.state ?? "starting" : status.recovering ? "recovering"
+    : node.state !== "up" ? node.state ?? "starting" : status.disk !== "ok" ? `disk ${status.disk}` : status.recovering ? "recovering"
     : status.wrong_clock ? "wrong clock" : seenBy ? "cut off" : "up";
   const cells = [node.node, state, rate("commands"), latency, status?.failures ?? "–", status?.keys ?? "–",
     status?.hints.reduce((sum, [, count]) => sum + count, 0) ?? "–", rate("repairs")];
@@ -89,7 +89,9 @@ function row(node, index) {
 function warnings({ node, status }) {
   const texts = [
     status?.wrong_clock,
+    status?.disk !== "ok" && status?.problem,
     status?.down.length && `does not reach ${status.down.join(", ")}`,
+    ...Object.entries(status?.waiting_for ?? {}).map(([other, reason]) => `waits for ${other}: ${reason}`),
     status?.last_failure && `last error: ${status.last_failure}`,
   ].filter(Boolean);
   if (!texts.length) return [];

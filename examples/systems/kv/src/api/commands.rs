@@ -11,11 +11,17 @@ use std::time::Instant;
 use bytes::Bytes;
 use common::resp::Reply;
 
-use crate::record::{Item, Record};
-use crate::message::{Consistency, Outcome, Status, Write, invalid};
+use super::shares::{MAX_COST, READ_COST};
+use crate::error::{Outcome, invalid};
+use crate::message::{Consistency, Status, Write};
 use crate::node::Node;
+use crate::record::{Item, Record};
 use arguments::{expiry, limited, number};
 pub(crate) use arguments::{level, needs_consensus};
+
+/// All commands, including those that the session answers. No other one runs.
+const SUPPORTED: &str = "CLIENT COMMAND CONFIG CONSISTENCY DBSIZE DEL ECHO EXISTS EXPIRETIME GET GETRANGE HELLO INFO \
+    MGET MSET PEXPIRETIME PING PSETEX PTTL QUIT REPAIR SCAN SELECT SET SETEX STRLEN TIME TTL TYPE UNLINK VGET VSET";
 
 /// Commands that read and write in one step, which two nodes could do at the same time.
 const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPIRE EXPIREAT FCALL GETDEL \
@@ -49,14 +55,29 @@ impl Command {
     /// command must run alone.
     pub(crate) fn keys(&self) -> Option<(&[Bytes], bool)> {
         match &*self.name {
-            "GET" | "GETRANGE" | "EXISTS" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
-            | "PEXPIRETIME" => Some((&self.arguments, false)),
+            "GET" | "GETRANGE" | "STRLEN" | "TYPE" | "TTL" | "PTTL" | "EXPIRETIME"
+            | "PEXPIRETIME" => Some((self.arguments.get(..1)?, false)),
+            "EXISTS" => Some((&self.arguments, false)),
             "SET" | "SETEX" | "PSETEX" | "VSET" => Some((self.arguments.get(..1)?, true)),
             "DEL" | "UNLINK" => Some((&self.arguments, true)),
             "PING" | "ECHO" => Some((&[], false)),
             // Also `MGET` and `VGET`, because many of their replies together could fill the memory.
             _ => None,
         }
+    }
+
+    /// Returns how much of its client's share the command takes while it runs.
+    pub(crate) fn cost(&self) -> u32 {
+        let count = |keys: usize| keys.clamp(1, MAX_COST as usize) as u32;
+        let cost = match (&*self.name, self.keys()) {
+            ("SCAN" | "DBSIZE", _) => MAX_COST,
+            ("MGET" | "VGET" | "REPAIR", _) => READ_COST * count(self.arguments.len()),
+            ("MSET", _) => count(self.arguments.len() / 2),
+            (_, Some((keys, false))) => READ_COST * count(keys.len()),
+            (_, Some((keys, true))) => count(keys.len()),
+            (_, None) => 1,
+        };
+        cost.min(MAX_COST)
     }
 
     /// Runs the command, and counts it.
@@ -68,7 +89,8 @@ impl Command {
     }
 
     async fn result(&self, node: &Arc<Node>, levels: Consistency) -> Outcome<Reply> {
-        let (name, now) = (&*self.name, node.time.now());
+        let name = &*self.name;
+        let now = node.time.now();
         let bulk = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
         let get = |key| async move { Outcome::Ok(node.read(key, levels).await?.value(now)) };
         let write =
@@ -79,6 +101,12 @@ impl Command {
                 expires: expiry(options, now)?,
             })
         };
+        let unknown = || invalid(format!("unknown command '{name:.64}', or wrong arguments"));
+        if !SUPPORTED.split(' ').any(|it| it == name) {
+            let is_atomic = NEED_CONSENSUS.split(' ').any(|it| it == name);
+            return Err(if is_atomic { needs_consensus(name) } else { unknown() });
+        }
+
         Ok(match (name, &*self.arguments) {
             ("GET", [key]) => bulk(get(key).await?),
             ("GETRANGE", [key, first, last]) => {
@@ -130,6 +158,9 @@ impl Command {
             ("PING", []) => Reply::Simple("PONG"),
             ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
             ("INFO", _) => Reply::text(&info(node)),
+            ("COMMAND", [list]) if list.eq_ignore_ascii_case(b"LIST") => Reply::Array(
+                SUPPORTED.split(' ').map(|name| Reply::text(&name.to_lowercase())).collect(),
+            ),
             ("COMMAND", _) => Reply::Array(Vec::new()),
             // Clients send their names when they connect. `TRACKING` and the like must not seem to work.
             ("CLIENT", [what, ..]) if what.to_ascii_uppercase().starts_with(b"SET") => Reply::OK,
@@ -138,10 +169,7 @@ impl Command {
                 b"appendonly" => Reply::Map(vec![("appendonly", Reply::text("yes"))]),
                 _ => Reply::Map(Vec::new()),
             },
-            _ if NEED_CONSENSUS.split(' ').any(|it| it == name) => {
-                return Err(needs_consensus(name));
-            }
-            _ => return Err(invalid(format!("unknown command '{name:.64}', or wrong arguments"))),
+            _ => return Err(unknown()),
         })
     }
 }
@@ -165,11 +193,12 @@ fn part(value: &Bytes, first: isize, last: isize) -> Reply {
 }
 
 fn info(node: &Node) -> String {
-    let Status { keys, recovering, repairs, commands, down, .. } = node.status();
+    let Status { cluster, keys, recovering, repairs, commands, down, .. } = node.status();
     format!(
         "# Server\r\nredis_version:7.0.0\r\nredis_mode:standalone\r\nloading:0\r\n\
-         # Cluster\r\nrecovering:{recovering}\r\nrepairs:{repairs}\r\nnodes_down:{}\r\n\
+         # Cluster\r\ncluster_id:{}\r\nrecovering:{recovering}\r\nrepairs:{repairs}\r\nnodes_down:{}\r\n\
          # Stats\r\ntotal_commands_processed:{commands}\r\n# Keyspace\r\ndb0:keys={keys}\r\n",
+        cluster.unwrap_or_default(),
         down.len()
     )
 }

@@ -1,5 +1,4 @@
-//! Connections of Redis clients. Commands that arrive together run at the same time, unless they use the
-//! same keys.
+//! The connection of a Redis client. Pipelined commands run concurrently, unless they use the same keys.
 
 use std::collections::HashSet;
 use std::io;
@@ -7,98 +6,135 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use common::resp::{Parser, Reply};
+use common::resp::Reply;
 use futures_util::future::join_all;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::commands::Command;
-use crate::node::Node;
+use super::input::Input;
 use super::session::Session;
+use super::shares::{MAX_COST, Share};
+use crate::error::Outcome;
+use crate::node::Node;
 
 /// How long a client may read nothing while replies wait for it.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The number of commands of one connection that run at the same time.
-const MAX_CONCURRENT: usize = 64;
+/// The bytes of replies that a connection may keep without a permit.
+const MAX_OUTPUT: usize = 32 << 10;
 
-/// The number of bytes that a connection tries to read at once, to see many commands.
-const MIN_INPUT: usize = 16 << 10;
+struct Connection {
+    node: Arc<Node>,
+    share: Arc<Share>,
+    stream: TcpStream,
+    session: Session,
+    output: BytesMut,
+}
 
-/// The number of bytes after which a connection sends its replies.
-const MAX_OUTPUT: usize = 1 << 20;
+/// Answers the commands of a client until it disconnects.
+pub(crate) async fn serve(node: Arc<Node>, share: Arc<Share>, stream: TcpStream) -> io::Result<()> {
+    let mut connection =
+        Connection { node, share, stream, session: Session::default(), output: BytesMut::new() };
+    let mut input = Input::default();
 
-/// Answers the commands of a client until it leaves.
-pub(crate) async fn serve(node: Arc<Node>, mut stream: TcpStream) -> io::Result<()> {
-    let (mut input, mut output) = (BytesMut::new(), BytesMut::new());
-    let (mut parser, mut session) = (Parser::default(), Session::default());
     loop {
-        let mut commands = Vec::new();
-        let error = parse(&mut parser, &mut input, &mut commands).err();
-        let mut rest = &commands[..];
-        while !rest.is_empty() && !session.has_quit {
-            let replies = if let Some(reply) = session.answer(&rest[0]) {
-                vec![reply]
+        let (commands, error) = input.parse();
+        connection.run(&commands).await?;
+        if let Some(error) = error {
+            return connection.close(error.to_owned()).await;
+        }
+        connection.flush().await?;
+        if connection.session.has_quit {
+            return Ok(());
+        }
+
+        if !commands.is_empty() {
+            input.release();
+        } else if let Err(failure) = input.reserve(&connection.share).await {
+            return connection.close(failure.to_string()).await;
+        } else if !input.read(&mut connection.stream).await? {
+            return Ok(());
+        }
+    }
+}
+
+impl Connection {
+    async fn run(&mut self, mut commands: &[Command]) -> io::Result<()> {
+        while let [first, rest @ ..] = commands
+            && !self.session.has_quit
+        {
+            if let Some(reply) = self.session.answer(first) {
+                self.reply(reply).await?;
+                commands = rest;
             } else {
-                // All of them end before the first reply is sent, so none holds a permit while the client reads.
-                let batch = rest[..independent(rest)].iter();
-                join_all(batch.map(|command| command.run(&node, session.consistency))).await
-            };
-            rest = &rest[replies.len()..];
-            for reply in replies {
-                let reply = reply.unwrap_or_else(|failure| Reply::Error(failure.to_string()));
-                reply.encode(session.resp3, &mut output);
-                if output.len() > MAX_OUTPUT {
-                    send(&mut stream, &mut output).await?;
-                }
+                let (batch, rest) = commands.split_at(batch_size(commands));
+                self.run_batch(batch).await?;
+                commands = rest;
             }
         }
-        if let Some(error) = error {
-            Reply::Error(error.to_owned()).encode(session.resp3, &mut output);
+        Ok(())
+    }
+
+    /// Holds the client's permit until the replies are sent. All commands end before that, so a client that does not
+    /// read holds none of the permits that all clients share.
+    async fn run_batch(&mut self, batch: &[Command]) -> io::Result<()> {
+        let permit = self.share.commands(batch.iter().map(Command::cost).sum()).await;
+        let replies = if let Err(failure) = &permit {
+            self.node.metrics.throttled.inc_by(batch.len() as u64);
+            vec![Err(failure.clone()); batch.len()]
+        } else {
+            let levels = self.session.consistency;
+            join_all(batch.iter().map(|command| command.run(&self.node, levels))).await
+        };
+
+        for reply in replies {
+            self.reply(reply).await?;
         }
-        send(&mut stream, &mut output).await?;
-        if error.is_some() || session.has_quit {
-            return Ok(());
+        Ok(())
+    }
+
+    async fn reply(&mut self, reply: Outcome<Reply>) -> io::Result<()> {
+        let reply = reply.unwrap_or_else(|failure| Reply::Error(failure.to_string()));
+        reply.encode(self.session.resp3, &mut self.output);
+        drop(reply);
+
+        if self.output.len() > MAX_OUTPUT {
+            self.flush().await?;
+            // The buffer would otherwise keep its capacity.
+            self.output = BytesMut::new();
         }
-        input.reserve(input.len().max(MIN_INPUT));
-        if commands.len() < MAX_CONCURRENT && stream.read_buf(&mut input).await? == 0 {
-            return Ok(());
+        Ok(())
+    }
+
+    async fn close(mut self, error: String) -> io::Result<()> {
+        self.reply(Ok(Reply::Error(error))).await?;
+        self.flush().await
+    }
+
+    async fn flush(&mut self) -> io::Result<()> {
+        while !self.output.is_empty() {
+            timeout(WRITE_TIMEOUT, self.stream.write_buf(&mut self.output)).await??;
         }
+        Ok(())
     }
 }
 
-/// Moves the next complete commands from `input` to `commands`.
-fn parse(
-    parser: &mut Parser,
-    input: &mut BytesMut,
-    commands: &mut Vec<Command>,
-) -> Result<(), &'static str> {
-    while commands.len() < MAX_CONCURRENT
-        && let Some(request) = parser.next_command(input)?
-    {
-        commands.push(Command::new(request));
-    }
-    Ok(())
-}
+/// Returns how many of the commands can run concurrently: none of them writes a key of another one.
+fn batch_size(commands: &[Command]) -> usize {
+    let mut read = HashSet::new();
+    let mut written = HashSet::new();
+    let mut cost = 0;
 
-async fn send(stream: &mut TcpStream, output: &mut BytesMut) -> io::Result<()> {
-    while !output.is_empty() {
-        timeout(WRITE_TIMEOUT, stream.write_buf(output)).await??;
-    }
-    Ok(())
-}
-
-/// Returns how many of the commands can run at the same time: none of them writes a key of another one.
-fn independent(commands: &[Command]) -> usize {
-    let (mut read, mut written) = (HashSet::new(), HashSet::new());
-    let conflict = commands.iter().position(|command| {
+    let end = commands.iter().position(|command| {
         let Some((keys, writes)) = command.keys() else { return true };
+        cost += command.cost();
         let conflicts =
             keys.iter().any(|key| written.contains(key) || (writes && read.contains(key)));
         if writes { &mut written } else { &mut read }.extend(keys);
-        conflicts
+        conflicts || cost > MAX_COST
     });
     // A command that must run alone is the first one at some point.
-    conflict.unwrap_or(commands.len()).max(1)
+    end.unwrap_or(commands.len()).max(1)
 }

@@ -3,7 +3,8 @@
 use common::resp::Reply;
 
 use super::commands::{Command, level, needs_consensus};
-use crate::message::{Consistency, Outcome, invalid};
+use crate::error::{Outcome, invalid};
+use crate::message::Consistency;
 
 const NO_PASSWORDS: &str = "this store has no passwords";
 

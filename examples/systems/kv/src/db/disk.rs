@@ -1,20 +1,29 @@
-//! The data folder: a write-ahead log and sorted tables (`fjall`).
+//! The data directory: a write-ahead log and an LSM tree (`fjall`).
 //!
 //! ```text
 //! position on the ring: 8 bytes   key   →   when this node stored it: 8 bytes   record
 //! ```
 
 use std::ops::RangeInclusive;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use bytes::Bytes;
 use common::Error;
-use fjall::{Database, Guard, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, PersistMode};
-use serde::{Deserialize, Serialize};
+use fjall::{
+    Database, Guard, Keyspace, KeyspaceCreateOptions, KvSeparationOptions, OwnedWriteBatch,
+    PersistMode,
+};
+use parking_lot::Mutex;
 use voussoir::quorum::DvvSet;
 
+use super::health::{DiskState, Health};
+use super::metadata::Metadata;
+use super::seal::{Seal, Witness, checksum};
 use crate::record::{Record, Records};
-use crate::topology::{Members, NodeId, position};
+use crate::topology::position;
 
 /// The number of records in one message.
 pub(crate) const PAGE: usize = 256;
@@ -22,52 +31,109 @@ pub(crate) const PAGE: usize = 256;
 /// The size after which a message takes no more records.
 pub(crate) const PAGE_BYTES: usize = 512 << 10;
 
-/// The advice for a folder that cannot be used.
-pub(crate) const START_EMPTY: &str = "start the node with an empty folder and --join";
+/// The advice for a directory that cannot be used.
+pub(crate) const START_EMPTY: &str = "start the node with an empty directory and --join";
 
-/// The key of [`Saved`]. Change it whenever the format of the folder changes.
-const FORMAT: &str = "format 2";
+/// The key of the [`Metadata`]. Change it whenever the format of the directory changes.
+const FORMAT: &str = "format 3";
+
+/// The key of the [`Seal`].
+const SEAL: &str = "seal";
+
+/// The size at which the newest records move from memory to a file. The reserve must have space for several of them.
+const MEMTABLE_BYTES: u64 = 16 << 20;
+
+/// The free space that a commit needs beyond its records. The engine accepts no more writes after one has failed.
+const HEADROOM: u64 = 1 << 20;
+
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A key, its version on the disk, and its new record. An empty record removes the key.
+pub(crate) type Change<'a> = (&'a Bytes, Option<&'a [u8]>, &'a Record);
 
 pub(crate) struct Disk {
+    pub(crate) health: Health,
+    directory: PathBuf,
+    /// The free space below which the disk counts as full. Deletions, repairs, and compactions need it.
+    reserve: u64,
+    /// The free space at the last measurement.
+    free: AtomicU64,
     db: Database,
     data: Keyspace,
     meta: Keyspace,
-}
-
-/// The data that a node stores about itself.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Saved {
-    pub(crate) node: NodeId,
-    pub(crate) members: Members,
-    /// When the node was last known to run, in milliseconds since 1970.
-    pub(crate) ran: u64,
-    /// `false` for a backup, and for an empty folder that may replace a lost one.
-    pub(crate) is_complete: bool,
+    /// Orders the commits, as the engine would anyway. Readers do not need it.
+    last_commit: Mutex<(Seal, Witness)>,
 }
 
 impl Disk {
-    /// Opens a folder. Also returns what the node has saved, unless the folder is new.
-    pub(crate) fn open(folder: &Path) -> Result<(Self, Option<Saved>), Error> {
-        let failed = |problem: &str| format!("cannot open {}: {problem}", folder.display());
-        let db = Database::builder(folder).open().map_err(|error| match error {
-            fjall::Error::Locked => failed("another process uses it"),
-            fjall::Error::Io(error) => failed(&error.to_string()),
-            error => failed(&format!("the data is damaged ({error}); {START_EMPTY}")),
+    /// Opens or creates a directory. Also returns its metadata, unless it is new.
+    pub(crate) fn open(directory: &Path) -> Result<(Self, Option<Metadata>), Error> {
+        Self::try_open(directory).map_err(|error| {
+            let problem = match error.downcast_ref() {
+                Some(fjall::Error::Locked) => "another process uses it".to_owned(),
+                Some(fjall::Error::Io(error)) => error.to_string(),
+                Some(error) => format!("the data is damaged ({error}); {START_EMPTY}"),
+                None => error.to_string(),
+            };
+            format!("cannot open {}: {problem}", directory.display()).into()
+        })
+    }
+
+    fn try_open(directory: &Path) -> Result<(Self, Option<Metadata>), Error> {
+        let db = Database::builder(directory).open()?;
+        let data = db.keyspace("data", || {
+            // Values above 1 KiB are stored apart, so that compactions do not copy them.
+            let apart = Some(KvSeparationOptions::default());
+            let options = KeyspaceCreateOptions::default().with_kv_separation(apart);
+            options.max_memtable_size(MEMTABLE_BYTES)
         })?;
-        // Values above 1 KiB are stored apart, so that compactions do not copy them.
-        let apart = Some(KvSeparationOptions::default());
-        let data =
-            db.keyspace("data", || KeyspaceCreateOptions::default().with_kv_separation(apart))?;
-        let meta = db.keyspace("meta", KeyspaceCreateOptions::default)?;
-        let problem = match meta.get(FORMAT)? {
-            Some(saved) => {
-                return Ok((Self { db, data, meta }, Some(postcard::from_bytes(&saved)?)));
-            }
-            None if !meta.is_empty()? => "another version of kv wrote it, in another format",
-            None if !data.is_empty()? => "it is a backup that was not completed",
-            None => return Ok((Self { db, data, meta }, None)),
+        // Each commit adds a version of the seal to this memtable.
+        let meta =
+            db.keyspace("meta", || KeyspaceCreateOptions::default().max_memtable_size(1 << 20))?;
+
+        let metadata = meta.get(FORMAT)?.map(|bytes| postcard::from_bytes(&bytes)).transpose()?;
+        if metadata.is_none() && !data.is_empty()? && meta.contains_key(SEAL)? {
+            return Err(
+                "it is a backup that is incomplete or damaged; use an empty directory".into()
+            );
+        }
+        if metadata.is_none() && !meta.is_empty()? {
+            let problem = "another version of kv wrote it, in another format";
+            return Err(format!("{problem}; export its keys with that version").into());
+        }
+
+        let seal = meta.get(SEAL)?.map(|bytes| postcard::from_bytes(&bytes)).transpose()?;
+        let disk = Self {
+            health: Health::default(),
+            directory: directory.to_owned(),
+            reserve: 2 * common::disk::reserve_of(directory),
+            free: AtomicU64::new(u64::MAX),
+            db,
+            data,
+            meta,
+            last_commit: Mutex::new((seal.unwrap_or_default(), Witness::open(directory)?)),
         };
-        Err(failed(&format!("{problem}; use an empty folder")).into())
+        Ok((disk, metadata))
+    }
+
+    /// Reads all records, and checks that none is missing. Returns the number of keys.
+    pub(crate) fn verify(&self) -> Result<usize, Error> {
+        let damaged =
+            |problem: &str| format!("{} is damaged ({problem})", self.directory.display());
+        let seal = self.last_commit.lock().0;
+
+        let mut keys = 0;
+        let mut sum = 0_u64;
+        for entry in self.snapshot() {
+            let (key, record) = entry.map_err(|error| damaged(&error.to_string()))?;
+            keys += usize::from(record.exists());
+            sum = sum.wrapping_add(checksum(&key, record.version().as_deref()));
+        }
+
+        if sum != seal.checksum || seal.commits < Witness::read(&self.directory)? {
+            return Err(damaged("it lacks writes that it once had").into());
+        }
+        Ok(keys)
     }
 
     /// Returns the record of a key.
@@ -77,12 +143,13 @@ impl Disk {
 
     /// Returns when the record of a key has last changed here, and the record.
     pub(crate) fn get_dated(&self, key: &[u8]) -> Result<Option<(u64, Record)>, Error> {
-        self.data.get(stored_key(key))?.map(|bytes| decode(&bytes)).transpose()
+        let read = || self.data.get(stored_key(key))?.map(|bytes| decode(&bytes)).transpose();
+        self.health.check(read())
     }
 
     /// Iterates over all keys and records as they are now. Later writes do not show.
     pub(crate) fn snapshot(&self) -> impl Iterator<Item = Result<(Bytes, Record), Error>> {
-        self.data.iter().map(decode_entry)
+        self.data.iter().map(|entry| self.health.check(decode_entry(entry)))
     }
 
     /// Returns up to `limit` keys and records of a range of the ring, beginning after the key `after`. Also
@@ -99,9 +166,11 @@ impl Disk {
         let start =
             after.map_or(Included(bytes_of(*range.start())), |key| Excluded(stored_key(key)));
         let end = range.end().checked_add(1).map_or(Unbounded, |next| Excluded(bytes_of(next)));
-        let (mut found, mut bytes) = (Vec::new(), 0);
+
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for entry in self.data.range::<Vec<u8>, _>((start, end)) {
-            let (key, record) = decode_entry(entry)?;
+            let (key, record) = self.health.check(decode_entry(entry))?;
             bytes += key.len() + record.size();
             found.push((key.clone(), record));
             if found.len() == limit || bytes >= PAGE_BYTES {
@@ -111,28 +180,83 @@ impl Disk {
         Ok((found, None))
     }
 
-    /// Writes records with one `fsync`. An empty record removes its key.
+    /// Writes records with one `fsync`.
     pub(crate) fn write<'a>(
         &self,
         now: u64,
-        records: impl Iterator<Item = (&'a Bytes, &'a Record)>,
+        changes: impl Iterator<Item = Change<'a>>,
     ) -> Result<(), Error> {
-        let mut batch = self.db.batch().durability(Some(PersistMode::SyncData));
-        for (key, record) in records {
-            if record.0.context().is_empty() {
-                batch.remove(&self.data, stored_key(key));
-            } else {
+        let mut batch = self.db.batch();
+        let mut difference = 0_u64;
+        for (key, before, record) in changes {
+            let after = record.version();
+            difference = difference.wrapping_add(checksum(key, after.as_deref()));
+            difference = difference.wrapping_sub(checksum(key, before));
+
+            if after.is_some() {
                 let value = [&now.to_be_bytes(), &*record.0.to_bytes()].concat();
                 batch.insert(&self.data, stored_key(key), value);
+            } else {
+                batch.remove(&self.data, stored_key(key));
             }
         }
-        Ok(batch.commit()?)
+        self.commit(batch, difference)
     }
 
-    /// Stores what the node must know after a restart.
-    pub(crate) fn save(&self, saved: &Saved) -> Result<(), Error> {
-        self.meta.insert(FORMAT, postcard::to_allocvec(saved)?)?;
-        Ok(self.db.persist(PersistMode::SyncAll)?)
+    /// Writes the metadata.
+    pub(crate) fn save(&self, metadata: &Metadata) -> Result<(), Error> {
+        if !self.has_space_for(0) {
+            return Err(DiskState::Full.to_string().into());
+        }
+
+        let mut batch = self.db.batch();
+        batch.insert(&self.meta, FORMAT, postcard::to_allocvec(metadata)?);
+        self.commit(batch, 0)
+    }
+
+    /// Measures the free space, and returns whether a commit of this size would succeed.
+    pub(super) fn has_space_for(&self, bytes: usize) -> bool {
+        // If even this fails, the commit shows why.
+        let free = common::disk::free_bytes(&self.directory).unwrap_or(u64::MAX);
+        self.free.store(free, Ordering::Relaxed);
+
+        let fits = free >= HEADROOM + 2 * bytes as u64;
+        self.health.set_full(free < self.reserve || !fits);
+        fits
+    }
+
+    /// Returns whether values may still be stored. Reads and recoveries need to repair replicas, so those may use half of
+    /// the reserve.
+    pub(super) fn has_space_for_repairs(&self) -> bool {
+        self.free.load(Ordering::Relaxed) >= self.reserve / 2
+    }
+
+    /// Uses the disk regularly until it fails, so that an idle node notices a fault before a client does.
+    pub(super) fn probe(&self) {
+        // A handle of its own, so that no commit waits for this `fsync`.
+        let Ok(mut witness) =
+            self.health.check(Witness::open(&self.directory).map_err(Error::from))
+        else {
+            return;
+        };
+        while self.health.watch(|| Ok(witness.sync()?)).is_ok() {
+            self.has_space_for(0);
+            thread::sleep(PROBE_INTERVAL);
+        }
+    }
+
+    /// Commits a batch that changes the checksum by `difference`.
+    fn commit(&self, mut batch: OwnedWriteBatch, difference: u64) -> Result<(), Error> {
+        self.health.watch(|| {
+            let (seal, witness) = &mut *self.last_commit.lock();
+            let checksum = seal.checksum.wrapping_add(difference);
+            let next = Seal { commits: seal.commits + 1, checksum };
+
+            batch.insert(&self.meta, SEAL, postcard::to_allocvec(&next)?);
+            batch.durability(Some(PersistMode::SyncData)).commit()?;
+            *seal = next;
+            Ok(witness.record(next.commits)?)
+        })
     }
 }
 

@@ -1,4 +1,4 @@
-//! For each other node, the hashes of the keys that both nodes store. Two nodes agree if their trees do.
+//! For each other node, a Merkle tree of the keys that both nodes store. Two nodes agree if their trees do.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,8 +18,12 @@ pub(super) struct Trees {
 }
 
 impl Trees {
-    pub(super) fn new(topology: Arc<Topology>, me: NodeId) -> Result<Self, ConfigError> {
-        let empty = MerkleTree::new(DEPTH, topology.members.secret.to_le_bytes())?;
+    pub(super) fn new(
+        topology: Arc<Topology>,
+        secret: u128,
+        me: NodeId,
+    ) -> Result<Self, ConfigError> {
+        let empty = MerkleTree::new(DEPTH, secret.to_le_bytes())?;
         let by_node = topology.others(&me).into_iter().map(|node| (node, empty.clone())).collect();
         Ok(Self { topology, me, by_node })
     }

@@ -13,8 +13,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::admin;
 use crate::message::Request;
-use crate::options::{HTTP_PORTS, Kv};
-use crate::peers::Peers;
+use crate::options::{HTTP_PORTS, Options};
+use crate::peers::{Peers, greet};
 use crate::topology::NodeId;
 
 /// The file with the addresses of the nodes.
@@ -23,8 +23,11 @@ const LIST: &str = "cluster.json";
 /// The distance between the ports of a node for clients and for other nodes.
 const PEER_PORTS: u16 = 100;
 
+const RECOVERY_WAIT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 pub(super) struct Processes {
-    options: Kv,
+    options: Options,
     pub(super) peers: Peers,
     /// The address of a node stays the same after a restart.
     children: Mutex<Vec<(NodeId, Child)>>,
@@ -34,7 +37,7 @@ pub(super) struct Processes {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Action {
-    /// Ends a process at once, as `kill -9` does.
+    /// Ends a process immediately, as `kill -9` does.
     Kill(usize),
     /// Starts a process again.
     Start(usize),
@@ -48,7 +51,7 @@ pub(super) enum Action {
 
 impl Processes {
     /// Starts the nodes of an earlier run, or those of a new cluster.
-    pub(super) async fn start(options: Kv) -> Result<Self, Error> {
+    pub(super) async fn start(options: Options) -> Result<Self, Error> {
         std::fs::create_dir_all(&options.data)?;
         let list = std::fs::read(options.data.join(LIST));
         let this = Self { options, peers: Peers::default(), children: Mutex::default() };
@@ -61,6 +64,10 @@ impl Processes {
         nodes.iter().try_for_each(|node| this.spawn(node, option, &nodes))?;
         try_join_all(nodes.iter().map(|node| this.wait_for(node))).await?;
         this.save()?;
+
+        // So that the first command succeeds. If a node takes longer, the page shows why.
+        let recovered = join_all(nodes.iter().map(|node| this.wait_for_recovery(node)));
+        let _ = timeout(RECOVERY_WAIT, recovered).await;
         Ok(this)
     }
 
@@ -97,7 +104,7 @@ impl Processes {
                 self.wait_for(node(index)?).await?;
             }
             Action::Leave(index) => {
-                let request = Request::Remove { node: node(index)?.clone(), force: false };
+                let request = Request::Remove { nodes: vec![node(index)?.clone()], force: false };
                 let running = nodes.iter().find(|node| self.runs(node)).ok_or("no node runs")?;
                 admin::call(&self.peers, running, request).await?;
             }
@@ -138,17 +145,20 @@ impl Processes {
         // Otherwise, the node of another cluster could answer instead.
         TcpListener::bind(node).map_err(|error| format!("cannot listen on {node}: {error}"))?;
         let clients = self.clients(node).ok_or_else(|| format!("invalid node {node} in {LIST}"))?;
-        let folder = self.options.data.join((clients.port() + PEER_PORTS).to_string());
+        let directory = self.options.data.join((clients.port() + PEER_PORTS).to_string());
+
         let mut command = Command::new(std::env::current_exe()?);
         command.env("RUST_LOG", std::env::var("RUST_LOG").unwrap_or_else(|_| "warn".to_owned()));
-        command.args(["--supervised", "--data"]).arg(folder);
+        command.args(["--supervised", "--data"]).arg(directory);
         command.args(["--node", node, "--resp", &clients.to_string()]);
         let grace = voussoir::duration::text(self.options.grace).to_string();
         command.args(["--grace", &grace, option, &nodes.join(",")]);
         let server = &self.options.server;
         command.arg(format!("--client-connections={}", server.client_connections));
+        command.arg(format!("--client-requests={}", server.client_requests));
         command.args(server.trust.iter().map(|network| format!("--trust={network}")));
         command.args(server.no_client_limits.then_some("--no-client-limits"));
+
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
         let mut children = self.children.lock();
@@ -164,14 +174,23 @@ impl Processes {
         Ok(std::fs::write(self.options.data.join(LIST), serde_json::to_vec(&self.all())?)?)
     }
 
-    /// Waits until a node answers.
+    /// Waits until a node answers. The first one that does names the cluster.
     async fn wait_for(&self, node: &NodeId) -> Result<(), Error> {
-        while admin::status(&self.peers, node).await.is_err() {
+        loop {
+            if let Some(id) = greet(node).await.ok().and_then(|greeting| greeting.cluster_id()) {
+                self.peers.set_cluster(id);
+                return Ok(());
+            }
             if !self.runs(node) {
                 return Err(format!("{node} has ended; see its messages above").into());
             }
-            sleep(Duration::from_millis(50)).await;
+            sleep(POLL_INTERVAL).await;
         }
-        Ok(())
+    }
+
+    async fn wait_for_recovery(&self, node: &NodeId) {
+        while admin::status(&self.peers, node).await.is_ok_and(|status| status.recovering) {
+            sleep(POLL_INTERVAL).await;
+        }
     }
 }

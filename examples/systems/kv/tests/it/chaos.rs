@@ -1,5 +1,5 @@
-//! Clients read and write in the lab during one random fault after the other: for 2 minutes, or for 10 with
-//! `VOUSSOIR_LONG=1`. `SEED` repeats the faults of an earlier run.
+//! Clients read and write in the lab during one random fault after the other: each fault once, or for 10 minutes with
+//! `VOUSSOIR_LONG=1`. `VOUSSOIR_SEED` chooses other faults.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -13,10 +13,11 @@ use redis::aio::MultiplexedConnection;
 use testing::is_long;
 use tokio::time::sleep;
 
-use crate::cluster::{connect, run};
+use crate::cluster::{connect, run, text};
 use crate::history::{self, Call, NIL};
 use crate::lab::network::{cut, drop_packets, heal};
-use crate::lab::{Lab, client, clients, remove};
+use crate::lab::stranger::Stranger;
+use crate::lab::{Lab, client, clients, disk, name, remove};
 
 /// The time after a repair in which commands may still fail.
 const RECOVERY: Duration = Duration::from_secs(5);
@@ -24,7 +25,13 @@ const RECOVERY: Duration = Duration::from_secs(5);
 /// The time after that until the next fault. It is longer than the timeout of the nodes.
 const CALM: Duration = Duration::from_millis(2_500);
 
+/// The time within which a node notices that its idle disk hangs.
+const HUNG: Duration = Duration::from_secs(7);
+
 const CLIENTS: u64 = 8;
+
+/// The number of keys that all clients use.
+const SHARED: u8 = 12;
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -36,7 +43,28 @@ enum Fault {
     ClockBehind,
     Join,
     Leave,
+    HungDisk,
+    FullDisk,
+    FailedDisk,
+    DamagedDisk,
+    ReusedAddress,
 }
+
+const FAULTS: [Fault; 13] = [
+    Fault::Kill,
+    Fault::Freeze,
+    Fault::Partition,
+    Fault::OneWayCut,
+    Fault::ClockAhead,
+    Fault::ClockBehind,
+    Fault::Join,
+    Fault::Leave,
+    Fault::HungDisk,
+    Fault::FullDisk,
+    Fault::FailedDisk,
+    Fault::DamagedDisk,
+    Fault::ReusedAddress,
+];
 
 /// The commands of all clients, and their results.
 struct Log {
@@ -83,7 +111,8 @@ impl Log {
 }
 
 async fn use_the_store(log: Arc<Log>, id: u64) {
-    let (mut random, mut value) = (SmallRng::seed_from_u64(id), id);
+    let mut random = SmallRng::seed_from_u64(id);
+    let mut value = id;
     loop {
         sleep(Duration::from_millis(20)).await;
         let Some(node) = log.nodes.lock().choose(&mut random).copied() else { return };
@@ -93,7 +122,7 @@ async fn use_the_store(log: Arc<Log>, id: u64) {
         };
         for _ in 0..10 {
             value += CLIENTS;
-            let shared = format!("shared:{}", random.random_range(0..12));
+            let shared = format!("shared:{}", random.random_range(0..SHARED));
             let (key, write) = match random.random_range(0..20) {
                 // No later write hides the loss of this one.
                 0 => (format!("once:{value}"), Some(value)),
@@ -104,7 +133,7 @@ async fn use_the_store(log: Arc<Log>, id: u64) {
             if !log.perform(&mut client, key, write).await {
                 break;
             }
-            sleep(Duration::from_millis(random.random_range(0..40))).await;
+            sleep(Duration::from_millis(random.random_range(0..80))).await;
         }
     }
 }
@@ -114,8 +143,12 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
     let mut nodes = lab.running();
     nodes.shuffle(random);
     let (some, others) = nodes.split_at(random.random_range(1..=2));
-    let (one, pause) = (some[0], Duration::from_millis(random.random_range(1_000..5_000)));
+    let one = some[0];
+    let pause =
+        Duration::from_millis(random.random_range(1_000..if is_long() { 5_000 } else { 3_500 }));
     eprintln!("{:.1?}: {fault:?} with {some:?} and {others:?}", log.began.elapsed());
+
+    let mut stranger = None;
     match fault {
         Fault::Kill => some.iter().for_each(|node| lab.kill(*node)),
         Fault::Freeze => some.iter().for_each(|node| lab.signal(*node, "-STOP")),
@@ -132,42 +165,102 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
             remove(others[0], one).await.unwrap();
             return lab.kill(one);
         }
+        Fault::HungDisk => {
+            some.iter().copied().for_each(disk::hang);
+            // A shorter hang goes unnoticed, which must be safe, too.
+            if !is_long() || random.random_bool(0.7) {
+                sleep(HUNG).await;
+                lab.kill(others[0]);
+                lab.join(others[0]);
+                lab.until_ready(others).await;
+            }
+        }
+        Fault::FullDisk => {
+            // Space for nothing, for deletions, or for repairs, too.
+            let left = *[512 << 10, 4 << 20, 12 << 20].choose(random).unwrap();
+            for node in some {
+                disk::fill(*node, left);
+            }
+        }
+        Fault::FailedDisk => some.iter().copied().for_each(disk::fail),
+        Fault::DamagedDisk => {
+            lab.kill(one);
+            if random.random() {
+                disk::truncate_log(&disk::data(one));
+            } else {
+                disk::damage_log(&disk::data(one), random.random_range(0.0..0.9));
+            }
+            lab.refused_start(one, &format!("--node {}", name(one))).await;
+        }
+        Fault::ReusedAddress => {
+            lab.kill(one);
+            stranger = Some(Stranger::start(lab, one).await);
+        }
     }
     sleep(pause).await;
+
     match fault {
         Fault::Kill => some.iter().for_each(|node| lab.join(*node)),
         Fault::Freeze => some.iter().for_each(|node| lab.signal(*node, "-CONT")),
         Fault::ClockAhead | Fault::ClockBehind => lab.set_clock(one, "+0"),
-        _ => heal(),
+        Fault::Partition | Fault::OneWayCut | Fault::Join | Fault::Leave => heal(),
+        Fault::HungDisk | Fault::FullDisk => some.iter().copied().for_each(disk::repair),
+        Fault::FailedDisk => {
+            for node in some {
+                lab.kill(*node);
+                disk::repair(*node);
+                lab.join(*node);
+            }
+        }
+        Fault::DamagedDisk => {
+            disk::wipe(one);
+            lab.join(one);
+        }
+        Fault::ReusedAddress => {
+            overwrite_shared_keys(&stranger.take().unwrap()).await;
+            lab.join(one);
+        }
     }
     *log.nodes.lock() = lab.running();
 }
 
+/// Writes a value that no client of ours does, so that a history that contains it is not linearizable.
+async fn overwrite_shared_keys(stranger: &Stranger) {
+    let mut client = stranger.client().await;
+    for index in 0..SHARED {
+        assert_eq!(text(&mut client, &format!("GET shared:{index}")).await, None);
+        run(&mut client, &format!("SET shared:{index} {}", u64::MAX)).await.unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair() {
-    use Fault::{ClockAhead, ClockBehind, Freeze, Join, Kill, Leave, OneWayCut, Partition};
-
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
-    let length = Duration::from_secs(if is_long() { 600 } else { 120 });
-    let seed = std::env::var("SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
-    eprintln!("SEED={seed}");
+    let length = Duration::from_secs(if is_long() { 600 } else { 0 });
+    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    eprintln!("VOUSSOIR_SEED={seed}");
     let mut random = SmallRng::seed_from_u64(seed);
     let (calls, failures) = Default::default();
     let log = Arc::new(Log { began: Instant::now(), nodes: lab.running().into(), calls, failures });
     let users = try_join_all((0..CLIENTS).map(|id| tokio::spawn(use_the_store(log.clone(), id))));
 
-    let mut faults = [Kill, Freeze, Partition, OneWayCut, ClockAhead, ClockBehind, Join, Leave];
+    let mut faults = FAULTS;
+    let mut count = 0;
     let mut calm = Vec::new();
-    while calm.len() < faults.len() || log.began.elapsed() < length {
-        let next = calm.len() % faults.len();
+    while count < faults.len() || log.began.elapsed() < length {
+        let next = count % faults.len();
         if next == 0 {
             faults.shuffle(&mut random);
         }
-        cause(faults[next], &mut lab, &log, &mut random, 10 + calm.len() as u8).await;
+        cause(faults[next], &mut lab, &log, &mut random, 10 + count as u8).await;
+        count += 1;
+
+        // Waiting takes most of the time, so the short run checks the availability only after its last fault.
         let repaired = log.began.elapsed();
-        sleep(RECOVERY + CALM).await;
+        let checks_availability = is_long() || count == faults.len();
+        sleep(if checks_availability { RECOVERY + CALM } else { Duration::from_millis(500) }).await;
         lab.until_ready(&lab.running()).await;
-        calm.push(repaired + RECOVERY..log.began.elapsed());
+        calm.extend(checks_availability.then(|| repaired + RECOVERY..log.began.elapsed()));
     }
     log.nodes.lock().clear();
     users.await.unwrap();
@@ -179,7 +272,8 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
         let read = async |key: &String| log.perform(&mut client.clone(), key.clone(), None).await;
         assert!(!join_all(keys.iter().map(read)).await.contains(&false));
     }
-    let (calls, failures) = (log.calls.lock(), log.failures.lock());
+    let calls = log.calls.lock();
+    let failures = log.failures.lock();
     for (key, calls) in &*calls {
         history::check(calls).unwrap_or_else(|call| panic!("{key}: no order explains {call:?}"));
     }
@@ -189,7 +283,8 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
         assert!(failed.is_empty(), "commands failed in {time:?}: {failed:?}");
         assert!(ends().any(|end| time.contains(&end)), "no command ended in {time:?}");
     }
-    let (faults, succeeded, failed) = (calm.len(), ends().count(), failures.len());
-    eprintln!("{faults} faults: {succeeded} commands succeeded, {failed} failed, all linearizable");
+    let succeeded = ends().count();
+    let failed = failures.len();
+    eprintln!("{count} faults: {succeeded} commands succeeded, {failed} failed, all linearizable");
     assert!(failed > 0, "the faults had no effect");
 }

@@ -39,7 +39,7 @@ async fn redis_cli_and_redis_benchmark_work() {
 async fn the_page_kills_a_node_and_starts_it_again() {
     let cluster = Cluster::start().await;
     run(&mut cluster.connect(0).await.unwrap(), "SET greeting hello").await.unwrap();
-    // Set this to a folder to get pictures of the page.
+    // Set this to a directory to get screenshots of the page.
     let pictures = std::env::var("PICTURES").unwrap_or_default();
     client("kv-page.mjs", &[&cluster.program.url("/"), &pictures]);
 }

@@ -4,7 +4,7 @@ use redis::Value;
 use testing::eventually;
 
 use crate::cluster::{run, text};
-use crate::lab::{Lab, client, each_key, expect_keys};
+use crate::lab::{Lab, client, disk, each_key, expect_keys};
 
 #[tokio::test]
 async fn a_node_with_a_wrong_clock_says_so_and_no_command_fails() {
@@ -46,7 +46,7 @@ async fn records_from_the_future_do_not_spread_or_stop_a_recovery_and_can_be_rep
     assert!(error.contains("use REPAIR"), "{error}");
 
     lab.kill(3);
-    std::fs::remove_dir_all(lab.folder(3)).unwrap();
+    disk::wipe(3);
     lab.join(3);
     lab.until_ready(&[1, 2, 3]).await;
     assert_eq!(lab.metric(&[3], "kv_copies").await + 1, lab.metric(&[1], "kv_copies").await);

@@ -1,6 +1,5 @@
 //! A cluster of processes, and the buttons of its page.
 
-use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
@@ -44,14 +43,6 @@ impl Cluster {
     pub(crate) async fn try_to(&self, action: &Json) -> String {
         let response = self.http.post(self.program.url("/actions")).json(action).send().await;
         response.unwrap().text().await.unwrap()
-    }
-
-    /// Sends a signal, such as `-STOP`, to the process of a node.
-    pub(crate) async fn signal(&self, node: usize, signal: &str) {
-        let options = format!("--node {} ", self.nodes().await[node]["node"].as_str().unwrap());
-        let found = Command::new("pgrep").args(["--full", "--", &options]).output().unwrap();
-        let process = String::from_utf8(found.stdout).unwrap();
-        assert!(Command::new("kill").args([signal, process.trim()]).status().unwrap().success());
     }
 
     pub(crate) async fn kill(&self, node: usize) {

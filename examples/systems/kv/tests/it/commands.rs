@@ -11,8 +11,8 @@ use crate::cluster::{Cluster, connect, run, siblings, text};
 #[tokio::test]
 async fn every_node_offers_the_commands_of_redis() {
     let cluster = Cluster::start().await;
-    let (mut one, mut other) =
-        (cluster.connect(0).await.unwrap(), cluster.connect(3).await.unwrap());
+    let mut one = cluster.connect(0).await.unwrap();
+    let mut other = cluster.connect(3).await.unwrap();
 
     assert_eq!(text(&mut one, "SET a 1").await.as_deref(), Some("OK"));
     assert_eq!(text(&mut other, "GET a").await.as_deref(), Some("1"));
@@ -65,7 +65,8 @@ async fn a_scan_returns_every_key_once() {
         run(&mut client, &format!("VSET key:large {value} {token}")).await.unwrap();
     }
 
-    let (mut cursor, mut keys) = ("0".to_owned(), Vec::<String>::new());
+    let mut cursor = "0".to_owned();
+    let mut keys = Vec::<String>::new();
     loop {
         let page = run(&mut client, &format!("SCAN {cursor} MATCH key:* COUNT 37")).await.unwrap();
         let (next, found): (String, Vec<String>) = redis::from_redis_value(page).unwrap();
@@ -84,8 +85,8 @@ async fn a_scan_returns_every_key_once() {
 #[tokio::test]
 async fn writes_without_a_token_become_siblings_and_writes_with_one_merge_them() {
     let cluster = Cluster::start().await;
-    let (mut one, mut other) =
-        (cluster.connect(0).await.unwrap(), cluster.connect(3).await.unwrap());
+    let mut one = cluster.connect(0).await.unwrap();
+    let mut other = cluster.connect(3).await.unwrap();
     let (token, _) = siblings(&mut one, "cart").await;
     run(&mut one, &format!("VSET cart milk {token}")).await.unwrap();
     run(&mut other, &format!("VSET cart eggs {token}")).await.unwrap();

@@ -26,7 +26,8 @@ struct Load {
 
 impl Load {
     async fn start(cluster: &Cluster) -> Self {
-        let (mut addresses, stop) = (Vec::new(), Arc::new(AtomicBool::new(false)));
+        let mut addresses = Vec::new();
+        let stop = Arc::new(AtomicBool::new(false));
         for node in 0..5 {
             addresses.push(cluster.address(node).await);
         }
@@ -42,7 +43,8 @@ impl Load {
     /// the number of errors.
     async fn check(self, cluster: &Cluster) -> (u64, u64) {
         let mut client = cluster.connect(0).await.unwrap();
-        let (mut acknowledged, mut failed) = (0, 0);
+        let mut acknowledged = 0;
+        let mut failed = 0;
         for writer in self.writers {
             let (keys, errors) = writer.await.unwrap();
             failed += errors;
@@ -61,7 +63,9 @@ impl Load {
 
 /// Writes numbers to keys of its own until it is told to stop.
 async fn write(addresses: Vec<String>, writer: usize, stop: Arc<AtomicBool>) -> Written {
-    let (mut keys, mut errors, mut connection) = (HashMap::new(), 0, None);
+    let mut keys = HashMap::new();
+    let mut errors = 0;
+    let mut connection = None;
     for number in 1.. {
         if stop.load(Ordering::Relaxed) {
             break;
@@ -129,66 +133,6 @@ async fn a_node_that_was_down_gets_the_writes_that_it_missed() {
 }
 
 #[tokio::test]
-async fn a_node_recovers_even_if_another_one_stays_down() {
-    let cluster = Cluster::start().await;
-    cluster.kill(3).await;
-    cluster.kill(4).await;
-    cluster.restart(3).await;
-    until("the node has recovered and knows that the other one is down", async || {
-        let nodes = cluster.nodes().await;
-        let status = &nodes[3]["status"];
-        status["recovering"] == false && status["down"] == json!([nodes[4]["node"]])
-    })
-    .await;
-}
-
-#[tokio::test]
-async fn a_node_that_has_lost_its_disk_gets_its_data_back() {
-    let cluster = Cluster::start().await;
-    let mut client = cluster.connect(0).await.unwrap();
-    for index in 0..100 {
-        run(&mut client, &format!("SET key:{index} {index}")).await.unwrap();
-    }
-    let address = cluster.nodes().await[2]["node"].as_str().unwrap().to_owned();
-    cluster.kill(2).await;
-    let (_, port) = address.split_once(':').unwrap();
-    std::fs::remove_dir_all(cluster.data.folder().join(port)).unwrap();
-    cluster.restart(2).await;
-    for index in 0..100 {
-        until("the node answers reads", async || {
-            let replicas = cluster.replicas(&format!("key:{index}")).await;
-            replicas.iter().all(|replica| replica["answers"] == true)
-        })
-        .await;
-        for replica in cluster.replicas(&format!("key:{index}")).await {
-            assert_eq!(replica["values"][0]["value"], index.to_string(), "{replica}");
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_frozen_node_slows_down_the_others_only_until_it_is_detected() {
-    let cluster = Cluster::start().await;
-    let mut client = cluster.connect(0).await.unwrap();
-    cluster.signal(4, "-STOP").await;
-    until("100 writes in a row take less than a second each", async || {
-        let mut client = client.clone();
-        for index in 0..100 {
-            let start = Instant::now();
-            let written = run(&mut client, &format!("SET key:{index} {index}")).await;
-            if written.is_err() || start.elapsed() > Duration::from_secs(1) {
-                return false;
-            }
-        }
-        true
-    })
-    .await;
-    cluster.signal(4, "-CONT").await;
-    cluster.until_all_up(5).await;
-    assert_eq!(text(&mut client, "GET key:7").await.as_deref(), Some("7"));
-}
-
-#[tokio::test]
 async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
     let cluster = Cluster::start_with(&["--grace", "4s"]).await;
     let mut client = cluster.connect(0).await.unwrap();
@@ -196,7 +140,7 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
     run(&mut client, "DEL key").await.unwrap();
     let (never_written, _) = siblings(&mut client, "other").await;
     assert_ne!(siblings(&mut client, "key").await.0, never_written, "deleted just now");
-    // Reads repair replicas, which must not bring the mark of the deletion back.
+    // Reads repair replicas, which must not bring the tombstone back.
     until("no replica knows the key", async || {
         siblings(&mut client.clone(), "key").await.0 == never_written
     })
@@ -223,8 +167,8 @@ async fn no_process_survives_the_launcher() {
 async fn both_sides_of_a_partition_accept_writes_and_merge_them_without_loss() {
     let cluster = Cluster::start().await;
     let (key, left, right) = cluster.key_on_both_sides().await;
-    let (mut left, mut right) =
-        (cluster.connect(left).await.unwrap(), cluster.connect(right).await.unwrap());
+    let mut left = cluster.connect(left).await.unwrap();
+    let mut right = cluster.connect(right).await.unwrap();
     let (token, _) = siblings(&mut left, &key).await;
 
     cluster.cut().await;

@@ -37,7 +37,9 @@ pub(crate) fn check(calls: &[Call]) -> Result<(), Call> {
         events.extend(end.map(|end| (end.max(call.start), true, index)));
     }
     events.sort_unstable();
-    let (mut states, mut running, mut deletions) = (vec![State::default()], BTreeSet::new(), 0);
+    let mut states = vec![State::default()];
+    let mut running = BTreeSet::new();
+    let mut deletions = 0;
     for (_, ends, index) in events {
         if calls[index].end.is_none() && calls[index].value == NIL {
             deletions += 1;
@@ -62,7 +64,8 @@ fn finish(
     deletions: usize,
     mut open: Vec<State>,
 ) -> Vec<State> {
-    let (mut seen, mut finished) = (HashSet::new(), Vec::new());
+    let mut seen = HashSet::new();
+    let mut finished = Vec::new();
     while let Some(mut state) = open.pop() {
         if !seen.insert(state.clone()) {
             continue;
@@ -92,9 +95,11 @@ fn the_check_agrees_with_stateright_on_short_histories() {
     let mut valid = 0;
     for seed in 0..2_000 {
         let mut random = rand::rngs::SmallRng::seed_from_u64(seed);
-        let (mut calls, mut events) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
+        let mut events = Vec::new();
         for index in 0..6 {
-            let (writes, is_nil) = (index < 3, random.random_bool(0.3));
+            let writes = index < 3;
+            let is_nil = random.random_bool(0.3);
             let value = if writes { index as u64 + 1 } else { random.random_range(1..=3) };
             let start = Duration::from_secs(random.random_range(0..20));
             let end = start + Duration::from_secs(random.random_range(0..10));

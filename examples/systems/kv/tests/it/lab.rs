@@ -1,18 +1,19 @@
-//! Nodes that each have their own network namespace and their own clock. All faults come from outside.
+//! Nodes that each have their own network namespace, clock, and disk. All faults come from outside.
 
+pub(crate) mod disk;
 pub(crate) mod network;
+pub(crate) mod stranger;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use redis::aio::MultiplexedConnection;
 use serde_json::{Value as Json, json};
-use tempfile::TempDir;
-use testing::{FakeClock, eventually};
+use testing::{FakeClock, eventually, installed};
 
 use crate::cluster::{connect, run, text};
 use network::{ip, shell};
@@ -21,7 +22,6 @@ pub(crate) struct Lab {
     processes: BTreeMap<u8, Child>,
     clocks: BTreeMap<u8, FakeClock>,
     options: &'static [&'static str],
-    folder: TempDir,
     http: reqwest::Client,
 }
 
@@ -29,10 +29,11 @@ impl Lab {
     /// Starts the nodes 1 to `count`. Returns `None` if the test has nothing left to do, because it has
     /// passed inside the namespaces or is skipped.
     pub(crate) async fn start(count: u8, options: &'static [&'static str]) -> Option<Self> {
-        FakeClock::new("+0").filter(|_| network::enter())?;
+        FakeClock::new("+0").filter(|_| installed("cc") && network::enter())?;
+        disk::compile_library();
         let http = reqwest::Client::builder().no_proxy().build().unwrap();
-        let (processes, clocks) = Default::default();
-        let mut lab = Self { processes, clocks, options, folder: TempDir::new().unwrap(), http };
+        let mut lab = Self { processes: BTreeMap::new(), clocks: BTreeMap::new(), options, http };
+
         let members: Vec<_> = (1..=count).collect();
         for node in &members {
             lab.spawn(*node, "--members", &members);
@@ -43,19 +44,56 @@ impl Lab {
 
     /// Starts a node. `option` says what `nodes` are.
     pub(crate) fn spawn(&mut self, node: u8, option: &str, nodes: &[u8]) {
-        let clock = self.clocks.entry(node).or_insert_with(|| {
+        let addresses =
+            format!("--node {} --resp {} --listen {}:7650", name(node), clients(node), ip(node));
+        self.spawn_with(
+            node,
+            &format!("{addresses} {option} {} {}", names(nodes), self.options.join(" ")),
+        );
+    }
+
+    /// Starts a node with exactly these options.
+    pub(crate) fn spawn_with(&mut self, node: u8, options: &str) {
+        let process = self.kv_command(node, options).spawn().unwrap();
+        assert!(self.processes.insert(node, process).is_none());
+    }
+
+    /// Starts a node that must end with an error. Returns what it has logged.
+    pub(crate) async fn refused_start(&mut self, node: u8, options: &str) -> String {
+        let mut command = self.kv_command(node, options);
+        let earlier = self.log(node).len();
+        let process = Mutex::new(command.spawn().unwrap());
+        let status = || process.lock().try_wait().unwrap();
+        eventually("the node refuses to start", async || status().is_some()).await;
+
+        assert!(!status().unwrap().success());
+        self.log(node).split_off(earlier)
+    }
+
+    /// Returns a command that runs its arguments on the machine of a node.
+    pub(crate) fn command(&mut self, node: u8) -> Command {
+        self.clocks.entry(node).or_insert_with(|| {
             network::add(node);
+            disk::add(node);
             FakeClock::new("+0").unwrap()
         });
-        let nodes: Vec<_> = nodes.iter().copied().map(name).collect();
+
         let mut command = Command::new("nsenter");
-        command.arg(format!("--net=/run/netns/{node}")).args(clock.command());
-        command.args([env!("CARGO_BIN_EXE_kv"), "--supervised", "--data"]).arg(self.folder(node));
-        command.args(["--node", &name(node), "--resp", &clients(node), option, &nodes.join(",")]);
-        command.args(["--listen", &format!("{}:7650", ip(node))]).args(self.options);
-        let log = File::options().create(true).append(true).open(self.log_file(node));
+        command.arg(format!("--net=/run/netns/{node}")).current_dir(disk::root(node));
+        command
+    }
+
+    fn kv_command(&mut self, node: u8, options: &str) -> Command {
+        let mut command = self.command(node);
+        for word in self.clocks[&node].command() {
+            command.arg(word.replace("LD_PRELOAD=", &format!("LD_PRELOAD={} ", disk::LIBRARY)));
+        }
+        command.args([env!("CARGO_BIN_EXE_kv"), "--supervised"]).args(options.split_whitespace());
+        command.envs(disk::environment(node)).env("RUST_LOG", "kv=info,warn");
+
+        let log = File::options().create(true).append(true).open(log_file(node));
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log.unwrap());
-        assert!(self.processes.insert(node, command.spawn().unwrap()).is_none());
+        command
     }
 
     /// Starts a new node, or one that was killed.
@@ -83,16 +121,9 @@ impl Lab {
         self.clocks[&node].set(offset);
     }
 
-    pub(crate) fn folder(&self, node: u8) -> PathBuf {
-        self.folder.path().join(node.to_string())
-    }
-
     pub(crate) fn log(&self, node: u8) -> String {
-        fs::read_to_string(self.log_file(node)).unwrap()
-    }
-
-    fn log_file(&self, node: u8) -> PathBuf {
-        self.folder(node).with_extension("log")
+        assert!(self.clocks.contains_key(&node));
+        fs::read_to_string(log_file(node)).unwrap_or_default()
     }
 
     async fn get(&self, node: u8, path: &str) -> Option<String> {
@@ -100,7 +131,18 @@ impl Lab {
         response.ok()?.text().await.ok()
     }
 
-    /// Returns how a node is, or `null` if it does not answer.
+    /// Returns the error of `/healthz`.
+    pub(crate) async fn health(&self, node: u8) -> Result<(), String> {
+        let response = self.http.get(format!("http://{}:7650/healthz", ip(node))).send().await;
+        let response = response.map_err(|error| error.to_string())?;
+        if response.status() == 200 {
+            Ok(())
+        } else {
+            Err(response.text().await.unwrap_or_default())
+        }
+    }
+
+    /// Returns the status of a node, or `null` if it does not answer.
     pub(crate) async fn status(&self, node: u8) -> Json {
         self.get(node, "/").await.map_or(Json::Null, |text| serde_json::from_str(&text).unwrap())
     }
@@ -114,7 +156,7 @@ impl Lab {
         texts.into_iter().map(|text| value(text).expect(name)).sum()
     }
 
-    /// Waits until these nodes have recovered, and know and reach each other as full members.
+    /// Waits until these nodes are healthy, know and reach each other as full members, and know of no other change.
     pub(crate) async fn until_ready(&self, nodes: &[u8]) {
         for node in nodes {
             eventually(&format!("node {node} is ready"), async || {
@@ -124,10 +166,25 @@ impl Lab {
                     list("view").any(|member| member["node"] == other && member["state"] == "up")
                         && list("down").all(|down| *down != other)
                 };
-                status["recovering"] == false && nodes.iter().copied().map(name).all(is_up)
+                status["recovering"] == false
+                    && status["problem"].is_null()
+                    && nodes.iter().copied().map(name).all(is_up)
+                    && list("view").all(|member| member["state"] != "leaving")
             })
             .await;
         }
+    }
+
+    /// Waits until a node says that it waits for exactly these nodes, and they are down.
+    pub(crate) async fn until_waiting_for(&self, node: u8, others: &[u8]) {
+        eventually(&format!("node {node} waits for {others:?}"), async || {
+            let status = self.status(node).await;
+            status["waiting_for"].as_object().is_some_and(|waits| {
+                waits.keys().cloned().eq(others.iter().copied().map(name))
+                    && waits.values().all(|reason| !reason.to_string().contains("copying"))
+            })
+        })
+        .await;
     }
 
     /// Waits until each of `nodes` reaches all nodes except `down`.
@@ -153,6 +210,15 @@ pub(crate) fn name(node: u8) -> String {
     format!("{}:7700", ip(node))
 }
 
+/// Returns the addresses of some nodes, separated by commas.
+pub(crate) fn names(nodes: &[u8]) -> String {
+    nodes.iter().copied().map(name).collect::<Vec<_>>().join(",")
+}
+
+fn log_file(node: u8) -> String {
+    format!("/run/{node}.log")
+}
+
 /// Returns the address of a node for Redis clients.
 pub(crate) fn clients(node: u8) -> String {
     format!("{}:7600", ip(node))
@@ -165,7 +231,7 @@ pub(crate) async fn client(node: u8) -> MultiplexedConnection {
 /// The number of keys that [`each_key`] uses: enough for every combination of replicas.
 pub(crate) const KEYS: u64 = 60;
 
-/// Runs a command at a node for all keys at once. `@` stands for the key.
+/// Runs a command at a node for all keys concurrently. `@` is a placeholder for the key.
 pub(crate) async fn try_each_key(node: u8, command: &str) -> Vec<redis::RedisResult<redis::Value>> {
     let client = client(node).await;
     let commands = (0..KEYS).map(|index| command.replace('@', &format!("key:{index}")));
@@ -187,17 +253,23 @@ pub(crate) async fn expect_keys(node: u8, value: Option<&str>) {
 }
 
 /// Runs `kv` as an operator would. Returns its output or its error.
-pub(crate) async fn kv(options: &[&str]) -> Result<String, String> {
-    let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_kv"));
-    let output = tokio::time::timeout(PATIENCE, command.args(options).kill_on_drop(true).output());
-    let output = output.await.expect("kv ends").unwrap();
+pub(crate) async fn kv(options: &str) -> Result<String, String> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kv"));
+    command.args(options.split_whitespace());
+    output(command).await
+}
+
+/// Runs a command, and returns its output or its error.
+pub(crate) async fn output(command: Command) -> Result<String, String> {
+    let output = tokio::process::Command::from(command).kill_on_drop(true).output();
+    let output = tokio::time::timeout(PATIENCE, output).await.expect("the command ends").unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
 }
 
 /// Asks the node `at` to remove a member, and waits until it has left.
 pub(crate) async fn remove(at: u8, member: u8) -> Result<String, String> {
-    kv(&["--node", &name(at), "--remove", &name(member)]).await
+    kv(&format!("--node {} --remove {}", name(at), name(member))).await
 }
 
 /// Enough time for nodes to copy their data on a busy machine.

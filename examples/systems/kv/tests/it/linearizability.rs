@@ -62,8 +62,9 @@ async fn histories_of_concurrent_clients_are_linearizable_while_nodes_are_killed
                     .iter()
                     .zip(1_u64..5)
                     .map(|(address, number)| {
-                        let (address, key, history) =
-                            (address.clone(), key.clone(), Arc::clone(&history));
+                        let address = address.clone();
+                        let key = key.clone();
+                        let history = Arc::clone(&history);
                         tokio::spawn(async move {
                             let mut client = CLIENTS.fetch_add(1, Ordering::Relaxed);
                             let Ok(mut connection) = connect(&address).await else { return };
@@ -106,8 +107,8 @@ async fn histories_of_concurrent_clients_are_linearizable_while_nodes_are_killed
 async fn the_check_finds_a_stale_read_of_one_replica() {
     let cluster = Cluster::start().await;
     let (key, left, right) = cluster.key_on_both_sides().await;
-    let (mut left, mut right) =
-        (cluster.connect(left).await.unwrap(), cluster.connect(right).await.unwrap());
+    let mut left = cluster.connect(left).await.unwrap();
+    let mut right = cluster.connect(right).await.unwrap();
     let history = Mutex::new(History::new(Register(0)));
     cluster.cut().await;
     assert!(perform(&mut left, &history, 1, ("ONE", &key), Some(7)).await);

@@ -40,7 +40,8 @@ async fn one_broken_link_fails_no_command() {
     let failures = format!("kv_peer_failures_total{{peer=\"{}\"}}", name(2));
     lab.until_down(&[1], &[2]).await;
     lab.until_down(&[2], &[1]).await;
-    let (start, before) = (Instant::now(), lab.metric(&[1], &failures).await);
+    let start = Instant::now();
+    let before = lab.metric(&[1], &failures).await;
     for round in 0..4 {
         each_key(1, &format!("SET {round}:@ value")).await;
     }
@@ -58,7 +59,8 @@ async fn hints_cross_a_slow_link_once() {
     let Some(lab) = Lab::start(3, &[]).await else { return };
     cut(&[3], &[1, 2]);
     lab.until_down(&[1], &[3]).await;
-    let (mut client, value) = (client(1).await, "x".repeat(BYTES as usize / 48));
+    let mut client = client(1).await;
+    let value = "x".repeat(BYTES as usize / 48);
     for index in 0..96 {
         run(&mut client, &format!("SET large:{} {value}", index % 48)).await.unwrap();
     }

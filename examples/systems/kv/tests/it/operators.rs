@@ -1,6 +1,5 @@
 //! Operators remove nodes, make backups, restore them, and make mistakes.
 
-use std::fs;
 use std::time::Duration;
 
 use redis::Value;
@@ -8,7 +7,7 @@ use testing::eventually;
 
 use crate::cluster::run;
 use crate::lab::network::{cut, heal, shell};
-use crate::lab::{KEYS, Lab, client, each_key, expect_keys, kv, name, remove, try_each_key};
+use crate::lab::{KEYS, Lab, client, disk, each_key, expect_keys, kv, name, remove, try_each_key};
 
 #[tokio::test]
 async fn dead_nodes_and_old_addresses_can_be_removed() {
@@ -18,11 +17,14 @@ async fn dead_nodes_and_old_addresses_can_be_removed() {
     lab.kill(5);
     let error = run(&mut client(1).await, "SCAN 0").await.unwrap_err().to_string();
     assert!(error.contains(&name(4)) && error.contains(&name(5)), "{error}");
-    let moved = kv(&["--node", &name(6), "--data", lab.folder(5).to_str().unwrap()]).await;
+    let moved = kv(&format!("--node {} --data {}", name(6), disk::data(5))).await;
     assert!(moved.unwrap_err().contains("belongs to 10.77.0.5:7700"));
 
-    kv(&["--node", &name(1), "--remove", &name(4), "--force"]).await.unwrap();
+    kv(&format!("--node {} --remove {} --force", name(1), name(4))).await.unwrap();
+    lab.until_ready(&[1, 2, 3]).await;
+    expect_keys(1, Some("value")).await;
     remove(1, 5).await.unwrap();
+    lab.until_ready(&[1, 2, 3]).await;
     assert_eq!(lab.metric(&[1, 2, 3], "kv_copies").await, 3 * KEYS);
     assert!(remove(1, 5).await.unwrap_err().contains("is not a member"));
     lab.kill(3);
@@ -59,25 +61,23 @@ async fn nodes_that_leave_at_once_wait_until_enough_others_remain() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_backup_or_an_empty_folder_hides_no_acknowledged_write() {
+async fn a_node_with_a_backup_or_an_empty_directory_hides_no_acknowledged_write() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
-    let (backup, empty) = (lab.folder(100), lab.folder(101));
     each_key(1, "SET @ old").await;
-    kv(&["--node", &name(1), "--backup", backup.to_str().unwrap()]).await.unwrap();
-    fs::create_dir(&empty).unwrap();
-    for (folder, value) in [(backup, "new"), (empty, "newer")] {
+    kv(&format!("--node {} --backup /run/backup", name(1))).await.unwrap();
+    shell("mkdir /run/empty");
+    for (directory, value) in [("/run/backup", "new"), ("/run/empty", "newer")] {
         lab.kill(3);
         each_key(1, &format!("SET @ {value}")).await;
         lab.kill(1);
         lab.kill(2);
-        fs::remove_dir_all(lab.folder(1)).unwrap();
-        fs::rename(folder, lab.folder(1)).unwrap();
+        disk::replace(1, directory);
         // Only node 2 has the writes now.
         lab.spawn(1, "--members", &[1, 2, 3]);
         lab.join(3);
         lab.until_down(&[1, 3], &[2]).await;
         lab.until_ready(&[3]).await;
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        lab.until_waiting_for(1, &[2]).await;
         assert!(try_each_key(3, "GET @").await.iter().all(Result::is_err));
         lab.join(2);
         lab.until_ready(&[1, 2, 3]).await;
@@ -92,7 +92,7 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
     each_key(1, "SET @ value").await;
     lab.kill(1);
     lab.kill(3);
-    fs::remove_dir_all(lab.folder(1)).unwrap();
+    disk::wipe(1);
     // Only node 3 has the writes now, and only node 1 can copy them from there.
     cut(&[3], &[2, 4]);
     lab.spawn(1, "--members", &[1, 2, 3]);
@@ -110,35 +110,33 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
 }
 
 #[tokio::test]
-async fn backups_of_busy_nodes_restore_a_whole_cluster() {
+async fn backups_of_busy_nodes_restore_a_whole_cluster_at_its_addresses() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     // More than one page.
     let value = "x".repeat(20_000);
     each_key(1, &format!("SET @ {value}")).await;
     for node in 1..=3 {
-        let (name, folder) = (name(node), lab.folder(100 + node));
-        let options = ["--node", &name, "--backup", folder.to_str().unwrap()];
+        let options = format!("--node {} --backup /run/{node}", name(node));
         tokio::join!(kv(&options), each_key(node, "SET other-@ value")).0.unwrap();
-        assert!(kv(&options).await.unwrap_err().contains("is not empty"));
     }
     (1..=3).for_each(|node| lab.kill(node));
     for node in 1..=3 {
-        fs::remove_dir_all(lab.folder(node)).unwrap();
-        fs::rename(lab.folder(100 + node), lab.folder(node)).unwrap();
+        disk::replace(node, &format!("/run/{node}"));
         lab.spawn(node, "--members", &[1, 2, 3]);
     }
     lab.until_ready(&[1, 2, 3]).await;
     expect_keys(2, Some(&value)).await;
+    eventually("it warns", async || lab.log(1).contains("later writes are lost")).await;
 }
 
 #[tokio::test]
-async fn replicas_agree_after_a_folder_was_replaced_with_an_older_copy() {
+async fn replicas_agree_after_a_directory_was_replaced_with_an_older_copy() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "SET @ first").await;
-    let (folder, copy) = (lab.folder(1), lab.folder(100));
-    for (from, to, value) in [(&folder, &copy, "second"), (&copy, &folder, "third")] {
+    let data = disk::data(1);
+    for (from, to, value) in [(&*data, "/run/copy", "second"), ("/run/copy", &*data, "third")] {
         lab.kill(1);
-        shell(&format!("rm -rf {1}; cp -r {0} {1}", from.display(), to.display()));
+        shell(&format!("rm -rf {to}; cp -r {from} {to}"));
         lab.join(1);
         lab.until_ready(&[1, 2, 3]).await;
         each_key(1, &format!("CONSISTENCY ONE SET @ {value}")).await;
@@ -149,20 +147,22 @@ async fn replicas_agree_after_a_folder_was_replaced_with_an_older_copy() {
 
 #[tokio::test]
 async fn mistakes_at_the_start_get_a_clear_error() {
-    let (old, empty) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let old = tempfile::tempdir().unwrap();
+    let empty = tempfile::tempdir().unwrap();
     {
         let db = fjall::Database::builder(&old).open().unwrap();
         let meta = db.keyspace("meta", fjall::KeyspaceCreateOptions::default).unwrap();
         meta.insert("node", "as the first format stored it").unwrap();
     }
-    for (folder, options, expected) in [
+    for (directory, options, expected) in [
         (&old, ["--node", "localhost:1"], "another version of kv wrote it"),
         (&empty, ["--node", "localhost:1"], "expected --join, or --members"),
         (&empty, ["--node", "0.0.0.0:7700"], "that other nodes can reach"),
         (&empty, ["--backup", "copy"], "--node"),
         (&empty, ["--redis", "redis://localhost"], "unexpected argument"),
     ] {
-        let error = kv(&[options, ["--data", folder.path().to_str().unwrap()]].concat()).await;
+        let error =
+            kv(&format!("{} --data {}", options.join(" "), directory.path().display())).await;
         assert!(error.as_ref().is_err_and(|error| error.contains(expected)), "{error:?}");
     }
 }

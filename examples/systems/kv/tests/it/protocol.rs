@@ -22,7 +22,8 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
     let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
     let connect = || redis.get_multiplexed_async_connection_with_config(&config);
     until("Redis answers", async || connect().await.is_ok()).await;
-    let (mut theirs, mut ours) = (connect().await.unwrap(), cluster.connect(0).await.unwrap());
+    let mut theirs = connect().await.unwrap();
+    let mut ours = cluster.connect(0).await.unwrap();
     run(&mut ours, "CONSISTENCY ALL").await.unwrap();
 
     let commands = "MSET k1 a k2 b k3 c k1 hello k* d k/1 e,GET k1,MSET k1,STRLEN k1,STRLEN no,TYPE k1,\
@@ -88,14 +89,15 @@ async fn a_forged_token_does_not_enter_the_record() {
 #[tokio::test]
 async fn clients_that_do_not_read_stop_no_others_and_are_disconnected() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
-    let (address, mut client) = (cluster.address(0).await, cluster.connect(0).await.unwrap());
+    let address = cluster.address(0).await;
+    let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, &format!("SET k {}", "x".repeat(200_000))).await.unwrap();
     // Without other replicas, the replies cost little, and no timeout can replace them with short errors.
     cluster.kill(1).await;
     cluster.kill(2).await;
     let get = redis::cmd("CONSISTENCY").arg(&["ONE", "GET", "k"]).get_packed_command();
     let mut silent = Vec::new();
-    for _ in 0..12 {
+    for _ in 0..20 {
         let mut stream = TcpStream::connect(&address).await.unwrap();
         stream.write_all(&get.repeat(64)).await.unwrap();
         silent.push(stream);
@@ -103,10 +105,10 @@ async fn clients_that_do_not_read_stop_no_others_and_are_disconnected() {
     for stream in &mut silent {
         assert_eq!(stream.read_u8().await.unwrap(), b'$');
     }
-    // A command that had not ended would hold a permit.
+    // A command that had not ended would hold a permit. Each connection runs 16 reads at a time.
     let info = text(&mut client, "INFO").await.unwrap();
     let (_, count) = info.split_once("total_commands_processed:").unwrap();
-    assert!(count.lines().next().unwrap().parse::<u32>().unwrap() > 12 * 64, "{info}");
+    assert!(count.lines().next().unwrap().parse::<u32>().unwrap() > 20 * 16, "{info}");
     run(&mut client, "CONSISTENCY ONE SET other value").await.unwrap();
     let is_closed = |stream: &TcpStream| stream.try_write(b"PING\r\n").is_err();
     eventually("they are disconnected", async || silent.iter().all(is_closed)).await;

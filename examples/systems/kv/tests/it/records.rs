@@ -1,5 +1,6 @@
 //! Records that a replica must refuse, sent as another node would send them.
 
+use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -8,25 +9,55 @@ use voussoir::quorum::{Actor, Clock, DvvSet, HlcTime, WriteContext};
 
 use crate::cluster::{Cluster, run, text};
 
+/// Returns the id of a cluster.
+async fn id_of(cluster: &Cluster) -> u64 {
+    u64::from_str_radix(cluster.nodes().await[0]["status"]["cluster"].as_str().unwrap(), 16)
+        .unwrap()
+}
+
+async fn write_frame(stream: &mut TcpStream, frame: &[u8]) -> io::Result<()> {
+    stream.write_all(&[&(frame.len() as u32).to_be_bytes(), frame].concat()).await
+}
+
+async fn read_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut frame = vec![0; stream.read_u32().await? as usize];
+    stream.read_exact(&mut frame).await?;
+    Ok(frame)
+}
+
+/// Connects to an address, and asks for the node `name` of the cluster `id`.
+async fn open(address: &str, id: u64, name: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    let protocol = stream.read_u32().await.unwrap();
+    read_frame(&mut stream).await.unwrap();
+
+    stream.write_u32(protocol).await.unwrap();
+    write_frame(&mut stream, &postcard::to_allocvec(&Some((id, name))).unwrap()).await.unwrap();
+    stream
+}
+
 /// Sends a record as a node would whose clock is `ahead`, and returns the answer.
-async fn send(node: &str, view: Option<u64>, key: &str, ahead: Duration) -> Vec<u8> {
+async fn send(
+    mut stream: TcpStream,
+    view: Option<u64>,
+    key: &str,
+    ahead: Duration,
+) -> io::Result<Vec<u8>> {
     let time = HlcTime::from_wall(Clock::wall().now().saturating_add(ahead));
     let item = [[time.to_bits(), 7, 0].map(u64::to_be_bytes).as_flattened(), b"sent"].concat();
     let mut record = DvvSet::new();
     record.put(&WriteContext::new(), &Actor::random(), item).unwrap();
     // The number of the request, and the variants `Request::Replica` and `Task::Store`.
     let frame = postcard::to_allocvec(&(1_u64, 0_u8, view, 1_u8, key, record.to_bytes())).unwrap();
-    let mut stream = TcpStream::connect(node).await.unwrap();
-    stream.write_u32(frame.len() as u32).await.unwrap();
-    stream.write_all(&frame).await.unwrap();
-    let mut answer = vec![0; stream.read_u32().await.unwrap() as usize];
-    stream.read_exact(&mut answer).await.unwrap();
-    answer
+    write_frame(&mut stream, &frame).await?;
+    read_frame(&mut stream).await
 }
 
 async fn send_to_all(cluster: &Cluster, key: &str, ahead: Duration) {
+    let id = id_of(cluster).await;
     for node in cluster.nodes().await {
-        send(node["node"].as_str().unwrap(), None, key, ahead).await;
+        let node = node["node"].as_str().unwrap();
+        send(open(node, id, node).await, None, key, ahead).await.unwrap();
     }
 }
 
@@ -42,10 +73,15 @@ async fn a_record_from_the_future_is_refused_and_blocks_no_write() {
 }
 
 #[tokio::test]
-async fn a_replica_refuses_a_request_with_another_view_and_sends_its_own() {
+async fn a_replica_refuses_a_request_for_another_cluster_node_or_view() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     let node = cluster.nodes().await[0]["node"].as_str().unwrap().to_owned();
-    let answer = send(&node, Some(7), "key", Duration::ZERO).await;
+    let id = id_of(&cluster).await;
+    for (id, name) in [(id ^ 1, &*node), (id, "db2:7700")] {
+        send(open(&node, id, name).await, None, "key", Duration::ZERO).await.unwrap_err();
+    }
+
+    let answer = send(open(&node, id, &node).await, Some(7), "key", Duration::ZERO).await.unwrap();
     assert!(String::from_utf8_lossy(&answer).contains(&node));
     assert_eq!(text(&mut cluster.connect(0).await.unwrap(), "CONSISTENCY ALL GET key").await, None);
 }

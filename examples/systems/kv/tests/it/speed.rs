@@ -22,7 +22,8 @@ async fn measure(addresses: &[String], command: &str) -> Speed {
     let start = Instant::now();
     let clients = (0..CLIENTS).map(async |client| {
         let mut connection = connect(&addresses[client % addresses.len()]).await.unwrap();
-        let (mut latencies, mut random) = (Vec::new(), client as u64 + 1);
+        let mut latencies = Vec::new();
+        let mut random = client as u64 + 1;
         while start.elapsed() < Duration::from_secs(4) {
             random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
             let command = command.replace('@', &(random >> 48).to_string());
@@ -66,11 +67,11 @@ async fn the_speed_is_measured_beside_one_redis_server() {
     for node in 0..5 {
         nodes.push(cluster.address(node).await);
     }
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let options =
         ["--port", "7651", "--save", "", "--appendonly", "yes", "--appendfsync", "always"];
     let mut server = Command::new("redis-server");
-    server.args(options).arg("--dir").arg(folder.path()).stdout(Stdio::null());
+    server.args(options).arg("--dir").arg(directory.path()).stdout(Stdio::null());
     let _server = Redis(server.spawn().expect("redis-server is installed"));
     let redis = ["127.0.0.1:7651".to_owned()];
     until("Redis answers", async || connect(&redis[0]).await.is_ok()).await;

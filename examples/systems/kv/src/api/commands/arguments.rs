@@ -5,7 +5,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use voussoir::quorum::ConsistencyLevel::{self, All, One, Quorum, Two};
 
-use crate::message::{Failure, Outcome, invalid};
+use crate::error::{Failure, Outcome, invalid};
 
 /// Parses a level that does not depend on zones.
 pub(crate) fn level(name: &[u8]) -> Option<ConsistencyLevel> {

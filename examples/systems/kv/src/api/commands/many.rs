@@ -6,15 +6,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 
-use crate::message::{Consistency, Failure, Outcome, Write, invalid};
+use crate::api::shares::{MAX_COST, READ_COST};
+use crate::error::{Failure, Outcome, invalid};
+use crate::message::{Consistency, Write};
 use crate::node::Node;
 use crate::read::check_key;
 
-/// The number of keys of one command that are read or written at the same time.
-const MAX_CONCURRENT: usize = 64;
-
 /// The size of all values in one reply.
-const MAX_REPLY: usize = 64 << 20;
+const MAX_REPLY: usize = 16 << 20;
 
 /// Reads keys, and returns the part of each value that `keep` selects.
 pub(super) async fn read(
@@ -23,15 +22,16 @@ pub(super) async fn read(
     levels: Consistency,
     keep: fn(Bytes) -> Bytes,
 ) -> Outcome<Vec<Option<Bytes>>> {
-    let (mut values, mut bytes) = (Vec::new(), 0);
-    for keys in keys.chunks(MAX_CONCURRENT) {
+    let mut values = Vec::new();
+    let mut bytes = 0;
+    for keys in keys.chunks((MAX_COST / READ_COST) as usize) {
         for record in try_join_all(keys.iter().map(|key| node.read(key, levels))).await? {
             let value = record.value(node.time.now()).map(keep);
             bytes += value.as_ref().map_or(0, Bytes::len);
             values.push(value);
         }
         if bytes > MAX_REPLY {
-            return Err(invalid("reply too long: at most 64 MiB"));
+            return Err(invalid("reply too long: at most 16 MiB"));
         }
     }
     Ok(values)
@@ -45,7 +45,7 @@ pub(super) async fn write(
 ) -> Outcome<usize> {
     writes.keys().try_for_each(|key| check_key(key))?;
     let mut results = Vec::new();
-    for writes in Vec::from_iter(writes).chunks(MAX_CONCURRENT) {
+    for writes in Vec::from_iter(writes).chunks(MAX_COST as usize) {
         let writes = writes.iter().map(|(key, write)| node.write(key, write.clone(), levels));
         let written = join_all(writes).await;
         results.extend_from_slice(&written);

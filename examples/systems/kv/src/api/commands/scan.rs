@@ -9,13 +9,16 @@ use futures_util::future::join_all;
 
 use super::arguments::number;
 use super::pattern::matches;
-use crate::message::{Outcome, Response, Task, invalid, unavailable};
+use crate::error::{Outcome, invalid, unavailable};
+use crate::message::{Response, Task};
 use crate::node::Node;
 use crate::topology::{REPLICAS, Topology};
 
 /// Returns the next keys in the order of the ring. The cursor is a position.
 pub(super) async fn scan(node: &Node, cursor: &[u8], options: &[Bytes]) -> Outcome<Reply> {
-    let (from, mut limit, mut pattern) = (number(cursor)?, 10, &b"*"[..]);
+    let from = number(cursor)?;
+    let mut limit = 10;
+    let mut pattern = &b"*"[..];
     for option in options.chunks(2) {
         match (&*option[0].to_ascii_uppercase(), option.get(1)) {
             (b"COUNT", Some(count)) => limit = number::<usize>(count)?.clamp(1, 10_000),
@@ -25,13 +28,16 @@ pub(super) async fn scan(node: &Node, cursor: &[u8], options: &[Bytes]) -> Outco
             }
         }
     }
-    let (mut found, mut next) = (BTreeSet::new(), None);
+
+    let mut found = BTreeSet::new();
+    let mut next = None;
     for answer in node.with_topology(|all| ask_all(node, all, Task::Keys { from, limit })).await? {
         if let Response::Keys(keys, after) = answer {
             found.extend(keys);
             next = [next, after].into_iter().flatten().min();
         }
     }
+
     found.retain(|(at, key)| next.is_none_or(|next| *at < next) && matches(pattern, key));
     let keys = found.into_iter().map(|(_, key)| Reply::Bulk(key)).collect();
     Ok(Reply::Array(vec![Reply::text(&next.unwrap_or(0_u64)), Reply::Array(keys)]))

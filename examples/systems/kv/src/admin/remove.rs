@@ -1,0 +1,74 @@
+//! `--remove`: takes running or dead nodes out of the cluster.
+
+use std::collections::BTreeSet;
+
+use common::Error;
+use futures_util::future::join_all;
+use tokio::time::sleep;
+use voussoir::quorum::MemberState::Gone;
+
+use super::{Admin, call, print_loss, status};
+use crate::links::INTERVAL;
+use crate::message::{Reasons, Request, Status};
+use crate::topology::{NodeId, Topology};
+
+impl Admin {
+    /// Removes members, and waits until they have left. With `force`, nobody waits for their data.
+    pub(crate) async fn remove(&self, nodes: &[NodeId], force: bool) -> Result<(), Error> {
+        let names = nodes.join(", ");
+        let topology = Topology::new(self.greeting.members.clone())?;
+        let mut status = status(&self.peers, self.node()).await?;
+        let mut without_data = self.without_data(&topology, &status).await;
+
+        call(&self.peers, self.node(), Request::Remove { nodes: nodes.to_vec(), force }).await?;
+        println!("removing {names}; this continues if you stop waiting");
+        if force {
+            println!("Make sure that {names} cannot run again.");
+            without_data.extend(nodes.iter().cloned());
+        }
+
+        // Without `force`, one missing node loses nothing. With more, the operator sees what `force` would lose.
+        let mut reported = usize::from(!force);
+        let mut shown = Reasons::new();
+        loop {
+            if without_data.len() > reported {
+                reported = without_data.len();
+                if !force {
+                    println!("The removal may have to wait. With --force, it would go on.");
+                }
+                print_loss(&topology, &Vec::from_iter(without_data.iter().cloned()));
+            }
+            if nodes.iter().all(|node| status.view.state(node) == Some(Gone)) {
+                println!("removed {names}");
+                return Ok(());
+            }
+
+            sleep(INTERVAL).await;
+            status = super::status(&self.peers, self.node()).await?;
+            print_new_waits(&status, &mut shown);
+            // A forced removal also proceeds without a node that goes down meanwhile.
+            without_data.extend(status.down.iter().cloned());
+        }
+    }
+
+    /// Returns the members that are down or abandoned, or that may have lost their disk.
+    async fn without_data(&self, topology: &Topology, ours: &Status) -> BTreeSet<NodeId> {
+        let lacks_data = async |node: &NodeId| {
+            let is_lost = ours.down.contains(node)
+                || topology.members.is_abandoned(node)
+                || status(&self.peers, node).await.ok().is_none_or(|theirs| theirs.recovering);
+            is_lost.then(|| node.clone())
+        };
+        join_all(topology.nodes.iter().map(lacks_data)).await.into_iter().flatten().collect()
+    }
+}
+
+fn print_new_waits(status: &Status, shown: &mut Reasons) {
+    for (node, reason) in &status.waiting_for {
+        if shown.insert(node.clone(), reason.clone()).as_ref() != Some(reason) {
+            let is_down = status.down.contains(node);
+            let advice = if is_down { "; repair it, or remove it with --force" } else { "" };
+            println!("waiting for {node}: {reason}{advice}");
+        }
+    }
+}

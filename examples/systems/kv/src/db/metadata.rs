@@ -1,0 +1,108 @@
+//! What a node stores about itself. A change takes effect only when it is durable, so that a node never accepts an
+//! older topology again after a crash.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use common::Error;
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+
+use super::{DISK_TIMEOUT, DiskState, Store};
+use crate::cluster::Cluster;
+use crate::topology::{Members, NodeId, Topology};
+
+/// The error of a node whose `--members` have not met yet.
+pub(crate) const NO_CLUSTER: &str = "the node is still waiting for the other --members";
+
+/// The metadata of a data directory or a backup. Times are in milliseconds since 1970.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Metadata {
+    pub(crate) node: NodeId,
+    pub(crate) cluster: Cluster,
+    pub(crate) members: Members,
+    /// When the node was last known to run, or when the backup began.
+    pub(crate) ran: u64,
+    /// When the node last dropped values without a tombstone: it gave keys away, or got a new directory. Its backups
+    /// from before that time can still have them.
+    pub(crate) dropped: u64,
+    /// `false` for a backup, and for an empty directory that may replace a lost one.
+    pub(crate) is_complete: bool,
+    /// For a backup, the `--grace` of its node.
+    pub(crate) backup_grace: Option<Duration>,
+}
+
+/// The metadata of a running node, and the topology that follows from it.
+pub(crate) struct MetadataStore {
+    store: Arc<Store>,
+    /// `None` until the node belongs to a cluster.
+    current: RwLock<Option<Arc<Metadata>>>,
+    topology: RwLock<Arc<Topology>>,
+    /// Orders the changes. A hung disk then occupies only one thread.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl MetadataStore {
+    /// Creates the store of a node that has no cluster yet, and only expects these members.
+    pub(crate) fn new(store: Arc<Store>, members: Members) -> Result<Arc<Self>, Error> {
+        let topology = RwLock::new(Arc::new(Topology::new(members)?));
+        Ok(Arc::new(Self { store, current: RwLock::default(), topology, turn: Arc::default() }))
+    }
+
+    pub(crate) fn get(&self) -> Result<Arc<Metadata>, &'static str> {
+        self.current.read().clone().ok_or(NO_CLUSTER)
+    }
+
+    pub(crate) fn topology(&self) -> Arc<Topology> {
+        Arc::clone(&self.topology.read())
+    }
+
+    /// Stores the first metadata of this run.
+    pub(crate) async fn init(self: &Arc<Self>, metadata: Metadata) -> Result<(), Error> {
+        self.save(metadata, Arc::clone(&self.turn).lock_owned().await).await
+    }
+
+    /// Changes the metadata. After an error, the change may still take effect.
+    pub(crate) async fn update(
+        self: &Arc<Self>,
+        change: impl Fn(&mut Metadata),
+    ) -> Result<(), Error> {
+        let changed = |old: Arc<Metadata>| {
+            let mut new = Metadata::clone(&old);
+            change(&mut new);
+            (new != *old).then_some(new)
+        };
+        if changed(self.get()?).is_none() {
+            return Ok(());
+        }
+
+        self.store.disk.health.ensure_usable()?;
+        let saved = timeout(DISK_TIMEOUT, async {
+            let turn = Arc::clone(&self.turn).lock_owned().await;
+            let Some(new) = changed(self.get()?) else { return Ok(()) };
+            self.save(new, turn).await
+        });
+        saved.await.map_err(|_| DiskState::Hung.to_string())?
+    }
+
+    /// Runs to its end on another thread, so that a canceled caller cannot leave the disk ahead of the memory.
+    async fn save(self: &Arc<Self>, new: Metadata, turn: OwnedMutexGuard<()>) -> Result<(), Error> {
+        let this = Arc::clone(self);
+        let save = move || {
+            let _turn = turn;
+            let topology = Topology::new(new.members.clone())?;
+            this.store.disk.save(&new)?;
+
+            if topology.version != this.topology().version {
+                let members: Vec<_> = new.members.present().map(ToString::to_string).collect();
+                tracing::info!("the members are {}", members.join(", "));
+                *this.topology.write() = Arc::new(topology);
+            }
+            *this.current.write() = Some(Arc::new(new));
+            Ok(())
+        };
+        tokio::task::spawn_blocking(save).await?
+    }
+}

@@ -1,0 +1,63 @@
+//! Detects a data directory that has silently lost writes.
+//!
+//! A storage engine cannot tell a damaged write-ahead log from one whose last write a crash has torn, so it drops the
+//! rest of the log without an error. The node would then answer reads without writes that it has acknowledged.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use crate::topology::position;
+
+const FILE: &str = "commits";
+
+/// A summary of the database, which each commit writes together with its records.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Seal {
+    pub(super) commits: u64,
+    /// The sum of the [`checksum`] of all records. It shows writes that are missing from the middle of the log.
+    pub(super) checksum: u64,
+}
+
+/// Returns the checksum of one version of a key, or 0 if the key has none.
+pub(super) fn checksum(key: &[u8], version: Option<&[u8]>) -> u64 {
+    version.map_or(0, |version| position(&[key, version].concat()))
+}
+
+/// A file beside the database with the number of commits. It shows writes that are missing from the end of the log.
+pub(super) struct Witness(File);
+
+impl Witness {
+    pub(super) fn open(directory: &Path) -> io::Result<Self> {
+        File::options()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(directory.join(FILE))
+            .map(Self)
+    }
+
+    /// Returns how many commits the database must have at least.
+    pub(super) fn read(directory: &Path) -> io::Result<u64> {
+        let bytes = fs::read(directory.join(FILE))?;
+        Ok(bytes.first_chunk().copied().map_or(0, u64::from_be_bytes))
+    }
+
+    /// Notes a commit that is durable. It needs no `fsync`, because a number that is too low raises no false alarm.
+    pub(super) fn record(&mut self, commits: u64) -> io::Result<()> {
+        self.0.rewind()?;
+        ignore_full_disk(self.0.write_all(&commits.to_be_bytes()))
+    }
+
+    /// Makes the number durable. It also writes a byte, so that even an idle node uses its disk.
+    pub(super) fn sync(&mut self) -> io::Result<()> {
+        self.0.seek(SeekFrom::Start(8))?;
+        ignore_full_disk(self.0.write_all(b"\n").and_then(|()| self.0.sync_data()))
+    }
+}
+
+fn ignore_full_disk(result: io::Result<()>) -> io::Result<()> {
+    result.or_else(|error| if error.kind() == ErrorKind::StorageFull { Ok(()) } else { Err(error) })
+}

@@ -1,0 +1,115 @@
+//! The first two frames of each connection: the caller says whom it wants, and the node says who it is.
+//!
+//! Both sides compare the cluster id and the name of the node. An address may now belong to another cluster, whose data
+//! must not mix with ours. It may also belong to another node of ours, which must not count twice in a quorum.
+
+use std::io;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::TIMEOUT;
+use crate::cluster::{Cluster, ClusterId};
+use crate::topology::{Members, NodeId};
+
+/// Change it whenever a message changes.
+const PROTOCOL: [u8; 4] = *b"kv/3";
+
+/// The maximum length of both frames.
+const MAX_FRAME: u32 = 256 << 10;
+
+/// How long a node waits for the first frame of a caller.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The cluster and the node that the caller wants, or `None` if it only asks who is there.
+type Hello = Option<(ClusterId, NodeId)>;
+
+/// What a node tells everybody who connects.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Greeting {
+    pub(crate) node: NodeId,
+    /// `None` while the node waits for the other `--members`.
+    pub(crate) cluster: Option<Cluster>,
+    pub(crate) members: Members,
+    /// The time of the cluster, in milliseconds since 1970.
+    pub(crate) time: u64,
+    pub(crate) grace: Duration,
+}
+
+impl Greeting {
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+        self.cluster.as_ref().map(|cluster| cluster.id)
+    }
+
+    /// Checks that this is the greeting of `node` in the cluster `id`.
+    pub(crate) fn check(&self, id: ClusterId, node: &str) -> Result<(), Mismatch> {
+        match self.cluster_id() {
+            None => Err(Mismatch::NoCluster),
+            Some(found) if found != id => Err(Mismatch::Cluster { found, expected: id }),
+            Some(_) if self.node != node => Err(Mismatch::Node(self.node.clone())),
+            Some(_) => Ok(()),
+        }
+    }
+}
+
+/// Why the node at an address is not the expected one. The message follows that address.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub(crate) enum Mismatch {
+    #[error("has no cluster yet")]
+    NoCluster,
+    #[error("belongs to another cluster: its id is {found}, expected {expected}")]
+    Cluster { found: ClusterId, expected: ClusterId },
+    #[error("is the address of another node, {0}")]
+    Node(NodeId),
+}
+
+/// Asks who is at an address.
+pub(crate) async fn greet(address: &str) -> io::Result<Greeting> {
+    Ok(connect(address, None).await?.1)
+}
+
+/// Opens a connection. The caller must [check](Greeting::check) the greeting before it sends a request.
+pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStream, Greeting)> {
+    let handshake = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.set_nodelay(true)?;
+        write(&mut stream, &hello).await?;
+
+        let greeting = read(&mut stream).await?;
+        Ok((stream, greeting))
+    };
+    timeout(TIMEOUT, handshake).await?
+}
+
+/// Greets a caller, and returns whether it wants this node.
+pub(super) async fn accept(stream: &mut TcpStream, greeting: &Greeting) -> io::Result<bool> {
+    let handshake = async {
+        // The greeting comes first, so that a caller with another protocol learns that.
+        write(stream, greeting).await?;
+        let hello: Hello = read(stream).await?;
+        Ok(hello.is_some_and(|(id, node)| greeting.check(id, &node).is_ok()))
+    };
+    timeout(HELLO_TIMEOUT, handshake).await?
+}
+
+async fn write(stream: &mut TcpStream, message: &impl Serialize) -> io::Result<()> {
+    let message = postcard::to_allocvec(message).map_err(io::Error::other)?;
+    let length = (message.len() as u32).to_be_bytes();
+    stream.write_all(&[&PROTOCOL[..], &length, &message].concat()).await
+}
+
+async fn read<T: DeserializeOwned>(stream: &mut TcpStream) -> io::Result<T> {
+    let protocol = stream.read_u32().await?.to_be_bytes();
+    let length = stream.read_u32().await?;
+    if protocol != PROTOCOL || length > MAX_FRAME {
+        return Err(io::Error::other("it is not a node of this version of kv"));
+    }
+
+    let mut frame = vec![0; length as usize];
+    stream.read_exact(&mut frame).await?;
+    postcard::from_bytes(&frame).map_err(io::Error::other)
+}

@@ -1,0 +1,169 @@
+//! Restores and forced removals. They can lose writes, so they are not part of the linearizable histories.
+
+use std::time::Duration;
+
+use redis::Value;
+use testing::eventually;
+use tokio::time::sleep;
+
+use crate::lab::network::{cut, heal, shell};
+use crate::lab::{KEYS, Lab, disk, each_key, expect_keys, kv, name, names, remove, try_each_key};
+
+async fn back_up(node: u8, directory: &str) -> Result<String, String> {
+    kv(&format!("--node {} --backup {directory}", name(node))).await
+}
+
+async fn abandon(at: u8, nodes: &[u8]) -> Result<String, String> {
+    kv(&format!("--node {} --remove {} --force", name(at), names(nodes))).await
+}
+
+#[tokio::test]
+async fn a_forced_removal_waits_for_the_last_survivor() {
+    let Some(mut lab) = Lab::start(3, &[]).await else { return };
+    each_key(1, "CONSISTENCY ALL SET @ value").await;
+    lab.kill(2);
+    lab.kill(3);
+    assert!(abandon(1, &[2]).await.unwrap_err().contains("first start more"));
+    assert!(back_up(1, "/run/backup").await.unwrap_err().contains("no other node answers"));
+
+    // The new nodes learn the members, but can copy nothing.
+    disk::hang(1);
+    eventually("the disk hangs", async || lab.health(1).await.is_err()).await;
+    for node in [4, 5, 6] {
+        lab.join(node);
+        lab.until_waiting_for(node, &[1, 2, 3]).await;
+    }
+    let removal = tokio::spawn(abandon(4, &[2, 3]));
+    for node in [4, 5, 6] {
+        lab.until_waiting_for(node, &[1]).await;
+    }
+    assert_eq!(lab.status(4).await["view"].to_string().matches("joining").count(), 3);
+
+    disk::repair(1);
+    let output = removal.await.unwrap().unwrap();
+    assert!(output.contains(&format!("waiting for {}", name(1))), "{output}");
+    lab.until_ready(&[1, 4, 5, 6]).await;
+    lab.kill(1);
+    lab.until_down(&[4], &[1]).await;
+    expect_keys(4, Some("value")).await;
+}
+
+#[tokio::test]
+async fn a_forced_removal_says_what_it_loses_and_keeps_the_rest() {
+    let Some(mut lab) = Lab::start(6, &[]).await else { return };
+    let key_count = async |node| {
+        each_key(node, "EXISTS @").await.iter().filter(|it| **it == Value::Int(1)).count()
+    };
+    each_key(1, "CONSISTENCY ALL SET @ value").await;
+    let dead = [4, 5, 6];
+    for node in dead {
+        lab.kill(node);
+    }
+    lab.until_down(&[1], &dead).await;
+    let readable = try_each_key(1, "CONSISTENCY ONE GET @").await.iter().flatten().count();
+
+    let output = abandon(1, &dead).await.unwrap();
+    assert!(output.contains("keep one replica") && output.contains("are lost"), "{output}");
+    lab.until_ready(&[1, 2, 3]).await;
+    assert!(readable < KEYS as usize, "no key had all its replicas on the dead nodes");
+    assert_eq!(key_count(1).await, readable);
+
+    // A node that returns learns that it was removed, and its keys stay lost.
+    lab.join(4);
+    eventually("it ends", async || lab.log(4).contains("has left the cluster")).await;
+    assert_eq!(key_count(1).await, readable);
+}
+
+#[tokio::test]
+async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
+    let Some(mut lab) = Lab::start(4, &[]).await else { return };
+    // More than one page.
+    let value = "x".repeat(20_000);
+    each_key(1, &format!("CONSISTENCY ALL SET @ {value}")).await;
+    each_key(1, "CONSISTENCY ALL SET deleted-@ value").await;
+    back_up(1, "/run/1").await.unwrap();
+    each_key(1, "CONSISTENCY ALL DEL deleted-@").await;
+    for node in 2..=4 {
+        back_up(node, &format!("/run/{node}")).await.unwrap();
+    }
+    assert!(back_up(1, "/run/1").await.unwrap_err().contains("is not empty"));
+    shell("cp -r /run/2 /run/damaged");
+    disk::truncate_log("/run/damaged");
+
+    let restore = async |at, options| kv(&format!("--node {} --restore {options}", name(at))).await;
+    assert!(restore(1, "/run/1 --force").await.unwrap_err().contains("is from this cluster"));
+    (5..=7).for_each(|node| lab.spawn(node, "--members", &[5, 6, 7]));
+    lab.until_ready(&[5, 6, 7]).await;
+    for (options, expected) in [
+        ("/run/1", "in none of the backups"),
+        ("/run/1,/run/nothing", "is not a backup"),
+        ("/run/1,/run/3,/run/damaged", "damaged"),
+    ] {
+        let error = restore(5, options).await.unwrap_err();
+        assert!(error.contains(expected), "{options}: {error}");
+    }
+    assert_eq!(lab.metric(&[5, 6, 7], "kv_copies").await, 0);
+
+    // The newer backups have the tombstones for all values of the older one.
+    let output = restore(5, "/run/2,/run/3,/run/4,/run/1").await.unwrap();
+    assert!(output.contains("Later writes can be lost"), "{output}");
+    assert_eq!(lab.metric(&[5, 6, 7], "kv_copies").await, 3 * KEYS);
+    expect_keys(6, Some(&value)).await;
+    assert!(restore(5, "/run/1,/run/2").await.unwrap_err().contains("is not empty"));
+    let output = restore(5, "/run/1 --force").await.unwrap();
+    assert!(output.contains("are lost") && output.contains("restored"), "{output}");
+}
+
+#[tokio::test]
+async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
+    const GRACE: Duration = Duration::from_secs(8);
+    let Some(mut lab) = Lab::start(3, &["--grace", "8s"]).await else { return };
+    each_key(1, "CONSISTENCY ALL SET @ value").await;
+    back_up(3, "/run/old").await.unwrap();
+    cut(&[3], &[1, 2, 4]);
+    lab.spawn(4, "--join", &[1]);
+    lab.until_ready(&[1, 2, 4]).await;
+    lab.until_down(&[1, 2, 4], &[3]).await;
+    each_key(1, "DEL @").await;
+    sleep(GRACE).await;
+
+    // The backup is new, but has values that the node is about to give away. Only its answer delays their tombstones.
+    assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a change"));
+    back_up(3, "/run/new --force").await.unwrap();
+    heal();
+    eventually("it has no values", async || lab.metric(&[3], "kv_copies").await == 0).await;
+    sleep(Duration::from_millis(2_500)).await;
+
+    lab.kill(3);
+    disk::replace(3, "/run/old");
+    let error = lab.refused_start(3, &format!("--node {} --grace 1h", name(3))).await;
+    assert!(error.contains("deleted keys could come back"), "{error}");
+
+    disk::replace(3, "/run/new");
+    lab.join(3);
+    // On a slow machine, this backup is too old by now, too.
+    eventually("it runs or is refused", async || {
+        lab.log(3).matches("could come back").count() == 2
+            || (lab.health(3).await.is_ok() && lab.metric(&lab.running(), "kv_copies").await == 0)
+    })
+    .await;
+    lab.until_ready(&[1, 2, 4]).await;
+    assert_eq!(lab.metric(&[1, 2, 4], "kv_copies").await, 0);
+}
+
+#[tokio::test]
+async fn a_backup_from_before_a_node_left_and_joined_again_is_refused() {
+    let Some(mut lab) = Lab::start(4, &[]).await else { return };
+    back_up(4, "/run/backup").await.unwrap();
+    remove(1, 4).await.unwrap();
+    lab.until_ready(&[1, 2, 3]).await;
+    lab.kill(4);
+    disk::wipe(4);
+    lab.join(4);
+    lab.until_ready(&[1, 2, 3, 4]).await;
+
+    lab.kill(4);
+    disk::replace(4, "/run/backup");
+    let error = lab.refused_start(4, &format!("--node {}", name(4))).await;
+    assert!(error.contains("has left and joined again"), "{error}");
+}
