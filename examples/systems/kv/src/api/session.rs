@@ -2,8 +2,9 @@
 
 use common::resp::Reply;
 
-use crate::commands::{Command, level, needs_consensus};
-use crate::message::{Consistency, Outcome, invalid};
+use super::commands::{Command, level, needs_consensus};
+use crate::error::{Outcome, invalid};
+use crate::message::Consistency;
 
 const NO_PASSWORDS: &str = "this store has no passwords";
 
