@@ -11,6 +11,7 @@
 //! | [`time`] | the time of day in milliseconds |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`guard`], [`origin`] | protection from pages of other sites |
+//! | [`ApiKey`] | the one credential of a system without accounts, with a limit for wrong guesses |
 //! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`resp`] | the protocol of Redis, for servers that speak it |
@@ -58,6 +59,7 @@
 
 #[cfg(feature = "accounts")]
 pub mod accounts;
+mod api_key;
 #[cfg(feature = "store")]
 pub mod backup;
 pub mod broadcast;
@@ -95,6 +97,7 @@ pub mod store;
 pub mod time;
 pub mod trace;
 
+pub use api_key::ApiKey;
 pub use broadcast::Broadcast;
 #[cfg(feature = "store")]
 pub use db::{Db, Schema};

@@ -102,6 +102,10 @@ impl Parser {
         &mut self,
         input: &mut BytesMut,
     ) -> Result<Option<Vec<Bytes>>, &'static str> {
+        // Like Redis, ignore empty lines between commands. `redis-cli --pipe` sends one.
+        let empty_lines = input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
+        input.advance(empty_lines);
+
         // Health checks and `redis-benchmark` send it. Other lines of text are refused, because a page of any site
         // could send them as the body of an HTTP request.
         if input.starts_with(b"PING\r\n") {

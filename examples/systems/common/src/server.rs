@@ -76,6 +76,7 @@ pub struct Server {
     options: ServerOptions,
     metrics: Option<Metrics>,
     rejections: Rejections,
+    connections: Option<Connections>,
     rejection_response: fn(Problem) -> Response,
     needs: Vec<Need>,
     ignores_trailing_slash: bool,
@@ -90,6 +91,7 @@ impl Server {
             options: options.clone(),
             metrics: None,
             rejections: Rejections::default(),
+            connections: None,
             rejection_response: Problem::into_response,
             needs: Vec::new(),
             ignores_trailing_slash: false,
@@ -107,6 +109,11 @@ impl Server {
     /// Counts rejections here. It is for a system that serves `/metrics` itself.
     pub fn rejections(self, rejections: &Rejections) -> Self {
         Self { rejections: rejections.clone(), ..self }
+    }
+
+    /// Takes its connections from this bulkhead, which other listeners can share. By default, it has one of its own.
+    pub fn connections(self, connections: &Connections) -> Self {
+        Self { connections: Some(connections.clone()), ..self }
     }
 
     /// Sets how the server answers a request that its limits refuse. No middleware of the system sees such a request,
@@ -168,7 +175,8 @@ impl Server {
         let Routes { router, table } = self.add_own_routes(routes.into());
 
         let known_browser = self.known_browser();
-        let connections = Connections::new(&self.options).rejections(&self.rejections);
+        let connections = self.connections.unwrap_or_else(|| Connections::new(&self.options));
+        let connections = connections.rejections(&self.rejections);
         let admission = Arc::new(Admission {
             table,
             clients: Clients::new(self.options.clients(), known_browser),
