@@ -40,6 +40,7 @@ pub(super) enum Protocol {
 /// | `{name}` or `{*name}` | what [`Client::set`](super::Client::set) has stored under this name |
 /// | `{token}` | the last word of the sender's credentials |
 /// | `{unique}` | letters and digits that no other request has |
+/// | `{unique_word}` | the same without digits |
 /// | `{text}` | 16 letters, or in an attack as many as the server accepts, up to 4 MiB |
 /// | `{text:500}` | 500 letters |
 #[derive(Clone, Debug)]
@@ -171,7 +172,12 @@ impl Request {
 
     /// Replaces the placeholders.
     pub(super) fn fill(&self, mut values: BTreeMap<String, String>) -> Message {
-        values.insert("unique".to_owned(), unique());
+        let unique = unique();
+        let as_letter = |byte: u8| if byte.is_ascii_digit() { byte - b'0' + b'a' } else { byte };
+        let word = unique.bytes().map(as_letter).map(char::from).collect();
+        values.insert("unique_word".to_owned(), word);
+        values.insert("unique".to_owned(), unique);
+
         let bytes = |template: &[u8]| fill(template, &values).concat();
         let string = |template: &str| String::from_utf8(bytes(template.as_bytes())).unwrap();
 
