@@ -5,7 +5,6 @@
 
 mod caller;
 mod idempotency;
-mod key;
 mod pages;
 mod redirect;
 mod shlink;
@@ -18,7 +17,6 @@ use common::Error;
 use common::routes::{Routes, get};
 
 use crate::app::App;
-pub(crate) use key::ApiKey;
 
 /// The cost of a request that waits for a commit.
 const WRITE: u32 = 2;

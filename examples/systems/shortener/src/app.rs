@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use common::db::Db;
 use common::jobs::{self, Jobs};
-use common::{Error, OptionalRedis, Shutdown};
+use common::{ApiKey, Error, OptionalRedis, Shutdown};
 use prometheus_client::registry::Registry;
 
-use crate::api::ApiKey;
 use crate::cache::LinkCache;
 use crate::clicks::Clicks;
 use crate::codes::Codes;
@@ -24,7 +23,7 @@ pub(crate) struct App {
     pub(crate) db: Db,
     #[cfg_attr(not(feature = "redis"), expect(dead_code))]
     pub(crate) redis: OptionalRedis,
-    pub(crate) api_key: ApiKey,
+    pub(crate) api_key: Option<ApiKey>,
     pub(crate) cache: LinkCache,
     pub(crate) links: Links,
     pub(crate) clicks: Clicks,
@@ -53,7 +52,7 @@ impl App {
         redis.register_metrics(registry);
 
         Ok(Self {
-            api_key: ApiKey::new(options.api_key.clone()),
+            api_key: options.api_key.as_ref().map(|key| ApiKey::new("team", key)),
             links: Links::new(db.clone(), codes, cache.clone()),
             clicks: Clicks::new(db.clone(), Arc::clone(&retention), registry)?,
             statistics: StatisticsCache::new(db.clone())?,

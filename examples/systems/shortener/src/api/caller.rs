@@ -15,6 +15,9 @@ use crate::error::{Result, invalid};
 use crate::link::{Domain, Link};
 use crate::visit::Visit;
 
+/// The header with the API key of the team, which is the only credential of the system.
+pub(super) const KEY_HEADER: &str = "x-api-key";
+
 /// A client of the API, with or without the key.
 #[derive(Clone)]
 pub(super) struct Caller {
@@ -31,7 +34,11 @@ impl Caller {
         let base = app.options.public_url.clone().or_else(|| origin::own(headers)?.parse().ok());
         let base = base.ok_or_else(|| invalid("The header `Host` is missing or invalid."))?;
 
-        let is_team = app.api_key.verify(headers, client)?;
+        let given = headers.get(KEY_HEADER).filter(|given| !given.is_empty());
+        let is_team = match app.api_key.as_ref().zip(given) {
+            Some((key, given)) => key.verify(given.as_bytes(), client)?,
+            None => false,
+        };
         let owner = if is_team { "team" } else { client.network() }.to_owned();
         Ok(Self { app, is_team, owner, base })
     }

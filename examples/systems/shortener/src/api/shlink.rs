@@ -22,8 +22,8 @@ use serde_json::json;
 use tower_http::cors::CorsLayer;
 use voussoir::breaker::Bulkhead;
 
-use super::caller::Caller;
-use super::{REPORT, WRITE, key};
+use super::caller::{Caller, KEY_HEADER};
+use super::{REPORT, WRITE};
 use crate::app::App;
 use crate::error::Result;
 use error::{Answer, problem};
@@ -106,7 +106,7 @@ async fn authorize(caller: Caller, request: Request) -> Result<Request> {
     if !caller.is_team {
         let (name, detail) = if caller.app.options.api_key.is_none() {
             ("invalid-api-key", "Start the service with --api-key to manage links.")
-        } else if request.headers().contains_key(key::HEADER) {
+        } else if request.headers().contains_key(KEY_HEADER) {
             ("invalid-api-key", "The key is wrong.")
         } else {
             ("missing-authentication", "Expected the header X-Api-Key.")
