@@ -1,4 +1,7 @@
-//! Builds the indexes from the operator's list and from what people have searched for.
+//! Design 4: popularity decays exponentially, and a new index is built from scratch.
+//!
+//! An index is immutable and compressed. It combines the operator's list with the stored searches, so whatever has been
+//! erased or has expired is gone from the next one.
 
 use std::fs;
 use std::path::Path;
@@ -7,13 +10,13 @@ use std::time::Duration;
 use common::Error;
 use voussoir::trie::{Decay, DecayedWeight, Duplicates, Index, Nanos, words};
 
-use crate::blocks::Blocks;
-use crate::tables::phrases::Popularity;
-use crate::tables::searches::TYPED;
+use crate::blocklist::Blocklist;
+use crate::db::phrases::{Popularity, TYPED};
+use crate::db::state::Version;
 use crate::text::FOLD;
 
 /// The time after which a search counts half.
-const HALF_LIFE: Duration = Duration::from_secs(24 * 3600);
+const HALF_LIFE: Duration = Duration::from_hours(24);
 
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../words/words.tsv");
@@ -21,45 +24,61 @@ const WORDS: &str = include_str!("../words/words.tsv");
 pub(crate) struct Indexes {
     /// The payload of a phrase is the part of its total that its weight includes.
     pub(crate) phrases: Index<Vec<u8>, DecayedWeight>,
-    /// The words of all phrases.
+    /// The words of all phrases, for correcting typos.
     pub(crate) words: Index<Vec<u8>, DecayedWeight>,
-    /// The time of the build, in milliseconds since 1970.
-    pub(crate) built_at: i64,
+    /// The last command that the indexes follow.
+    pub(crate) version: Version,
+    pub(crate) built_at: Nanos,
 }
 
-/// Returns the rate at which searches fade.
+/// A public phrase with all of its searches.
+pub(crate) struct Learned {
+    text: String,
+    total: u64,
+    weight: DecayedWeight,
+}
+
+impl Learned {
+    pub(crate) fn new(phrase: Popularity, now: Nanos) -> Self {
+        let add = |sum, (start, weight): &(i64, u64)| {
+            // A time in the future counts as now.
+            decay().add(time(*start).min(now), Some(sum), *weight as f64)
+        };
+        let weight = phrase.hours.iter().fold(DecayedWeight::ZERO, add);
+        Self { text: phrase.text, total: phrase.total, weight }
+    }
+}
+
 pub(crate) fn decay() -> Decay {
     Decay::half_life(HALF_LIFE).expect("the half-life is not zero")
 }
 
 /// Converts a time of the database.
 pub(crate) fn time(millis: i64) -> Nanos {
-    Nanos::from_millis(millis.cast_unsigned())
+    Nanos::from_millis(millis.try_into().unwrap_or(0))
 }
 
 pub(crate) fn build(
     list: Option<&Path>,
-    searches: Vec<Popularity>,
-    blocks: &Blocks,
-    now: i64,
+    learned: &[Learned],
+    blocklist: &Blocklist,
+    now: Nanos,
 ) -> Result<Indexes, Error> {
-    let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     let file = list.map(fs::read_to_string).transpose();
     let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
+
+    let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
-        let parts = line.rsplit_once('\t');
-        let Some((phrase, Ok(popularity))) = parts.map(|(a, b)| (a, b.parse::<u64>())) else {
+        let Some((phrase, popularity)) = parse(line) else {
             let expected = "expected a phrase, a tab, and a number";
             return Err(format!("line {number} of `--words` is {line:?}: {expected}").into());
         };
-        if !blocks.hides(phrase) {
-            phrases.add(phrase, decay().weight(time(now), popularity as f64 * TYPED as f64))?;
+        if !blocklist.hides(phrase) {
+            phrases.add(phrase, decay().weight(now, popularity as f64 * f64::from(TYPED)))?;
         }
     }
-    for (text, total, at, sum) in searches {
-        // A time in the future counts as now.
-        let weight = decay().weight(time(at.min(now)), sum as f64);
-        phrases.add_with_payload(&text, weight, total.cast_unsigned())?;
+    for phrase in learned {
+        phrases.add_with_payload(&phrase.text, phrase.weight, phrase.total)?;
     }
     let phrases = phrases.build()?;
 
@@ -67,5 +86,10 @@ pub(crate) fn build(
     for phrase in phrases.iter() {
         words(&phrase.key()).try_for_each(|word| known.add(word, phrase.weight()))?;
     }
-    Ok(Indexes { phrases, words: known.build()?, built_at: now })
+    Ok(Indexes { phrases, words: known.build()?, version: blocklist.version, built_at: now })
+}
+
+fn parse(line: &str) -> Option<(&str, u64)> {
+    let (phrase, popularity) = line.rsplit_once('\t')?;
+    Some((phrase, popularity.parse().ok()?))
 }

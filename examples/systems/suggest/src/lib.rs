@@ -1,40 +1,53 @@
-//! Search suggestions while you type, from what people search for.
+//! Search suggestions (autocomplete) that learn from what users search for.
 //!
-//! | module | task |
-//! |---|---|
-//! | `routes`, `moderation` | the requests of visitors and of the operator |
-//! | `suggestions`, `spelling` | the answers, from memory |
-//! | `app` | what happens to a search, and how the nodes stay up to date |
-//! | `index` | the weights of the phrases |
-//! | `text`, `blocks` | the texts that are never suggested |
-//! | `tables` | the database |
-//! | `key` | the secret that turns people and phrases into numbers |
+//! Its design has eight ideas, and each of them is one file:
+//!
+//! 1. `suggestions`: all answers come from a trie in memory, so a keystroke never waits for the database.
+//! 2. `searches`: the text of a search is stored only after enough users have searched for it (k-anonymity).
+//! 3. `secret`: until then, the database has only keyed hashes of the phrase and of its users (pseudonymization).
+//! 4. `index`: popularity decays exponentially, and a new index is built from scratch.
+//! 5. `refresh`: nodes share only the database, which they poll for new phrases and commands.
+//! 6. `blocklist`: a blocked text is stored as a hash, so the list does not keep what it hides.
+//! 7. `erasure`: a phrase or a user is deleted in small batches, while the service runs.
+//! 8. `retention`: nothing that anonymous clients send is stored without a bound.
+//!
+//! `api` has the HTTP routes, and `db` has all SQL. To follow a keystroke, start in `api/complete.rs`. To follow a
+//! search, start in `api/search.rs`.
 
 #![forbid(unsafe_code)]
 
-mod app;
-mod blocks;
+// The design.
+mod blocklist;
+mod erasure;
 mod index;
-mod key;
-mod moderation;
-mod options;
-mod routes;
-mod spelling;
+mod refresh;
+mod retention;
+mod searches;
+mod secret;
 mod suggestions;
-mod tables;
+
+// The rules for strings.
+mod spelling;
 mod text;
 
+// The parts that every system has.
+mod api;
+mod app;
+mod db;
+mod options;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 
-use crate::app::App;
+use app::App;
 pub use options::Options;
 
-/// The service level objective.
+/// Suggestions that take longer lag behind the typing.
 const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_millis(100) };
 
-/// Starts the system.
+/// Starts the service.
 ///
 /// # Errors
 ///
@@ -43,14 +56,18 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     if options.service.redis.is_some() {
         tracing::info!("ignored `--redis`: the nodes only need their shared database");
     }
-    let app = App::open(options).await?;
+
     let shutdown = Shutdown::default();
-    shutdown.spawn(app.clone().follow(app.store.now().await?));
-    let address = app.options.service.listen(7200);
-    let server = Server::new(&app.options.service.server);
-    let routes = routes::routes(&app).merge(moderation::routes(&app)).with_state(app);
-    let metrics = Metrics::new("suggest", OBJECTIVE);
-    let server = server.metrics(&metrics);
-    let running = server.start(address, routes, shutdown).await?;
+    let mut registry = common::process::registry();
+    let app = Arc::new(App::open(options, &mut registry).await?);
+    shutdown.spawn(Arc::clone(&app).run());
+
+    // A node suggests without its database, so `/readyz` does not depend on it.
+    let metrics = Metrics::with_registry(registry, "suggest", OBJECTIVE);
+    let running = Server::new(&app.options.service.server)
+        .metrics(&metrics)
+        .start(app.options.service.listen(7200), api::routes(&app), shutdown)
+        .await?;
+
     Ok(running.at_stop(async move { tracing::info!("{metrics}") }))
 }

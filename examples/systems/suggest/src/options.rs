@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use http::HeaderValue;
 use url::Url;
+use voussoir::ratelimit::Limit;
 
 /// Search suggestions.
 #[derive(Clone, Debug, Parser)]
@@ -16,13 +17,20 @@ pub struct Options {
     /// Phrases to start with, as lines of a phrase, a tab, and its popularity [default: a small list]
     #[arg(long, value_name = "FILE")]
     pub words: Option<PathBuf>,
-    /// How many people must search for a phrase before it is suggested
-    #[arg(long, value_name = "NUMBER", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
-    pub min_people: u32,
+    /// How many users must search for a phrase before it is suggested
+    #[arg(long, alias = "min-people", value_name = "COUNT", default_value_t = 5)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    pub min_users: u32,
+    /// How many searches of one address are stored, or `unlimited`
+    #[arg(long, value_name = "LIMIT", default_value = "1000/day burst 200")]
+    pub limit: Limit,
+    /// How many of the newest searches are kept
+    #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
+    pub keep_searches: u32,
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
-    /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data folder]
+    /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data directory]
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
     pub api_key: Option<String>,
 }

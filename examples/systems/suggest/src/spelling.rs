@@ -1,4 +1,4 @@
-//! Corrects typing errors in every word of a query.
+//! Corrects typos in every word of a query.
 
 use std::cmp::Reverse;
 use std::iter;

@@ -1,55 +1,69 @@
-//! The suggestions in memory, from which all answers come.
+//! Design 1: all answers come from a trie in memory, so a keystroke never waits for the database.
+//!
+//! Between two indexes, the trie learns the totals of phrases. A total only grows, so it can arrive twice or late
+//! without counting twice. It carries the version at which it was read, because a total from before an erasure must not
+//! bring the phrase into the index that follows the erasure.
 
-use std::iter;
-use std::ops::Range;
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::{iter, mem};
 
 use common::Error;
-use parking_lot::RwLock;
-use serde_json::{Value, json};
-use voussoir::trie::{DecayedWeight, Fuzzy, Hit, Hits, Index, Suggester, words};
+use parking_lot::{Mutex, RwLock};
+use voussoir::trie::{DecayedWeight, Fuzzy, Hit, Hits, Index, Nanos, Suggester, words};
 
-use crate::blocks::Blocks;
-use crate::index::{Indexes, decay, time};
+use crate::blocklist::Blocklist;
+use crate::db::phrases::Total;
+use crate::db::state::Version;
+use crate::index::{Indexes, decay};
+use crate::secret::Secret;
 use crate::spelling::correct;
 use crate::text::{FOLD, MAX_LEN};
 
 /// The number of suggestions in an answer.
 const SUGGESTIONS: usize = 8;
 
-/// If there are fewer suggestions, the person may have made a typing error.
+/// If there are fewer suggestions, the query may have a typo.
 const FEW: usize = 3;
 
 /// The most phrases that an answer looks at. Until the next index, a blocked word may hide thousands.
 const MAX_READ: usize = 200;
 
-/// How much more popular the phrases are that this person has searched for, in percent.
+/// How much more popular the phrases are that this user has searched for, in percent.
 const RECENT: u32 = 500;
 
-/// The suggestions in memory.
 pub(crate) struct Suggestions {
     phrases: Suggester<Vec<u8>, DecayedWeight>,
     words: Suggester<Vec<u8>, DecayedWeight>,
-    blocks: RwLock<Arc<Blocks>>,
-    /// The time of the index, in milliseconds since 1970. Until the next one, new searches count as made then.
-    built_at: AtomicI64,
+    blocklist: RwLock<Arc<Blocklist>>,
+    /// Only writers take this lock.
+    learning: Mutex<Learning>,
+}
+
+struct Learning {
+    /// The version of the index.
+    version: Version,
+    /// Until the next index, new searches count as made at this time.
+    built_at: Nanos,
+    /// The totals since the last build began. The new index may lack them.
+    journal: HashMap<String, Total>,
 }
 
 impl Suggestions {
     /// Creates an empty list.
-    pub(crate) fn new(blocks: Blocks) -> Result<Self, Error> {
+    pub(crate) fn new(secret: &Secret) -> Result<Self, Error> {
+        let version = Version::NONE;
+        let learning = Learning { version, built_at: Nanos::default(), journal: HashMap::new() };
         Ok(Self {
             phrases: Suggester::new(Index::builder().fold(FOLD).build()?),
             words: Suggester::new(Index::builder().build()?),
-            blocks: RwLock::new(Arc::new(blocks)),
-            built_at: AtomicI64::new(0),
+            blocklist: RwLock::new(Arc::new(Blocklist::new(secret, version, &[]))),
+            learning: Mutex::new(learning),
         })
     }
 
-    /// Returns the best suggestions for what somebody has typed: phrases that begin with it, then phrases
-    /// that contain its words, and if these are few, phrases that are similar. `recent` are earlier
-    /// searches of this person.
+    /// Returns the best suggestions for what a user has typed: phrases that begin with it, then phrases that contain
+    /// its words, and if these are few, phrases that are similar. `recent` are earlier searches of this user.
     pub(crate) fn complete<T>(
         &self,
         typed: &str,
@@ -59,54 +73,48 @@ impl Suggestions {
         if typed.chars().count() > MAX_LEN {
             return Vec::new();
         }
+        let typed = typed.trim_start();
         let recent: Vec<_> = recent.iter().map(|phrase| (phrase.as_str(), RECENT)).collect();
-        let (typed, phrases, blocks) = (typed.trim_start(), self.phrases.reader(), self.blocks());
+        let phrases = self.phrases.reader();
+        let blocklist = self.blocklist();
+
         // Starts the search only if it is necessary.
         let words = iter::once_with(|| phrases.search(typed).boost(&recent)).flatten();
-        let found = best(phrases.complete(typed).boost(&recent).chain(words), &blocks);
+        let found = best(phrases.complete(typed).boost(&recent).chain(words), &blocklist);
         if found.len() >= FEW {
             return found.into_iter().map(create).collect();
         }
+
         let query = found.is_empty().then(|| correct(typed, &phrases, &self.words.reader()));
         let corrected =
             query.iter().flatten().flat_map(|query| phrases.search(query).boost(&recent));
         let similar = phrases.complete(typed).fuzzy(Fuzzy::auto()).boost(&recent);
         let all = found.into_iter().chain(corrected).chain(similar);
-        best(all, &blocks).into_iter().map(create).collect()
+        best(all, &blocklist).into_iter().map(create).collect()
     }
 
-    /// Adds the part of each total that is new to the weight of its phrase. So no search counts twice.
-    pub(crate) fn learn(
-        &self,
-        totals: impl IntoIterator<Item = (String, i64)>,
-    ) -> Result<(), Error> {
-        let now = self.built_at.load(Ordering::Relaxed);
-        for (text, total) in totals {
-            let total = total.cast_unsigned();
-            let mut is_new = false;
-            self.phrases.update_with_payload(&text, |old| {
-                is_new = old.is_none();
-                let (weight, known) = old.unwrap_or_default();
-                let searches = total.saturating_sub(known) as f64;
-                Some((decay().add(time(now), Some(weight), searches), total.max(known)))
-            })?;
-
-            if is_new {
-                for word in words(&FOLD.fold(&text)) {
-                    self.words.increase(word, decay().weight(time(now), total as f64))?;
-                }
-            }
-        }
-        Ok(())
+    /// Adds the part of each total that is new to the weight of its phrase.
+    pub(crate) fn learn(&self, totals: impl IntoIterator<Item = Total>) -> Result<(), Error> {
+        totals.into_iter().try_for_each(|total| self.apply(&mut self.learning.lock(), total))
     }
 
-    /// Replaces all phrases. The new checkpoints discard those that were learned, because they may have been
-    /// erased since.
+    /// Says that a build begins to read the database, where it finds all that has been learned so far.
+    pub(crate) fn begin_build(&self) {
+        self.learning.lock().journal.clear();
+    }
+
+    /// Replaces all phrases, and adds those that were learned during the build.
     pub(crate) fn replace(&self, indexes: Indexes) -> Result<(), Error> {
+        let mut learning = self.learning.lock();
+
+        // New checkpoints, because the journal of the trie would also keep a phrase that has been erased.
         self.words.swap(indexes.words, self.words.checkpoint())?;
         self.phrases.swap(indexes.phrases, self.phrases.checkpoint())?;
-        self.built_at.store(indexes.built_at, Ordering::Relaxed);
-        Ok(())
+        learning.version = indexes.version;
+        learning.built_at = indexes.built_at;
+
+        let journal = mem::take(&mut learning.journal);
+        journal.into_values().try_for_each(|total| self.apply(&mut learning, total))
     }
 
     /// Returns the number of phrases that have changed since the last index.
@@ -116,30 +124,86 @@ impl Suggestions {
 
     /// Returns whether a phrase is in the operator's list and has no searches yet.
     pub(crate) fn is_only_listed(&self, text: &str) -> bool {
-        self.phrases.reader().get(text).is_some_and(|hit| hit.payload() == 0)
+        self.known_total(text) == Some(0)
     }
 
-    pub(crate) fn blocks(&self) -> Arc<Blocks> {
-        Arc::clone(&self.blocks.read())
+    pub(crate) fn blocklist(&self) -> Arc<Blocklist> {
+        Arc::clone(&self.blocklist.read())
     }
 
-    pub(crate) fn set_blocks(&self, blocks: Blocks) {
-        *self.blocks.write() = Arc::new(blocks);
+    pub(crate) fn set_blocklist(&self, blocklist: Blocklist) {
+        *self.blocklist.write() = Arc::new(blocklist);
+    }
+
+    fn apply(&self, learning: &mut Learning, new: Total) -> Result<(), Error> {
+        // If the phrase still exists, the index has it, or the next poll finds it.
+        if new.version < learning.version {
+            return Ok(());
+        }
+
+        let now = learning.built_at;
+        let known = self.known_total(&new.text);
+        let added = new.total.saturating_sub(known.unwrap_or(0)) as f64;
+        if added > 0.0 {
+            self.phrases.update_with_payload(&new.text, |old| {
+                Some((decay().add(now, old.map(|(weight, _)| weight), added), new.total))
+            })?;
+        }
+        if known.is_none() {
+            for word in words(&FOLD.fold(&new.text)) {
+                self.words.increase(word, decay().weight(now, added))?;
+            }
+        }
+
+        let is_newer = |old: &Total| (new.version, new.total) > (old.version, old.total);
+        if learning.journal.get(&new.text).is_none_or(is_newer) {
+            learning.journal.insert(new.text.clone(), new);
+        }
+        Ok(())
+    }
+
+    fn known_total(&self, text: &str) -> Option<u64> {
+        self.phrases.reader().get(text).map(|hit| hit.payload())
     }
 }
 
 /// Returns the first hits that may be shown.
 fn best<'a>(
     hits: impl Iterator<Item = Hit<'a, DecayedWeight>>,
-    blocks: &Blocks,
+    blocklist: &Blocklist,
 ) -> Vec<Hit<'a, DecayedWeight>> {
-    hits.take(MAX_READ).dedup().filter(|hit| !blocks.hides(&hit.key())).take(SUGGESTIONS).collect()
+    let allowed = hits.take(MAX_READ).dedup().filter(|hit| !blocklist.hides(&hit.key()));
+    allowed.take(SUGGESTIONS).collect()
 }
 
-/// Returns a suggestion for the page, with the parts that match in the units of JavaScript's strings.
-pub(crate) fn with_spans(hit: Hit<'_, DecayedWeight>) -> Value {
-    let text = hit.display();
-    let units = |at: usize| text[..at].encode_utf16().count();
-    let spans = hit.spans().into_iter().map(|Range { start, end }| [units(start), units(end)]);
-    json!({ "text": text, "spans": spans.collect::<Vec<_>>() })
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::{Options, index};
+
+    /// The index has version 1, and lacks the phrase. So at version 0, the phrase was read before its erasure. At
+    /// version 1, it was published too late for the build.
+    #[test]
+    fn a_total_survives_a_build_unless_an_erasure_may_have_followed_it() {
+        let options = Options::parse_from(["suggest", "--api-key", "a key for all tests"]);
+        let secret = Secret::open(&options).unwrap();
+        let empty_list = tempfile::NamedTempFile::new().unwrap();
+        let blocklist = Blocklist::new(&secret, Version(1), &[]);
+
+        for (version, arrives_during_build) in [(0, true), (0, false), (1, true), (1, false)] {
+            let suggestions = Suggestions::new(&secret).unwrap();
+            let total = || Total { text: "quokka".into(), total: 5, version: Version(version) };
+            let indexes = index::build(Some(empty_list.path()), &[], &blocklist, index::time(0));
+
+            suggestions.begin_build();
+            suggestions.learn(arrives_during_build.then(total)).unwrap();
+            suggestions.replace(indexes.unwrap()).unwrap();
+            suggestions.learn((!arrives_during_build).then(total)).unwrap();
+
+            let is_suggested = suggestions.known_total("quokka").is_some();
+            assert_eq!(is_suggested, version == 1, "{version}, {arrives_during_build}");
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! The forms of a text: as it is shown, and as it is compared with blocked texts.
+//! Normalization: which searches may be published, how they are shown, and how they are compared with blocked texts.
 
 use voussoir::trie::Fold;
 
@@ -8,22 +8,50 @@ pub(crate) const FOLD: Fold = Fold::ALL;
 /// The longest phrase that is stored or completed, in characters.
 pub(crate) const MAX_LEN: usize = 100;
 
-/// The number of digits from which a text may contain the number of a phone, a card, or an account.
+/// The number of digits from which a number may be that of a phone, a card, or an account.
 const MANY_DIGITS: usize = 6;
 
-/// Returns a search as it would be suggested: in lower case, with single spaces.
+/// Returns a search as it would be suggested: in lower case, with single spaces, and without hidden characters.
 pub(crate) fn clean(text: &str) -> String {
     // The lower case of `İ` has a second dot.
-    let text = text.replace('İ', "i").to_lowercase().replace(char::is_control, " ");
+    let text = text.replace(is_hidden, "").replace('İ', "i").to_lowercase();
+    let text = text.replace(char::is_control, " ");
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns whether a text contains an e-mail address or many digits, however they are grouped.
-pub(crate) fn is_private(text: &str) -> bool {
-    let text = FOLD.fold(text);
-    let has_address = text.split(' ').any(|word| word.trim_matches('@').contains('@'))
-        || text.split_once('@').is_some_and(|(_, domain)| domain.contains('.'));
-    has_address || text.matches(char::is_numeric).count() >= MANY_DIGITS
+/// Returns whether a [clean] text may be suggested, unless it is blocked.
+pub(crate) fn is_publishable(text: &str) -> bool {
+    let folded = FOLD.fold(text);
+    text.chars().count() <= MAX_LEN
+        && !folded.trim().is_empty()
+        && !text.contains(is_hidden)
+        && !has_email_address(&folded)
+        && !has_long_number(&folded)
+}
+
+/// Returns whether a character is invisible, and so can carry a hidden message or reverse the text (U+202E).
+fn is_hidden(character: char) -> bool {
+    // Persian, Indic scripts, and emoji are displayed wrongly without the joiners and the variation selectors.
+    if character.is_ascii()
+        || matches!(character, '\u{200c}' | '\u{200d}' | '\u{fe0e}' | '\u{fe0f}')
+    {
+        return false;
+    }
+
+    let mut fold = Fold::NONE;
+    fold.invisible = true;
+    fold.fold(character.encode_utf8(&mut [0; 4])).is_empty()
+}
+
+fn has_email_address(text: &str) -> bool {
+    text.split(' ').any(|word| word.trim_matches('@').contains('@'))
+        || text.split_once('@').is_some_and(|(_, domain)| domain.contains('.'))
+}
+
+/// Spaces and punctuation may group the digits of a number, so only a letter ends it: `rtx 4090 vs 5090` has two.
+fn has_long_number(text: &str) -> bool {
+    let mut numbers = text.split(|c: char| c.is_alphabetic() && !c.is_numeric());
+    numbers.any(|number| number.matches(char::is_numeric).count() >= MANY_DIGITS)
 }
 
 /// A text without case, accents, punctuation, and spaces.
@@ -38,7 +66,9 @@ impl Form {
         let text = FOLD.fold(text);
         // A text of symbols alone, such as an emoji, keeps them.
         let has_words = text.contains(char::is_alphanumeric);
-        let (mut letters, mut borders) = (String::new(), vec![0]);
+
+        let mut letters = String::new();
+        let mut borders = vec![0];
         for c in text.chars().chain([' ']) {
             let start = letters.len();
             if c.is_alphanumeric() || !has_words && !c.is_whitespace() {
@@ -52,5 +82,48 @@ impl Form {
         }
         borders.dedup();
         Self { letters, borders }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_number_is_private_however_it_is_grouped() {
+        for digits in ["555010", "٥٥٥٠١٠", "５５５０１０"] {
+            for (at, _) in digits.char_indices().skip(1) {
+                let (start, end) = digits.split_at(at);
+                let passes = |gap| is_publishable(&clean(&format!("call {start}{gap}{end} now")));
+
+                for gap in ["", " ", "-", " - ", ") ", ".", "/", "\u{200b}", "\u{200d}", "\t"] {
+                    assert!(!passes(gap), "{start}{gap:?}{end}");
+                }
+                for gap in [" vs ", "p ", "对比"] {
+                    assert!(passes(gap), "{start}{gap:?}{end}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn no_character_that_controls_the_direction_is_published() {
+        let marks = ['\u{61c}', '\u{200e}', '\u{200f}'].into_iter();
+        let controls = marks.chain('\u{202a}'..='\u{202e}').chain('\u{2066}'..='\u{2069}');
+        // A soft hyphen, a space without width, and a tag.
+        for hidden in controls.chain(['\u{ad}', '\u{200b}', '\u{e0041}']) {
+            let text = format!("{hidden}invoice {hidden} fdp{hidden}.exe");
+            assert_eq!(clean(&text), "invoice fdp.exe", "{hidden:?}");
+            assert!(!is_publishable(&text), "{hidden:?}");
+        }
+    }
+
+    #[test]
+    fn joiners_stay_but_are_no_phrase() {
+        for text in ["می\u{200c}خواهم", "👩\u{200d}💻", "❤\u{fe0f}"] {
+            assert_eq!(clean(text), text);
+            assert!(is_publishable(text));
+        }
+        assert!(!is_publishable("\u{200d} \u{200c}"));
     }
 }

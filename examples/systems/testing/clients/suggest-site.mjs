@@ -1,5 +1,5 @@
 // Adds the two lines of the README to a shop, and moderates what its visitors search for. The node allows
-// `http://shop.test`, and publishes a phrase after two people.
+// `http://shop.test`, and publishes a phrase after two users.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
@@ -35,7 +35,7 @@ await pictures(page, "shop");
 await Promise.all([once(proxy, "searched"), page.getByRole("option", { name: "system design primer" }).click()]);
 await page.waitForURL("**/?q=system+design+primer");
 
-// One browser with many addresses is one person.
+// One browser with many addresses is one user.
 for (let day = 0; day < 3; day++) assert.equal(await search("quokka blood test"), 204);
 assert.deepEqual(await suggested(), []);
 
@@ -47,7 +47,7 @@ assert.deepEqual(await suggested(), []);
 
 await page.goto(own);
 await search("quokka blood test");
-const person = await page.textContent("#person");
+const user = await page.textContent("#user");
 await page.goto(`${own}/moderation`);
 page.on("dialog", dialog => dialog.accept());
 for (const attempt of ["wrong", key]) {
@@ -60,7 +60,7 @@ await pictures(page, "moderation");
 await page.getByRole("row", { name: /primer/ }).getByRole("button", { name: "Block" }).click();
 await page.getByText("Blocked.", { exact: true }).waitFor();
 assert.equal(await page.getByRole("row").count(), 1);
-await page.getByLabel("Id or IP address").fill(person);
+await page.getByLabel("Id or IP address").fill(user);
 await page.getByRole("button", { name: "Erase all searches" }).click();
 await page.getByText("Erased.").waitFor();
 assert.deepEqual(await suggested(), []);

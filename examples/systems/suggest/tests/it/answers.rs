@@ -2,10 +2,10 @@ use reqwest::Client;
 use serde_json::{Value, json};
 use testing::Data;
 
-use crate::{command, people_search, start, suggest};
+use crate::{command, start, suggest, users_search};
 
 #[tokio::test]
-async fn typing_errors_and_the_order_of_words_do_not_matter() {
+async fn typos_and_the_order_of_words_do_not_matter() {
     let node = start(&Data::new(), &[]);
     for typed in ["s", "SYST", "sytsem", "zystem", "design syst", " systém des"] {
         let suggestions = suggest(&node, typed).await;
@@ -26,28 +26,28 @@ async fn own_searches_come_earlier() {
 }
 
 #[tokio::test]
-async fn new_searches_move_a_phrase_up_at_once() {
-    let node = start(&Data::new(), &["--min-people", "2"]);
-    people_search(&node, 0..1, "quokka news").await;
+async fn new_searches_move_a_phrase_up_immediately() {
+    let node = start(&Data::new(), &["--min-users", "2"]);
+    users_search(&node, 0..1, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
-    people_search(&node, 0..4, "quokka photos").await;
-    people_search(&node, 0..9, "Quokka  News").await;
+    users_search(&node, 0..4, "quokka photos").await;
+    users_search(&node, 0..9, "Quokka  News").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
-    people_search(&node, 10..30, "quokka photos").await;
+    users_search(&node, 10..30, "quokka photos").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka photos", "quokka news"]);
 }
 
 #[tokio::test]
 async fn invisible_characters_do_not_make_another_phrase() {
-    let node = start(&Data::new(), &["--min-people", "2"]);
-    people_search(&node, 0..1, "quokka photos").await;
-    people_search(&node, 1..2, "quokka \0 photos").await;
+    let node = start(&Data::new(), &["--min-users", "2"]);
+    users_search(&node, 0..1, "quokka photos").await;
+    users_search(&node, 1..2, "quokka \0 photos").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka photos"]);
 }
 
 #[tokio::test]
 async fn any_text_can_be_searched() {
-    let node = start(&Data::new(), &["--min-people", "1"]);
+    let node = start(&Data::new(), &["--min-users", "1"]);
     for text in [
         "",
         " ",
@@ -57,17 +57,17 @@ async fn any_text_can_be_searched() {
         "🦀 crab",
         &"long ".repeat(999),
     ] {
-        people_search(&node, 0..1, text).await;
+        users_search(&node, 0..1, text).await;
         suggest(&node, text).await;
     }
     assert_eq!(suggest(&node, "🦀").await, ["🦀 crab"]);
 }
 
 #[tokio::test]
-async fn typing_errors_are_corrected_in_every_word() {
-    let node = start(&Data::new(), &["--min-people", "1"]);
+async fn typos_are_corrected_in_every_word() {
+    let node = start(&Data::new(), &["--min-users", "1"]);
     for phrase in ["weather amsterdam", "weather in rome", "cheap carpets İstanbul"] {
-        people_search(&node, 0..1, phrase).await;
+        users_search(&node, 0..1, phrase).await;
     }
     // First as new phrases, then from the index.
     for _ in 0..2 {

@@ -18,7 +18,7 @@ async fn the_description_and_the_answers_follow_opensearch() {
 
 #[test]
 fn two_lines_add_suggestions_to_a_shop_and_an_operator_moderates_them() {
-    let node = start(&Data::new(), &["--origin", "http://Shop.test/", "--min-people", "2"]);
+    let node = start(&Data::new(), &["--origin", "http://Shop.test/", "--min-users", "2"]);
     client("suggest-site.mjs", &[&node.url(""), KEY]);
 }
 

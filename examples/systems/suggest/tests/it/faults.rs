@@ -5,36 +5,40 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use reqwest::Client;
 use serde_json::json;
-use testing::{Data, status};
+use testing::{Data, is_long, status, until};
 
-use crate::{command, search, start, suggest};
+use crate::{KEY, command, database, metric, search, start, suggest};
 
 /// Clients search until each search is acknowledged, while the node is killed again and again.
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_9_loses_no_acknowledged_search() {
     let data = Data::new();
-    let mut node = start(&data, &[]);
+    let mut node = start(&data, &["--limit", "unlimited"]);
     let url = node.url("/search");
     let done = AtomicBool::new(false);
+    let published = AtomicUsize::new(0);
+    let crashes = if is_long() { 6 } else { 3 };
     let clients = (0..16).map(async |number| {
         let client = Client::new();
         let mut phrases = Vec::new();
         while !done.load(Ordering::Relaxed) {
             let phrase = format!("quokka {number} {}", phrases.len());
             // Four of the five searches may be older than the next crash.
-            for person in 0..5 {
-                let request = || search(&client, &url, person, json!({ "q": phrase })).send();
+            for user in 0..5 {
+                let request = || search(&client, &url, user, json!({ "q": phrase })).send();
                 while !request().await.is_ok_and(|response| response.status() == 204) {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
             }
             phrases.push(phrase);
+            published.fetch_add(1, Ordering::Relaxed);
         }
         phrases
     });
     let kills = async {
-        for _ in 0..6 {
-            tokio::time::sleep(Duration::from_millis(700)).await;
+        for crash in 1..=crashes {
+            let has_progress = async || published.load(Ordering::Relaxed) >= 20 * crash;
+            until("more phrases are published", has_progress).await;
             node.kill();
             node.restart();
         }
@@ -44,8 +48,7 @@ async fn kill_9_loses_no_acknowledged_search() {
     node.kill();
     node.restart();
     let phrases = phrases.concat();
-    println!("{} searches were acknowledged during 7 kills", 5 * phrases.len());
-    assert!(phrases.len() > 50, "only {} phrases", phrases.len());
+    println!("{} searches were acknowledged during {crashes} crashes", 5 * phrases.len());
     for phrase in phrases {
         assert!(suggest(&node, &phrase).await.contains(&phrase), "{phrase} is lost");
     }
@@ -85,7 +88,7 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
         answers
     });
     let changes = async {
-        for version in 2..42 {
+        for version in 2..if is_long() { 42 } else { 12 } {
             write(version);
             assert_eq!(command(&node, "/rebuild", "").await, 200);
             built.store(version, Ordering::SeqCst);
@@ -97,17 +100,47 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
         done.store(true, Ordering::SeqCst);
     };
     let (answers, ()) = tokio::join!(join_all(clients), changes);
-    println!("{} answers during 40 new indexes and 40 blocks", answers.iter().sum::<usize>());
+    println!("{} answers during the changes", answers.iter().sum::<usize>());
 }
 
 #[tokio::test]
 async fn visitors_do_not_notice_a_locked_database() {
     let data = Data::local();
     let node = start(&data, &[]);
-    let store = common::Store::open(&data.store("suggest"), &[]).await.unwrap();
-    let mut lock = store.db().begin().await.unwrap();
+    let db = database(&data).await;
+    let mut lock = db.begin().await.unwrap();
     lock.execute(common::db::sql!("select 1")).await.unwrap();
     let search = Client::new().get(node.url("/search?q=quokka")).header("sec-fetch-site", "none");
     assert_eq!(status(search).await, 200);
     assert_eq!(suggest(&node, "syst").await[0], "system design");
+}
+
+/// The time in the row is 5 s older than its commit.
+#[tokio::test]
+async fn a_node_learns_a_phrase_whose_commit_was_slow() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+
+    let insert = "insert into phrases(phrase, text, total, changed_at)
+                  values (1, 'quokka', 1000, now_ms() - 5000)";
+    database(&data).await.execute(common::db::sql!(insert)).await.unwrap();
+    until("the node has the phrase", async || suggest(&node, "quokka").await == ["quokka"]).await;
+}
+
+#[tokio::test]
+async fn an_invalid_list_keeps_the_old_index_and_shows_in_the_answer_and_the_metrics() {
+    let data = Data::local();
+    let words = data.folder().join("words");
+    fs::write(&words, "quokka\t1").unwrap();
+    let node = start(&data, &["--words", words.to_str().unwrap()]);
+
+    fs::write(&words, "wombat").unwrap();
+    let rebuild = Client::new().post(node.url("/rebuild")).bearer_auth(KEY);
+    let (status, problem) = testing::answer(rebuild).await;
+    assert_eq!(status, 503);
+    assert!(problem["detail"].as_str().unwrap().contains("line 1 of `--words`"), "{problem}");
+    assert_eq!(suggest(&node, "quok").await, ["quokka"]);
+
+    let is_counted = async || metric(&node, "suggest_refresh_failures_total").await > 0;
+    until("the failure is counted", is_counted).await;
 }

@@ -2,12 +2,15 @@
 
 mod answers;
 mod clients;
-mod clocks;
+mod conformance;
 mod faults;
 mod moderation;
 mod privacy;
+mod retention;
 mod scale;
 
+use common::Db;
+use common::db::{Sql, sql};
 use reqwest::{Client, RequestBuilder};
 use serde_json::{Value, json};
 use testing::{Data, Program, status};
@@ -17,7 +20,7 @@ const KEY: &str = "a key for all tests";
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
 
-/// Nodes believe the header `X-Forwarded-For`, so that a test can be many people.
+/// Nodes believe the header `X-Forwarded-For`, so that a test can be many users.
 const OPTIONS: [&str; 4] = ["--api-key", KEY, "--trust", "127.0.0.0/8"];
 
 fn start(data: &Data, options: &[&str]) -> Program {
@@ -25,16 +28,16 @@ fn start(data: &Data, options: &[&str]) -> Program {
 }
 
 /// Prepares a search from the address with this number. By default, the cookie has the same number.
-fn search(client: &Client, url: &str, person: usize, mut search: Value) -> RequestBuilder {
-    search.as_object_mut().unwrap().entry("person").or_insert(format!("cookie{person}").into());
-    client.post(url).json(&search).header("x-forwarded-for", format!("10.0.0.{person}"))
+fn search(client: &Client, url: &str, user: usize, mut search: Value) -> RequestBuilder {
+    search.as_object_mut().unwrap().entry("user").or_insert(format!("cookie{user}").into());
+    client.post(url).json(&search).header("x-forwarded-for", format!("10.0.0.{user}"))
 }
 
-/// Lets several people search for a phrase.
-async fn people_search(node: &Program, people: std::ops::Range<usize>, phrase: &str) {
+/// Lets several users search for a phrase.
+async fn users_search(node: &Program, users: std::ops::Range<usize>, phrase: &str) {
     let client = Client::new();
-    for person in people {
-        let search = search(&client, &node.url("/search"), person, json!({ "q": phrase }));
+    for user in users {
+        let search = search(&client, &node.url("/search"), user, json!({ "q": phrase }));
         assert_eq!(status(search).await, 204);
     }
 }
@@ -52,10 +55,36 @@ async fn command(node: &Program, path: &str, phrase: &str) -> u16 {
     status(Client::new().post(node.url(path)).bearer_auth(KEY).body(phrase.to_owned())).await
 }
 
+async fn metric(node: &Program, name: &str) -> u64 {
+    let metrics = reqwest::get(node.url("/metrics")).await.unwrap().text().await.unwrap();
+    let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    value.unwrap_or_else(|| panic!("{name} is missing from {metrics}"))
+}
+
+/// Opens the database of a node that has run before.
+async fn database(data: &Data) -> Db {
+    Db::open(&data.store("suggest"), &[]).await.unwrap()
+}
+
+async fn number(data: &Data, select: Sql) -> i64 {
+    database(data).await.one(select).await.unwrap()
+}
+
 /// Returns the number of stored searches.
 async fn searches(data: &Data) -> i64 {
-    let store = common::Store::open(&data.store("suggest"), &[]).await.unwrap();
-    sqlx::query_scalar("select count(*) from searches").fetch_one(store.pool()).await.unwrap()
+    number(data, sql!("select count(*) from searches")).await
+}
+
+/// Stores searches of this hour by different users. Their phrases are spread over all ids, and are not public.
+async fn add_rare_searches(data: &Data, count: i64) {
+    let insert = sql!(
+        "with recursive numbers(n) as (select cast(1 as bigint) union all select n + 1 from numbers where n < :count)
+         insert into searches(phrase, form, cookie, address, picked, hour)
+         select (2 * n - :count) * :step, n, n, n, false, now_ms() / 3600000 from numbers",
+        count,
+        step = i64::MAX / count
+    );
+    database(data).await.execute(insert).await.unwrap();
 }
 
 /// Returns whether a text is in the files of SQLite, or in the rows of PostgreSQL.

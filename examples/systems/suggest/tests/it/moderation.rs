@@ -1,21 +1,28 @@
-use common::{Schema, Store};
-use testing::{Data, until};
+use common::db::sql;
+use common::{Db, Schema};
+use futures_util::{StreamExt, stream};
+use reqwest::Client;
+use serde_json::json;
+use testing::{Data, status, until};
 
-use crate::{command, files_contain, people_search, searches, start, suggest};
+use crate::{
+    KEY, add_rare_searches, command, database, files_contain, number, search, searches, start,
+    suggest, users_search,
+};
 
 #[tokio::test]
 async fn a_block_hides_all_spellings_and_keeps_no_text() {
     let data = Data::new();
-    let node = start(&data, &["--min-people", "1"]);
-    people_search(&node, 0..1, "quokka jane doe").await;
+    let node = start(&data, &["--min-users", "1"]);
+    users_search(&node, 0..1, "quokka jane doe").await;
     for text in ["Jane Doe", "cat", "天气", "🦀"] {
         assert_eq!(command(&node, "/block", text).await, 200);
     }
     let hidden = ["JANE DOE?", "jané-doe", "janedoe x", "j a n e.doe", "cat food", "北京天气预报"];
     for text in hidden.into_iter().chain(["category"]) {
-        people_search(&node, 0..1, &format!("quokka {text}")).await;
+        users_search(&node, 0..1, &format!("quokka {text}")).await;
     }
-    people_search(&node, 0..1, "🦀").await;
+    users_search(&node, 0..1, "🦀").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka category"]);
     assert!(suggest(&node, "🦀").await.is_empty());
     assert!(!files_contain(&data, "jane"));
@@ -26,13 +33,13 @@ async fn a_block_hides_all_spellings_and_keeps_no_text() {
 async fn an_erased_phrase_leaves_all_nodes_and_files() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
-    people_search(&nodes[0], 0..5, "quokka secret").await;
-    people_search(&nodes[0], 0..5, "quokka secret?").await;
-    people_search(&nodes[0], 0..2, "quokka-secret").await;
+    users_search(&nodes[0], 0..5, "quokka secret").await;
+    users_search(&nodes[0], 0..5, "quokka secret?").await;
+    users_search(&nodes[0], 0..2, "quokka-secret").await;
     until("the other node learns", async || suggest(&nodes[1], "quokka").await.len() == 2).await;
     assert_eq!(command(&nodes[0], "/erase", "Quokka Secret").await, 200);
     // The other node may still have the phrase in memory. This search must not publish it again.
-    people_search(&nodes[1], 9..10, "quokka secret").await;
+    users_search(&nodes[1], 9..10, "quokka secret").await;
     assert!(suggest(&nodes[0], "quokka").await.is_empty());
     until("the other node forgets", async || suggest(&nodes[1], "quokka").await.is_empty()).await;
     assert_eq!(searches(&data).await, 1);
@@ -40,28 +47,104 @@ async fn an_erased_phrase_leaves_all_nodes_and_files() {
 }
 
 #[tokio::test]
-async fn an_erased_person_no_longer_counts() {
+async fn an_erased_user_no_longer_counts() {
     let data = Data::new();
     let node = start(&data, &[]);
-    for (people, phrase) in [(1, "quokka secret"), (5, "quokka news"), (6, "quokka photos")] {
-        people_search(&node, 0..people, phrase).await;
+    for (users, phrase) in [(1, "quokka secret"), (5, "quokka news"), (6, "quokka photos")] {
+        users_search(&node, 0..users, phrase).await;
     }
-    assert_eq!(command(&node, "/erase?person", "cookie0").await, 200);
+    assert_eq!(command(&node, "/erase?user", "cookie0").await, 200);
     assert_eq!(searches(&data).await, 9);
     assert_eq!(suggest(&node, "quokka").await, ["quokka photos"]);
-    assert_eq!(command(&node, "/erase?person", "10.0.0.1").await, 200);
+    assert_eq!(command(&node, "/erase?user", "10.0.0.1").await, 200);
     assert_eq!(searches(&data).await, 7);
     assert!(suggest(&node, "quokka").await.is_empty());
+}
+
+/// The user's searches are spread over several pages of the table, and need several transactions.
+#[tokio::test]
+async fn erasing_a_user_finds_each_search_in_a_large_table_and_no_other() {
+    const PHRASES: usize = 120;
+    let data = Data::new();
+    let node = start(&data, &["--min-users", "2"]);
+    add_rare_searches(&data, 5_000).await;
+
+    // In turn, a phrase has the users 0, 0 and 1, or 0 to 2.
+    let client = Client::new();
+    let url = node.url("/search");
+    let all = (0..PHRASES).flat_map(|phrase| (0..=phrase % 3).map(move |user| (phrase, user)));
+    let send = async |(phrase, user)| {
+        let body = json!({ "q": format!("quokka {phrase}") });
+        assert_eq!(status(search(&client, &url, user, body)).await, 204);
+    };
+    stream::iter(all).for_each_concurrent(8, send).await;
+
+    let public = async || number(&data, sql!("select count(*) from phrases")).await;
+    assert_eq!((searches(&data).await, public().await), (5_240, 80));
+    assert_eq!(command(&node, "/erase?user", "cookie0").await, 200);
+    assert_eq!((searches(&data).await, public().await), (5_120, 40));
+    assert_eq!(command(&node, "/erase?user", "10.0.0.2").await, 200);
+    assert_eq!((searches(&data).await, public().await), (5_080, 0));
+}
+
+#[tokio::test]
+async fn a_popular_phrase_is_erased_completely() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    add_rare_searches(&data, 5_000).await;
+    users_search(&node, 0..5, "quokka").await;
+    let merge =
+        "update searches set phrase = (select phrase from phrases) where form between 1 and 4500";
+    database(&data).await.execute(sql!(merge)).await.unwrap();
+
+    assert_eq!(command(&node, "/erase", "quokka").await, 200);
+    assert_eq!(searches(&data).await, 500);
+    assert!(!files_contain(&data, "quokka"));
+}
+
+/// An index reads the phrases in pages.
+#[tokio::test]
+async fn a_new_index_has_each_of_many_phrases() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    add_rare_searches(&data, 600).await;
+    let publish = "insert into phrases(phrase, text, total, changed_at)
+                   select phrase, 'quokka ' || (1000 + form), 1000, 0 from searches";
+    database(&data).await.execute(sql!(publish)).await.unwrap();
+    assert_eq!(command(&node, "/rebuild", "").await, 200);
+
+    // The first and the last phrase of each page.
+    for phrase in [1, 250, 251, 500, 501, 600].map(|form| format!("quokka {}", 1000 + form)) {
+        assert_eq!(suggest(&node, &phrase).await[0], phrase);
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_guesses_keys_is_stopped_and_locks_out_no_other() {
+    let node = start(&Data::local(), &[]);
+    let client = Client::new();
+    let attempt = |address: &str, key: &str| {
+        status(
+            client.post(node.url("/phrases")).bearer_auth(key).header("x-forwarded-for", address),
+        )
+    };
+    assert_eq!(attempt("10.0.0.1", "wrong").await, 403);
+
+    // A token returns every 2 s, which can let a single attempt pass.
+    let is_locked =
+        async || attempt("10.0.0.1", "wrong").await == 429 && attempt("10.0.0.1", KEY).await == 429;
+    until("even the right key is refused", is_locked).await;
+    assert_eq!(attempt("10.0.0.2", KEY).await, 200);
 }
 
 #[tokio::test]
 async fn the_phrases_and_blocks_of_the_first_version_are_migrated() {
     const ROWS: &str = "insert into blocked values ('symphony');
-        insert into searches values (1, 1, 1, false), (1, 2, 1, false), (2, 1, 1, false);
-        insert into phrases values (1, 'quokka'), (2, 'quokka 555 0100')";
+        insert into searches values (1, 1, 1, false), (1, 2, 1, false), (2, 1, 1, false), (3, 1, 1, false);
+        insert into phrases values (1, 'quokka'), (2, 'quokka 555 0100'), (3, 'quokka \u{202e}fdp.exe')";
     let data = Data::new();
-    let first = Schema::new("first", &[include_str!("../../src/schema/1.sql"), ROWS]);
-    let _store = Store::open(&data.store("suggest"), &[first]).await.unwrap();
+    let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
+    let _db = Db::open(&data.store("suggest"), &[first]).await.unwrap();
     let node = start(&data, &[]);
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
     assert!(!suggest(&node, "symp").await.contains(&"symphony".to_owned()));
@@ -77,8 +160,8 @@ async fn texts_that_the_first_version_has_deleted_leave_the_file() {
         insert into phrases values (1, 'quokka'), (2, 'a secret');
         delete from phrases where phrase = 2";
     let data = Data::local();
-    let first = Schema::new("first", &[include_str!("../../src/schema/1.sql"), ROWS]);
-    let _store = Store::open(&data.store("suggest"), &[first]).await.unwrap();
+    let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
+    let _db = Db::open(&data.store("suggest"), &[first]).await.unwrap();
     let _node = start(&data, &[]);
     assert!(files_contain(&data, "quokka") && !files_contain(&data, "secret"));
 }

@@ -5,28 +5,28 @@ use serde_json::json;
 use testing::{Data, FakeClock, status, until};
 
 use crate::{
-    KEY, OPTIONS, PROGRAM, command, files_contain, people_search, search, searches, start, suggest,
+    KEY, OPTIONS, PROGRAM, command, files_contain, search, searches, start, suggest, users_search,
 };
 
 #[tokio::test]
-async fn only_what_five_people_asked_for_is_suggested() {
+async fn only_what_five_users_asked_for_is_suggested() {
     let node = start(&Data::new(), &[]);
     for _ in 0..3 {
-        people_search(&node, 0..4, "quokka").await;
+        users_search(&node, 0..4, "quokka").await;
     }
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
     assert_eq!(command(&node, "/rebuild", "").await, 200);
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
-    people_search(&node, 4..5, "quokka").await;
+    users_search(&node, 4..5, "quokka").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
 }
 
 #[tokio::test]
-async fn rare_searches_and_people_are_stored_only_as_hashes() {
+async fn rare_searches_and_users_are_stored_only_as_hashes() {
     let data = Data::new();
     let node = start(&data, &[]);
-    people_search(&node, 0..4, "my password is quokka").await;
-    people_search(&node, 0..5, "quokka photos").await;
+    users_search(&node, 0..4, "my password is quokka").await;
+    users_search(&node, 0..5, "quokka photos").await;
     let contains = |text| files_contain(&data, text);
     assert!(contains("quokka photos"));
     assert!(!contains("password"));
@@ -35,12 +35,12 @@ async fn rare_searches_and_people_are_stored_only_as_hashes() {
 }
 
 #[tokio::test]
-async fn a_person_counts_once_an_hour() {
+async fn a_user_counts_once_an_hour() {
     let node = start(&Data::new(), &[]);
-    people_search(&node, 0..12, "quokka news").await;
-    people_search(&node, 0..5, "quokka photos").await;
+    users_search(&node, 0..12, "quokka news").await;
+    users_search(&node, 0..5, "quokka photos").await;
     for _ in 0..20 {
-        people_search(&node, 0..1, "quokka photos").await;
+        users_search(&node, 0..1, "quokka photos").await;
     }
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
     assert_eq!(command(&node, "/rebuild", "").await, 200);
@@ -50,51 +50,54 @@ async fn a_person_counts_once_an_hour() {
 #[tokio::test]
 async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
     let node = start(&Data::new(), &[]);
-    people_search(&node, 0..5, "quokka photos").await;
-    for person in 100..150 {
+    users_search(&node, 0..5, "quokka photos").await;
+    for user in 100..150 {
         let picked = json!({ "q": "quokka photos", "picked": true });
-        assert_eq!(status(search(&Client::new(), &node.url("/search"), person, picked)).await, 204);
+        assert_eq!(status(search(&Client::new(), &node.url("/search"), user, picked)).await, 204);
     }
-    people_search(&node, 0..20, "quokka news").await;
+    users_search(&node, 0..20, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
     assert_eq!(command(&node, "/rebuild", "").await, 200);
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
 }
 
 #[tokio::test]
-async fn neither_many_addresses_nor_many_cookies_make_many_people() {
+async fn neither_many_addresses_nor_many_cookies_make_many_users() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let node = clock.start(PROGRAM, &Data::new(), &OPTIONS);
     let (client, url) = (Client::new(), node.url("/search"));
     for day in 0..6 {
         clock.set(&format!("+{day}d"));
         for (address, body) in [
-            (day, json!({ "q": "quokka phone", "person": "same" })),
-            (day, json!({ "q": "quokka without cookies", "person": "" })),
-            (0, json!({ "q": "quokka private windows", "person": day.to_string() })),
-            (day, json!({ "q": "quokka people" })),
+            (day, json!({ "q": "quokka phone", "user": "same" })),
+            (day, json!({ "q": "quokka without cookies", "user": "" })),
+            (0, json!({ "q": "quokka private windows", "user": day.to_string() })),
+            (day, json!({ "q": "quokka users" })),
         ] {
             assert_eq!(status(search(&client, &url, address, body)).await, 204);
         }
     }
-    assert_eq!(suggest(&node, "quokka").await, ["quokka people"]);
+    assert_eq!(suggest(&node, "quokka").await, ["quokka users"]);
 }
 
 #[tokio::test]
 async fn addresses_and_long_numbers_are_never_published() {
-    let node = start(&Data::new(), &["--min-people", "1"]);
+    let node = start(&Data::new(), &["--min-users", "1"]);
     for text in
         ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
     {
-        people_search(&node, 0..1, &format!("quokka {text}")).await;
+        users_search(&node, 0..1, &format!("quokka {text}")).await;
     }
     assert_eq!(suggest(&node, "quokka").await, ["quokka 12345"]);
+
+    users_search(&node, 0..1, "rtx 4090 vs \u{202e}5090").await;
+    assert_eq!(suggest(&node, "rtx 4").await, ["rtx 4090 vs 5090"]);
 }
 
 #[tokio::test]
 async fn robots_prefetches_and_other_pages_do_not_count() {
     let data = Data::new();
-    let node = start(&data, &["--min-people", "1"]);
+    let node = start(&data, &["--min-users", "1"]);
     let (client, url) = (Client::new(), node.url("/search?q=quokka"));
     let from = |site| client.get(&url).header("sec-fetch-site", site);
     for request in [
@@ -112,7 +115,7 @@ async fn robots_prefetches_and_other_pages_do_not_count() {
 }
 
 #[tokio::test]
-async fn a_blocked_phrase_disappears_at_once() {
+async fn a_blocked_phrase_disappears_immediately() {
     let data = Data::new();
     let mut node = start(&data, &[]);
     assert_eq!(suggest(&node, "system des").await[0], "system design");
@@ -134,8 +137,8 @@ async fn a_blocked_phrase_disappears_at_once() {
 async fn all_nodes_follow_searches_and_blocks() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
-    people_search(&nodes[1], 0..2, "quokka").await;
-    people_search(&nodes[0], 2..5, "quokka").await;
+    users_search(&nodes[1], 0..2, "quokka").await;
+    users_search(&nodes[0], 2..5, "quokka").await;
     assert_eq!(suggest(&nodes[0], "quokka").await, ["quokka"]);
     until("the other node has the phrase", async || {
         suggest(&nodes[1], "quokka").await == ["quokka"]

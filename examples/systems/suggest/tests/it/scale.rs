@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use testing::{Data, Load, Program, is_long, load, until};
 
-use crate::{command, people_search, start, suggest};
+use crate::{command, start, suggest, users_search};
 
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../../words/words.tsv");
 
-/// Returns what people type on their way to a phrase: its first one to eight letters, every tenth time
+/// Returns what users type on their way to a phrase: its first one to eight letters, every tenth time
 /// with two letters swapped. Popular phrases are more frequent.
 fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     let mut sum = 0.0;
@@ -44,9 +44,13 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn completions_do_not_wait_for_new_indexes() {
-    let time = Duration::from_secs(if is_long() { 20 } else { 2 });
+    if !is_long() {
+        return testing::skip("only with VOUSSOIR_LONG, because it measures");
+    }
+    let time = Duration::from_secs(20);
     let file = std::env::var("WORDS").ok();
-    let options = file.as_ref().map_or(vec![], |file| vec!["--words", file]);
+    let mut options = vec!["--limit", "unlimited"];
+    options.extend(file.iter().flat_map(|file| ["--words", file]));
     let node = start(&Data::new(), &options);
     let typed = typed(&file.map_or(WORDS.to_owned(), |file| fs::read_to_string(file).unwrap()));
     let request = |number| ("GET", format!("/suggest?q={}", typed(number)), String::new());
@@ -129,7 +133,7 @@ async fn new_phrases_reach_another_node_within_a_second() {
     let nodes = [(); 2].map(|()| start(&data, &[]));
     let mut slowest = Duration::ZERO;
     for phrase in (0..20).map(|number| format!("quokka {number}")) {
-        people_search(&nodes[0], 0..5, &phrase).await;
+        users_search(&nodes[0], 0..5, &phrase).await;
         let start = Instant::now();
         until("the phrase arrives", async || suggest(&nodes[1], &phrase).await.contains(&phrase))
             .await;

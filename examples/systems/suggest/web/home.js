@@ -3,6 +3,6 @@ if (searched) {
   $("note").textContent = `You searched for “${searched}”. This example only suggests.`;
   $("box").value = searched;
 }
-$("person").textContent = document.cookie.match(/(?:^|; )suggest=(\w+)/)?.[1] ?? "";
-$("own").hidden = !$("person").textContent;
+$("user").textContent = document.cookie.match(/(?:^|; )suggest=(\w+)/)?.[1] ?? "";
+$("own").hidden = !$("user").textContent;
 $("clear").onclick = () => { delete localStorage.suggest; $("clear").textContent = "Cleared"; };

@@ -3,7 +3,7 @@ const MESSAGES = {
   block: ["Blocked.", "This text was already blocked."],
   unblock: ["Unblocked.", "This text was not blocked."],
   erase: ["Erased.", "No search for this phrase is stored."],
-  "erase?person": ["Erased.", "No search of this person is stored."],
+  "erase?user": ["Erased.", "No search of this user is stored."],
 };
 const say = (textContent, className = "") => Object.assign($("status"), { textContent, className });
 

@@ -21,8 +21,8 @@
     if (!q || q.length > 100) return;
     const random = crypto.getRandomValues(new BigUint64Array(1))[0].toString(36);
     document.cookie = `suggest=${cookie() ?? random}; path=/; max-age=31536000; samesite=lax`;
-    // The cookie is read again, so that a browser that refuses cookies is not a new person each time.
-    post("search", { q, picked, person: cookie() }, { keepalive: true }).catch(() => {});
+    // The cookie is read again, so that a browser that refuses cookies is not a new user each time.
+    post("search", { q, picked, user: cookie() }, { keepalive: true }).catch(() => {});
     try { localStorage.suggest = JSON.stringify([...new Set([q, ...recent()])].slice(0, 20)); } catch {}
   }
 

@@ -1,0 +1,48 @@
+//! The HTTP API. A handler validates its request, calls the design, and describes the result.
+//!
+//! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
+//! units of a keystroke.
+
+mod complete;
+mod moderation;
+mod pages;
+mod search;
+
+use std::sync::Arc;
+
+use common::Problem;
+use common::problem::invalid_json;
+use common::routes::{Routes, get, post};
+use http::header::CONTENT_TYPE;
+use serde::de::DeserializeOwned;
+use tower_http::cors::CorsLayer;
+
+use crate::app::App;
+
+/// The cost of a request that waits for a commit.
+const WRITE: u32 = 2;
+
+/// Enough for a query and 20 earlier searches in any script.
+const MAX_BODY: u64 = 16 << 10;
+
+pub(crate) fn routes(app: &Arc<App>) -> Routes {
+    let cors =
+        CorsLayer::new().allow_origin(app.options.origin.clone()).allow_headers([CONTENT_TYPE]);
+    let report = post(search::report).cost(WRITE).max_body(MAX_BODY);
+
+    Routes::new()
+        .route("/", get(async || pages::HOME.clone()))
+        .route("/suggest.js", get(pages::widget))
+        .route("/opensearch.xml", get(pages::description))
+        .route("/complete", post(complete::for_widget).max_body(MAX_BODY))
+        .route("/suggest", get(complete::for_opensearch))
+        .route("/search", [get(search::results).cost(WRITE), report])
+        .layer(cors)
+        .merge(moderation::routes(app))
+        .with_state(Arc::clone(app))
+}
+
+/// Reads JSON from any origin and with any content type, because `text/plain` saves browsers a preflight request.
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    serde_json::from_slice(body).map_err(|error| invalid_json(&error))
+}

@@ -1,0 +1,115 @@
+//! The commands of the operator. The body of a request contains the text, so that proxies do not log it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{RawQuery, Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::Response;
+use common::routes::{Route, Routes, get, post};
+use common::{ClientInfo, Problem, disk, guard};
+use http::StatusCode;
+use http::header::AUTHORIZATION;
+use serde_json::{Value, json};
+
+use super::{MAX_BODY, pages};
+use crate::app::App;
+use crate::{db, text};
+
+/// A command builds a new index, or reads many rows.
+const COST: u32 = 10;
+
+/// Erasing a user reads all searches.
+const ERASURE_TIMEOUT: Duration = Duration::from_mins(10);
+
+type Answer = Result<Json<Value>, Problem>;
+
+pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
+    let command = |route: Route<Arc<App>>| route.cost(COST).max_body(MAX_BODY);
+    let commands = Routes::new()
+        .route("/phrases", command(post(list)))
+        .route("/block", command(post(block)))
+        .route("/unblock", command(post(unblock)))
+        .route("/erase", command(post(erase)).timeout(ERASURE_TIMEOUT))
+        .route("/rebuild", command(post(rebuild)))
+        .route_layer(from_fn_with_state(Arc::clone(app), authorize));
+
+    guard::same_origin(commands).route("/moderation", get(async || pages::MODERATION.clone()))
+}
+
+async fn authorize(
+    app: State<Arc<App>>,
+    client: ClientInfo,
+    request: Request,
+    next: Next,
+) -> Result<Response, Problem> {
+    let header = request.headers().get(AUTHORIZATION);
+    let given = header.and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    if !given.map_or(Ok(false), |given| app.api_key.verify(given, &client))? {
+        let detail =
+            "Send the header `Authorization: Bearer KEY`. The key is in the data directory.";
+        return Err(Problem::new(StatusCode::FORBIDDEN, "suggest:wrong-key", detail));
+    }
+
+    // An operator must be able to block and erase when the disk is almost full.
+    Ok(disk::with_reserve(next.run(request)).await)
+}
+
+async fn list(app: State<Arc<App>>, part: String) -> Answer {
+    let phrases = db::phrases::latest(&app.db, &text::clean(&part)).await?;
+    Ok(Json(json!({ "phrases": phrases, "blocks": app.suggestions.blocklist().len() })))
+}
+
+async fn block(app: State<Arc<App>>, text: String) -> Answer {
+    let block = app.secret.block(not_empty(&text)?);
+    finish(&app, db::blocks::add(&app.db, block).await?).await
+}
+
+async fn unblock(app: State<Arc<App>>, text: String) -> Answer {
+    let block = app.secret.block(not_empty(&text)?);
+    finish(&app, db::blocks::remove(&app.db, block).await?).await
+}
+
+/// Erases a phrase. With `?user`, erases the searches of a cookie or an address.
+async fn erase(app: State<Arc<App>>, RawQuery(kind): RawQuery, text: String) -> Answer {
+    let text = not_empty(&text)?;
+    let is_changed = match kind.as_deref() {
+        None => app.erasure.erase_phrase(text).await?,
+        Some("user" | "person") => {
+            let client = text.parse::<std::net::IpAddr>().map(ClientInfo::from);
+            app.erasure.erase_user(client.as_ref().map_or(text, ClientInfo::network)).await?
+        }
+        Some(_) => return Err(invalid("Expected `/erase` or `/erase?user`.")),
+    };
+    finish(&app, is_changed).await
+}
+
+async fn rebuild(app: State<Arc<App>>) -> Answer {
+    let mut tx = app.db.begin().await?;
+    db::state::raise_version(&mut tx).await?;
+    tx.commit().await?;
+
+    finish(&app, false).await
+}
+
+/// Answers a command when this node follows it, and the deleted texts have left the files.
+async fn finish(app: &App, is_changed: bool) -> Answer {
+    let caught_up = app.refresh.catch_up().await;
+    db::truncate_log(&app.db).await?;
+
+    // The operator learns the cause, such as an invalid line in the list of phrases.
+    caught_up.map_err(|error| {
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "suggest:incomplete", error.to_string())
+    })?;
+    Ok(Json(json!({ "changed": is_changed })))
+}
+
+fn not_empty(text: &str) -> Result<&str, Problem> {
+    let text = Some(text.trim()).filter(|text| !text.is_empty());
+    text.ok_or_else(|| invalid("The body is empty: expected a text."))
+}
+
+fn invalid(detail: &str) -> Problem {
+    Problem::new(StatusCode::BAD_REQUEST, "suggest:invalid-command", detail)
+}

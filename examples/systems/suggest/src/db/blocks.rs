@@ -1,0 +1,29 @@
+//! The blocked texts, in the table `blocks`.
+
+use common::db::{Db, Sql, sql};
+
+use super::{Result, state};
+use crate::secret::Block;
+
+pub(crate) async fn all(db: &Db) -> Result<Vec<Block>> {
+    db.all(sql!("select form, length from blocks")).await
+}
+
+/// Returns whether the block is new.
+pub(crate) async fn add(db: &Db, Block { form, length }: Block) -> Result<bool> {
+    let insert = "insert into blocks(form, length) values (:form, :length) on conflict do nothing";
+    change(db, sql!(insert, form, length)).await
+}
+
+/// Returns whether the block has existed.
+pub(crate) async fn remove(db: &Db, Block { form, .. }: Block) -> Result<bool> {
+    change(db, sql!("delete from blocks where form = :form", form)).await
+}
+
+async fn change(db: &Db, statement: Sql) -> Result<bool> {
+    let mut tx = db.begin().await?;
+    let changed = tx.execute(statement).await?;
+    state::raise_version(&mut tx).await?;
+    tx.commit().await?;
+    Ok(changed > 0)
+}

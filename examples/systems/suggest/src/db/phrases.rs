@@ -1,0 +1,158 @@
+//! The table `phrases`, which has the texts that are public.
+
+use common::db::{self, Db, Sql, Tx, sql};
+
+use super::searches::{HOUR, Search};
+use super::state::Version;
+use super::{Result, bulk};
+use crate::secret::PhraseId;
+
+/// The weight of a search that a user has typed.
+pub(crate) const TYPED: u32 = 1_000;
+
+/// The weight of a search that a user has picked from the suggestions. If it counted fully, a phrase would stay popular
+/// because it is suggested (a feedback loop).
+const PICKED: u32 = 100;
+
+/// The number of phrases whose [`popularity`] is read together. Each has a row for every hour with searches.
+const PAGE: u32 = 250;
+
+/// The sum of the weights of all searches since a phrase became public.
+pub(crate) struct Total {
+    pub(crate) text: String,
+    pub(crate) total: u64,
+    /// The version at which this was read.
+    pub(crate) version: Version,
+}
+
+db::from_row!(Total { text, total, version });
+
+pub(crate) struct Popularity {
+    pub(crate) phrase: PhraseId,
+    pub(crate) text: String,
+    pub(crate) total: u64,
+    /// The start of each hour in milliseconds since 1970, and the sum of the weights of its searches.
+    pub(crate) hours: Vec<(i64, u64)>,
+}
+
+struct HourRow {
+    phrase: PhraseId,
+    text: String,
+    total: u64,
+    /// `None` if the phrase has no searches.
+    hour: Option<i64>,
+    weight: u64,
+}
+
+db::from_row!(HourRow { phrase, text, total, hour, weight });
+
+/// Locks a phrase, whether it is public or not. Otherwise, PostgreSQL would not count the users whose searches are being
+/// added, and would still count those whose searches are being erased.
+pub(crate) async fn lock(tx: &mut Tx, phrase: PhraseId) -> Result<()> {
+    tx.lock(&format!("phrase {phrase}")).await
+}
+
+/// Adds a search to the total of its phrase, if the phrase is public or now has `min_users`.
+pub(crate) async fn publish(
+    tx: &mut Tx,
+    search: &Search,
+    text: &str,
+    min_users: u32,
+) -> Result<Option<Total>> {
+    // `case` avoids counting the users of a phrase that is already public.
+    let mut upsert = sql!(
+        "insert into phrases(phrase, text, total, changed_at) select :phrase, :text, :weight, now_ms()
+         where case when exists (select 1 from phrases where phrase = :phrase) then true else",
+        phrase = search.phrase,
+        text,
+        weight = if search.picked { PICKED } else { TYPED }
+    );
+    upsert.push(has_users(search.phrase, min_users));
+    upsert.push(sql!(
+        "end
+         on conflict(phrase) do update
+         set total = phrases.total + excluded.total, changed_at = excluded.changed_at
+         returning text, total, (select version from state) as version"
+    ));
+    tx.optional(upsert).await
+}
+
+/// Returns the phrases that have changed since a time.
+pub(crate) async fn changed(db: &Db, since: i64) -> Result<Vec<Total>> {
+    let select = "select text, total, (select version from state) as version
+                  from phrases where changed_at >= :since";
+    db.all(sql!(select, since)).await
+}
+
+/// Returns the next phrases in the order of their ids, beginning with `first`.
+pub(crate) async fn popularity(db: &Db, first: PhraseId) -> Result<Vec<Popularity>> {
+    let select = sql!(
+        "select page.phrase, text, total, hour,
+                cast(sum(case when picked then :picked else :typed end) as bigint) as weight
+         from (select phrase, text, total from phrases where phrase >= :first order by phrase limit :limit) as page
+         left join searches on searches.phrase = page.phrase
+         group by page.phrase, text, total, hour order by page.phrase",
+        first,
+        picked = PICKED,
+        typed = TYPED,
+        limit = PAGE
+    );
+    let rows: Vec<HourRow> = bulk(db).all(select).await?;
+
+    let phrases = rows.chunk_by(|one, next| one.phrase == next.phrase).map(|rows| Popularity {
+        phrase: rows[0].phrase,
+        text: rows[0].text.clone(),
+        total: rows[0].total,
+        hours: rows.iter().filter_map(|row| Some((row.hour? * HOUR, row.weight))).collect(),
+    });
+    Ok(phrases.collect())
+}
+
+/// Returns the latest phrases that contain a string, with the numbers of their searches.
+pub(crate) async fn latest(db: &Db, part: &str) -> Result<Vec<(String, u64)>> {
+    db.all(sql!(
+        "select text, (select count(*) from searches where phrase = phrases.phrase) from phrases
+         where strpos(text, :part) > 0 order by changed_at desc limit 50",
+        part
+    ))
+    .await
+}
+
+/// Deletes the text of a phrase, and returns whether it was public.
+pub(crate) async fn withdraw(tx: &mut Tx, phrase: PhraseId) -> Result<bool> {
+    Ok(tx.execute(sql!("delete from phrases where phrase = :phrase", phrase)).await? == 1)
+}
+
+/// Deletes the texts of phrases. Their searches stay, as hashes.
+pub(crate) async fn withdraw_all(db: &Db, phrases: &[PhraseId]) -> Result<()> {
+    let delete = sql!("delete from phrases where phrase in :phrases", phrases = db::list(phrases));
+    db.execute(delete).await.map(drop)
+}
+
+pub(crate) async fn withdraw_if_rare(tx: &mut Tx, phrase: PhraseId, min_users: u32) -> Result<()> {
+    let mut delete = sql!("delete from phrases where phrase = :phrase and not", phrase);
+    delete.push(has_users(phrase, min_users));
+    tx.execute(delete).await.map(drop)
+}
+
+/// Deletes those of the phrases that have no searches.
+pub(crate) async fn withdraw_unused(tx: &mut Tx, phrases: &[PhraseId]) -> Result<()> {
+    let delete = sql!(
+        "delete from phrases where phrase in :phrases
+         and not exists (select 1 from searches where searches.phrase = phrases.phrase)",
+        phrases = db::list(phrases)
+    );
+    tx.execute(delete).await.map(drop)
+}
+
+/// Returns the condition that a phrase has `count` different cookies and addresses. It stops counting there.
+fn has_users(phrase: PhraseId, count: u32) -> Sql {
+    sql!(
+        "(:count = (select count(*) from
+            (select distinct cookie from searches where phrase = :phrase and cookie is not null limit :count) as cookies)
+          and :count = (select count(*) from
+            (select distinct address from searches where phrase = :phrase limit :count) as addresses))",
+        phrase,
+        count
+    )
+}

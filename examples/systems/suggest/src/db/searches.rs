@@ -1,0 +1,155 @@
+//! The table `searches`. It has one row for each phrase, user, and hour, and no text.
+
+use common::db::{self, Db, Tx, sql};
+
+use super::{BATCH, Result, bulk};
+use crate::secret::{FormId, PhraseId, Pseudonym};
+
+/// In milliseconds.
+pub(crate) const HOUR: i64 = 3_600_000;
+
+/// A new search.
+pub(crate) struct Search {
+    pub(crate) phrase: PhraseId,
+    pub(crate) form: FormId,
+    pub(crate) cookie: Pseudonym,
+    pub(crate) address: Pseudonym,
+    /// Whether the user has picked a suggestion.
+    pub(crate) picked: bool,
+}
+
+pub(crate) struct StoredSearch {
+    pub(crate) phrase: PhraseId,
+    address: Pseudonym,
+    hour: i64,
+    /// The first version stored none.
+    cookie: Option<Pseudonym>,
+}
+
+db::from_row!(StoredSearch { phrase, address, hour, cookie });
+
+impl StoredSearch {
+    pub(crate) fn key(&self) -> RowKey {
+        RowKey { phrase: self.phrase, address: self.address, hour: self.hour }
+    }
+
+    pub(crate) fn is_by(&self, user: Pseudonym) -> bool {
+        self.address == user || self.cookie == Some(user)
+    }
+}
+
+/// The primary key of a search, as a cursor.
+#[derive(Clone, Copy)]
+pub(crate) struct RowKey {
+    phrase: PhraseId,
+    address: Pseudonym,
+    /// Since 1970.
+    hour: i64,
+}
+
+db::from_row!(RowKey { phrase, address, hour });
+
+impl RowKey {
+    pub(crate) const MIN: Self =
+        Self { phrase: PhraseId(i64::MIN), address: Pseudonym(i64::MIN), hour: i64::MIN };
+
+    pub(crate) fn end_of_hour(hour: i64) -> Self {
+        Self { phrase: PhraseId(i64::MAX), address: Pseudonym(i64::MAX), hour }
+    }
+}
+
+/// Stores a search. Returns `false` if its cookie or its address has searched for the phrase in this hour.
+pub(crate) async fn insert(tx: &mut Tx, search: &Search) -> Result<bool> {
+    let Search { phrase, form, cookie, address, picked } = search;
+    // A `bool` is sent as a number, but this column is a `boolean`.
+    let insert = sql!(
+        "insert into searches(phrase, form, cookie, address, picked, hour)
+         values (:phrase, :form, :cookie, :address, :picked <> 0, now_ms() / :hour)
+         on conflict do nothing",
+        phrase,
+        form,
+        cookie,
+        address,
+        picked,
+        hour = HOUR
+    );
+    Ok(tx.execute(insert).await? == 1)
+}
+
+pub(crate) async fn count(db: &Db) -> Result<u64> {
+    bulk(db).one(sql!("select count(*) from searches")).await
+}
+
+/// Returns the searches that follow a key, ordered by phrase (keyset pagination).
+pub(crate) async fn page(db: &Db, after: RowKey) -> Result<Vec<StoredSearch>> {
+    let RowKey { phrase, address, hour } = after;
+    db.all(sql!(
+        "select phrase, address, hour, cookie from searches
+         where (phrase, address, hour) > (:phrase, :address, :hour)
+         order by phrase, address, hour limit :limit",
+        phrase,
+        address,
+        hour,
+        limit = BATCH
+    ))
+    .await
+}
+
+/// Returns one of the phrases that have a form.
+pub(crate) async fn any_spelling(db: &Db, form: FormId) -> Result<Option<PhraseId>> {
+    db.optional(sql!("select phrase from searches where form = :form limit 1", form)).await
+}
+
+/// Returns the search that follows the `newest` ones, if there are more than those.
+pub(crate) async fn after_newest(db: &Db, newest: u32) -> Result<Option<RowKey>> {
+    let select = sql!(
+        "select phrase, address, hour from searches
+         order by hour desc, phrase desc, address desc limit 1 offset :newest",
+        newest
+    );
+    bulk(db).optional(select).await
+}
+
+/// Begins a transaction that deletes searches.
+///
+/// Only one of them runs at a time. Two would each see the searches that the other one deletes, and keep their phrase.
+pub(crate) async fn begin_deletion(db: &Db) -> Result<Tx> {
+    let mut tx = db.begin().await?;
+    tx.lock("deletion of searches").await?;
+    Ok(tx)
+}
+
+/// Deletes the oldest searches up to `last`, and returns the phrase of each.
+pub(crate) async fn delete_oldest(tx: &mut Tx, last: RowKey, limit: u64) -> Result<Vec<PhraseId>> {
+    let RowKey { phrase, address, hour } = last;
+    tx.all(sql!(
+        "delete from searches where (phrase, address, hour) in
+           (select phrase, address, hour from searches
+            where (hour, phrase, address) <= (:hour, :phrase, :address)
+            order by hour, phrase, address limit :limit)
+         returning phrase",
+        phrase,
+        address,
+        hour,
+        limit
+    ))
+    .await
+}
+
+/// Deletes up to [`BATCH`] searches of a phrase, and returns their number.
+pub(crate) async fn delete_some_of_phrase(tx: &mut Tx, phrase: PhraseId) -> Result<u64> {
+    tx.execute(sql!(
+        "delete from searches where (phrase, address, hour) in
+           (select phrase, address, hour from searches where phrase = :phrase limit :limit)",
+        phrase,
+        limit = BATCH
+    ))
+    .await
+}
+
+pub(crate) async fn delete_of_user(tx: &mut Tx, phrase: PhraseId, user: Pseudonym) -> Result<()> {
+    // In this form, both databases use both indexes, instead of reading all searches of a popular phrase.
+    let delete = "delete from searches
+                  where (phrase = :phrase and cookie = :user) or (phrase = :phrase and address = :user)";
+    tx.execute(sql!(delete, phrase, user)).await.map(drop)
+}

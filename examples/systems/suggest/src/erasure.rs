@@ -1,0 +1,114 @@
+//! Design 7: a phrase or a user is deleted in small batches, while the service runs.
+//!
+//! All other writes to SQLite wait for each transaction, so none of them grows with the table. Each one leaves a
+//! consistent state and tells the nodes about it. So after a failure, repeating the command completes it.
+
+use std::collections::BTreeSet;
+
+use common::db::{Db, DbError};
+
+use crate::db;
+use crate::db::searches::RowKey;
+use crate::secret::{PhraseId, Secret};
+use crate::text;
+
+/// The most phrases in one transaction. Each of them takes three round trips.
+const PHRASES_PER_BATCH: usize = 100;
+
+pub(crate) struct Erasure {
+    db: Db,
+    secret: Secret,
+    min_users: u32,
+}
+
+impl Erasure {
+    pub(crate) fn new(db: &Db, secret: &Secret, min_users: u32) -> Self {
+        Self { db: db.clone(), secret: secret.clone(), min_users }
+    }
+
+    /// Deletes the text and the searches of a phrase in all of its spellings. Returns whether anything was stored.
+    pub(crate) async fn erase_phrase(&self, text: &str) -> Result<bool, DbError> {
+        // Old searches have no form, so this is the only way to find them.
+        let mut is_found = self.erase_spelling(self.secret.phrase(&text::clean(text))).await?;
+
+        let form = self.secret.block(text).form;
+        while let Some(phrase) = db::searches::any_spelling(&self.db, form).await? {
+            is_found |= self.erase_spelling(phrase).await?;
+        }
+        Ok(is_found)
+    }
+
+    /// Deletes the searches of a cookie or a network, and the texts of the phrases that then have too few users. Returns
+    /// whether anything was stored.
+    ///
+    /// A user has another pseudonym for each phrase, so no index can find these searches. That is the purpose of the
+    /// pseudonyms, and the price is a scan, one page at a time.
+    pub(crate) async fn erase_user(&self, user: &str) -> Result<bool, DbError> {
+        let mut is_found = false;
+        let mut phrases = BTreeSet::new();
+        let mut after = RowKey::MIN;
+
+        loop {
+            let page = db::searches::page(&self.db, after).await?;
+            let Some(last) = page.last() else { break };
+            after = last.key();
+
+            for searches in page.chunk_by(|one, next| one.phrase == next.phrase) {
+                let phrase = searches[0].phrase;
+                let pseudonym = self.secret.pseudonym(user, phrase);
+                if searches.iter().any(|search| search.is_by(pseudonym)) {
+                    is_found = true;
+                    phrases.insert(phrase);
+                }
+
+                if phrases.len() == PHRASES_PER_BATCH {
+                    self.erase_user_from(user, &phrases).await?;
+                    phrases.clear();
+                }
+            }
+        }
+
+        if !phrases.is_empty() {
+            self.erase_user_from(user, &phrases).await?;
+        }
+        Ok(is_found)
+    }
+
+    async fn erase_spelling(&self, phrase: PhraseId) -> Result<bool, DbError> {
+        let mut is_found = false;
+        loop {
+            let mut tx = db::searches::begin_deletion(&self.db).await?;
+            db::phrases::lock(&mut tx, phrase).await?;
+            let deleted = db::searches::delete_some_of_phrase(&mut tx, phrase).await?;
+            is_found |= deleted > 0;
+
+            // The text goes last. Otherwise, the next search would publish it again, with the users that are left.
+            let is_last = deleted < db::BATCH;
+            if is_last && db::phrases::withdraw(&mut tx, phrase).await? {
+                is_found = true;
+                db::state::raise_version(&mut tx).await?;
+            }
+            tx.commit().await?;
+
+            if is_last {
+                return Ok(is_found);
+            }
+        }
+    }
+
+    async fn erase_user_from(
+        &self,
+        user: &str,
+        phrases: &BTreeSet<PhraseId>,
+    ) -> Result<(), DbError> {
+        let mut tx = db::searches::begin_deletion(&self.db).await?;
+        for &phrase in phrases {
+            db::phrases::lock(&mut tx, phrase).await?;
+            db::searches::delete_of_user(&mut tx, phrase, self.secret.pseudonym(user, phrase))
+                .await?;
+            db::phrases::withdraw_if_rare(&mut tx, phrase, self.min_users).await?;
+        }
+        db::state::raise_version(&mut tx).await?;
+        tx.commit().await
+    }
+}

@@ -1,0 +1,100 @@
+//! Design 8: nothing that anonymous clients send is stored without a bound.
+//!
+//! A search is a row of fixed size, and a phrase is kept only as long as one of its searches. So bounding the searches
+//! also bounds the phrases, on the disk and in the index.
+//!
+//! | Bound | Why |
+//! |---|---|
+//! | `--limit` for each address | a flood must not displace the searches of others |
+//! | the newest `--keep-searches` | an attacker can have many addresses |
+//! | [`MAX_AGE`] | older searches have almost no weight, and are only a risk for their users |
+
+use std::time::Duration;
+
+use common::db::{Db, DbError};
+use common::metrics::register;
+use common::problem::within_limit;
+use common::{Problem, disk};
+use prometheus_client::metrics::counter::Counter;
+use prometheus_client::registry::Registry;
+use voussoir::ratelimit::RateLimiter;
+
+use crate::db;
+use crate::db::searches::{HOUR, RowKey};
+use crate::options::Options;
+
+/// In hours.
+const MAX_AGE: i64 = 30 * 24;
+
+const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
+
+pub(crate) struct Retention {
+    db: Db,
+    budgets: RateLimiter,
+    keep_searches: u32,
+    sweeps: Counter,
+}
+
+impl Retention {
+    pub(crate) fn new(db: &Db, options: &Options, registry: &mut Registry) -> Self {
+        let metrics = registry.sub_registry_with_prefix("suggest");
+        Self {
+            db: db.clone(),
+            budgets: RateLimiter::new(options.limit),
+            keep_searches: options.keep_searches,
+            sweeps: register(
+                metrics,
+                "sweeps",
+                "Times that the bounds of the searches were applied",
+            ),
+        }
+    }
+
+    /// Charges a network for a search, or refuses it.
+    pub(crate) fn admit(&self, network: &str) -> Result<(), Problem> {
+        within_limit(self.budgets.check(network), "searches")
+    }
+
+    /// Applies the bounds for all clients. Each node does so, which needs no leader. Never returns.
+    pub(crate) async fn run(&self) {
+        loop {
+            // Deleting needs space for the log of the database, even on a disk that is almost full.
+            match disk::with_reserve(self.sweep()).await {
+                Ok(()) => _ = self.sweeps.inc(),
+                Err(error) => tracing::warn!(%error, "cannot delete old searches"),
+            }
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+        }
+    }
+
+    async fn sweep(&self) -> Result<(), DbError> {
+        if let Some(last) = db::searches::after_newest(&self.db, self.keep_searches).await? {
+            self.delete_oldest(last, u64::MAX).await?;
+        }
+
+        // Only once a day, and at most a tenth, because the clock may be wrong.
+        let now = self.db.now().await?;
+        if db::state::claim_daily_expiry(&self.db, now).await? {
+            let last = RowKey::end_of_hour(now / HOUR - MAX_AGE - 1);
+            let tenth = db::searches::count(&self.db).await?.div_ceil(10);
+            self.delete_oldest(last, tenth).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes at most `limit` searches that are not newer than `last`, and the phrases that then have none.
+    async fn delete_oldest(&self, last: RowKey, mut limit: u64) -> Result<(), DbError> {
+        while limit > 0 {
+            let mut tx = db::searches::begin_deletion(&self.db).await?;
+            let phrases = db::searches::delete_oldest(&mut tx, last, limit.min(db::BATCH)).await?;
+            db::phrases::withdraw_unused(&mut tx, &phrases).await?;
+            tx.commit().await?;
+
+            if phrases.is_empty() {
+                break;
+            }
+            limit -= phrases.len() as u64;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,92 @@
+//! Design 2: the text of a search is stored only after enough users have searched for it (k-anonymity).
+//!
+//! So the database does not contain a password that a user has typed into the wrong field, and one user cannot put a
+//! phrase in front of all others. A user can have many cookies or many addresses, so the smaller number counts.
+
+use std::sync::Arc;
+
+use common::Problem;
+use common::db::{Db, DbError};
+
+use crate::db;
+use crate::db::phrases::Total;
+use crate::db::searches::Search;
+use crate::retention::Retention;
+use crate::secret::Secret;
+use crate::suggestions::Suggestions;
+use crate::text;
+
+/// The two signs by which users are told apart.
+pub(crate) struct User<'a> {
+    /// Empty for all clients without a cookie, so they count as one user.
+    pub(crate) cookie: &'a str,
+    pub(crate) network: &'a str,
+}
+
+pub(crate) struct Searches {
+    db: Db,
+    secret: Secret,
+    suggestions: Arc<Suggestions>,
+    retention: Arc<Retention>,
+    min_users: u32,
+}
+
+impl Searches {
+    pub(crate) fn new(
+        db: &Db,
+        secret: &Secret,
+        suggestions: &Arc<Suggestions>,
+        retention: &Arc<Retention>,
+        min_users: u32,
+    ) -> Self {
+        Self {
+            db: db.clone(),
+            secret: secret.clone(),
+            suggestions: Arc::clone(suggestions),
+            retention: Arc::clone(retention),
+            min_users,
+        }
+    }
+
+    /// Stores what a user has searched for, and returns when it is durable. Ignores a text that is never suggested.
+    pub(crate) async fn add(
+        &self,
+        text: &str,
+        user: User<'_>,
+        picked: bool,
+    ) -> Result<(), Problem> {
+        let text = text::clean(text);
+        if !self.suggestions.blocklist().admits(&text) {
+            return Ok(());
+        }
+        self.retention.admit(user.network)?;
+
+        let phrase = self.secret.phrase(&text);
+        let search = Search {
+            phrase,
+            form: self.secret.block(&text).form,
+            cookie: self.secret.pseudonym(user.cookie, phrase),
+            address: self.secret.pseudonym(user.network, phrase),
+            picked,
+        };
+        let total = self.store(&search, &text).await?;
+
+        self.suggestions.learn(total).map_err(Problem::unavailable)
+    }
+
+    /// Returns the new total of the phrase if the search counts and the phrase is public.
+    async fn store(&self, search: &Search, text: &str) -> Result<Option<Total>, DbError> {
+        // A phrase from the operator's list is not a secret.
+        let min_users = if self.suggestions.is_only_listed(text) { 0 } else { self.min_users };
+
+        let mut tx = self.db.begin().await?;
+        db::phrases::lock(&mut tx, search.phrase).await?;
+        let total = if db::searches::insert(&mut tx, search).await? {
+            db::phrases::publish(&mut tx, search, text, min_users).await?
+        } else {
+            None
+        };
+        tx.commit().await?;
+        Ok(total)
+    }
+}

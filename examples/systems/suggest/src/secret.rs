@@ -1,0 +1,113 @@
+//! Design 3: the database has only keyed hashes of users and of rare phrases (pseudonymization).
+//!
+//! The key is not in the database. So whoever gets a copy of the database cannot find a phrase or an address by trying.
+//! The same secret is the API key of the operator.
+
+use std::fs;
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+use common::{ApiKey, Error, db};
+use sha2::{Digest, Sha256};
+use tempfile::NamedTempFile;
+
+use crate::options::Options;
+use crate::text::Form;
+
+/// The shortest secret, in bytes.
+const MIN_LEN: usize = 16;
+
+db::id!(
+    /// The hash of a [clean](crate::text::clean) phrase.
+    pub(crate) PhraseId
+);
+
+db::id!(
+    /// The hash of a [`Form`], which all spellings of a phrase share.
+    pub(crate) FormId
+);
+
+db::id!(
+    /// The hash of a user's cookie or address. It differs for each phrase, so the database does not show which searches
+    /// come from the same user.
+    pub(crate) Pseudonym
+);
+
+/// All that is stored of a blocked text.
+pub(crate) struct Block {
+    pub(crate) form: FormId,
+    /// The bytes of the form.
+    pub(crate) length: usize,
+}
+
+db::from_row!(Block { form, length });
+
+#[derive(Clone)]
+pub(crate) struct Secret(Arc<str>);
+
+impl Secret {
+    /// Returns the secret of the options, or that of the data directory, which it creates.
+    pub(crate) fn open(options: &Options) -> Result<Self, Error> {
+        let secret = match &options.api_key {
+            Some(secret) => secret.clone(),
+            None => read_or_create(&options.service.data)?,
+        };
+
+        let length = secret.len();
+        if length < MIN_LEN {
+            return Err(format!("the key has {length} bytes, expected at least {MIN_LEN}").into());
+        }
+        Ok(Self(secret.into()))
+    }
+
+    pub(crate) fn api_key(&self) -> ApiKey {
+        ApiKey::new("operator", &self.0)
+    }
+
+    /// Returns a number by which a database recognizes its secret.
+    pub(crate) fn fingerprint(&self) -> i64 {
+        self.hash("key")
+    }
+
+    pub(crate) fn phrase(&self, text: &str) -> PhraseId {
+        PhraseId(self.hash(text))
+    }
+
+    /// Hashes the letters of a [`Form`], or a part of them.
+    pub(crate) fn form(&self, letters: &str) -> FormId {
+        FormId(self.hash(letters))
+    }
+
+    pub(crate) fn block(&self, text: &str) -> Block {
+        let letters = Form::of(text).letters;
+        Block { form: self.form(&letters), length: letters.len() }
+    }
+
+    /// Hashes `user`, which is a cookie or a network.
+    pub(crate) fn pseudonym(&self, user: &str, phrase: PhraseId) -> Pseudonym {
+        Pseudonym(self.hash(&format!("{phrase}\0{user}")))
+    }
+
+    fn hash(&self, text: &str) -> i64 {
+        let keyed = Sha256::new().chain_update(&*self.0).chain_update([0]);
+        let hash = keyed.chain_update(text).finalize();
+        i64::from_be_bytes(std::array::from_fn(|at| hash[at]))
+    }
+}
+
+fn read_or_create(directory: &Path) -> Result<String, Error> {
+    let path = directory.join("key");
+    if !path.exists() {
+        fs::create_dir_all(directory)?;
+
+        // Only its owner can read a temporary file.
+        let mut file = NamedTempFile::new_in(directory)?;
+        write!(file, "{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?)?;
+        file.as_file().sync_all()?;
+
+        // Fails if another node has just created the key.
+        drop(file.persist_noclobber(&path));
+    }
+    Ok(fs::read_to_string(path)?.trim().to_owned())
+}

@@ -1,0 +1,105 @@
+//! The routes of `suggest` and its probe, for the conformance suite.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+use testing::conformance::{
+    self, Client, Dependency, Description, Request, Result, Role, Route, System,
+};
+use testing::ensure;
+
+use crate::{KEY, PROGRAM};
+
+/// How long the probe waits for another node. It finds a slow commit within 5 s.
+const PROPAGATION: Duration = Duration::from_secs(15);
+
+#[test]
+fn passes_the_suite() {
+    conformance::check(&Suggest);
+}
+
+struct Suggest;
+
+impl System for Suggest {
+    fn describe(&self) -> Description {
+        let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7200)
+            // So one attacker also publishes phrases, and the probe sees its own.
+            .options(&["--api-key", KEY, "--min-users", "1"])
+            // The database gives up after 15 s. The server's own 30 s would hide a statement without a deadline.
+            .deadline(Duration::from_secs(20))
+            .routes(conformance::monitoring_routes())
+            .routes(public_routes())
+            .routes(operator_routes());
+
+        if cfg!(feature = "postgres") {
+            description = description
+                .depends_on(Dependency::Postgres, "db_up")
+                .depends_on(Dependency::Peer, "db_nodes");
+        } else {
+            testing::skip("the scenes with a cluster need --all-features");
+        }
+        description
+    }
+
+    async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
+        if role == Role::Operator {
+            client.authenticate("authorization", &format!("Bearer {KEY}"));
+        }
+        Ok(())
+    }
+
+    /// Searches for a new phrase, and types it until another node suggests it.
+    async fn probe(&self, client: &Client) -> Result {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        // Six digits in a row would not be stored.
+        let phrase = format!("quokka {}x{:03}", number / 1_000, number % 1_000);
+        client.ok(Request::new("POST /search").json(&json!({ "q": phrase }))).await?;
+
+        let start = Instant::now();
+        let other = client.on_next_node();
+        loop {
+            let typed = Request::new("POST /complete").json(&json!({ "q": phrase }));
+            let answer = other.ok(typed).await?;
+            if answer.field("/suggestions/0/text").is_ok_and(|first| first == phrase) {
+                return Ok(());
+            }
+
+            ensure!(start.elapsed() < PROPAGATION, "`{phrase}` is missing from {answer}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    /// The key is an option, so a revoked key is one that the nodes no longer have.
+    async fn revoke(&self, mut client: Client) -> Result<Vec<Client>> {
+        client.authenticate("authorization", "Bearer the-former-key");
+        Ok(vec![client])
+    }
+}
+
+fn public_routes() -> Vec<Route> {
+    let typed = json!({ "q": "sytsem {text}", "recent": ["{text}"] });
+    // A longer phrase would be accepted, but not stored.
+    let search = json!({ "q": "{unique_word} {text:90}", "user": "{unique}{text}" });
+    let from_address_bar = Request::new("GET /search?q={unique_word}+{text:90}");
+
+    let requests = [
+        Request::new("GET /"),
+        Request::new("GET /moderation"),
+        Request::new("GET /suggest.js"),
+        Request::new("GET /opensearch.xml"),
+        Request::new("GET /suggest?q={text}"),
+        Request::new("GET /suggest?q=sytsem+desing+intreview+qeustions+adn+anwsers"),
+        Request::new("POST /complete").json(&typed),
+        Request::new("POST /search").json(&search),
+        from_address_bar.header("sec-fetch-site", "none"),
+    ];
+    requests.map(Route::public).into()
+}
+
+fn operator_routes() -> Vec<Route> {
+    let commands = ["/phrases", "/block", "/unblock", "/erase", "/erase?user", "/rebuild"];
+    let command = |path| Request::new(&format!("POST {path}")).body("{unique}{text}");
+    commands.map(command).map(Route::operator).into()
+}
