@@ -1,23 +1,34 @@
-//! The place where limiters count: the memory of this node, or Redis.
+//! Design 1: the same limiters count in the memory of a node, or in Redis for all nodes.
+//!
+//! Without an answer of Redis, a node fails open, fails closed, or falls back to local counts, as `--when-down` says.
+
+use std::time::Duration;
 
 use common::Error;
+use prometheus_client::registry::Registry;
 use voussoir::ConfigError;
-use voussoir::ratelimit::{Plan, RateLimit, RateLimiter};
+use voussoir::ratelimit::{Limit, Plan, RateLimit, RateLimiter};
 use voussoir::redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::options::Options;
 
+/// The time between two health checks, and the least that one of them waits for Redis.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+
 #[derive(Clone)]
 pub(crate) enum Backend {
     Memory,
-    Redis(Redis, WhenDown),
+    Redis { redis: Redis, timeout: Duration, when_down: WhenDown },
 }
 
 impl Backend {
-    pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
+    pub(crate) async fn open(options: &Options, registry: &mut Registry) -> Result<Self, Error> {
         let Some(url) = &options.redis else { return Ok(Self::Memory) };
-        let redis = common::limits::connect(url).await?;
-        Ok(Self::Redis(redis.with_timeout(options.redis_timeout), options.when_down))
+        let timeout = options.redis_timeout;
+        let redis = common::limits::connect(url).await?.with_timeout(timeout);
+
+        common::limits::register_metrics(registry, &redis);
+        Ok(Self::Redis { redis, timeout, when_down: options.when_down })
     }
 
     /// Creates a limiter. In Redis, all nodes count together for the same `name` and plan.
@@ -28,9 +39,29 @@ impl Backend {
     ) -> Result<Box<dyn RateLimit>, ConfigError> {
         Ok(match self {
             Self::Memory => Box::new(RateLimiter::builder(plan).build()?),
-            Self::Redis(redis, when_down) => {
+            Self::Redis { redis, when_down, .. } => {
                 let builder = SharedLimiter::builder(name, plan).when_down(*when_down);
                 Box::new(builder.build(redis)?)
+            }
+        })
+    }
+
+    /// Returns a task that calls Redis regularly, so that even an idle node shows a silent Redis as down.
+    pub(crate) fn health_checks(&self) -> Result<impl Future<Output = ()> + use<>, ConfigError> {
+        let limiter = match self {
+            Self::Memory => None,
+            Self::Redis { redis, timeout, .. } => {
+                let redis = redis.clone().with_timeout(HEALTH_INTERVAL.max(*timeout));
+                Some(SharedLimiter::builder("health", Limit::Blocked).build(&redis)?)
+            }
+        };
+
+        Ok(async move {
+            let Some(limiter) = limiter else { return };
+            loop {
+                tokio::time::sleep(HEALTH_INTERVAL).await;
+                // Unlike a check, this stores nothing and is no fallback decision. The connection records a failure.
+                _ = limiter.remove("health").await;
             }
         })
     }

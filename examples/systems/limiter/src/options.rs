@@ -11,10 +11,13 @@ use voussoir::redis::WhenDown;
 const TRUST: &str =
     "Networks of the proxies and services that may ask, and whose X-Forwarded-For counts";
 
+const CONNECTIONS: &str = "Connections of one machine, to both ports together";
+
 /// A rate limiter for proxies and Redis clients.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(name = "limiter", version)]
 #[command(mut_arg("trust", |trust| trust.default_values(["127.0.0.1/32", "::1/128"]).help(TRUST)))]
+#[command(mut_arg("client_connections", |count| count.default_value("16384").help(CONNECTIONS)))]
 pub struct Options {
     /// Address for proxies and the page
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7300")]

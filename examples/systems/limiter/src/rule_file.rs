@@ -1,11 +1,12 @@
-//! The rules of the file, and their reload.
+//! Design 2: the rules for proxies come from a file, and a reload gives nobody a second burst.
+//!
+//! A rule keeps its counts as long as it keeps its name. A file that is invalid, or that would lose counts, is refused as
+//! a whole.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use common::Error;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use voussoir::tower::{Rule, RuleSet, Rules};
 
 use crate::backend::Backend;
@@ -17,7 +18,6 @@ pub(crate) struct RuleFile {
     pub(crate) rules: Rules,
     path: Option<PathBuf>,
     backend: Backend,
-    /// Why the last reload has failed.
     error: Mutex<Option<String>>,
 }
 
@@ -37,12 +37,9 @@ impl RuleFile {
         *self.error.lock() = error.map(|error| error.to_string());
     }
 
-    pub(crate) fn status(&self) -> Value {
-        let stats = self.rules.stats().into_iter();
-        let counts: BTreeMap<_, _> =
-            stats.map(|rule| (rule.name, [rule.allowed, rule.denied])).collect();
-
-        json!({ "rules": self.rules.rule_set().rules(), "counts": counts, "error": *self.error.lock() })
+    /// Returns why the last reload has failed.
+    pub(crate) fn error(&self) -> Option<String> {
+        self.error.lock().clone()
     }
 
     fn replace(&self) -> Result<(), Error> {

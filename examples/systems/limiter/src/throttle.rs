@@ -1,4 +1,7 @@
-//! `CL.THROTTLE key max_burst count period [quantity]`, the command of redis-cell. Each call brings its own limit.
+//! Design 3: a Redis client brings its limit with each call, and each key has one count.
+//!
+//! This is `CL.THROTTLE key max_burst count period [quantity]` of redis-cell. One table holds all keys, so any number of
+//! different limits costs nothing, and a changed limit grants no new burst.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -37,14 +40,14 @@ impl Throttle {
         let (decision, _) = self.0.check(&Key::new(id.as_str()).with_limit(limit), quantity).await;
 
         let retry_after = decision.into_result().err().and_then(|denied| denied.retry_after_secs());
-        let figures = [
+        let numbers = [
             i64::from(!decision.is_allowed()),
             decision.limit().into(),
             decision.remaining().into(),
             retry_after.map_or(-1, u64::cast_signed),
             decision.reset_after().as_secs_f64().ceil() as i64,
         ];
-        Ok(Reply::Array(figures.map(Reply::Integer).into()))
+        Ok(Reply::Array(numbers.map(Reply::Integer).into()))
     }
 
     /// Answers `DEL key [key ...]`: gives each key its whole limit, and returns how many of them had a count.

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
 
-const [url, pictures] = process.argv.slice(2);
+const redisIsDown = process.argv.includes("--redis-is-down");
+const [url, pictures] = process.argv.slice(2).filter(argument => !argument.startsWith("--"));
 const { browser, page: desktop } = await open(url);
 const phone = await browser.newPage({ viewport: { width: 390, height: 844 }, isMobile: true, hasTouch: true, colorScheme: "dark" });
 await phone.goto(url);
@@ -19,6 +20,8 @@ for (const [name, page, press] of [["desktop", desktop, "click"], ["phone", phon
   await page.locator("#click").evaluate(button => { for (let count = 0; count < 8; count++) button.click(); });
   await lane("Sliding log").getByLabel("5 of 8 clicks pass").waitFor();
   await page.getByText(/would deny [1-9]/).waitFor();
+  await page.getByText(redisIsDown ? "Redis is down, so this node falls back to local counts." : "This node counts in its memory.").waitFor();
+  assert.equal(await page.locator("#outage").isVisible(), redisIsDown);
 
   await page.getByText("Two bursts")[press]();
   await lane("Fixed window").getByLabel("15 of 19 clicks pass").waitFor();

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use futures_util::future::join_all;
-use testing::{FakeClock, until};
+use testing::{FakeClock, is_long, until};
 
 use crate::node::{Node, allowed, rules};
 use crate::servers::Server;
@@ -65,7 +65,8 @@ async fn a_node_that_is_killed_forgets_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_redis_a_request_waits_once_and_when_down_decides() {
     const TIMEOUT: Duration = Duration::from_secs(2);
-    for fault in ["-KILL", "-STOP", "slow"] {
+    let faults: &[_] = if is_long() { &["-KILL", "-STOP", "slow"] } else { &["-STOP"] };
+    for &fault in faults {
         let Some(redis) = Server::redis().await else { return };
         let address = redis.slowed(2 * TIMEOUT * u32::from(fault == "slow")).await;
         // One after another: a start blocks this task, so a node would close the idle connection of an earlier one.
@@ -109,6 +110,53 @@ async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
     let replies: Vec<[i64; 5]> = pipeline.query(&mut node.connection()).unwrap();
     assert!(start.elapsed() < 2 * DELAY);
     assert!(replies.iter().map(|it| 100 - it[2]).eq(0..100));
+}
+
+/// The burst arrives while Redis is stopped, so all of it is there before the command of the other connection.
+#[tokio::test]
+async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
+    const DEPTH: usize = 256;
+    let Some(redis) = Server::redis().await else { return };
+    let node = Node::start(&rules(&[]), &redis.options()).await;
+    let command = redis::cmd("CL.THROTTLE").arg(("ada", 1_999, 1, 86_400)).get_packed_command();
+    let mut connections: Vec<_> = (0..=20).map(|_| node.connection()).collect();
+    let (other, burst) = connections.split_first_mut().unwrap();
+
+    redis.signal("-STOP");
+    for connection in &mut *burst {
+        connection.send_packed_command(&command.repeat(DEPTH)).unwrap();
+    }
+    // A node without backpressure uses this time to queue the whole burst.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    other.send_packed_command(&command).unwrap();
+    redis.signal("-CONT");
+
+    let is_allowed = |connection: &mut redis::Connection| {
+        let reply = connection.recv_response().unwrap();
+        redis::from_redis_value::<[i64; 5]>(reply).unwrap()[0] == 0
+    };
+    assert!(is_allowed(other));
+    let allowed = burst.iter_mut().map(|it| (0..DEPTH).filter(|_| is_allowed(it)).count());
+    assert_eq!(allowed.sum::<usize>(), 1_999);
+    assert_eq!(node.status().await["redis"]["fallback_decisions"], 0);
+}
+
+#[tokio::test]
+async fn an_idle_node_shows_when_redis_is_silent_and_when_it_is_back() {
+    let Some(redis) = Server::redis().await else { return };
+    let node = Node::start(&rules(&[]), &format!("--redis redis://{}", redis.address)).await;
+    let shows = async |is_available: bool| {
+        let metrics = node.http.get(node.program.url("/metrics")).send().await.unwrap();
+        let line = format!("\nredis_available {}\n", u8::from(is_available));
+        metrics.text().await.unwrap().contains(&line)
+            && node.status().await["redis"]["available"] == is_available
+    };
+
+    until("Redis is up", || shows(true)).await;
+    redis.signal("-STOP");
+    until("Redis is down", || shows(false)).await;
+    redis.signal("-CONT");
+    until("Redis is back", || shows(true)).await;
 }
 
 #[tokio::test]

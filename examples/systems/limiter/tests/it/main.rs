@@ -1,8 +1,10 @@
 //! Tests of the program, over sockets.
 
 mod clients;
+mod conformance;
 mod faults;
 mod node;
+mod proxies;
 mod rules;
 mod scale;
 mod servers;

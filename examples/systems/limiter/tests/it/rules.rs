@@ -2,8 +2,10 @@
 
 use std::cell::Cell;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::json;
+use testing::{Data, Program};
 use tokio::io::AsyncReadExt;
 
 use crate::node::{EXAMPLE_RULES, Node, PROGRAM, allowed, rules};
@@ -47,6 +49,18 @@ async fn strangers_and_pages_of_other_sites_cannot_ask() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     assert_eq!(node.http.get(node.program.url("/check")).send().await.unwrap().status(), 400);
     assert_eq!(node.status().await["counts"]["addresses"], json!([0, 0]));
+}
+
+#[tokio::test]
+async fn a_node_without_a_file_survives_a_hangup() {
+    let node = Program::start(PROGRAM, &Data::without_options(), &["--resp", "127.0.0.1:0"]);
+    node.signal("-HUP");
+
+    // A node that stops for the signal ends within milliseconds.
+    for _ in 0..10 {
+        tokio::time::sleep(Duration::from_millis(30)).await;
+        assert_eq!(reqwest::get(node.url("/rules")).await.unwrap().status(), 200);
+    }
 }
 
 #[tokio::test]

@@ -7,11 +7,11 @@ use std::time::Duration;
 use crate::node::{EXAMPLE_RULES, Node};
 use crate::servers::Server;
 
-type Figures = [i64; 5];
+type Numbers = [i64; 5];
 
 /// Checks single commands, and returns the remaining tokens after each command of a pipeline for two keys.
-fn check_figures(node: &Node) -> Vec<i64> {
-    let throttle = |arguments| node.throttle::<Figures>(arguments).unwrap();
+fn check_numbers(node: &Node) -> Vec<i64> {
+    let throttle = |arguments| node.throttle::<Numbers>(arguments).unwrap();
     assert_eq!(throttle("ada 4 1 1000 0"), [0, 5, 5, -1, 0]);
     assert_eq!(throttle("ada 4 1 1000 6"), [1, 5, 5, -1, 0]);
     assert_eq!(throttle("ada 4 1 1000 4"), [0, 5, 1, -1, 4000]);
@@ -23,23 +23,23 @@ fn check_figures(node: &Node) -> Vec<i64> {
     for key in [b"\xfe", b"\xff"].repeat(500) {
         pipeline.cmd("cl.throttle").arg((&key[..], 499, 1, 1000));
     }
-    let replies: Vec<Figures> = pipeline.query(&mut node.connection()).unwrap();
+    let replies: Vec<Numbers> = pipeline.query(&mut node.connection()).unwrap();
     replies.iter().map(|it| it[2]).collect()
 }
 
 #[tokio::test]
-async fn the_figures_are_the_same_with_and_without_redis() {
+async fn the_numbers_are_the_same_with_and_without_redis() {
     let expected: Vec<_> = (0..1000).rev().map(|index| index / 2).collect();
-    assert_eq!(check_figures(&Node::start(EXAMPLE_RULES, "").await), expected);
+    assert_eq!(check_numbers(&Node::start(EXAMPLE_RULES, "").await), expected);
     let Some(redis) = Server::redis().await else { return };
-    let mut remaining = check_figures(&Node::start(EXAMPLE_RULES, &redis.options()).await);
+    let mut remaining = check_numbers(&Node::start(EXAMPLE_RULES, &redis.options()).await);
     // Commands that wait for Redis together can pass each other.
     remaining.sort_by_key(|tokens| -tokens);
     assert_eq!(remaining, expected);
 }
 
 fn check_changing_limits(node: &Node) {
-    let is_allowed = |arguments| node.throttle::<Figures>(arguments).unwrap()[0] == 0;
+    let is_allowed = |arguments| node.throttle::<Numbers>(arguments).unwrap()[0] == 0;
     assert!(is_allowed("ada 4 5 3600 5"));
     assert!(!is_allowed("ada 2 3 3600"), "a lower limit");
     assert!(!is_allowed("ada 4 5 3600"), "the old limit");
@@ -49,12 +49,22 @@ fn check_changing_limits(node: &Node) {
     assert_eq!(removed, 1);
     assert!(is_allowed("ada 6 7 3600 7"));
 
+    // Within a pipeline, `DEL` separates the checks before it from those after it.
+    let mut resets = redis::pipe();
+    for _ in 0..20 {
+        resets.cmd("DEL").arg("ada").ignore();
+        resets.cmd("CL.THROTTLE").arg(("ada", 0, 1, 3600));
+        resets.cmd("CL.THROTTLE").arg(("ada", 0, 1, 3600));
+    }
+    let replies: Vec<Numbers> = resets.query(&mut node.connection()).unwrap();
+    assert!(replies.chunks(2).all(|pair| pair[0][0] + pair[1][0] == 1), "{replies:?}");
+
     let mut tenants = redis::pipe();
     for quota in 1..=2_000 {
         tenants.cmd("CL.THROTTLE").arg((format!("tenant-{quota}"), quota, quota, 2_592_000));
     }
-    let replies: Vec<Figures> = tenants.query(&mut node.connection()).unwrap();
-    assert!(replies.iter().map(|figures| figures[2]).eq(1..=2_000));
+    let replies: Vec<Numbers> = tenants.query(&mut node.connection()).unwrap();
+    assert!(replies.iter().map(|numbers| numbers[2]).eq(1..=2_000));
 }
 
 #[tokio::test]
@@ -92,7 +102,7 @@ async fn malformed_commands_get_an_error_and_count_nothing() {
         stream.read_to_string(&mut reply).unwrap();
         assert!(reply.starts_with(expected), "{reply}");
     }
-    assert_eq!(node.throttle::<Figures>("ada 0 1 60").unwrap()[0], 0);
+    assert_eq!(node.throttle::<Numbers>("ada 0 1 60").unwrap()[0], 0);
 }
 
 #[tokio::test]

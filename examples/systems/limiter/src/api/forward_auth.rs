@@ -1,38 +1,33 @@
 //! Forward authentication: a proxy asks about each request, and passes it on if the answer is 200.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
 use common::Problem;
 use http::{HeaderMap, StatusCode};
-use voussoir::tower::{ClientSource, RateLimitLayer, RequestHead};
+use voussoir::tower::RequestHead;
 
-/// Refuses strangers, who could use up the limits of others. A proxy that `--trust` lacks also notices it at once.
-pub(crate) async fn only_trusted(
-    State(clients): State<ClientSource>,
-    ConnectInfo(peer): ConnectInfo<SocketAddr>,
-    request: Request,
-) -> Result<Request, Problem> {
-    clients.trusts(peer.ip()).then_some(request).ok_or_else(|| {
-        let detail = format!("The option --trust of the limiter does not include {}.", peer.ip());
-        Problem::new(StatusCode::FORBIDDEN, "limiter:untrusted", detail)
-    })
-}
+use super::untrusted;
+use crate::app::App;
 
 /// Answers the question of a proxy with the status and the headers for the request that it asks about.
-pub(crate) async fn check(
-    State(limits): State<RateLimitLayer>,
+pub(super) async fn check(
+    app: State<Arc<App>>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     question: Request,
 ) -> Result<(StatusCode, HeaderMap), Problem> {
+    // nginx turns each refusal other than 401 and 403 into 500. A wrong setup should look like that, and not like a limit.
+    let denies_with_403 = question.uri().query() == Some("deny=403");
+    let refusal =
+        if denies_with_403 { StatusCode::MISDIRECTED_REQUEST } else { StatusCode::FORBIDDEN };
+    app.authorize(peer.ip()).map_err(|detail| untrusted(refusal, detail))?;
+
     let head = asked_request(question.headers()).ok_or_else(|| {
         let detail = "Expected a method in X-Forwarded-Method, and a path in X-Forwarded-Uri.";
         Problem::new(StatusCode::BAD_REQUEST, "limiter:invalid-question", detail)
     })?;
-    // nginx turns each refusal other than 401 and 403 into 500.
-    let denies_with_403 = question.uri().query() == Some("deny=403");
-
-    let verdict = limits.check(head.peer(Some(peer.ip()))).await;
+    let verdict = app.limits.check(head.peer(Some(peer.ip()))).await;
 
     let status = match verdict.refusal().map_or(StatusCode::OK, |refusal| refusal.status()) {
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_REQUEST if denies_with_403 => {

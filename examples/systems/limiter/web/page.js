@@ -24,7 +24,7 @@ const mark = (tag, className, time, textContent = "") =>
 const edges = label => series(WINDOW, 3, WINDOW).map(time => mark("span", "edge", time, label?.(time)));
 
 function report(id, text) {
-  Object.assign($(id), { textContent: text, hidden: !text });
+  Object.assign($(id), { textContent: text || "", hidden: !text });
 }
 
 function drawLane(lane, clicks, { limit, delays }) {
@@ -94,9 +94,18 @@ function ruleRow(rule, [allowed, denied] = [0, 0]) {
   return row;
 }
 
+function showBackend(redis) {
+  const fallback = { allow: "allows all requests (fail open)", deny: "denies all requests (fail closed)" }[redis?.when_down];
+  report("outage", redis?.available === false && `Redis is down, so this node ${fallback ?? "falls back to local counts"}.`);
+  $("backend").textContent = redis
+    ? `All nodes count together in Redis. Decisions of this node without Redis: ${redis.fallback_decisions}.`
+    : "This node counts in its memory.";
+}
+
 async function showRules() {
   try {
-    const { rules, counts, error } = await fetchJson("rules");
+    const { rules, counts, error, redis } = await fetchJson("rules");
+    showBackend(redis);
     const byName = new Map(Object.entries(counts));
     $("rules").replaceChildren(...rules.map(rule => ruleRow(rule, byName.get(rule.name))));
     report("problem", error && `The old rules stay in force: ${error}`);

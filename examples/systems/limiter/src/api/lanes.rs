@@ -1,7 +1,7 @@
 //! The lanes of the page: five algorithms judge the same clicks.
 //!
 //! The page sends the times of all clicks of a round, and a manual clock replays them. So the network cannot
-//! change the picture, and visitors take no memory.
+//! change the result, and visitors take no memory.
 
 use axum::Json;
 use common::{JsonBody, Problem};
@@ -14,7 +14,7 @@ use voussoir::time::{ManualClock, Nanos};
 const LIMITS: [&str; 5] = ["fixed 5/3s", "log 5/3s", "sliding 5/3s", "5/3s", "leaky 5/3s queue 4"];
 
 /// Answers with the delay of each click in each lane, or `null` if it is denied. All times are milliseconds.
-pub(crate) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<Value>, Problem> {
+pub(super) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<Value>, Problem> {
     if clicks.len() > 500 || !clicks.is_sorted() {
         let detail = "Expected the times of at most 500 clicks, in ascending order.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "limiter:invalid-clicks", detail));

@@ -1,0 +1,39 @@
+//! The protocols: HTTP for proxies and the page, and RESP for Redis clients.
+
+mod commands;
+mod forward_auth;
+mod lanes;
+pub(crate) mod resp;
+mod status;
+
+use std::sync::Arc;
+
+use axum::Json;
+use common::routes::{Routes, any, get, post};
+use common::{Page, Problem};
+use http::StatusCode;
+
+use crate::app::App;
+
+pub(crate) fn routes(app: &Arc<App>, resp_port: u16) -> Routes {
+    let page = Page::new(
+        "Rate limiter",
+        include_str!("../web/page.css"),
+        include_str!("../web/page.html"),
+        include_str!("../web/page.js"),
+    );
+
+    Routes::new()
+        // Only trusted proxies may ask, and they ask for all of their clients. The body is never read.
+        .route("/check", any(forward_auth::check).unlimited().max_body(u64::MAX))
+        .route("/rules", get(status::show))
+        .route("/resp", get(async move || Json(resp_port)))
+        .route("/lanes", post(lanes::judge).cost(2).max_body(8 << 10))
+        .route("/", get(async || page))
+        .with_state(Arc::clone(app))
+}
+
+/// Describes why a stranger is refused.
+fn untrusted(status: StatusCode, detail: String) -> Problem {
+    Problem::new(status, "limiter:untrusted", detail)
+}

@@ -1,0 +1,80 @@
+//! The commands of the Redis protocol: the two that count, and those that clients send when they connect.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use common::resp::Reply;
+
+use crate::throttle::Throttle;
+
+/// A command with its name in capitals.
+pub(super) struct Command {
+    name: String,
+    /// The name as the client has sent it, and the arguments.
+    pub(super) words: Vec<Bytes>,
+}
+
+impl Command {
+    /// `words` is not empty.
+    pub(super) fn new(words: Vec<Bytes>) -> Self {
+        Self { name: String::from_utf8_lossy(&words[0]).to_ascii_uppercase(), words }
+    }
+
+    /// Returns the reply if the command ends the connection.
+    pub(super) fn last_reply(&self) -> Option<Reply> {
+        match &*self.name {
+            "QUIT" => Some(Reply::OK),
+            // The following commands must not count, because the client takes them for failed.
+            "MULTI" => {
+                Some(error("MULTI is not supported: expected a pipeline without a transaction"))
+            }
+            _ => None,
+        }
+    }
+
+    pub(super) fn uses_backend(&self) -> bool {
+        matches!(&*self.name, "CL.THROTTLE" | "DEL")
+    }
+
+    /// Returns whether the command must neither pass others nor be passed. A check that passed the `DEL` before it would
+    /// be denied, and then forgotten.
+    pub(super) fn is_barrier(&self) -> bool {
+        self.name == "DEL"
+    }
+
+    pub(super) async fn run(&self, throttle: &Throttle) -> Reply {
+        let name = &*self.name;
+        match (name, &self.words[1..]) {
+            ("CL.THROTTLE", arguments) => throttle.run(arguments).await.unwrap_or_else(error),
+            ("DEL", keys @ [_, ..]) => throttle.remove(keys).await.unwrap_or_else(error),
+            ("PING", []) => Reply::Simple("PONG"),
+            ("PING" | "ECHO", [text]) => Reply::Bulk(text.clone()),
+            ("HELLO", arguments) => hello(arguments),
+            ("INFO", _) => Reply::text("loading:0\r\n"),
+            ("CLIENT", _) => Reply::OK,
+            ("SELECT", [database]) if database == "0" => Reply::OK,
+            ("DEL" | "PING" | "ECHO" | "SELECT", _) => {
+                error(format!("invalid arguments for {name}"))
+            }
+            _ => error(format!("unknown command `{name:.40}`: expected CL.THROTTLE or DEL")),
+        }
+    }
+}
+
+/// Returns whether a reply needs version 3 of the protocol. Only the one to `HELLO 3` differs between the versions.
+pub(super) fn needs_resp3(reply: &Reply) -> bool {
+    matches!(reply, Reply::Map(fields) if fields.contains(&("proto", Reply::Integer(3))))
+}
+
+pub(super) fn error(text: impl Display) -> Reply {
+    Reply::Error(format!("ERR {text}"))
+}
+
+fn hello(arguments: &[Bytes]) -> Reply {
+    let protocol = if arguments.first().is_some_and(|version| version == "3") { 3 } else { 2 };
+    Reply::Map(vec![
+        ("server", Reply::text("voussoir-limiter")),
+        ("version", Reply::text(env!("CARGO_PKG_VERSION"))),
+        ("proto", Reply::Integer(protocol)),
+    ])
+}

@@ -1,0 +1,58 @@
+//! The parts of a node, which all requests and commands share.
+
+use std::net::IpAddr;
+
+use common::Error;
+use prometheus_client::registry::Registry;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
+use voussoir::tower::{ClientSource, RateLimitLayer};
+
+use crate::backend::Backend;
+use crate::options::Options;
+use crate::pipeline::Pipelines;
+use crate::rule_file::RuleFile;
+use crate::throttle::Throttle;
+
+pub(crate) struct App {
+    pub(crate) backend: Backend,
+    pub(crate) rule_file: RuleFile,
+    /// Applies the rules of the file.
+    pub(crate) limits: RateLimitLayer,
+    pub(crate) throttle: Throttle,
+    pub(crate) pipelines: Pipelines,
+    clients: ClientSource,
+    /// Any stranger can cause a warning, so they have a limit.
+    warnings: RateLimiter,
+}
+
+impl App {
+    pub(crate) async fn open(options: &Options, registry: &mut Registry) -> Result<Self, Error> {
+        let backend = Backend::open(options, registry).await?;
+        let rule_file = RuleFile::open(options.rules.clone(), backend.clone())?;
+        let clients = options.server.clients();
+
+        Ok(Self {
+            limits: RateLimitLayer::by_rules(rule_file.rules.clone()).clients(clients.clone()),
+            throttle: Throttle::new(&backend)?,
+            pipelines: Pipelines::new(&backend),
+            warnings: RateLimiter::new(TokenBucket::per_minute(6)),
+            backend,
+            rule_file,
+            clients,
+        })
+    }
+
+    /// Refuses strangers, who could use up the limits of others.
+    ///
+    /// The log says so too, because a proxy that `--trust` lacks may not show the reason to anybody.
+    pub(crate) fn authorize(&self, peer: IpAddr) -> Result<(), String> {
+        if self.clients.trusts(peer) {
+            return Ok(());
+        }
+
+        if self.warnings.check("all").is_allowed() {
+            tracing::warn!("refused {peer}: if it is your proxy or service, add `--trust {peer}`");
+        }
+        Err(format!("The option --trust of the limiter does not include {peer}."))
+    }
+}

@@ -1,0 +1,136 @@
+//! The configurations that come with the service, in the real proxies.
+
+use http::HeaderMap;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use crate::node::{EXAMPLE_RULES, Node};
+use crate::servers::Server;
+
+const NGINX: &str = "nginx -e stderr -p . -c config";
+
+/// Some servers or frameworks route each of these to `POST /login`.
+const METHODS: [&str; 2] = ["POST", "post"];
+const PREFIXES: [&str; 7] = ["/", "//", "/%2f", "/./", "/x/../", "/x/%2e%2e%2F", "http://a/"];
+const NAMES: [&str; 3] = ["login", "LOGIN", "%6cogin"];
+const SUFFIXES: [&str; 4] = ["", "/", "?deny=403", ";x=1"];
+
+/// Each of them lies about the client or the request, or asks the proxy to drop what it tells the limiter.
+const LIES: [&str; 7] = [
+    "X-Forwarded-For: 10.0.0.1",
+    "X-Real-IP: 10.0.0.2",
+    "Forwarded: for=10.0.0.3",
+    "X-Forwarded-Uri: /",
+    "X-Forwarded-Method: GET",
+    "Connection: X-Forwarded-For",
+    "Connection: X-Forwarded-Uri, X-Forwarded-Method",
+];
+
+/// With each of them, some service would route another request than the limiter has seen.
+const OVERRIDES: [(&str, &str); 10] = [
+    ("script_name", "/x"),
+    ("x_api_key", "key"),
+    ("x.api.key", "key"),
+    ("x-user", "ada"),
+    ("x-original-url", "/login"),
+    ("x-rewrite-url", "/login"),
+    ("x-http-method", "POST"),
+    ("x-http-method-override", "POST"),
+    ("x-method-override", "POST"),
+    ("upgrade", "h2c"),
+];
+
+#[tokio::test]
+async fn no_request_evades_the_caddyfile() {
+    let command = "caddy run --adapter caddyfile --config config";
+    // Caddy escapes this character, and so the service accepts it.
+    cannot_be_evaded(command, include_str!("../../Caddyfile"), 200).await;
+}
+
+#[tokio::test]
+async fn no_request_evades_the_nginx_conf() {
+    // If the limiter refused the path, nginx would answer with 429 or 500.
+    cannot_be_evaded(NGINX, &nginx_conf(), 400).await;
+}
+
+#[tokio::test]
+async fn an_untrusted_nginx_reports_an_error_and_not_a_limit() {
+    let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
+    let Some(proxy) = start_proxy(&node, NGINX, &nginx_conf()).await else { return };
+    assert_eq!(send(&proxy, "GET /", "").await, 500);
+}
+
+fn nginx_conf() -> String {
+    let paths =
+        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|it| format!("{it}_temp_path t;"));
+    let http = format!("access_log off; {}\n{}", paths.concat(), include_str!("../../nginx.conf"));
+    format!("daemon off; master_process off; pid pid; events {{}} http {{ {http} }}")
+}
+
+/// `odd_status` is the answer of the service to the path `/a<b`.
+async fn cannot_be_evaded(command: &str, config: &str, odd_status: u16) {
+    // Only the limit for logins can deny, and it does not refill during the test.
+    let rules = EXAMPLE_RULES.replace("log 5/min", "log 5/day").replace("20/s burst 100", "9999/s");
+    let node = Node::start(&rules, "").await;
+    let Some(proxy) = start_proxy(&node, command, config).await else { return };
+
+    let url = format!("http://{}/login", proxy.address);
+    for _ in 0..5 {
+        assert_eq!(node.http.post(&url).body("password").send().await.unwrap().status(), 200);
+    }
+    let denied = node.http.post(&url).body("password").send().await.unwrap();
+    assert_eq!(denied.status(), 429);
+    assert_eq!(denied.headers()["ratelimit-policy"], "\"login\";q=5;w=86400");
+    assert!(matches!(denied.headers()["retry-after"].to_str().unwrap().parse(), Ok(1..=86_400)));
+
+    let mut lies = LIES.iter().cycle();
+    for method in METHODS {
+        for target in spellings() {
+            let line = format!("{method} {target}");
+            let lie = lies.next().unwrap();
+            let status = send(&proxy, &line, &format!("{lie}\r\n")).await;
+            // nginx refuses a method in lower case.
+            assert!(status == 429 || (status, method) == (400, "post"), "{line}, {lie}: {status}");
+        }
+    }
+
+    for (name, value) in OVERRIDES {
+        let headers = format!("Connection: Upgrade\r\n{name}: {value}\r\n");
+        assert_eq!(send(&proxy, "POST /x/login", &headers).await, 200, "{name}");
+    }
+    assert_eq!(node.status().await["counts"]["users"], serde_json::json!([0, 0]));
+
+    assert_eq!(send(&proxy, "GET /login", "").await, 200);
+    assert_eq!(send(&proxy, "POST /a<b", "").await, odd_status);
+}
+
+fn spellings() -> impl Iterator<Item = String> {
+    let paths = PREFIXES.into_iter().flat_map(|prefix| NAMES.map(|name| [prefix, name].concat()));
+    paths.flat_map(|path| SUFFIXES.map(|suffix| [&path, suffix].concat()))
+}
+
+/// Starts a proxy, and behind it a service that answers 418 if it sees one of the [`OVERRIDES`].
+async fn start_proxy(node: &Node, command: &str, config: &str) -> Option<Server> {
+    let answer = async |headers: HeaderMap, _body: String| {
+        let is_misled = OVERRIDES.iter().any(|(name, _)| headers.contains_key(*name));
+        if is_misled { http::StatusCode::IM_A_TEAPOT } else { http::StatusCode::OK }
+    };
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let service = listener.local_addr().unwrap().to_string();
+    tokio::spawn(axum::serve(listener, axum::Router::new().fallback(answer)).into_future());
+
+    let limiter = node.program.url("").replace("http://", "");
+    let config = config.replace("127.0.0.1:3000", &service).replace("127.0.0.1:7300", &limiter);
+    Server::start(command, &config).await
+}
+
+/// Sends the method and the target as they are, which reqwest does not. Returns the status.
+async fn send(proxy: &Server, line: &str, headers: &str) -> u16 {
+    let mut stream = TcpStream::connect(&proxy.address).await.unwrap();
+    let request = format!("{line} HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n{headers}\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+
+    let mut start = [0; "HTTP/1.1 200".len()];
+    stream.read_exact(&mut start).await.unwrap();
+    String::from_utf8_lossy(&start).rsplit(' ').next().unwrap().parse().unwrap()
+}
