@@ -11,6 +11,7 @@
 //! | [`time`] | the time of day in milliseconds |
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`guard`], [`origin`] | protection from pages of other sites |
+//! | [`ApiKey`] | the one credential of a system without accounts, with a limit for wrong guesses |
 //! | [`robots`] | requests that statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
 //! | [`arcade`] | the link back to the arcade, and its tickets for signing in |
@@ -59,6 +60,7 @@
 
 #[cfg(feature = "accounts")]
 pub mod accounts;
+mod api_key;
 pub mod arcade;
 #[cfg(feature = "store")]
 pub mod backup;
@@ -97,6 +99,7 @@ pub mod store;
 pub mod time;
 pub mod trace;
 
+pub use api_key::ApiKey;
 pub use broadcast::Broadcast;
 #[cfg(feature = "store")]
 pub use db::{Db, Schema};
