@@ -107,8 +107,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 pub use self::batcher::Batcher;
 use self::connection::Connector;
-pub(crate) use self::connection::{Arguments, Output, Statement};
-pub(crate) use self::dialect::Dialect;
+use self::connection::{Output, Statement};
+use self::dialect::Dialect;
 pub use self::error::DbError;
 use self::health::Health;
 pub use self::health::all_up;
@@ -342,7 +342,7 @@ impl Db {
         nodes::join(connector, health, has_redis, closed).await
     }
 
-    pub(crate) fn dialect(&self) -> Dialect {
+    fn dialect(&self) -> Dialect {
         self.shared.connector.dialect()
     }
 
@@ -350,7 +350,7 @@ impl Db {
         self.run(self.dialect().translate(sql)?).await
     }
 
-    pub(crate) async fn run(&self, statement: Statement) -> Result<Output, DbError> {
+    async fn run(&self, statement: Statement) -> Result<Output, DbError> {
         if statement.is_read() {
             return self.shared.reads.start(Work::Statement(statement), self.limits).await?.await;
         }

@@ -24,7 +24,6 @@
 //! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
 //! | `db` (feature `store`) | typed rows and transactions in SQLite or PostgreSQL, with deadlines and fair shares |
 //! | `backup` (feature `store`) | `--backup`: an atomic copy that checks itself |
-//! | `store` (a feature) | the old interface to `db`, for the queries of sqlx |
 //! | [`client`], [`disk`] | the client that a task works for, and the reserve of free disk space |
 //! | `jobs` (feature `store`) | a job queue with fair scheduling, retries, and dead letters |
 //! | `accounts` (a feature) | users, services, and operators, with passwords, tokens, and a form to sign in |
@@ -94,8 +93,6 @@ pub mod resp;
 pub mod robots;
 pub mod routes;
 pub mod server;
-#[cfg(feature = "store")]
-pub mod store;
 pub mod time;
 pub mod trace;
 
@@ -114,8 +111,6 @@ pub use problem::{JsonBody, Problem};
 pub use registration::Registration;
 pub use routes::Routes;
 pub use server::{ClientInfo, Running, Server, ServerOptions, Shutdown};
-#[cfg(feature = "store")]
-pub use store::Store;
 
 /// The error of starting a system, which ends the program.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
-use sqlx::any::{AnyArguments, AnyRow};
+use sqlx::any::AnyRow;
 use sqlx::error::DatabaseError;
 use sqlx::sqlite::SqliteConnectOptions;
 use sqlx::{AssertSqlSafe, ConnectOptions, Database, Either, Encode, Executor, SqliteConnection};
@@ -41,8 +41,6 @@ pub(crate) enum Arguments {
     /// The text is not prepared, and may have several statements.
     None,
     Typed(Vec<Argument>),
-    /// From the old `Store`.
-    Untyped(AnyArguments),
 }
 
 pub(crate) enum Argument {
@@ -370,7 +368,6 @@ impl Driver {
                     Arguments::Typed(all) => Some(encode::<sqlx::Sqlite>(all, |_, _, _| {
                         Err("SQLite has no arrays".into())
                     })),
-                    Arguments::Untyped(all) => Some(all.convert_into()),
                 };
                 let arguments = arguments.transpose().map_err(sqlx::Error::Encode)?;
 
@@ -389,7 +386,6 @@ impl Driver {
                 let arguments = match arguments {
                     Arguments::None => None,
                     Arguments::Typed(all) => Some(encode::<sqlx::Postgres>(all, add_array)),
-                    Arguments::Untyped(all) => Some(all.convert_into()),
                 };
                 let arguments = arguments.transpose().map_err(sqlx::Error::Encode)?;
 

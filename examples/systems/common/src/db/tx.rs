@@ -125,15 +125,11 @@ impl Tx {
         self.outcome.await.ok();
     }
 
-    pub(crate) fn dialect(&self) -> Dialect {
-        self.dialect
-    }
-
     async fn query(&mut self, sql: Sql) -> Result<Output, DbError> {
         self.run(self.dialect.translate(sql)?).await
     }
 
-    pub(crate) async fn run(&mut self, statement: Statement) -> Result<Output, DbError> {
+    pub(super) async fn run(&mut self, statement: Statement) -> Result<Output, DbError> {
         let (reply, output) = oneshot::channel();
         self.commands.send(Command::Run(statement, reply)).ok();
 

@@ -15,4 +15,3 @@ mod quota;
 mod resp;
 mod server;
 mod sqlx_errors;
-mod store;
