@@ -47,7 +47,12 @@ pub(crate) async fn start(options: Options) -> Result<Running, Error> {
         include_str!("../web/style.css"),
         include_str!("../web/page.html"),
         include_str!("../web/page.js"),
-    );
+    )
+    .with_primitives(&[
+        ("Ring", "kv/src/topology.rs"),
+        ("DvvSet", "kv/src/record.rs"),
+        ("MerkleTree", "kv/src/anti_entropy.rs"),
+    ]);
     let shown = Arc::clone(&launcher);
     let draining = shutdown.draining.clone();
     let app = Routes::new()

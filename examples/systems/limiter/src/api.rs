@@ -21,7 +21,11 @@ pub(crate) fn routes(app: &Arc<App>, resp_port: u16) -> Routes {
         include_str!("../web/page.css"),
         include_str!("../web/page.html"),
         include_str!("../web/page.js"),
-    );
+    )
+    .with_primitives(&[
+        ("RateLimiter", "limiter/src/api/lanes.rs"),
+        ("SharedLimiter", "limiter/src/backend.rs"),
+    ]);
 
     Routes::new()
         // Only trusted proxies may ask, and they ask for all of their clients. The body is never read.

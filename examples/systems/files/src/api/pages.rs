@@ -26,6 +26,11 @@ pub(super) fn home() -> Page {
     ];
     Page::new("Files", STYLE, include_str!("../../web/page.html"), &script.concat())
         .with_head(accounts::SIGN_IN)
+        .with_primitives(&[
+            ("Cache", "files/src/app.rs"),
+            ("Bulkhead", "files/src/limits.rs"),
+            ("PermitBody", "files/src/download.rs"),
+        ])
 }
 
 /// Shows one page of the entries of a folder.

@@ -17,7 +17,11 @@ pub(super) static HOME: LazyLock<Page> = LazyLock::new(|| {
         include_str!("../../web/home.html"),
         &[include_str!("../../web/home.js"), WIDGET].concat(),
     );
-    page.with_head(include_str!("../../web/head.html"))
+    page.with_head(include_str!("../../web/head.html")).with_primitives(&[
+        ("Suggester", "suggest/src/suggestions.rs"),
+        ("Fuzzy", "suggest/src/spelling.rs"),
+        ("DecayedWeight", "suggest/src/index.rs"),
+    ])
 });
 
 pub(super) static MODERATION: LazyLock<Page> = LazyLock::new(|| {

@@ -19,7 +19,11 @@ pub(super) fn page() -> Page {
     let style = include_str!("../../web/style.css");
     let body = include_str!("../../web/page.html");
 
-    Page::new("Video", style, body, script).with_head(accounts::SIGN_IN)
+    Page::new("Video", style, body, script).with_head(accounts::SIGN_IN).with_primitives(&[
+        ("Cache", "video/src/edge.rs"),
+        ("TokenBucket", "video/src/throttle.rs"),
+        ("WriteBehind", "video/src/likes.rs"),
+    ])
 }
 
 pub(super) async fn status(app: Shared) -> Json<Value> {
