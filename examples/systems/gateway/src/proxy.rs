@@ -7,6 +7,7 @@ pub(crate) mod response_body;
 mod response_transform;
 pub(crate) mod send_timeout;
 pub(crate) mod state;
+mod tarpit;
 mod websocket;
 
 use std::net::IpAddr;
@@ -63,9 +64,9 @@ pub(crate) fn answer(
     let snapshot = state.snapshot.load();
     let (version, is_grpc) = (request.version(), grpc::is_call(&request));
     let address = snapshot.addresses.find(peer, request.headers());
+    let network = snapshot.addresses.key(address);
     // Behind a trusted proxy, each client has its own account.
-    let forwarded =
-        (address != peer.address).then(|| state.budget.account(snapshot.addresses.key(address)));
+    let forwarded = (address != peer.address).then(|| state.budget.account(network.clone()));
     let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
     let admitted = slot.begin_request(account, memory_costs::request(&request));
     let mut request =
@@ -139,6 +140,9 @@ pub(crate) fn answer(
         let problem =
             if is_transcoded { transcode::explain(&mut response, problem) } else { problem };
         record.note_head(&response, problem);
+        if record.entry.is_refused {
+            Box::pin(record.state.tarpit.hold(&network)).await;
+        }
         if is_grpc {
             if let Some(problem) = problem {
                 grpc::translate(&mut response, problem);

@@ -11,6 +11,8 @@ use common::metrics::OPEN_METRICS;
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
 
 use crate::demo::Traffic;
 use crate::proxy::state::State;
@@ -65,8 +67,17 @@ pub(crate) async fn run(
 
 /// Reads the configuration file again.
 pub(crate) async fn reload(state: extract::State<Arc<State>>) -> Result<Json<Value>, Problem> {
-    let ignored =
-        state.reload().map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))?;
+    static TURN: Semaphore = Semaphore::const_new(1);
+
+    // A reload reads files and can take long, so it must not occupy the threads that serve clients.
+    let turn = TURN.acquire().await;
+    let reloaded = spawn_blocking(move || {
+        let _turn = turn;
+        state.reload()
+    });
+    let reloaded = reloaded.await.map_err(Problem::unavailable)?;
+
+    let ignored = reloaded.map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))?;
     Ok(Json(json!({ "done": "reload", "needs_restart": ignored })))
 }
 

@@ -19,6 +19,7 @@ use crate::config::{self, Config};
 use crate::demo::{Demo, Server};
 use crate::protocol::request_id::RequestIds;
 use crate::proxy::connection_limits::Connections;
+use crate::proxy::tarpit::Tarpit;
 use crate::route::snapshot::Snapshot;
 use crate::telemetry::access_log::AccessLog;
 use crate::telemetry::metrics::Metrics;
@@ -51,6 +52,7 @@ pub(crate) struct State {
     pub(crate) warnings: Warnings,
     pub(crate) connections: Connections,
     pub(crate) budget: Arc<Budget>,
+    pub(super) tarpit: Tarpit,
     pub(crate) demo: Option<Demo>,
     pub(crate) shutdown: Shutdown,
 }
@@ -111,6 +113,7 @@ impl State {
             warnings: Warnings::new(),
             connections,
             budget,
+            tarpit: Tarpit::new(),
             demo,
             shutdown,
             console: config.console,

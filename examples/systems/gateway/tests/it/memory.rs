@@ -37,9 +37,10 @@ const ATTACKS: [Attack; 21] = [
         if number % 100 != 0 {
             return Vec::new();
         }
+        // The large window only applies after the client has acknowledged the settings.
+        let start = [frame(4, 1, 0, &[]), frame(1, 4, 1, &head("POST", "/hang"))].concat();
         let pair = [frame(0, 0, 1, &[0; 256]), frame(0xff, 0, 0, &[0; 16_000])].concat();
-        [http2(0, |_| Vec::new()), frame(1, 4, 1, &head("POST", "/hang")), pair.repeat(1000)]
-            .concat()
+        [http2(0, |_| Vec::new()), start, pair.repeat(1000)].concat()
     }),
     ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
     ("unread responses", "", 0, |_| http1("GET /large", "")),
