@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, ok};
 use http::header::{CACHE_CONTROL, CONNECTION};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
@@ -73,11 +73,7 @@ pub(crate) fn answer(
         RequestBody::from_client(request, snapshot.bounds.body, account, || slot.window());
     let response_memory = account.empty_charge(Resource::Memory);
 
-    let number = state.request_ids.next();
-    let id = number.get_or_insert(request.headers_mut());
-    if state.log.load().is_some() {
-        number.start_trace(request.headers_mut());
-    }
+    let id = assign_id(state, request.headers_mut());
     let is_head = request.method() == Method::HEAD;
     let is_idempotent = request.method().is_idempotent();
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
@@ -101,9 +97,7 @@ pub(crate) fn answer(
         is_transcoded = route.config.transcode.is_some() && !is_grpc;
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
-        if route.has_http2_upstreams {
-            running.memory.add(memory_costs::UPSTREAM_STREAM, Priority::New)?;
-        }
+        running.memory.add(memory_costs::upstream_window(route), Priority::New)?;
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
         } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
@@ -170,6 +164,15 @@ pub(crate) fn answer(
 
         read_ahead(response, response_memory, buffers_responses, download_rate, record)
     }
+}
+
+/// Returns the id of a request. With a log, the request also gets a trace.
+fn assign_id(state: &State, headers: &mut HeaderMap) -> HeaderValue {
+    let number = state.request_ids.next();
+    if state.log.load().is_some() {
+        number.start_trace(headers);
+    }
+    number.get_or_insert(headers)
 }
 
 /// Begins to read the body of a response, so that its server need not wait for the client.

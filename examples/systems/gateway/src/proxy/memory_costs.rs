@@ -10,6 +10,7 @@ use http_body::Body;
 use crate::body::spool::memory_for;
 use crate::protocol::headers;
 use crate::protocol::socket::BUFFER;
+use crate::route::Route;
 
 /// A connection: its task, its write buffer, and a read buffer of the initial size.
 pub(crate) const CONNECTION: u64 = 16 << 10;
@@ -19,9 +20,6 @@ pub(crate) const TLS: u64 = 64 << 10;
 
 /// What HTTP/2 adds to a connection: the table of its streams, which never shrinks, and one incomplete set of headers.
 pub(crate) const HTTP2: u64 = 224 << 10;
-
-/// The receive window of a request to an upstream with HTTP/2, which the upstream can fill before anybody asks for it.
-pub(super) const UPSTREAM_STREAM: u64 = BUFFER as u64;
 
 /// The response to a request that was not admitted.
 pub(super) const REJECTION: u64 = 4 << 10;
@@ -44,6 +42,11 @@ pub(super) fn request<B>(request: &Request<B>) -> u64 {
     let line = request.method().as_str().len() + request.uri().host().map_or(0, str::len) + target;
 
     REQUEST + 3 * (line as u64 + headers::memory(request.headers()))
+}
+
+/// Returns the receive window for a response, which an upstream with HTTP/2 can fill before anybody asks for it.
+pub(super) fn upstream_window(route: &Route) -> u64 {
+    if route.has_http2_upstreams { BUFFER.into() } else { 0 }
 }
 
 /// Returns the memory that a response adds to its request, as far as its headers tell.

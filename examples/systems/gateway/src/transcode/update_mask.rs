@@ -1,5 +1,5 @@
 //! Fills the `update_mask` of a `PATCH` request with the fields in its body, as grpc-gateway does. Many servers read an empty
-//! mask as "all fields", and would erase those that the client has left out (<https://google.aip.dev/134>).
+//! mask as "all fields", and would erase those that the client has omitted (<https://google.aip.dev/134>).
 
 use std::collections::BTreeMap;
 

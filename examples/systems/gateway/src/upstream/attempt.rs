@@ -38,7 +38,8 @@ impl RunningAttempt {
 
 impl Drop for RunningAttempt {
     fn drop(&mut self) {
-        let (metrics, time) = (&self.upstream.0.metrics, self.started.elapsed());
+        let metrics = &self.upstream.0.metrics;
+        let time = self.started.elapsed();
         let (status, problem, error) = match self.result.take() {
             Some(Ok(status)) => {
                 let error = status.is_server_error().then(|| format!("status {}", status.as_u16()));

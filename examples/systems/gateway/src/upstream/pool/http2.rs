@@ -3,7 +3,7 @@
 //!
 //! Servers defend themselves against floods of canceled streams (rapid reset, CVE-2023-44487) by closing the connection.
 //! Here, that would fail the requests of other clients. So a connection also gets no new requests after a few cancellations,
-//! and a client that could cancel many at once gets another [`Lane`].
+//! and a client that could cancel many concurrently gets another [`Lane`].
 
 use std::error::Error as _;
 use std::future::poll_fn;
