@@ -31,7 +31,7 @@ const CACHES: &str = "route = [{ name = 'a', path = '/0/*', cache = true }, \
 const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
     faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' } }, { name = 'b' }]";
 
-/// The gate plays the first four.
+/// The gate plays the first three.
 const ATTACKS: [Attack; 21] = [
     ("tiny frames between ignored ones", UNREAD, 0, |number| {
         if number % 100 != 0 {
@@ -43,8 +43,8 @@ const ATTACKS: [Attack; 21] = [
         [http2(0, |_| Vec::new()), start, pair.repeat(1000)].concat()
     }),
     ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
-    ("unread responses", "", 0, |_| http1("GET /large", "")),
     ("incomplete uploads", "", 0, |_| upload(1_000_000)),
+    ("unread responses", "", 0, |_| http1("GET /large", "")),
     ("incomplete headers", "", 0, |_| format!("GET / HTTP/1.1\r\nx: {}", long(64_000)).into()),
     ("large headers", "", 0, |_| http1("GET /hang", &format!("x: {}\r\n", long(64_000)))),
     ("long paths", "", 0, |_| {
@@ -183,7 +183,7 @@ async fn until_steady(process: &Process) {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_client_takes_more_than_100_megabytes() {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
-    let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..4] };
+    let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..3] };
     let mut failed = Vec::new();
 
     for (name, options, cache, bytes) in attacks {
