@@ -34,7 +34,7 @@ const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
 /// The gate plays the first three.
 const ATTACKS: [Attack; 21] = [
     ("tiny frames between ignored ones", UNREAD, 0, |number| {
-        if number % 100 != 0 {
+        if number % 50 != 0 {
             return Vec::new();
         }
         // The large window only applies after the client has acknowledged the settings.
