@@ -7,6 +7,7 @@ pub(crate) mod response_body;
 mod response_transform;
 pub(crate) mod send_timeout;
 pub(crate) mod state;
+mod tarpit;
 mod websocket;
 
 use std::net::IpAddr;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, ok};
 use http::header::{CACHE_CONTROL, CONNECTION};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
@@ -64,20 +65,16 @@ pub(crate) fn answer(
     let snapshot = state.snapshot.load();
     let (version, is_grpc) = (request.version(), grpc::is_call(&request));
     let address = snapshot.addresses.find(peer, request.headers());
+    let network = snapshot.addresses.key(address);
     // Behind a trusted proxy, each client has its own account.
-    let forwarded =
-        (address != peer.address).then(|| state.budget.account(snapshot.addresses.key(address)));
+    let forwarded = (address != peer.address).then(|| state.budget.account(network.clone()));
     let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
     let admitted = slot.begin_request(account, memory_costs::request(&request));
     let mut request =
         RequestBody::from_client(request, snapshot.bounds.body, account, || slot.window());
     let response_memory = account.empty_charge(Resource::Memory);
 
-    let number = state.request_ids.next();
-    let id = number.get_or_insert(request.headers_mut());
-    if state.log.load().is_some() {
-        number.start_trace(request.headers_mut());
-    }
+    let id = assign_id(state, request.headers_mut());
     let is_head = request.method() == Method::HEAD;
     let wants_page = error_page::is_wanted(request.headers());
     let is_idempotent = request.method().is_idempotent();
@@ -102,9 +99,7 @@ pub(crate) fn answer(
         is_transcoded = route.config.transcode.is_some() && !is_grpc;
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
-        if route.has_http2_upstreams {
-            running.memory.add(memory_costs::UPSTREAM_STREAM, Priority::New)?;
-        }
+        running.memory.add(memory_costs::upstream_window(route), Priority::New)?;
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
         } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
@@ -141,6 +136,9 @@ pub(crate) fn answer(
         let problem =
             if is_transcoded { transcode::explain(&mut response, problem) } else { problem };
         record.note_head(&response, problem);
+        if record.entry.is_refused {
+            Box::pin(record.state.tarpit.hold(&network)).await;
+        }
         if is_grpc {
             if let Some(problem) = problem {
                 grpc::translate(&mut response, problem);
@@ -170,6 +168,15 @@ pub(crate) fn answer(
 
         read_ahead(response, response_memory, buffers_responses, download_rate, record)
     }
+}
+
+/// Returns the id of a request. With a log, the request also gets a trace.
+fn assign_id(state: &State, headers: &mut HeaderMap) -> HeaderValue {
+    let number = state.request_ids.next();
+    if state.log.load().is_some() {
+        number.start_trace(headers);
+    }
+    number.get_or_insert(headers)
 }
 
 /// Begins to read the body of a response, so that its server need not wait for the client.
