@@ -7,7 +7,7 @@
 //!   success between them. Then all failures count.
 //! * `Retry-After` pauses its recipient. It pauses the whole provider if a second recipient gets it before any success.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -21,9 +21,9 @@ use crate::user::UserName;
 /// The number of recipients that each rule remembers.
 const CAPACITY: usize = 10_000;
 
-/// Failed recipients are forgotten with the first success after this time. If each success did that, one recipient could
-/// cause half of all counted calls, which matters with the option `failure_rate`.
-const MEMORY: Duration = Duration::from_secs(10);
+/// A recipient's failure counts again after a success that is this much later. It is well above the window of a breaker,
+/// or two failures of one recipient could be half of all counted calls, which matters with the option `failure_rate`.
+const MEMORY: Duration = Duration::from_secs(60);
 
 /// So many failed recipients without a success look like an outage. The breaker needs failures over a whole second, so it
 /// would never open if all recipients used up their only failure in one burst.
@@ -35,9 +35,9 @@ pub(super) struct Blame {
 }
 
 struct Evidence {
-    /// The recipients whose failure has counted.
-    failed: HashSet<UserName>,
-    since: Instant,
+    /// When the failure of each recipient has counted.
+    counted: HashMap<UserName, Instant>,
+    last_success: Instant,
     /// The first recipients that have failed after the last success.
     failed_since_success: HashSet<UserName>,
     /// The first recipient that got `Retry-After` after the last success.
@@ -47,8 +47,8 @@ struct Evidence {
 impl Blame {
     pub(super) fn new() -> Self {
         let evidence = Evidence {
-            failed: HashSet::new(),
-            since: Instant::now(),
+            counted: HashMap::new(),
+            last_success: Instant::now(),
             failed_since_success: HashSet::new(),
             throttled: None,
         };
@@ -68,7 +68,7 @@ impl Blame {
                 ErrorClass::Refused { retry_after: is_second.then_some(*time) }
             }
             CallError::TimedOut(_) | CallError::Failed(_) => {
-                let counts = self.evidence.lock().note_failure(user);
+                let counts = self.evidence.lock().note_failure(user, Instant::now());
                 if counts { ErrorClass::Transient } else { ErrorClass::Permanent }
             }
         }
@@ -78,15 +78,12 @@ impl Blame {
         let mut evidence = self.evidence.lock();
         evidence.throttled = None;
         evidence.failed_since_success.clear();
-
-        if evidence.since.elapsed() >= MEMORY {
-            evidence.forget_failures();
-        }
+        evidence.last_success = Instant::now();
     }
 
     /// Lets each recipient count again. The breaker needs new evidence after each change of its state.
     pub(super) fn start_over(&self) {
-        self.evidence.lock().forget_failures();
+        self.evidence.lock().counted.clear();
     }
 
     /// Returns how long the `Retry-After` of a recipient still lasts.
@@ -97,17 +94,45 @@ impl Blame {
 
 impl Evidence {
     /// Returns whether this failure counts for the breaker.
-    fn note_failure(&mut self, user: &UserName) -> bool {
+    fn note_failure(&mut self, user: &UserName, now: Instant) -> bool {
         if self.failed_since_success.len() >= OUTAGE {
             return true;
         }
 
         self.failed_since_success.insert(user.clone());
-        self.failed.len() >= CAPACITY || self.failed.insert(user.clone())
-    }
+        if self.counted.get(user).is_some_and(|at| self.last_success < *at + MEMORY) {
+            return false;
+        }
 
-    fn forget_failures(&mut self) {
-        self.failed.clear();
-        self.since = Instant::now();
+        // It takes thousands of recipients to get here, so one of them cannot make the others count twice.
+        if self.counted.len() >= CAPACITY {
+            self.counted.clear();
+        }
+        self.counted.insert(user.clone(), now);
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_counted_failures_of_one_recipient_are_far_apart_whenever_others_succeed() {
+        let eve = UserName::parse("eve").unwrap();
+        let mut random = fastrand::Rng::with_seed(1);
+        let mut evidence = Blame::new().evidence.into_inner();
+
+        let mut now = Instant::now();
+        let mut counted = Vec::new();
+        for _ in 0..1000 {
+            now += Duration::from_millis(1 << random.u8(..17));
+            if random.bool() {
+                evidence.last_success = now;
+            } else if evidence.note_failure(&eve, now) {
+                counted.push(now);
+            }
+        }
+        assert!(counted.len() > 1 && counted.windows(2).all(|pair| pair[1] - pair[0] >= MEMORY));
     }
 }

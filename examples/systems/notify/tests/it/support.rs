@@ -50,7 +50,8 @@ impl System {
         let file = files.folder().join("providers.toml");
         std::fs::write(&file, providers).unwrap();
         let common = ["--demo-password", "secret", "--providers", file.to_str().unwrap()];
-        let (nodes, client) = (start(&data, &[&common, options].concat())?, Client::new());
+        let nodes = start(&data, &[&common, options].concat())?;
+        let client = client();
         let token = client.post(nodes[0].url("/account/tokens")).basic_auth("ada", Some("secret"));
         let operator_token = answer(token).await.1["token"].as_str().unwrap().to_owned();
         let system = Self {
@@ -218,6 +219,12 @@ impl System {
     pub(crate) fn crash(&mut self) {
         self.nodes.iter_mut().for_each(Program::kill);
         self.nodes.iter_mut().for_each(Program::restart);
-        self.client = Client::new();
+        self.client = client();
     }
+}
+
+/// Only long runs keep their connections. On a busy machine, a request could take one that the node has just closed.
+fn client() -> Client {
+    let idle = if is_long() { usize::MAX } else { 0 };
+    Client::builder().pool_max_idle_per_host(idle).build().unwrap()
 }
