@@ -96,14 +96,16 @@ impl System {
         self.anonymous(line).bearer_auth(&self.operator_token)
     }
 
-    /// Retries after 429, as senders do. On a busy machine, writes are slow, and the database then throttles their client.
+    /// Retries a request that the node has not run, as senders do. On a busy machine, it sheds load.
     pub(crate) async fn ok(&self, line: &str, body: Value) -> Value {
         for _ in 0..20 {
             match answer(self.request(line).json(&body)).await {
                 (200..300, answer) => return answer,
-                (429, _) => tokio::time::sleep(Duration::from_secs(1)).await,
+                (429, _) => {}
+                (503, problem) if problem["type"] == "urn:voussoir:overloaded" => {}
                 (status, problem) => panic!("{line}: {status} {problem}"),
             }
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         panic!("{line} is refused again and again");
     }
