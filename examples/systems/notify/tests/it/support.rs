@@ -50,7 +50,8 @@ impl System {
         let file = files.folder().join("providers.toml");
         std::fs::write(&file, providers).unwrap();
         let common = ["--demo-password", "secret", "--providers", file.to_str().unwrap()];
-        let (nodes, client) = (start(&data, &[&common, options].concat())?, Client::new());
+        let nodes = start(&data, &[&common, options].concat())?;
+        let client = client();
         let token = client.post(nodes[0].url("/account/tokens")).basic_auth("ada", Some("secret"));
         let operator_token = answer(token).await.1["token"].as_str().unwrap().to_owned();
         let system = Self {
@@ -95,14 +96,16 @@ impl System {
         self.anonymous(line).bearer_auth(&self.operator_token)
     }
 
-    /// Retries after 429, as senders do. On a busy machine, writes are slow, and the database then throttles their client.
+    /// Retries a request that the node has not run, as senders do. On a busy machine, it sheds load.
     pub(crate) async fn ok(&self, line: &str, body: Value) -> Value {
         for _ in 0..20 {
             match answer(self.request(line).json(&body)).await {
                 (200..300, answer) => return answer,
-                (429, _) => tokio::time::sleep(Duration::from_secs(1)).await,
+                (429, _) => {}
+                (503, problem) if problem["type"] == "urn:voussoir:overloaded" => {}
                 (status, problem) => panic!("{line}: {status} {problem}"),
             }
+            tokio::time::sleep(Duration::from_secs(1)).await;
         }
         panic!("{line} is refused again and again");
     }
@@ -218,6 +221,12 @@ impl System {
     pub(crate) fn crash(&mut self) {
         self.nodes.iter_mut().for_each(Program::kill);
         self.nodes.iter_mut().for_each(Program::restart);
-        self.client = Client::new();
+        self.client = client();
     }
+}
+
+/// Only long runs keep their connections. On a busy machine, a request could take one that the node has just closed.
+fn client() -> Client {
+    let idle = if is_long() { usize::MAX } else { 0 };
+    Client::builder().pool_max_idle_per_host(idle).build().unwrap()
 }
