@@ -6,6 +6,7 @@ use crate::entry::{Entry, Kind};
 use crate::error::{Error, Result};
 use crate::hash::Hash;
 use crate::ids::{ContentId, UploadId, Version};
+use crate::locking::{self, Access};
 use crate::path::FilePath;
 use crate::preconditions::Preconditions;
 use crate::subtrees::Deletion;
@@ -24,6 +25,7 @@ pub(crate) async fn save_or_copy(
     chunks: &[Hash],
     modified: Option<i64>,
 ) -> Result<Entry> {
+    locking::check(tx, path, Access::Modify)?;
     let id = ContentId::of(chunks.iter());
     files::add_ancestors(tx, path).await?;
 

@@ -37,7 +37,10 @@ def use_webdav4():
 
 
 def use_webdavclient3():
-    client = webdav3.client.Client({"webdav_hostname": url, "webdav_login": "ada", "webdav_password": "secret"})
+    host, root = url.rsplit("/", 1)
+    client = webdav3.client.Client(
+        {"webdav_hostname": host, "webdav_root": f"/{root}", "webdav_login": "ada", "webdav_password": "secret"}
+    )
     (directory / "up/sub").mkdir(parents=True)
     (directory / "up/sub" / NAME).write_bytes(LARGE)
     client.upload_sync("three", str(directory / "up"))

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use common::db::sql;
 use futures_util::future::{join_all, select_all};
-use testing::{Data, eventually, ok, status};
+use testing::{Data, eventually, is_long, ok, skip, status};
 use tokio::net::TcpStream;
 
 use crate::support::{Device, Site, bytes, database, each, hash, random, read_status, start, text};
@@ -77,7 +77,7 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     }
     // These are more than all users together may run.
     let queued = [
-        fill_queue(&bob, "PUT /dav/never", "content-length: 1\r\n").await,
+        fill_queue(&bob, "PUT /dav/never", "content-length: 1000000\r\n").await,
         fill_queue(&bob, "GET /dav/huge", "").await,
     ];
     for line in ["POST /missing", "PUT /files/never"] {
@@ -165,9 +165,12 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.save("/big/file", "text", None).await;
+    ada.lock("/locked", "0").await;
+    // Unoptimized and on a busy machine, measuring such a folder can exceed the deadline of a statement.
+    let entries = if is_long() { 99_999 } else { 1 };
     let db = database(&site.data).await;
     for (count, insert) in [
-        (99_999, "files select 'ada', 1, '/big/' || n, 'folder', '', 0, 0, 0, '/big', '[]'"),
+        (entries, "files select 'ada', 1, '/big/' || n, 'folder', '', 0, 0, 0, '/big', '[]'"),
         (1000, "shares(owner, path, token) select 'ada', '/' || n, 't' || n"),
         (255, "locks select 'ada', 't' || n, '/' || n, 0, 0, '', now_ms() + 600000"),
     ] {
@@ -179,9 +182,10 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
         fill.push(sql!("from numbers"));
         db.with_timeout(Duration::from_mins(2)).execute(fill).await.unwrap();
     }
-    ada.lock("/locked", "0").await;
-    assert_eq!(ada.status("DELETE /dav/big").await, 413);
-    assert_eq!(status(ada.request("COPY /dav/big").header("destination", "/dav/copy")).await, 413);
+    if is_long() {
+        assert_eq!(ada.status("DELETE /dav/big").await, 413);
+        assert_eq!(ada.transfer("COPY", "/big", "/copy").await, 413);
+    }
     assert_eq!(ada.status("PUT /shares/big").await, 413);
     assert_eq!(status(ada.request("LOCK /dav/new").body(LOCK)).await, 413);
     assert_eq!(ada.paths("").await, ["/big", "/locked"]);
@@ -189,6 +193,9 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
 
 #[tokio::test]
 async fn a_purge_of_many_long_files_needs_little_memory() {
+    if !is_long() {
+        return skip("it writes 320,000 rows, so it needs VOUSSOIR_LONG=1");
+    }
     let node = [start(&Data::new().with_objects(), &[])];
     let ada = Device::of(&node, "ada").await;
     bytes(ada.chunk("a")).await;

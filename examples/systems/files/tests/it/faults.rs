@@ -7,7 +7,7 @@ use std::{fs, slice};
 use common::db::sql;
 use futures_util::future::join_all;
 use reqwest::RequestBuilder;
-use testing::{Data, FakeClock, SmallDisk, eventually, status, until};
+use testing::{Data, FakeClock, SmallDisk, eventually, is_long, status, until};
 use tokio::time::sleep;
 
 use crate::support::{
@@ -61,7 +61,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         }
     });
     let crashes = async {
-        for round in 0..6 {
+        for round in 0..if is_long() { 12 } else { 4 } {
             let goal = acknowledged.borrow().len() + 5;
             eventually("more files are saved", async || acknowledged.borrow().len() >= goal).await;
             sleep(Duration::from_millis(fastrand::u64(..500))).await;

@@ -19,7 +19,7 @@ type Chunks = Vec<(String, u64)>;
 
 #[tokio::test]
 async fn the_used_quota_always_equals_what_the_owner_can_see_and_release() {
-    let (seeds, steps) = if is_long() { (0..16, 600) } else { (0..2, 200) };
+    let (seeds, steps) = if is_long() { (0..16, 600) } else { (0..2, 150) };
     for seed in seeds {
         println!("seed {seed}");
         // Purged chunks either stay and can be claimed again, or race with their deletion.
@@ -27,6 +27,12 @@ async fn the_used_quota_always_equals_what_the_owner_can_see_and_release() {
         let site = Site::start(&["--quota", "150kB", "--keep-purged", keep]);
         let mut user = User::new(site.device("ada").await, seed);
 
+        for (path, fate) in
+            [("/a", Fate::Overtaken), ("/b", Fate::Locked), ("/c/d", Fate::Complete)]
+        {
+            user.put(path, fate).await;
+            user.check(path).await;
+        }
         for step in 0..steps {
             let done = user.act().await;
             user.check(&format!("step {step}, {done}")).await;
@@ -41,6 +47,16 @@ async fn the_used_quota_always_equals_what_the_owner_can_see_and_release() {
         let is_clean = async || object_names(&site.data).await.len() <= limit;
         eventually("only the purged chunks that fit the quota stay", is_clean).await;
     }
+}
+
+/// What happens while an upload is under way.
+#[derive(Clone, Copy, PartialEq)]
+enum Fate {
+    Complete,
+    /// Another device creates the file.
+    Overtaken,
+    Locked,
+    BrokenOff,
 }
 
 /// Does random things, and remembers only what it has sent.
@@ -111,7 +127,13 @@ impl User {
 
         let action = self.random.u8(..26);
         match action {
-            0..7 => self.put(&path).await,
+            0..4 => self.put(&path, Fate::Complete).await,
+            4 => self.put(&path, Fate::Overtaken).await,
+            5 => self.put(&path, Fate::BrokenOff).await,
+            6 => {
+                let fate = if self.random.bool() { Fate::Locked } else { Fate::Complete };
+                self.put(&path, fate).await;
+            }
             7..10 => self.send_chunks(&path).await,
             10 | 11 => _ = self.send(dav("MKCOL")).await,
             12 | 13 => _ = self.send(dav("DELETE")).await,
@@ -143,8 +165,8 @@ impl User {
         format!("action {action} on {path}")
     }
 
-    /// Uploads with WebDAV. The upload may break off, or the path may change or get a lock meanwhile.
-    async fn put(&mut self, path: &str) {
+    /// Uploads with WebDAV.
+    async fn put(&mut self, path: &str, fate: Fate) {
         let content = self.content();
         self.learn(&[&content]);
         let size = content.len();
@@ -156,8 +178,7 @@ impl User {
             let frames = [format!("{size:x}\r\n").as_bytes(), &content, b"\r\n0\r\n\r\n"].concat();
             ("transfer-encoding: chunked".to_owned(), frames)
         };
-        let fate = self.random.u8(..8);
-        let condition = if fate == 0 { "if-none-match: *\r\n" } else { "" };
+        let condition = if fate == Fate::Overtaken { "if-none-match: *\r\n" } else { "" };
         let headers = format!("{framing}\r\n{condition}expect: 100-continue\r\n");
         let mut connection = self.device.raw(&format!("PUT /dav{path}"), &headers).await;
         let early = read_status(&mut connection).await;
@@ -168,20 +189,20 @@ impl User {
 
         self.learn(&[]);
         match fate {
-            0 => _ = self.send(self.device.request(&format!("PUT /dav{path}"))).await,
-            1 => {
+            Fate::Overtaken => _ = self.send(self.device.request(&format!("PUT /dav{path}"))).await,
+            Fate::Locked => {
                 let lock = self.device.request(&format!("LOCK /dav{path}")).body(LOCK);
                 if let Some(token) = lock.send().await.unwrap().headers().get("lock-token") {
                     self.locks.push((path.to_owned(), token.to_str().unwrap().to_owned()));
                 }
             }
-            2 => {
+            Fate::BrokenOff => {
                 connection.write_all(&body[..body.len() / 2]).await.unwrap();
                 connection.shutdown().await.unwrap();
                 let _ = connection.read_to_end(&mut Vec::new()).await;
                 return;
             }
-            _ => {}
+            Fate::Complete => {}
         }
         connection.write_all(&body).await.unwrap();
         self.note(read_status(&mut connection).await);

@@ -29,17 +29,22 @@ async fn ranges_cross_chunks_and_pages_of_their_list() {
     for chunk in ["abc", "de"] {
         bytes(ada.chunk(chunk)).await;
     }
-    let hashes: Vec<_> = ["abc", "de"].iter().cycle().take(100).map(hash).collect();
+    let hashes: Vec<_> = ["abc", "de"].iter().cycle().take(300).map(hash).collect();
     bytes(ada.list_of("/file", &hashes, None)).await;
-    let whole = "abcde".repeat(50).into_bytes();
-    for (first, last) in [(0, 249), (0, 0), (2, 3), (3, 4), (77, 201), (249, 249)] {
+    let whole = "abcde".repeat(150).into_bytes();
+    for (first, last) in [(0, 749), (0, 0), (2, 3), (3, 4), (77, 201), (749, 749)] {
         let request =
             ada.request("GET /files/file").header("range", format!("bytes={first}-{last}"));
         assert_eq!(bytes(request).await, whole[first..=last]);
     }
-    assert_eq!(status(ada.request("GET /files/file").header("range", "bytes=250-")).await, 416);
+    assert_eq!(status(ada.request("GET /files/file").header("range", "bytes=750-")).await, 416);
     ada.put("/empty", "").await;
     assert_eq!(ada.get("/empty").await, b"");
+
+    // A version with so many chunks is purged in a transaction of its own.
+    ada.ok("DELETE /dav/file").await;
+    assert_eq!(ada.json("DELETE /versions").await["purged"], 2);
+    assert_eq!(ada.used().await, 512);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Reads and writes the XML of WebDAV. In responses, the prefix `D` stands for its namespace.
+//! Reads and writes the XML of WebDAV. In responses, its namespace has the prefix `D`.
 
 use std::fmt::Write;
 
