@@ -47,6 +47,9 @@ pub(crate) enum State {
     Tag(Tag),
 }
 
+/// Returns whether the token of a lock is a state of a path.
+type Applies = fn(&Lock, &FilePath) -> bool;
+
 /// The result of preconditions that do not fail.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -66,7 +69,7 @@ impl Preconditions {
     pub(crate) async fn check_write(&self, tx: &mut TreeTx, target: Option<&Entry>) -> Result<()> {
         if !self.lists.is_empty() {
             let entries = db::files::find_locked(tx, &self.resources()).await?;
-            self.check_lists(&entries, &tx.locks)?;
+            self.check_lists(&entries, &tx.locks, Lock::covers)?;
             tx.tokens = self.tokens().cloned().collect();
         }
         self.evaluate(target)?.require_proceed()
@@ -75,7 +78,10 @@ impl Preconditions {
     pub(crate) async fn check_read(&self, tree: &Tree, target: &Entry) -> Result<Verdict> {
         if !self.lists.is_empty() {
             let entries = tree.find(&self.resources()).await?;
-            self.check_lists(&entries, &tree.locks().await?)?;
+            // webdavclient3 sends the token of a file also when it reads the folder of that file.
+            let applies =
+                |lock: &Lock, path: &FilePath| lock.covers(path) || path.contains(&lock.path);
+            self.check_lists(&entries, &tree.locks().await?, applies)?;
         }
         self.evaluate(Some(target))
     }
@@ -112,8 +118,8 @@ impl Preconditions {
         self.lists.iter().filter_map(|list| list.resource.as_ref()).collect()
     }
 
-    fn check_lists(&self, entries: &[Entry], locks: &[Lock]) -> Result<()> {
-        if self.lists.iter().any(|list| list.holds(entries, locks)) {
+    fn check_lists(&self, entries: &[Entry], locks: &[Lock], applies: Applies) -> Result<()> {
+        if self.lists.iter().any(|list| list.holds(entries, locks, applies)) {
             Ok(())
         } else {
             Err(Error::PreconditionFailed)
@@ -122,10 +128,10 @@ impl Preconditions {
 }
 
 impl List {
-    fn holds(&self, entries: &[Entry], locks: &[Lock]) -> bool {
+    fn holds(&self, entries: &[Entry], locks: &[Lock], applies: Applies) -> bool {
         let resource = self.resource.as_ref();
         let entry = entries.iter().find(|entry| Some(&entry.path) == resource);
-        let is_covered = |lock: &Lock| resource.is_some_and(|path| lock.covers(path));
+        let is_covered = |lock: &Lock| resource.is_some_and(|path| applies(lock, path));
 
         self.conditions.iter().all(|condition| {
             let has_state = match &condition.state {
