@@ -68,9 +68,11 @@ await throttle(-1);
 await finished(1);
 await devtools.send("Network.disable");
 
-// 100 MB, whose fifth chunk breaks off. The upload resumes.
-const first = createCipheriv("aes-128-ctr", Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(100e6));
-const second = Buffer.from(first).fill(first[60e6] ^ 1, 60e6, 60e6 + 1);
+// A large file, whose third chunk breaks off. The upload resumes.
+const size = process.env.VOUSSOIR_LONG ? 100e6 : 30e6;
+const middle = size / 2;
+const first = createCipheriv("aes-128-ctr", Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(size));
+const second = Buffer.from(first).fill(first[middle] ^ 1, middle, middle + 1);
 await page.evaluate(() => {
   Object.assign(window, { sent: 0, chunks: 0 });
   const original = fetch;
@@ -80,7 +82,7 @@ await page.evaluate(() => {
   };
   const { send } = XMLHttpRequest.prototype;
   XMLHttpRequest.prototype.send = function (body) {
-    if (++window.chunks === 5) return this.onerror();
+    if (++window.chunks === 3) return this.onerror();
     window.sent += body.byteLength;
     send.call(this, body);
   };
@@ -94,7 +96,7 @@ async function send(content) {
   return page.evaluate(() => window.sent);
 }
 const whole = await send(first);
-assert(whole >= 100e6 && whole < 100.1e6, `${whole} bytes`);
+assert(whole >= size && whole < size + 1e5, `${whole} bytes`);
 const changed = await send(second);
 console.log(`one changed byte: ${changed} bytes sent`);
 assert(changed <= 16e6, `${changed} bytes`);
