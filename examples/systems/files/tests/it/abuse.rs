@@ -72,22 +72,18 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     for _ in 0..8 {
         stuck.push(begin_download(&bob, "/dav/huge", "").await);
     }
+    // These are more than all users together may run. Each queue is filled before the server ends the stuck requests.
+    let downloads = fill_queue(&bob, "GET /dav/huge", "").await;
     for _ in 0..8 {
         stuck.push(bob.begin_put("/never", "content-length: 1000000\r\n").await);
     }
-    // These are more than all users together may run.
-    let queued = [
-        fill_queue(&bob, "PUT /dav/never", "content-length: 1000000\r\n").await,
-        fill_queue(&bob, "GET /dav/huge", "").await,
-    ];
-    for line in ["POST /missing", "PUT /files/never"] {
-        assert_eq!(bob.status(line).await, 429);
-    }
+    let uploads = fill_queue(&bob, "POST /missing", "content-length: 2\r\n").await;
+
     ada.put("/file", "text").await;
     assert_eq!(ada.get("/file").await, b"text");
     assert!(node.peak_memory() < 200_000_000, "{} bytes", node.peak_memory());
 
-    drop((queued, stuck));
+    drop((downloads, uploads, stuck));
     eventually("Bob can download", async || bob.status("GET /dav/small").await == 200).await;
     assert_eq!(bob.paths("").await, ["/huge", "/small"]);
 }
