@@ -23,7 +23,7 @@ use crate::db::attempts::{Progress, Step, StepState};
 use crate::db::videos::Video;
 use crate::error::Failure;
 use crate::ffmpeg::{self, Limits, ORIGINAL, Source};
-use crate::ids::{AttemptId, VideoId};
+use crate::ids::{AttemptId, UserName, VideoId};
 use crate::media::Media;
 use crate::{cleanup, db};
 
@@ -54,8 +54,8 @@ impl<'a> Saga<'a> {
         Ok(attempt.map(|attempt| Self { app, video, attempt, percent: watch::Sender::new(0) }))
     }
 
-    pub(crate) fn video(&self) -> &Video {
-        &self.video
+    pub(crate) fn owner(&self) -> &UserName {
+        &self.video.owner
     }
 
     /// Runs the steps that find out what the original contains.

@@ -6,15 +6,15 @@
 //! | Queue | Work | Workers of a node |
 //! |---|---|---|
 //! | probe | reads all timestamps of the original, and estimates the CPU seconds of its transcoding | `--express-workers` |
-//! | express | transcodes a video that costs at most [`MAX_EXPRESS_COST`] | `--express-workers` |
+//! | express | transcodes a cheap video, or a short clip | `--express-workers` |
 //! | bulk | transcodes any other video | `--workers` |
 //!
 //! A job is charged with that estimate, and the job queue gives users equal shares of the total cost (fair queueing).
 //! That alone would leave a clip waiting for hours, because a running job is never preempted (head-of-line blocking).
 //! So short videos have workers of their own, and a user gets only one worker of each queue.
 //!
-//! A file can deceive the estimate, for example with frames that grow after the first one. An express job that takes
-//! too long therefore starts again in the bulk queue, as in a multilevel feedback queue.
+//! A file can deceive the estimate, for example with frames that grow after the first one. So each job has a budget
+//! of time. After an overrun, it starts again in the bulk queue, and is charged the most that a video can take.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,15 +25,22 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use crate::app::App;
-use crate::db::videos::{State, Video};
+use crate::db::videos::State;
 use crate::error::Failure;
 use crate::ffmpeg::{self, Source};
 use crate::ids::{UserName, VideoId};
 use crate::saga::{self, Saga};
 use crate::{cleanup, db};
 
-/// In CPU seconds. That is about a minute in 1080p, or 15 seconds in 4K.
+/// The CPU seconds up to which a video of any duration is express.
 const MAX_EXPRESS_COST: u32 = 120;
+
+/// A clip may cost more, because its user expects it soon: a minute from a phone in 4K with HDR costs about this much.
+const MAX_CLIP_SECONDS: f64 = 120.0;
+const MAX_CLIP_COST: u32 = 1200;
+
+/// A bulk job may take this many seconds for each CPU second of its estimate, since machines can be slow or busy.
+const BULK_TOLERANCE: u32 = 8;
 
 /// An express job gets this fraction of `--time-limit`, which is 15 minutes by default.
 const EXPRESS_TIME_DIVISOR: u32 = 16;
@@ -61,6 +68,33 @@ impl Job for Probe {
 struct Transcode {
     video: VideoId,
     source: Source,
+    /// Whether an earlier job has used up its budget.
+    has_overrun: bool,
+}
+
+impl Transcode {
+    fn queue(&self) -> &'static str {
+        let is_clip = self.source.seconds <= MAX_CLIP_SECONDS;
+        let max_cost = if is_clip { MAX_CLIP_COST } else { MAX_EXPRESS_COST };
+        if self.source.cost() <= max_cost && !self.has_overrun { EXPRESS } else { BULK }
+    }
+
+    /// Returns the CPU seconds with which the owner is charged.
+    fn cost(&self, time_limit: Duration) -> u32 {
+        let longest = time_limit.as_secs().try_into().unwrap_or(u32::MAX);
+        if self.has_overrun { self.source.cost().max(longest) } else { self.source.cost() }
+    }
+
+    /// Returns the time after which the job has overrun.
+    fn budget(&self, time_limit: Duration) -> Duration {
+        if self.queue() == EXPRESS {
+            return time_limit / EXPRESS_TIME_DIVISOR;
+        }
+
+        // At the time limit, the video fails anyway, so another start would be wasted.
+        let budget = Duration::from_secs(self.cost(time_limit).into()) * BULK_TOLERANCE;
+        if budget < time_limit { budget } else { Duration::MAX }
+    }
 }
 
 impl Job for Transcode {
@@ -116,14 +150,11 @@ pub(crate) async fn start(app: Arc<App>) {
         probe(Arc::clone(&shared), job, attempt)
     });
 
-    let express_time = app.options.time_limit / EXPRESS_TIME_DIVISOR;
-    for (options, time) in [
-        (options(EXPRESS, app.options.express_workers), express_time),
-        (options(BULK, app.options.workers), Duration::MAX),
-    ] {
+    for (queue, workers) in [(EXPRESS, app.options.express_workers), (BULK, app.options.workers)] {
         let shared = Arc::clone(&app);
-        app.jobs
-            .spawn(options, move |job, attempt| transcode(Arc::clone(&shared), job, attempt, time));
+        app.jobs.spawn(options(queue, workers), move |job, attempt| {
+            transcode(Arc::clone(&shared), job, attempt)
+        });
     }
 }
 
@@ -134,16 +165,12 @@ async fn probe(app: Arc<App>, Probe(id): Probe, attempt: Attempt) -> Result<(), 
         Err(failure) => return fail(&app, id, &attempt, failure).await,
     };
 
-    let queue = if source.cost() <= MAX_EXPRESS_COST { EXPRESS } else { BULK };
-    move_to(&app, queue, saga.video(), source, &attempt).await
+    let job = Transcode { video: id, source, has_overrun: false };
+    move_on(&app, &job, saga.owner(), &attempt).await
 }
 
-async fn transcode(
-    app: Arc<App>,
-    Transcode { video: id, source }: Transcode,
-    attempt: Attempt,
-    time: Duration,
-) -> Result<(), JobError> {
+async fn transcode(app: Arc<App>, job: Transcode, attempt: Attempt) -> Result<(), JobError> {
+    let id = job.video.clone();
     let Some(saga) = Saga::resume(&app, &id).await? else {
         // An earlier attempt may have stored files after the video was deleted.
         let mut tx = app.db.begin().await?;
@@ -151,7 +178,7 @@ async fn transcode(
         return Ok(tx.commit().await?);
     };
 
-    match timeout(time, saga.publish(&source)).await {
+    match timeout(job.budget(app.options.time_limit), saga.publish(&job.source)).await {
         Ok(Ok(())) => {
             let mut tx = app.db.begin().await?;
             attempt.finish(&mut tx).await?;
@@ -159,26 +186,26 @@ async fn transcode(
             Ok(tx.commit().await?)
         }
         Ok(Err(failure)) => fail(&app, id, &attempt, failure).await,
-        Err(_) => move_to(&app, BULK, saga.video(), source, &attempt).await,
+        Err(_) => {
+            move_on(&app, &Transcode { has_overrun: true, ..job }, saga.owner(), &attempt).await
+        }
     }
 }
 
-/// Replaces the running job with one that waits in a queue, and charges the owner.
-async fn move_to(
+/// Replaces the running job with one that waits in its queue, and charges the owner.
+async fn move_on(
     app: &App,
-    queue: &'static str,
-    video: &Video,
-    source: Source,
+    job: &Transcode,
+    owner: &UserName,
     attempt: &Attempt,
 ) -> Result<(), JobError> {
-    // A file that has deceived the estimate must not be the cheapest one of the bulk queue.
-    let cost = source.cost().max(if queue == BULK { MAX_EXPRESS_COST } else { 1 });
-    let job = NewJob::new(&Transcode { video: video.id.clone(), source });
+    let cost = job.cost(app.options.time_limit);
+    let next = NewJob::new(job).queue(job.queue()).owner(owner.client()).cost(cost);
 
     let mut tx = app.db.begin().await?;
     attempt.finish(&mut tx).await?;
-    db::videos::mark_waiting(&mut tx, &video.id, State::Working).await?;
-    jobs::enqueue(&mut tx, job.queue(queue).owner(video.owner.client()).cost(cost)).await?;
+    db::videos::mark_waiting(&mut tx, &job.video, State::Working).await?;
+    jobs::enqueue(&mut tx, next).await?;
     Ok(tx.commit().await?)
 }
 
@@ -193,4 +220,43 @@ async fn fail(app: &App, id: VideoId, attempt: &Attempt, failure: Failure) -> Re
     attempt.finish(&mut tx).await?;
     jobs::enqueue(&mut tx, cleanup::reject(id, reason)).await?;
     Ok(tx.commit().await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TIME_LIMIT: Duration = Duration::from_hours(4);
+
+    fn job(source: Source) -> Transcode {
+        Transcode { video: VideoId::random(), source, has_overrun: false }
+    }
+
+    #[test]
+    fn the_clips_of_phones_are_express_and_long_videos_are_not() {
+        for (height, frame_rate, seconds, is_hdr, queue) in [
+            (360, 30, 400, false, EXPRESS),
+            (1080, 30, 120, true, EXPRESS),
+            (1080, 60, 120, false, EXPRESS),
+            (2160, 30, 55, true, EXPRESS),
+            (2160, 60, 120, true, BULK),
+            (720, 30, 600, false, BULK),
+            (360, 5, 14_400, false, BULK),
+        ] {
+            let job = job(Source::example(height, frame_rate, seconds, is_hdr));
+            assert_eq!(job.queue(), queue, "{:?}", job.source);
+        }
+    }
+
+    #[test]
+    fn no_job_holds_a_bulk_worker_for_much_longer_than_it_was_charged() {
+        for seconds in [1, 200, 600, 14_400] {
+            for has_overrun in [false, true] {
+                let job =
+                    Transcode { has_overrun, ..job(Source::example(720, 30, seconds, false)) };
+                let held = job.budget(TIME_LIMIT).min(TIME_LIMIT).as_secs();
+                assert!(job.queue() == EXPRESS || held <= 8 * u64::from(job.cost(TIME_LIMIT)));
+            }
+        }
+    }
 }

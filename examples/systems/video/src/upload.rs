@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream, Bytes};
-use common::db::Db;
+use common::db::{Db, Tx};
 use common::problem::{busy, invalid};
 use common::{Objects, Problem};
 use futures_util::StreamExt;
@@ -25,11 +25,17 @@ use crate::{db, scheduling};
 /// The size of a full part.
 const PART: usize = 4 << 20;
 
-/// The longest time for which a part stays in memory.
+/// The longest time for which a part stays in memory. It grows in an upload of many hours, which would otherwise use up its
+/// parts, but stays below [`MAX_WAIT`].
 const LINGER: Duration = Duration::from_secs(2);
+const MAX_LINGER: Duration = Duration::from_secs(8);
 
-/// Keeps a client from filling the database with tiny parts. Full parts are always accepted.
-const MAX_PARTS: u32 = 20_000;
+/// The bounds for the number of an upload's parts: see [`max_parts`].
+const MIN_PARTS: u64 = 100;
+const MAX_PARTS: u64 = 100_000;
+
+/// The bytes that the slowest line which the server accepts sends within [`LINGER`].
+const SMALL_PART: u64 = 2048;
 
 /// The parts that may be in the memory of a node.
 const MAX_BUFFERS: u32 = 64;
@@ -80,14 +86,24 @@ impl Uploads {
                 "`Upload-Length` is too large: {free} bytes of your {limit} bytes are free."
             )));
         }
-        if db::videos::count_pending(&mut tx, owner).await? >= MAX_PENDING {
-            return Err(conflict(format!(
-                "You have {MAX_PENDING} unfinished videos. Wait for them, or delete one."
-            )));
-        }
+        check_pending(&mut tx, owner).await?;
 
         db::uploads::insert(&mut tx, upload, title).await?;
         db::videos::prune_failed(&mut tx, owner, MAX_REJECTED).await?;
+        Ok(tx.commit().await?)
+    }
+
+    /// Submits the original of a failed video again.
+    pub(crate) async fn retry(&self, video: &VideoId, owner: &UserName) -> Result<()> {
+        let mut tx = self.db.begin().await?;
+        db::lock_user(&mut tx, owner).await?;
+        check_pending(&mut tx, owner).await?;
+
+        if !scheduling::submit(&mut tx, video, owner, State::Failed).await? {
+            return Err(conflict(
+                "Only a video that has failed because of the server can be retried.",
+            ));
+        }
         Ok(tx.commit().await?)
     }
 
@@ -115,8 +131,7 @@ impl Uploads {
             let buffer = self.buffers.for_key(&upload.owner).acquire_async().await;
             let _buffer = buffer.map_err(|error| busy("uploads", error))?;
 
-            // An upload that takes many hours must not use up its parts.
-            let linger = if upload.parts < MAX_PARTS / 2 { LINGER } else { Duration::MAX };
+            let linger = (LINGER * (1 + upload.parts / 2000)).min(MAX_LINGER);
             let part = body.next_part(linger).await;
 
             check_length(upload, (part.len() + body.pending.len()) as u64)?;
@@ -129,8 +144,9 @@ impl Uploads {
     async fn store(&self, upload: &mut Upload, part: Bytes) -> Result<()> {
         let start = upload.received;
         let end = start + part.len() as u64;
-        if upload.parts >= MAX_PARTS && part.len() < PART && end < upload.length {
-            return Err(invalid("body", format!("at least {PART} bytes after {MAX_PARTS} parts")));
+        let max = max_parts(upload.length);
+        if u64::from(upload.parts) >= max && part.len() < PART && end < upload.length {
+            return Err(invalid("body", format!("at least {PART} bytes after {max} parts")));
         }
 
         // Two nodes can write at the same offset, so the offset is not enough for a name.
@@ -159,6 +175,22 @@ impl Uploads {
 pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     if upload.received.saturating_add(bytes) > upload.length {
         return Err(too_large(format!("The body ends after `Upload-Length`, {}.", upload.length)));
+    }
+    Ok(())
+}
+
+/// Returns the number of parts after which only full ones are accepted. Each part takes a row and a block of the disk,
+/// but the quota counts only its bytes.
+fn max_parts(length: u64) -> u64 {
+    (MIN_PARTS + length / SMALL_PART).min(MAX_PARTS)
+}
+
+/// Fails if a user may not add a pending video. The transaction must have the lock of the user.
+async fn check_pending(tx: &mut Tx, owner: &UserName) -> Result<()> {
+    if db::videos::count_pending(tx, owner).await? >= MAX_PENDING {
+        return Err(conflict(format!(
+            "You have {MAX_PENDING} unfinished videos. Wait for them, or delete one."
+        )));
     }
     Ok(())
 }

@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 
 use super::{Cursor, Shared, User};
 use crate::app::App;
-use crate::db::videos::{List, State, Video};
-use crate::error::{Result, conflict, line, unknown};
+use crate::db::videos::{List, Video};
+use crate::error::{Result, line, unknown};
 use crate::ids::{Position, UserName, VideoId};
 use crate::media::{DASH, HLS, PLAIN};
-use crate::{cleanup, db, scheduling};
+use crate::{cleanup, db};
 
 type Page = Query<Cursor<Position>>;
 
@@ -88,11 +88,7 @@ pub(super) async fn retry(
     find(&app, &id, |video| video.owner == user).await?;
     app.count_change(&user)?;
 
-    let mut tx = app.db.begin().await?;
-    if !scheduling::submit(&mut tx, &id, &user, State::Failed).await? {
-        return Err(conflict("Only a video that has failed because of the server can be retried."));
-    }
-    tx.commit().await?;
+    app.uploads.retry(&id, &user).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -1,6 +1,6 @@
-//! The filters that turn the picture of any original into progressive SDR frames at a constant rate.
+//! The filters that turn any original into progressive SDR frames at a constant rate, and audio without gaps.
 
-use super::source::{Source, Transfer};
+use super::source::{Source, Track, Transfer};
 use crate::media::Rendition;
 
 /// The shortest side for which the deinterlacer works.
@@ -18,6 +18,15 @@ pub(super) fn graph(source: &Source, renditions: &[Rendition]) -> String {
     let mut chains = vec![format!("[0:{}]{}", source.picture.stream, filters.join(","))];
     chains.extend(inputs.into_iter().zip(branches).map(|(input, branch)| input + &branch));
     chains.join(";")
+}
+
+/// Returns the filters of an audio track. Players wait at gaps, so silence fills them up to the end of the video.
+pub(super) fn audio(source: &Source, track: &Track) -> String {
+    format!(
+        "asetpts={},aresample=48000:async=1:min_hard_comp=0.04,apad=whole_dur={:.6}",
+        first_frame_at_zero(track.start + 0.5),
+        source.seconds
+    )
 }
 
 pub(super) fn scale(Rendition { width, height, .. }: Rendition) -> String {
@@ -38,7 +47,9 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
     if picture.frames == 1 {
         filters.push("tpad=stop_mode=clone:stop=1".to_owned());
     }
-    filters.push(format!("fps={frame_rate}:start_time=0:eof_action=pass"));
+    // A decoder can need some seconds after a key frame until it has a whole picture.
+    filters.push(format!("setpts={}", first_frame_at_zero(picture.start + 10.0)));
+    filters.push(format!("fps={frame_rate}:eof_action=pass"));
 
     if let Some(transfer) = picture.hdr {
         filters.extend([scale(largest), tone_map(transfer)]);
@@ -47,6 +58,15 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
     // Players stall or end where the picture does, so its last frame stays until the longest stream ends.
     filters.push(format!("tpad=stop_mode=clone:stop_duration={seconds:.6}"));
     filters
+}
+
+/// Returns an expression that moves the first frame to time 0, if it comes before `latest` seconds. The next filter then
+/// fills the time until a late stream begins.
+///
+/// The options `start_time` and `first_pts` seem to do the same. But ffmpeg rebuilds its filters whenever the size or the
+/// channels of a stream change, and they would fill all the time since 0 again.
+fn first_frame_at_zero(latest: f64) -> String {
+    format!("'if(eq(N,0)*lt(T,{latest:.3}),0,PTS)'")
 }
 
 /// Converts BT.2020 with a high dynamic range to BT.709. The Möbius curve compresses highlights, and keeps other tones.

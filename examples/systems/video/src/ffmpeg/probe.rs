@@ -29,7 +29,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 /// The size of the longest description that is read. The tags of a file can have any size.
 const MAX_OUTPUT: usize = 1 << 20;
 
-const ENTRIES: &str = "format=format_name,duration:stream=index,codec_type,codec_name,width,height,\
+const ENTRIES: &str = "format=format_name,duration:stream=index,codec_type,codec_name,width,height,sample_rate,\
     sample_aspect_ratio,r_frame_rate,avg_frame_rate,time_base,nb_frames,field_order,color_transfer:\
     stream_tags=language:stream_disposition=attached_pic,default:stream_side_data=rotation";
 
@@ -41,16 +41,20 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     let description = describe(directory, limits).await?;
 
     let mut audio = streams(&description, "audio");
+    // Broadcasts declare tracks that they do not use.
+    audio.retain(|stream| number(&stream["sample_rate"]).is_some());
     // Not all players follow the mark of the default track, but all of them fall back to the first one.
     audio.sort_by_key(|stream| stream["disposition"]["default"] != 1);
     let mut subtitles = streams(&description, "subtitle");
     subtitles.retain(|stream| TEXT_CODECS.iter().any(|codec| stream["codec_name"] == *codec));
-    let audio = tracks(&audio, "audio")?;
+    let mut audio = tracks(&audio, "audio")?;
     let subtitles = tracks(&subtitles, "subtitle")?;
 
-    // The cover of a song is its picture only if there is no other one.
+    // The cover of a song is its picture only if there is no other one, except for unused streams.
     let videos = streams(&description, "video");
-    let video = videos.iter().min_by_key(|stream| stream["disposition"]["attached_pic"] == 1);
+    let video = videos
+        .iter()
+        .min_by_key(|stream| (stream["width"] == 0, stream["disposition"]["attached_pic"] == 1));
     let video = video.ok_or_else(|| Failure::file("The file contains no picture."))?;
     let mut picture = picture(video)?;
 
@@ -58,6 +62,10 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     indexes.extend(audio.iter().chain(&subtitles).map(|track| track.stream));
     let scan = scan(directory, &indexes, limits).await?;
     picture.frames = scan.streams[0].packets;
+    picture.start = scan.streams[0].start.unwrap_or(0.0);
+    for (track, stream) in audio.iter_mut().zip(&scan.streams[1..]) {
+        track.start = stream.start.unwrap_or(0.0);
+    }
 
     // A stray subtitle is no reason to reject a video.
     let (essential, texts) = scan.streams.split_at(1 + audio.len());
@@ -134,6 +142,7 @@ fn picture(video: &Value) -> Result<Picture, Failure> {
 
     Ok(Picture {
         stream: video["index"].as_u64().unwrap_or(0),
+        start: 0.0,
         width: sides[0],
         height: sides[1],
         pixels,
@@ -159,6 +168,7 @@ fn tracks(streams: &[&Value], kind: &str) -> Result<Vec<Track>, Failure> {
     };
     let track = |stream: &&Value| Track {
         stream: stream["index"].as_u64().unwrap_or(0),
+        start: 0.0,
         language: stream["tags"]["language"].as_str().filter(is_plain).unwrap_or("und").to_owned(),
     };
     Ok(streams.iter().map(track).collect())

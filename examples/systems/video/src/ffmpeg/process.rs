@@ -37,8 +37,9 @@ exec nice "$@" </dev/null 3<&-
 "#;
 
 /// Messages that blame the machine or its build of ffmpeg. The file is kept then, because a later attempt may work.
-const SERVER_FAULTS: [&str; 6] = [
+const SERVER_FAULTS: [&str; 7] = [
     "No space left",
+    "Read-only file system",
     "Disk quota exceeded",
     "Too many open files",
     "Unknown encoder",
@@ -131,8 +132,8 @@ pub(super) async fn run(
     if has_crashed(status) {
         return Err(Failure::file(format!("The file makes {program} crash.")));
     }
-    // The shell uses 126 and 127 for a program that it cannot start.
-    let is_broken = matches!(status.code(), None | Some(126 | 127));
+    // The shell uses 126 and 127 for a program that it cannot start, and ffmpeg 255 after SIGTERM or SIGINT.
+    let is_broken = matches!(status.code(), None | Some(126 | 127 | 255));
     if is_broken || SERVER_FAULTS.iter().any(|message| errors.contains(message)) {
         return Err(format!("{program} ended with {status}: {errors}").into());
     }

@@ -9,7 +9,8 @@ use std::path::Path;
 use super::process::{self, Limits, ORIGINAL};
 use crate::error::Failure;
 
-/// The flags of a packet: it is cut off or damaged, or an edit list hides it.
+/// The flags of a packet: it is a key frame, it is cut off or damaged, or an edit list hides it.
+const KEY: u32 = 1;
 const CORRUPT: u32 = 2;
 const DISCARD: u32 = 4;
 
@@ -22,7 +23,9 @@ pub(super) struct Scan {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Extent {
     pub(super) packets: u64,
-    /// The end of the last packet, in seconds after the start of the file.
+    /// The time of the first key frame, in seconds after the start of the file.
+    pub(super) start: Option<f64>,
+    /// The end of the last packet, in the same unit.
     pub(super) end: f64,
     /// The unit of the timestamps, in seconds.
     time_base: f64,
@@ -59,16 +62,19 @@ impl Scan {
         let fields: Vec<_> = line.split(',').map(str::trim).collect();
         let [stream, dts, pts, duration, rest @ ..] = &fields[..] else { return None };
         let flags = rest.iter().find_map(|field| field.strip_prefix("F=0x"));
-        let flags = flags.and_then(|flags| u32::from_str_radix(flags, 16).ok()).unwrap_or(0);
+        let flags = flags.and_then(|flags| u32::from_str_radix(flags, 16).ok()).unwrap_or(KEY);
         self.is_damaged |= flags & CORRUPT != 0;
 
         let stream = self.stream(stream)?;
         stream.packets += 1;
+
+        // A missing timestamp is the lowest number.
+        let start = f64::max(dts.parse().ok()?, pts.parse().ok()?) * stream.time_base;
+        if flags & KEY != 0 {
+            stream.start.get_or_insert(start.max(0.0));
+        }
         if flags & DISCARD == 0 {
-            // A missing timestamp is the lowest number.
-            let start = f64::max(dts.parse().ok()?, pts.parse().ok()?);
-            let end = (start + duration.parse::<f64>().ok()?) * stream.time_base;
-            stream.end = stream.end.max(end);
+            stream.end = stream.end.max(start + duration.parse::<f64>().ok()? * stream.time_base);
         }
         Some(())
     }

@@ -30,7 +30,7 @@ pub(crate) struct Source {
     pub(super) audio: Vec<Track>,
     pub(super) subtitles: Vec<Track>,
     /// The duration of the longest stream, rounded to whole frames.
-    pub(super) seconds: f64,
+    pub(crate) seconds: f64,
     /// The constant frame rate of the output.
     pub(super) frame_rate: f64,
 }
@@ -38,6 +38,8 @@ pub(crate) struct Source {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Picture {
     pub(super) stream: u64,
+    /// The time of the first key frame, in seconds.
+    pub(super) start: f64,
     /// The size as viewers see it: upright, and with square pixels.
     pub(super) width: f64,
     pub(super) height: f64,
@@ -62,6 +64,8 @@ pub(super) enum Transfer {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Track {
     pub(super) stream: u64,
+    /// The time of the first packet, in seconds.
+    pub(super) start: f64,
     pub(super) language: String,
 }
 
@@ -91,5 +95,32 @@ impl Source {
 
         // The cast saturates.
         ((encoded + DECODING * decoded) / PIXELS_PER_SECOND + seconds * per_second).ceil() as u32
+    }
+}
+
+#[cfg(test)]
+impl Source {
+    /// Returns a recording with one audio track, in 16:9.
+    pub(crate) fn example(height: u32, frame_rate: u32, seconds: u32, is_hdr: bool) -> Self {
+        let width = f64::from(height * 16 / 9);
+        let height = f64::from(height);
+        let picture = Picture {
+            stream: 0,
+            start: 0.0,
+            width,
+            height,
+            pixels: width * height,
+            frames: (frame_rate * seconds).into(),
+            is_interlaced: false,
+            hdr: is_hdr.then_some(Transfer::Hlg),
+        };
+
+        Self {
+            picture,
+            audio: vec![Track { stream: 1, start: 0.0, language: "und".to_owned() }],
+            subtitles: Vec::new(),
+            seconds: seconds.into(),
+            frame_rate: frame_rate.into(),
+        }
     }
 }

@@ -125,10 +125,11 @@ fn segments(source: &Source, renditions: &[Rendition]) -> String {
     }
 
     let mut sets = vec!["id=0,streams=v".to_owned()];
-    for (at, Track { stream, language }) in source.audio.iter().enumerate() {
+    for (at, track) in source.audio.iter().enumerate() {
         let role = if at == 0 { "main" } else { "alternate" };
         let tag = format!("-metadata:s:a:{at}");
-        words.push(format!("-map 0:{stream} {tag} language={language} {tag} role={role}"));
+        words.push(audio(source, at, track));
+        words.push(format!("{tag} language={} {tag} role={role}", track.language));
         sets.push(format!("id={},streams={}", at + 1, renditions.len() + at));
     }
 
@@ -142,7 +143,7 @@ fn segments(source: &Source, renditions: &[Rendition]) -> String {
 }
 
 fn plain(source: &Source, rendition: Rendition) -> String {
-    let audio = source.audio.first().map(|track| format!("-map 0:{}", track.stream));
+    let audio = source.audio.first().map(|track| audio(source, 0, track));
     format!(
         "-map [plain] {} {} {} -movflags +faststart {PLAIN}",
         audio.unwrap_or_default(),
@@ -151,16 +152,17 @@ fn plain(source: &Source, rendition: Rendition) -> String {
     )
 }
 
+fn audio(source: &Source, at: usize, track: &Track) -> String {
+    format!("-map 0:{} -filter:a:{at} {}", track.stream, filters::audio(source, track))
+}
+
 fn codecs(source: &Source) -> String {
     // All renditions have their key frames at the same times, so that players can change between them.
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
-    // Players wait at gaps in the audio, so silence fills them up to the end.
-    let silence =
-        format!("aresample=48000:async=1:first_pts=0,apad=whole_dur={:.6}", source.seconds);
 
     format!(
         "-threads {THREADS} -c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p -g {frames} -sc_threshold 0 \
-         -c:a aac -b:a 96k -ac 2 -af {silence}"
+         -c:a aac -b:a 96k -ac 2"
     )
 }
 

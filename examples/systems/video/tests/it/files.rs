@@ -117,6 +117,10 @@ async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
         let recording = library.make(&format!("{TINY} -c:v libx264 a.ts"));
         library.publish("Joined", &recording.repeat(2), 6.0).await;
 
+        let unused = "-map 0 -map 1 -map 1 -filter:a:1 aselect=0 -c:v libx264 -c:a mp2";
+        let video = library.add("Unused track", &format!("{TINY} {song} {unused} a.ts"), 6.0).await;
+        assert_eq!(video["media"]["audio"], json!(["und"]));
+
         variable_frame_rate(library).await;
         tracks(library).await;
         generated(library).await;
@@ -135,7 +139,7 @@ async fn any_picture_becomes_upright_progressive_sdr_and_plays_to_its_end() {
         assert_eq!(library.sizes(&video), json!([[64, 24]]));
 
         rotation(library).await;
-        changing_size(library).await;
+        changing_format(library).await;
         interlacing(library).await;
         for transfer in ["smpte2084", "arib-std-b67"] {
             high_dynamic_range(library, transfer).await;
@@ -221,14 +225,20 @@ async fn rotation(library: &mut Library) {
     assert!(!all.contains("rotation") && !all.contains("TAG:location"), "{all}");
 }
 
-async fn changing_size(library: &mut Library) {
-    let part = |size, start| {
-        let source = format!("-f lavfi -i testsrc=size={size}:rate=5:duration=6");
-        library.make(&format!("{source} -c:v libx264 -bf 0 -output_ts_offset {start} a.ts"))
+/// ffmpeg rebuilds its filters when the size of the picture or the number of channels changes.
+async fn changing_format(library: &mut Library) {
+    let part = |size, channels, start| {
+        library.make(&format!(
+            "-f lavfi -i testsrc=size={size}:rate=5 -f lavfi -i sine -t 6 -ac {channels} \
+             -c:v libx264 -bf 0 -output_ts_offset {start} a.ts"
+        ))
     };
-    let file = [part("64x48", 0), part("96x48", 6)].concat();
+    let file = [part("64x48", 1, 1), part("96x48", 2, 7)].concat();
 
     let video = library.publish("Call", &file, 12.0).await;
+    let audio = &streams(&library.url(&video, "plain.mp4"))[1];
+    let seconds = text(&audio["nb_frames"]).parse::<f64>().unwrap() * 1024.0 / 48_000.0;
+    assert!((seconds - 12.0).abs() < 0.5, "the packets of the audio have {seconds} s");
     assert_eq!(video["media"]["thumbnails"], 2);
 }
 

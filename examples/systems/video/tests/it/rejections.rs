@@ -3,9 +3,13 @@
 use std::fs;
 use std::net::TcpListener;
 
+use common::db::sql;
 use testing::{Data, status};
 
-use crate::support::{User, names_below, new_data, start_nodes, text, until_nothing_is_left_over};
+use crate::support::{
+    NO_WORKER, User, names_below, new_data, open_db, start, start_nodes, text,
+    until_nothing_is_left_over,
+};
 use crate::tools::{TINY, Tools, clip, clip_in, long_clip, tiny_clip};
 
 const QUOTA: usize = 1_000_000;
@@ -60,6 +64,42 @@ async fn a_file_that_crashes_ffmpeg_is_not_tried_again() {
     let data = new_data();
     let node = tools.start(&data, &[]);
     assert_rejected(&data, &User::new(&node, "ada").await, &tiny_clip().unwrap(), "crash").await;
+}
+
+#[tokio::test]
+async fn a_video_cannot_take_the_space_that_an_upload_has_reserved_meanwhile() {
+    let wait = "while [ ! -e $here/go ]; do sleep 0.1; done";
+    let Some(tools) = Tools::with_ffmpeg(wait) else { return };
+    let data = new_data();
+    let node = tools.start(&data, &["--quota", &QUOTA.to_string()]);
+    let ada = User::new(&node, "ada").await;
+    let file = tiny_clip().unwrap();
+
+    let reserve = async {
+        _ = tools.until_ffmpeg_runs().await;
+        ada.create("Large", QUOTA - file.len()).await;
+        fs::write(tools.path("go"), "").unwrap();
+    };
+    tokio::join!(assert_rejected(&data, &ada, &file, "your quota"), reserve);
+}
+
+#[tokio::test]
+async fn only_the_newest_100_reasons_are_kept() {
+    let data = new_data();
+    let node = start(&data, &NO_WORKER);
+    let db = open_db(&data).await;
+    // The oldest one still has its original.
+    let failures = sql!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 110)
+         insert into videos(id, owner, title, state, size, number)
+         select 'v' || n, 'bob', 'Failed', 'failed', 1 / n, n from numbers"
+    );
+    db.execute(failures).await.unwrap();
+
+    User::new(&node, "bob").await.create("New", 1).await;
+    let kept = sql!("select number from videos where state = 'failed' order by number");
+    let expected: Vec<i64> = [1].into_iter().chain(11..=110).collect();
+    assert_eq!(db.all::<i64>(kept).await.unwrap(), expected);
 }
 
 #[tokio::test]

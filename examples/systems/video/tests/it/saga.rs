@@ -82,6 +82,15 @@ async fn a_slow_clip_moves_to_the_bulk_queue_and_ends_at_the_time_limit() {
 }
 
 #[tokio::test]
+async fn a_signal_to_ffmpeg_does_not_reject_the_file() {
+    // ffmpeg catches SIGTERM, and exits with this status.
+    let once = "if [ ! -e $here/stopped ]; then echo >$here/stopped; exit 255; fi";
+    let Some(tools) = Tools::with_ffmpeg(once) else { return };
+    let node = tools.start(&new_data(), &[]);
+    User::new(&node, "ada").await.publish("Interrupted", &tiny_clip().unwrap()).await;
+}
+
+#[tokio::test]
 async fn a_deletion_stops_ffmpeg_and_leaves_nothing() {
     let Some(tools) = Tools::with_endless_ffmpeg() else { return };
     let data = new_data();

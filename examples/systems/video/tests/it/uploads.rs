@@ -2,11 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use common::db::sql;
 use futures_util::future::join_all;
 use testing::{Data, eventually, ok, status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::support::{NO_WORKER, User, http, names_below, new_data, objects, send_raw, start};
+use crate::support::{
+    NO_WORKER, User, http, names_below, new_data, objects, open_db, send_raw, start,
+};
 
 /// Joins the objects of an upload.
 pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
@@ -137,4 +140,17 @@ async fn a_user_has_at_most_20_unfinished_videos() {
     }
     assert_eq!(status(ada.creation("More", 1)).await, 409);
     User::new(&node, "bob").await.create("Other", 1).await;
+}
+
+#[tokio::test]
+async fn tiny_parts_cannot_take_much_more_space_than_the_quota_counts() {
+    let data = new_data();
+    let node = start(&data, &NO_WORKER);
+    let ada = User::new(&node, "ada").await;
+    let id = ada.create("Crumbs", 1000).await;
+    open_db(&data).await.execute(sql!("update uploads set parts = 99")).await.unwrap();
+
+    assert_eq!(status(ada.patch(&id, 0, b"a")).await, 204);
+    assert_eq!(status(ada.patch(&id, 1, b"a")).await, 422);
+    assert_eq!(status(ada.patch(&id, 1, &[0; 999])).await, 204);
 }
