@@ -36,7 +36,7 @@ impl Admin {
                 if !force {
                     println!("The removal may have to wait. With --force, it would go on.");
                 }
-                print_loss(&topology, &Vec::from_iter(without_data.iter().cloned()));
+                print_loss(&topology, &without_data.iter().cloned().collect::<Vec<_>>());
             }
             if nodes.iter().all(|node| status.view.state(node) == Some(Gone)) {
                 println!("removed {names}");

@@ -188,7 +188,7 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
             if random.random() {
                 disk::truncate_log(&disk::data(one));
             } else {
-                disk::damage_log(&disk::data(one), random.random_range(0.0..0.9));
+                disk::damage_log(&disk::data(one), random.random_range(0..90));
             }
             lab.refused_start(one, &format!("--node {}", name(one))).await;
         }

@@ -54,7 +54,7 @@ impl Drop for Redis {
 /// Prints the numbers of the README, on an idle machine:
 ///
 /// ```sh
-/// VOUSSOIR_LONG=1 cargo test --release -p kv --test it speed -- --nocapture
+/// VOUSSOIR_LONG=1 cargo test --release -p kv speed -- --nocapture
 /// ```
 #[tokio::test(flavor = "multi_thread")]
 async fn the_speed_is_measured_beside_one_redis_server() {

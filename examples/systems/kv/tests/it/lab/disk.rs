@@ -68,10 +68,10 @@ pub(crate) fn truncate_log(directory: &str) {
     log.set_len(length / 2).unwrap();
 }
 
-/// Overwrites a sector of the write-ahead log with zeros, at a share of its length.
-pub(crate) fn damage_log(directory: &str, at: f64) {
+/// Overwrites a sector of the write-ahead log with zeros, at a percentage of its length.
+pub(crate) fn damage_log(directory: &str, percent: u64) {
     let (log, length) = open_log(directory);
-    log.write_all_at(&[0; 512], (length as f64 * at) as u64).unwrap();
+    log.write_all_at(&[0; 512], length * percent / 100).unwrap();
 }
 
 /// Returns the log, and its length without the space that is only reserved.
