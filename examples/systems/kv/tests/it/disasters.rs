@@ -6,8 +6,11 @@ use redis::Value;
 use testing::eventually;
 use tokio::time::sleep;
 
+use crate::cluster::run;
 use crate::lab::network::{cut, heal, shell};
-use crate::lab::{KEYS, Lab, disk, each_key, expect_keys, kv, name, names, remove, try_each_key};
+use crate::lab::{
+    KEYS, Lab, client, disk, each_key, expect_keys, kv, name, names, remove, try_each_key,
+};
 
 async fn back_up(node: u8, directory: &str) -> Result<String, String> {
     kv(&format!("--node {} --backup {directory}", name(node))).await
@@ -77,9 +80,12 @@ async fn a_forced_removal_says_what_it_loses_and_keeps_the_rest() {
 #[tokio::test]
 async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
-    // More than one page.
+    // More than one page. One value at a time, so that each has the whole timeout of the client.
     let value = "x".repeat(20_000);
-    each_key(1, &format!("CONSISTENCY ALL SET @ {value}")).await;
+    let mut writer = client(1).await;
+    for index in 0..KEYS {
+        run(&mut writer, &format!("CONSISTENCY ALL SET key:{index} {value}")).await.unwrap();
+    }
     each_key(1, "CONSISTENCY ALL SET deleted-@ value").await;
     back_up(1, "/run/1").await.unwrap();
     each_key(1, "CONSISTENCY ALL DEL deleted-@").await;
