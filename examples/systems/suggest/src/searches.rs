@@ -9,7 +9,7 @@ use common::Problem;
 use common::db::{Db, DbError};
 
 use crate::db;
-use crate::db::phrases::Total;
+use crate::db::phrases::PhraseTotal;
 use crate::db::searches::Search;
 use crate::retention::Retention;
 use crate::secret::Secret;
@@ -75,7 +75,7 @@ impl Searches {
     }
 
     /// Returns the new total of the phrase if the search counts and the phrase is public.
-    async fn store(&self, search: &Search, text: &str) -> Result<Option<Total>, DbError> {
+    async fn store(&self, search: &Search, text: &str) -> Result<Option<PhraseTotal>, DbError> {
         // A phrase from the operator's list is not a secret.
         let min_users = if self.suggestions.is_only_listed(text) { 0 } else { self.min_users };
 

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use voussoir::trie::{DecayedWeight, Fuzzy, Hit, Hits, Index, Nanos, Suggester, words};
 
 use crate::blocklist::Blocklist;
-use crate::db::phrases::Total;
+use crate::db::phrases::PhraseTotal;
 use crate::db::state::Version;
 use crate::index::{Indexes, decay};
 use crate::secret::Secret;
@@ -46,7 +46,7 @@ struct Learning {
     /// Until the next index, new searches count as made at this time.
     built_at: Nanos,
     /// The totals since the last build began. The new index may lack them.
-    journal: HashMap<String, Total>,
+    journal: HashMap<String, PhraseTotal>,
 }
 
 impl Suggestions {
@@ -94,7 +94,7 @@ impl Suggestions {
     }
 
     /// Adds the part of each total that is new to the weight of its phrase.
-    pub(crate) fn learn(&self, totals: impl IntoIterator<Item = Total>) -> Result<(), Error> {
+    pub(crate) fn learn(&self, totals: impl IntoIterator<Item = PhraseTotal>) -> Result<(), Error> {
         totals.into_iter().try_for_each(|total| self.apply(&mut self.learning.lock(), total))
     }
 
@@ -135,7 +135,7 @@ impl Suggestions {
         *self.blocklist.write() = Arc::new(blocklist);
     }
 
-    fn apply(&self, learning: &mut Learning, new: Total) -> Result<(), Error> {
+    fn apply(&self, learning: &mut Learning, new: PhraseTotal) -> Result<(), Error> {
         // If the phrase still exists, the index has it, or the next poll finds it.
         if new.version < learning.version {
             return Ok(());
@@ -155,7 +155,7 @@ impl Suggestions {
             }
         }
 
-        let is_newer = |old: &Total| (new.version, new.total) > (old.version, old.total);
+        let is_newer = |old: &PhraseTotal| (new.version, new.total) > (old.version, old.total);
         if learning.journal.get(&new.text).is_none_or(is_newer) {
             learning.journal.insert(new.text.clone(), new);
         }
@@ -194,7 +194,8 @@ mod tests {
 
         for (version, arrives_during_build) in [(0, true), (0, false), (1, true), (1, false)] {
             let suggestions = Suggestions::new(&secret).unwrap();
-            let total = || Total { text: "quokka".into(), total: 5, version: Version(version) };
+            let total =
+                || PhraseTotal { text: "quokka".into(), total: 5, version: Version(version) };
             let indexes = index::build(Some(empty_list.path()), &[], &blocklist, index::time(0));
 
             suggestions.begin_build();

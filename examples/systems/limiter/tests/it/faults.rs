@@ -118,7 +118,7 @@ async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
     const DEPTH: usize = 256;
     let Some(redis) = Server::redis().await else { return };
     let node = Node::start(&rules(&[]), &redis.options()).await;
-    let command = redis::cmd("CL.THROTTLE").arg(("ada", 1_999, 1, 86_400)).get_packed_command();
+    let command = redis::cmd("CL.THROTTLE").arg(("ada", 3_999, 1, 86_400)).get_packed_command();
     let mut connections: Vec<_> = (0..=20).map(|_| node.connection()).collect();
     let (other, burst) = connections.split_first_mut().unwrap();
 
@@ -129,6 +129,7 @@ async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
     // A node without backpressure uses this time to queue the whole burst.
     tokio::time::sleep(Duration::from_millis(500)).await;
     other.send_packed_command(&command).unwrap();
+    tokio::time::sleep(Duration::from_millis(200)).await;
     redis.signal("-CONT");
 
     let is_allowed = |connection: &mut redis::Connection| {
@@ -137,7 +138,7 @@ async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
     };
     assert!(is_allowed(other));
     let allowed = burst.iter_mut().map(|it| (0..DEPTH).filter(|_| is_allowed(it)).count());
-    assert_eq!(allowed.sum::<usize>(), 1_999);
+    assert_eq!(allowed.sum::<usize>(), 3_999);
     assert_eq!(node.status().await["redis"]["fallback_decisions"], 0);
 }
 

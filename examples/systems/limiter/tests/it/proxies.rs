@@ -83,14 +83,17 @@ async fn cannot_be_evaded(command: &str, config: &str, odd_status: u16) {
     assert_eq!(denied.headers()["ratelimit-policy"], "\"login\";q=5;w=86400");
     assert!(matches!(denied.headers()["retry-after"].to_str().unwrap().parse(), Ok(1..=86_400)));
 
-    let mut lies = LIES.iter().cycle();
+    let mut forgeries = LIES.iter().cycle();
     for method in METHODS {
         for target in spellings() {
             let line = format!("{method} {target}");
-            let lie = lies.next().unwrap();
-            let status = send(&proxy, &line, &format!("{lie}\r\n")).await;
+            let forged = forgeries.next().unwrap();
+            let status = send(&proxy, &line, &format!("{forged}\r\n")).await;
             // nginx refuses a method in lower case.
-            assert!(status == 429 || (status, method) == (400, "post"), "{line}, {lie}: {status}");
+            assert!(
+                status == 429 || (status, method) == (400, "post"),
+                "{line}, {forged}: {status}"
+            );
         }
     }
 

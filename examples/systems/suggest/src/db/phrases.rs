@@ -18,14 +18,14 @@ const PICKED: u32 = 100;
 const PAGE: u32 = 250;
 
 /// The sum of the weights of all searches since a phrase became public.
-pub(crate) struct Total {
+pub(crate) struct PhraseTotal {
     pub(crate) text: String,
     pub(crate) total: u64,
     /// The version at which this was read.
     pub(crate) version: Version,
 }
 
-db::from_row!(Total { text, total, version });
+db::from_row!(PhraseTotal { text, total, version });
 
 pub(crate) struct Popularity {
     pub(crate) phrase: PhraseId,
@@ -58,7 +58,7 @@ pub(crate) async fn publish(
     search: &Search,
     text: &str,
     min_users: u32,
-) -> Result<Option<Total>> {
+) -> Result<Option<PhraseTotal>> {
     // `case` avoids counting the users of a phrase that is already public.
     let mut upsert = sql!(
         "insert into phrases(phrase, text, total, changed_at) select :phrase, :text, :weight, now_ms()
@@ -78,7 +78,7 @@ pub(crate) async fn publish(
 }
 
 /// Returns the phrases that have changed since a time.
-pub(crate) async fn changed(db: &Db, since: i64) -> Result<Vec<Total>> {
+pub(crate) async fn changed(db: &Db, since: i64) -> Result<Vec<PhraseTotal>> {
     let select = "select text, total, (select version from state) as version
                   from phrases where changed_at >= :since";
     db.all(sql!(select, since)).await
