@@ -33,6 +33,8 @@ async function play([name, source]) {
       // Otherwise, it prefers the language of the previous video.
       player.updateSettings({ streaming: { lastMediaSettingsCachingInfo: { enabled: false } } });
       player.on("error", ({ error }) => end(error.message));
+      // If it sees the end before the browser does, it pauses the video, and the browser's event never comes.
+      player.on("playbackEnded", () => end());
       player.initialize(video, source, false);
       return { player, audio: () => player.getCurrentTrackFor("audio")?.lang, texts: () => player.getTracksFor("text") };
     },
@@ -51,7 +53,9 @@ async function play([name, source]) {
   setTimeout(() => end(`stalled at ${video.currentTime} of ${video.duration} s`), 90_000);
   const error = await ended;
 
-  const seen = error ? { error } : { position: video.currentTime, height: video.videoHeight, audio: audio(), subtitles: texts().length };
+  // Unlike `currentTime`, this does not count a jump to the end.
+  const position = video.played.length > 0 ? video.played.end(video.played.length - 1) : 0;
+  const seen = error ? { error } : { position, height: video.videoHeight, audio: audio(), subtitles: texts().length };
   await player.destroy();
   video.remove();
   return seen;

@@ -99,7 +99,8 @@ async fn check_and_play(publish: impl AsyncFnOnce(&mut Library)) {
 #[tokio::test]
 async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
     check_and_play(async |library| {
-        let song = "-f lavfi -i sine=duration=6";
+        // Silence is the cheapest song to encode.
+        let song = "-f lavfi -i anullsrc=duration=6";
         library.add("Long song", &format!("{TINY} {song} a.mp4"), 6.0).await;
 
         let still = "-f lavfi -i testsrc=size=64x48:rate=25:duration=0.04";
@@ -165,7 +166,7 @@ async fn generated(library: &mut Library) {
             if container == "webm" { "-c:v libvpx" } else { "-c:v libx264 -bf 0 -c:a aac" };
         let arguments = format!(
             "-f lavfi -i testsrc=size=64x48:rate={rate}:duration={picture:.3} \
-             -itsoffset {delay} -f lavfi -i sine=duration={audio} -pix_fmt yuv420p {codecs} a.{container}"
+             -itsoffset {delay} -f lavfi -i anullsrc=duration={audio} -pix_fmt yuv420p {codecs} a.{container}"
         );
         library.add(&arguments, &arguments, picture.max(delay + audio)).await;
     }
@@ -187,7 +188,7 @@ async fn tracks(library: &mut Library) {
     fs::write(library.directory.folder().join("a.srt"), cue("Grüße".as_bytes())).unwrap();
     fs::write(library.directory.folder().join("b.srt"), cue(b"caf\xe9")).unwrap();
     let arguments = format!(
-        "{TINY} -f lavfi -i anullsrc=channel_layout=5.1:duration=3 -f lavfi -i sine=duration=3.6 \
+        "{TINY} -f lavfi -i anullsrc=channel_layout=5.1:duration=3 -f lavfi -i sine=duration=0.3,apad=whole_dur=3.6 \
          -i {{}}/a.srt -i {{}}/b.srt -map 0 -map 1 -map 2 -map 3 -map 4 -c:a aac -c:s copy \
          -metadata:s:1 language=fra -metadata:s:2 language=jpn -disposition:1 0 -disposition:2 default \
          -metadata:s:3 language=deu -metadata:s:4 language=\"><evil a.mkv"
@@ -229,7 +230,7 @@ async fn rotation(library: &mut Library) {
 async fn changing_format(library: &mut Library) {
     let part = |size, channels, start| {
         library.make(&format!(
-            "-f lavfi -i testsrc=size={size}:rate=5 -f lavfi -i sine -t 6 -ac {channels} \
+            "-f lavfi -i testsrc=size={size}:rate=5 -f lavfi -i anullsrc -t 6 -ac {channels} \
              -c:v libx264 -bf 0 -output_ts_offset {start} a.ts"
         ))
     };

@@ -170,6 +170,8 @@ impl User {
     /// Waits until a video has a state, and returns it.
     pub(crate) async fn until(&self, id: &str, state: &str) -> Value {
         eventually(&format!("the video is {state}"), async || {
+            // Frequent requests would take the CPU from ffmpeg, which has a lower priority.
+            tokio::time::sleep(std::time::Duration::from_millis(300)).await;
             let video = self.video(id).await;
             assert!(video["state"] != "failed" || state == "failed", "{video}");
             video["state"] == state
