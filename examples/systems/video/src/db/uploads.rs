@@ -2,7 +2,7 @@
 
 use common::db::{self, Db, Tx, sql};
 
-use super::{Result, next_position};
+use super::Result;
 use crate::ids::{UserName, VideoId};
 
 #[derive(Clone, Debug)]
@@ -21,19 +21,21 @@ pub(crate) struct Upload {
 
 db::from_row!(Upload { video, owner, length, received, parts, metadata, origin });
 
-/// Adds an upload and its video, which takes the whole length from the owner's quota.
+/// Adds an upload and its video, which takes the whole length from the owner's quota. The owner must be locked.
+///
+/// Until its publication, the video is only ordered among those of its owner. With the counter, all users would wait
+/// for each other here.
 pub(crate) async fn insert(tx: &mut Tx, upload: &Upload, title: &str) -> Result<()> {
     let Upload { video, owner, length, metadata, origin, .. } = upload;
-    let position = next_position(tx).await?;
 
     let insert_video = sql!(
         "insert into videos(id, owner, title, state, size, number)
-         values (:video, :owner, :title, 'uploading', :length, :position)",
+         select :video, :owner, :title, 'uploading', :length, coalesce(max(number), 0) + 1
+         from videos where owner = :owner",
         video,
         owner,
         title,
-        length,
-        position
+        length
     );
     tx.execute(insert_video).await?;
 
