@@ -12,7 +12,7 @@ use crate::support::{PASSWORD, VIDEO};
 /// The start of a command for a clip that costs next to nothing.
 pub(crate) const TINY: &str = "-f lavfi -i testsrc=size=64x48:rate=5:duration=3";
 
-/// Runs ffmpeg, whose last argument is the name of a file, and returns that file. `{}` stands for its directory.
+/// Runs ffmpeg, whose last argument is the name of a file, and returns that file. `{}` is a placeholder for its directory.
 pub(crate) fn clip_in(directory: &Data, arguments: &str) -> Option<Vec<u8>> {
     let (arguments, name) = arguments.rsplit_once(' ').unwrap();
     let line = format!("-v error -y {arguments} {{}}/{name}");
