@@ -210,8 +210,6 @@ async fn exchange(
     queue: &mut mpsc::Receiver<Call>,
     on_answer: watch::Sender<()>,
 ) -> io::Result<()> {
-    // Closing discards unsent bytes. Otherwise, they would share a slow link with their own repetition.
-    socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
     let (reader, writer) = stream.split();
     let waiting = Mutex::new(HashMap::new());
 
