@@ -146,7 +146,8 @@ fn free_ports() -> u16 {
 
 /// Connects to an address like any Redis client.
 pub(crate) async fn connect(address: &str) -> RedisResult<MultiplexedConnection> {
-    let config = AsyncConnectionConfig::new().set_response_timeout(Some(Duration::from_secs(10)));
+    // It covers a whole pipeline, and the longest one has 10,000 reads, of which a node runs 16 at a time.
+    let config = AsyncConnectionConfig::new().set_response_timeout(Some(Duration::from_secs(40)));
     Client::open(format!("redis://{address}"))?
         .get_multiplexed_async_connection_with_config(&config)
         .await
