@@ -12,7 +12,7 @@ use crate::db::searches::RowKey;
 use crate::secret::{PhraseId, Secret};
 use crate::text;
 
-/// The most phrases in one transaction. Each of them takes three round trips.
+/// The most phrases in one transaction. Each of them takes four round trips.
 const PHRASES_PER_BATCH: usize = 100;
 
 pub(crate) struct Erasure {

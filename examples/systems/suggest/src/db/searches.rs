@@ -148,8 +148,10 @@ pub(crate) async fn delete_some_of_phrase(tx: &mut Tx, phrase: PhraseId) -> Resu
 }
 
 pub(crate) async fn delete_of_user(tx: &mut Tx, phrase: PhraseId, user: Pseudonym) -> Result<()> {
-    // In this form, both databases use both indexes, instead of reading all searches of a popular phrase.
-    let delete = "delete from searches
-                  where (phrase = :phrase and cookie = :user) or (phrase = :phrase and address = :user)";
-    tx.execute(sql!(delete, phrase, user)).await.map(drop)
+    // With `or`, SQLite would read all searches of a popular phrase.
+    let by_cookie = "delete from searches where phrase = :phrase and cookie = :user";
+    tx.execute(sql!(by_cookie, phrase, user)).await?;
+
+    let by_address = "delete from searches where phrase = :phrase and address = :user";
+    tx.execute(sql!(by_address, phrase, user)).await.map(drop)
 }
