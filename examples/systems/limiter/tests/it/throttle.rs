@@ -49,7 +49,8 @@ fn check_changing_limits(node: &Node) {
     assert_eq!(removed, 1);
     assert!(is_allowed("ada 6 7 3600 7"));
 
-    // Within a pipeline, `DEL` separates the checks before it from those after it.
+    // A node remembers this denial. It would repeat it to a check that does not wait for the `DEL` before it.
+    assert!(!is_allowed("ada 0 1 3600"));
     let mut resets = redis::pipe();
     for _ in 0..20 {
         resets.cmd("DEL").arg("ada").ignore();
