@@ -13,6 +13,10 @@ use crate::media::{self, DASH, Media, PLAIN, Rendition};
 
 /// Players can begin, and change the rendition, after one segment.
 const SEGMENT_SECONDS: f64 = 2.0;
+
+/// A shorter rest joins the segment before it. hls.js never reaches the end if the last segment is tiny.
+const MIN_LAST_SEGMENT_SECONDS: f64 = 0.9;
+
 const THUMBNAIL_SECONDS: u32 = 10;
 const THUMBNAIL_FRAME: (f64, f64) = (320.0, 180.0);
 
@@ -159,10 +163,14 @@ fn audio(source: &Source, at: usize, track: &Track) -> String {
 fn codecs(source: &Source) -> String {
     // All renditions have their key frames at the same times, so that players can change between them.
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
+    let last_start = source.seconds - MIN_LAST_SEGMENT_SECONDS;
+    let key_frames = format!("expr:not(mod(n,{frames}))*lte(t,{last_start:.3})");
+    // The encoder must add no key frames of its own.
+    let max_interval = 2.0 * frames;
 
     format!(
-        "-threads {THREADS} -c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p -g {frames} -sc_threshold 0 \
-         -c:a aac -b:a 96k -ac 2"
+        "-threads {THREADS} -c:v libx264 -preset veryfast -crf 25 -pix_fmt yuv420p \
+         -force_key_frames {key_frames} -g {max_interval} -sc_threshold 0 -c:a aac -b:a 96k -ac 2"
     )
 }
 

@@ -1,8 +1,9 @@
 //! The directory in which ffmpeg works. Its worker holds a lock on it, so a directory without a lock is abandoned.
 
 use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{io, thread};
 
 use common::disk;
 use common::objects::is_hex;
@@ -71,9 +72,18 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // After a failure, `delete_abandoned` tries again.
         let path = self.path.clone();
-        spawn_blocking(|| fs::remove_dir_all(path));
+        spawn_blocking(move || {
+            // A canceled ffmpeg adds files until its signal arrives. After the last attempt, `delete_abandoned` is left.
+            for _ in 0..100 {
+                match fs::remove_dir_all(&path) {
+                    Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {
+                        thread::sleep(Duration::from_millis(100));
+                    }
+                    _ => return,
+                }
+            }
+        });
     }
 }
 

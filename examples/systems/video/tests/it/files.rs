@@ -40,6 +40,9 @@ impl Library {
             durations.push(self.segments(&video, stream).await.iter().sum());
         }
 
+        let picture = self.segments(&video, 0).await;
+        assert!(matches!(picture[..], [_] | [.., 0.8..=3.2]), "{title}: segments of {picture:?}");
+
         // The output ends with a whole frame, which lasts up to 0.2 s.
         let is_right = |duration: &f64| (-0.1..0.3).contains(&(duration - seconds));
         assert!(durations.iter().all(is_right), "{title}: {durations:?}, expected {seconds}");
@@ -178,7 +181,7 @@ async fn variable_frame_rate(library: &mut Library) {
     let arguments = format!("-f lavfi -i testsrc=size=64x48:rate=10 {frames} a.mkv");
     let video = library.add("Screen", &arguments, 10.1).await;
 
-    assert_eq!(library.segments(&video, 0).await[..5], [2.0; 5]);
+    assert_eq!(library.segments(&video, 0).await[..4], [2.0; 4]);
     assert_eq!(video["media"]["thumbnails"], 2);
 }
 
