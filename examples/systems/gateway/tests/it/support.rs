@@ -108,9 +108,9 @@ impl Drop for Upstream {
     }
 }
 
-/// Returns an address on which no server listens.
+/// Returns an address on which no server listens. Any program could take a port that is merely free.
 pub(crate) fn closed_port() -> SocketAddr {
-    free_address(250)
+    ([127, 0, 21, 250], 1).into()
 }
 
 /// Returns an address for a server that starts later. Each test has its own `host`, so that no other server
@@ -155,7 +155,13 @@ pub(crate) fn config(more: &str, upstreams: &[SocketAddr]) -> Config {
     for (id, address) in ('a'..).zip(upstreams) {
         write!(text, "\n[[upstream]]\nid = \"{id}\"\nurl = \"http://{address}\"\n").unwrap();
     }
-    Config::parse("test.toml", &text).unwrap_or_else(|error| panic!("{error}"))
+    let mut config = Config::parse("test.toml", &text).unwrap_or_else(|error| panic!("{error}"));
+
+    // With TLS or HTTP/2, connecting needs an answer from the server, which a busy machine delays.
+    if !more.contains("connect =") {
+        config.timeouts.connect = Duration::from_secs(20);
+    }
+    config
 }
 
 /// A complete response.

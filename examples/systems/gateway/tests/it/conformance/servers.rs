@@ -28,6 +28,9 @@ static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
 
 /// Starts an HTTP server, which ends with the runtime.
 pub(super) fn start() -> SocketAddr {
+    // Without optimization, this takes seconds on a busy machine. In a request, it would block all threads of the runtime.
+    LazyLock::force(&TEXT);
+
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     // With a full queue, an attack would delay the probe here, however well the gateway behaves.
