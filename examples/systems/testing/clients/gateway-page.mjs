@@ -5,11 +5,16 @@ import { open } from "./browser.mjs";
 
 const [url, token, gateway, config] = process.argv.slice(2);
 const { browser, page } = await open(`${url}/#token=wrong`);
-for (const id of ["first", "second"]) await fetch(`${gateway}/orders/1`, { headers: { "x-request-id": id } });
+// On a busy machine, the browser can get no CPU time for long.
+page.setDefaultTimeout(120_000);
+const get = id => fetch(`${gateway}/orders/1`, { headers: { "x-request-id": id } });
+for (const id of ["first", "second"]) await get(id);
 const dialog = page.getByRole("dialog"), dead = page.locator("[data-id=orders-0]");
 
 await dead.getByText(/GET \/healthz → .*refused/).waitFor();
 assert.equal(await page.locator(".upstream:visible").count(), 1, "only servers in trouble have a line");
+// The page only shows the refusals of the last minute.
+await get("third");
 await page.locator("#refused li", { hasText: "127.0.0.1" }).getByText("rate limited").waitFor();
 
 await page.getByRole("button", { name: "drain orders-0" }).click();

@@ -61,13 +61,15 @@ function render() {
   about(sample);
 }
 
-let before = 0;
+let before = 0, painted = 0;
 const still = matchMedia("(prefers-reduced-motion: reduce)").matches;
 function frame(time) {
   requestAnimationFrame(frame);
   const passed = Math.min((time - before) / 1000, 0.1), sample = samples.at(-1);
   before = time;
-  if (!sample) return;
+  // Without motion, the charts only move with the samples.
+  if (!sample || (still && time - painted < 500)) return;
+  painted = time;
   const now = sample.at + Math.min(performance.now() - arrived, 1500) - 500;
   flow($("flow"), sample, passed, still);
   chart($("rates"), now, samples, [
