@@ -32,8 +32,11 @@ fn copy_of(data: &Data, is_local: bool) -> Data {
     if let Some((from, to)) = data.postgres().zip(copy.postgres()) {
         testing::program("sh", &["-c", "pg_dump \"$0\" | psql --quiet \"$1\"", from, to]);
     }
-    let from = format!("{}/.", data.folder().display());
-    testing::program("cp", &["-r", &from, copy.folder().to_str().unwrap()]);
+
+    // A dropped `Db` closes in the background, so its write-ahead log may vanish during the first attempt.
+    let script = r#"cp -r "$0/." "$1" || { rm -f "$1"/*.db*; cp -r "$0/." "$1"; }"#;
+    let [from, to] = [data, &copy].map(|data| data.folder().to_str().unwrap());
+    testing::program("sh", &["-c", script, from, to]);
     copy
 }
 
