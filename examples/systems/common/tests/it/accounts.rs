@@ -101,17 +101,30 @@ async fn guesses_are_limited_without_locking_out_other_clients() {
     let system = System::start().await;
     let guess = |client, password| {
         let request = system.request(Method::GET, "/name").header("x-forwarded-for", client);
-        status(request.basic_auth("ada", Some(password)))
+        request.basic_auth("ada", Some(password))
     };
-    let correct = join_all((0..30).map(|_| guess("192.0.2.1", "secret")));
+    let correct = join_all((0..30).map(|_| status(guess("192.0.2.1", "secret"))));
     assert_eq!(correct.await, [200; 30]);
+
+    // A guess returns every 6 s, so go on until the next one is not about to return.
     let mut guesses = 0;
-    while guess("192.0.2.2", "wrong").await == 401 {
-        guesses += 1;
-        assert!(guesses < 20);
+    loop {
+        let response = guess("192.0.2.2", "wrong").send().await.unwrap();
+        if response.status() == 401 {
+            guesses += 1;
+            assert!(guesses < 20);
+            continue;
+        }
+
+        assert_eq!(response.status(), 429);
+        let seconds = response.headers()["retry-after"].to_str().unwrap().parse().unwrap();
+        if seconds >= 3 {
+            break;
+        }
+        tokio::time::sleep(Duration::from_secs(seconds)).await;
     }
-    assert_eq!(guess("192.0.2.2", "secret").await, 429);
-    assert_eq!(guess("192.0.2.3", "secret").await, 200);
+    assert_eq!(status(guess("192.0.2.2", "secret")).await, 429);
+    assert_eq!(status(guess("192.0.2.3", "secret")).await, 200);
 }
 
 #[tokio::test]
