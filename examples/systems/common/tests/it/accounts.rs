@@ -106,7 +106,7 @@ async fn guesses_are_limited_without_locking_out_other_clients() {
     let correct = join_all((0..30).map(|_| status(guess("192.0.2.1", "secret"))));
     assert_eq!(correct.await, [200; 30]);
 
-    // A guess returns every 6 s, so go on until the next one is not about to return.
+    // The bucket gains a token every 6 s. Guess until it is empty, and the next token is at least 2 s away.
     let mut guesses = 0;
     loop {
         let response = guess("192.0.2.2", "wrong").send().await.unwrap();
