@@ -97,8 +97,7 @@ pub(crate) async fn add_versions(tx: &mut TreeTx, entries: &mut [Entry]) -> Resu
         entry.at = tx.now;
     }
 
-    db::files::upsert(tx, entries).await?;
-    Ok(db::versions::insert(tx, entries).await?)
+    Ok(db::files::upsert(tx, entries).await?)
 }
 
 pub(crate) async fn set_properties(tx: &mut TreeTx, entry: &Entry, new: &Properties) -> Result<()> {

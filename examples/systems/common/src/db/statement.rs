@@ -87,13 +87,13 @@ impl Sql {
         self.fragments.extend(part.fragments);
     }
 
-    /// Joins two writes into one statement of PostgreSQL.
+    /// Joins two writes, so that they take one round trip. SQLite runs them as two statements, and needs a transaction.
     pub(super) fn both(first: Self, second: Self) -> Self {
-        let mut both = Self::new("with first_write as (");
+        let mut both = Self::per_dialect("", "with first_write as (");
         both.push(first);
-        both.push(Self::new("), second_write as ("));
+        both.push(Self::per_dialect(";", "), second_write as ("));
         both.push(second);
-        both.push(Self::new(") select 1"));
+        both.push(Self::per_dialect("", ") select 1"));
         both
     }
 }

@@ -50,12 +50,7 @@ impl Tx {
     ///
     /// Returns an error if the database refuses one of the writes or is not available.
     pub async fn execute_both(&mut self, first: Sql, second: Sql) -> Result<(), DbError> {
-        if self.dialect == Dialect::Postgres {
-            return self.execute(Sql::both(first, second)).await.map(drop);
-        }
-
-        self.execute(first).await?;
-        self.execute(second).await.map(drop)
+        self.execute(Sql::both(first, second)).await.map(drop)
     }
 
     /// Runs a statement, and returns its first row.

@@ -93,7 +93,7 @@ pub(crate) async fn descendants(
     .await
 }
 
-/// Creates or replaces entries. A replaced file keeps its properties.
+/// Creates or replaces entries, and logs them as versions. A replaced file keeps its properties.
 pub(crate) async fn upsert(tx: &mut TreeTx, entries: &[Entry]) -> Result<()> {
     let rows = db::rows(entries.iter().map(|entry| {
         let Entry { version, path, kind, content, size, modified, at, .. } = entry;
@@ -105,7 +105,8 @@ pub(crate) async fn upsert(tx: &mut TreeTx, entries: &[Entry]) -> Result<()> {
              size = excluded.size, modified = excluded.modified, at = excluded.at",
         rows
     );
-    tx.execute(upsert).await.map(drop)
+    let log = super::versions::insertion(&tx.owner, entries);
+    tx.execute_both(upsert, log).await
 }
 
 pub(crate) async fn set_properties(

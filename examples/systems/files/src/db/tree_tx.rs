@@ -79,6 +79,10 @@ impl TreeTx {
         self.tx.execute(self.bind(sql)).await
     }
 
+    pub(super) async fn execute_both(&mut self, first: Sql, second: Sql) -> Result<()> {
+        self.tx.execute_both(self.bind(first), self.bind(second)).await
+    }
+
     pub(super) async fn one<T: FromRow>(&mut self, sql: Sql) -> Result<T> {
         self.tx.one(self.bind(sql)).await
     }

@@ -98,15 +98,19 @@ pub(crate) async fn before_deletion(tx: &mut TreeTx, deletion: Version) -> Resul
 }
 
 pub(crate) async fn insert(tx: &mut TreeTx, entries: &[Entry]) -> Result<()> {
+    let insert = insertion(&tx.owner, entries);
+    tx.execute(insert).await.map(drop)
+}
+
+pub(super) fn insertion(owner: &Owner, entries: &[Entry]) -> db::Sql {
     let rows = db::rows(entries.iter().map(|entry| {
         let Entry { version, path, kind, content, size, modified, at, .. } = entry;
-        (&tx.owner, version, path, kind, content, size, modified, at)
+        (owner, version, path, kind, content, size, modified, at)
     }));
-    let insert = sql!(
+    sql!(
         "insert into versions(owner, seq, path, kind, content, size, modified, at) values :rows",
         rows
-    );
-    tx.execute(insert).await.map(drop)
+    )
 }
 
 /// Logs the current entries of a subtree, which were just created.

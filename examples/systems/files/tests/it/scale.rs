@@ -194,8 +194,8 @@ async fn a_small_upload_takes_one_transaction_with_few_statements() {
         ada.put(&format!("/{seed}"), random(seed, 4000)).await;
         fewest = fewest.min(round_trips().await - before);
     }
-    // One for the account, two for the transaction, and seven within it.
-    assert_eq!(fewest, 10);
+    // One for the account, two for the transaction, and six within it.
+    assert_eq!(fewest, 9);
 }
 
 /// Four uploads share 300 kbit/s, for longer than any deadline of the server.
