@@ -66,28 +66,48 @@ async fn restore_missing(tx: &mut TreeTx, path: &FilePath, as_of: Version) -> Re
     files::add_ancestors(tx, path).await?;
 
     let mut after = None;
+    let mut obstacles = HashSet::new();
     loop {
         let page = db::versions::missing(tx, path, as_of, after.as_ref()).await?;
         let Some(last) = page.last() else { return Ok(()) };
         after = Some(last.path.clone());
-        restore_page(tx, page).await?;
+        restore_page(tx, page, &mut obstacles).await?;
     }
 }
 
-async fn restore_page(tx: &mut TreeTx, page: Vec<Entry>) -> Result<()> {
+/// `obstacles` collects the files that have the name of a former folder. The entries below them are skipped without a
+/// query, because they cost no quota, and could otherwise occupy the database for free.
+async fn restore_page(
+    tx: &mut TreeTx,
+    page: Vec<Entry>,
+    obstacles: &mut HashSet<FilePath>,
+) -> Result<()> {
     let parents: Vec<_> = page.iter().map(|entry| entry.path.parent()).collect();
     let existing = db::files::find_locked(tx, &parents.iter().collect::<Vec<_>>()).await?;
-    let existing = existing.into_iter().filter(Entry::is_folder);
-    let mut folders: HashSet<_> = existing.map(|folder| folder.path).collect();
+    let mut folders = HashSet::new();
+    for parent in existing {
+        if parent.is_folder() {
+            folders.insert(parent.path);
+        } else {
+            obstacles.insert(parent.path);
+        }
+    }
 
     let mut restored = Vec::new();
     for (entry, parent) in page.into_iter().zip(parents) {
         if !folders.contains(&parent) {
-            // The version of the folder was purged, or a file has its name now.
+            if entry.path.ancestors().iter().any(|ancestor| obstacles.contains(ancestor)) {
+                continue;
+            }
+
+            // The version of the folder was purged.
             files::add_versions(tx, &mut restored).await?;
             restored.clear();
             match files::add_ancestors(tx, &entry.path).await {
-                Err(Error::NotAFolder(_)) => continue,
+                Err(Error::NotAFolder(file)) => {
+                    obstacles.insert(file);
+                    continue;
+                }
                 added => added?,
             }
             folders.insert(parent);

@@ -2,7 +2,7 @@
 
 use common::db::sql;
 
-use crate::support::{Site, database, each};
+use crate::support::{Device, Site, database, each};
 
 #[tokio::test]
 async fn a_version_of_a_deleted_file_returns_with_its_folders() {
@@ -77,4 +77,17 @@ async fn a_folder_with_several_pages_of_entries_returns_completely() {
     ada.ok("DELETE /dav/big").await;
     ada.ok("POST /versions/big").await;
     assert_eq!(ada.ok("PROPFIND /dav/big").await.matches("<D:response>").count(), 2101);
+
+    // Entries that cannot return, because a file has the name of their folder, take no query each.
+    ada.ok("MKCOL /dav/top").await;
+    assert_eq!(ada.transfer("COPY", "/seed", "/top/big").await, 201);
+    ada.ok("DELETE /dav/top").await;
+    let deletion = &ada.json("GET /versions/top").await[0]["version"];
+    ada.save("/top/big", "a file", None).await;
+
+    let ada = Device::of(&site.nodes[..1], "ada").await;
+    let before = ada.round_trips().await;
+    ada.ok(&format!("POST /versions/top?version={deletion}")).await;
+    assert!(ada.round_trips().await - before < 1000);
+    assert_eq!(ada.get("/top/big").await, b"a file");
 }

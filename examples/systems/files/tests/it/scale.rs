@@ -181,18 +181,13 @@ async fn many_small_files() {
 async fn a_small_upload_takes_one_transaction_with_few_statements() {
     let node = start(&Data::local(), &[]);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
-    let round_trips = async || {
-        let metrics = ada.ok("GET /metrics").await;
-        let line = metrics.lines().find(|line| line.starts_with("db_round_trips_total")).unwrap();
-        line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()
-    };
 
     // Work in the background can add to any single upload.
     let mut fewest = u64::MAX;
     for seed in 0..10 {
-        let before = round_trips().await;
+        let before = ada.round_trips().await;
         ada.put(&format!("/{seed}"), random(seed, 4000)).await;
-        fewest = fewest.min(round_trips().await - before);
+        fewest = fewest.min(ada.round_trips().await - before);
     }
     // One for the account, two for the transaction, and six within it.
     assert_eq!(fewest, 9);

@@ -242,6 +242,13 @@ impl Device {
     }
 
     /// Returns the part of the quota that unfinished uploads use.
+    /// Returns the number of round trips to the database so far. Use it with a single node.
+    pub(crate) async fn round_trips(&self) -> u64 {
+        let metrics = self.ok("GET /metrics").await;
+        let line = metrics.lines().find(|line| line.starts_with("db_round_trips_total")).unwrap();
+        line.rsplit(' ').next().unwrap().parse().unwrap()
+    }
+
     pub(crate) async fn unfinished(&self) -> u64 {
         self.json("GET /uploads").await["used"].as_u64().unwrap()
     }

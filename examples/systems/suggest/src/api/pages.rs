@@ -31,6 +31,7 @@ pub(super) static MODERATION: LazyLock<Page> = LazyLock::new(|| {
         include_str!("../../web/moderation.html"),
         include_str!("../../web/moderation.js"),
     )
+    .with_primitives(&[("Suggester", "suggest/src/suggestions.rs")])
 });
 
 pub(super) async fn widget() -> impl IntoResponse {

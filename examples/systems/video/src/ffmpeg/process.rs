@@ -134,10 +134,16 @@ pub(super) async fn run(
     }
     // The shell uses 126 and 127 for a program that it cannot start, and ffmpeg 255 after SIGTERM or SIGINT.
     let is_broken = matches!(status.code(), None | Some(126 | 127 | 255));
-    if is_broken || SERVER_FAULTS.iter().any(|message| errors.contains(message)) {
+    if is_broken || errors.lines().any(is_server_fault) {
         return Err(format!("{program} ended with {status}: {errors}").into());
     }
     Ok(Outcome { is_success: status.success(), errors })
+}
+
+fn is_server_fault(message: &str) -> bool {
+    // A truncated input causes this error too, but only while ffmpeg reads.
+    let is_failed_write = message.contains("Input/output error") && message.contains("writ");
+    is_failed_write || SERVER_FAULTS.iter().any(|fault| message.contains(fault))
 }
 
 /// Reads a positive number as ffmpeg prints it, such as `1.5`, `30000/1001`, or `16:15`.
