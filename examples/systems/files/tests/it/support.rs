@@ -241,7 +241,6 @@ impl Device {
         self.json("GET /folders").await["used"].as_u64().unwrap()
     }
 
-    /// Returns the part of the quota that unfinished uploads use.
     /// Returns the number of round trips to the database so far. Use it with a single node.
     pub(crate) async fn round_trips(&self) -> u64 {
         let metrics = self.ok("GET /metrics").await;
@@ -249,6 +248,7 @@ impl Device {
         line.rsplit(' ').next().unwrap().parse().unwrap()
     }
 
+    /// Returns the part of the quota that unfinished uploads use.
     pub(crate) async fn unfinished(&self) -> u64 {
         self.json("GET /uploads").await["used"].as_u64().unwrap()
     }

@@ -201,7 +201,7 @@ async fn websockets_of_express_work_with_and_without_tls() {
     let folder = tempfile::tempdir().unwrap();
     certificate(folder.path(), "a.test");
     // The script starts the upstream.
-    let server = free_address(3);
+    let server = free_address(5);
     let config = format!("{}{ONLY_CALLS}", config(folder.path(), &["a.test"], server));
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
     let certificate = folder.path().join("a.test.pem");

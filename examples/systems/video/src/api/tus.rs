@@ -35,7 +35,9 @@ impl FromRequestParts<Arc<App>> for Uploader {
         request: &mut Parts,
         app: &Arc<App>,
     ) -> Result<Self, Self::Rejection> {
-        let Some(token) = header(&request.headers, "authorization").strip_prefix("Bearer ") else {
+        let credentials = header(&request.headers, "authorization").split_once(' ');
+        let bearer = credentials.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer"));
+        let Some((_, token)) = bearer else {
             return Ok(Self(User::from_request_parts(request, app).await?.0));
         };
 

@@ -82,12 +82,17 @@ async fn a_slow_clip_moves_to_the_bulk_queue_and_ends_at_the_time_limit() {
 }
 
 #[tokio::test]
-async fn a_signal_to_ffmpeg_does_not_reject_the_file() {
-    // ffmpeg catches SIGTERM, and exits with this status.
-    let once = "if [ ! -e $here/stopped ]; then echo >$here/stopped; exit 255; fi";
-    let Some(tools) = Tools::with_ffmpeg(once) else { return };
-    let node = tools.start(&new_data(), &[]);
-    User::new(&node, "ada").await.publish("Interrupted", &tiny_clip().unwrap()).await;
+async fn a_fault_of_the_server_does_not_reject_the_file() {
+    // ffmpeg catches SIGTERM, and exits with status 255.
+    let signal = "exit 255";
+    let bad_disk = "echo 'Error writing trailer: Input/output error' >&2; exit 1";
+
+    for fault in [signal, bad_disk] {
+        let once = format!("if [ ! -e $here/failed ]; then echo >$here/failed; {fault}; fi");
+        let Some(tools) = Tools::with_ffmpeg(&once) else { return };
+        let node = tools.start(&new_data(), &[]);
+        User::new(&node, "ada").await.publish("Interrupted", &tiny_clip().unwrap()).await;
+    }
 }
 
 #[tokio::test]
