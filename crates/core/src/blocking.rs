@@ -1,4 +1,4 @@
-//! Lets threads use the same code as tasks.
+//! Lets blocking threads run the same code as async tasks.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use crate::Clock;
 
-/// Blocks the thread until `future` is ready. A future that is ready at once causes no allocation.
+/// Blocks the thread until `future` is ready. A future that is ready immediately causes no allocation.
 pub fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         return output;
     }
+
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     loop {
         match future.as_mut().poll(&mut Context::from_waker(&waker)) {

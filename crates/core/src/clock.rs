@@ -48,7 +48,7 @@ use manual::ManualClock;
 /// Reading the exact time takes longer than the rest of a rate limit check. So on Linux, limiters, caches, breakers, and
 /// balancers with [`Clock::system`] read the kernel's coarse clock (`CLOCK_MONOTONIC_COARSE`) where a few milliseconds
 /// do not matter. It advances once per tick of the kernel, usually every 4 ms. They allow for a *lag* of eight ticks,
-/// usually 32 ms, after which the kernel has replaced a core that failed to advance it.
+/// usually 32 ms, after which the kernel has replaced a CPU that failed to advance it.
 ///
 /// | The coarse clock can | It never |
 /// |---|---|
@@ -132,7 +132,7 @@ impl Clock {
         Self(Source::Ticking(Arc::new(Ticking { exact: self, tick, lag })))
     }
 
-    /// Returns the clock that shows the time of day, counted from 1970-01-01 00:00 UTC.
+    /// Returns the wall clock, which shows the time of day, counted from 1970-01-01 00:00 UTC.
     ///
     /// This clock jumps when somebody sets the time of the machine. A jump does not change the length of
     /// a sleep. Tests cannot pause the time of day, so the clock always waits with `futures-timer`.
@@ -143,7 +143,7 @@ impl Clock {
     /// Creates a clock from two functions of a runtime or a simulator.
     ///
     /// Both must use the same time: when the future of `sleep(time)` completes, `now` must have advanced
-    /// by at least `time`. `now` can run while a lock is held, so it must not call what it is the clock of.
+    /// by at least `time`. `now` can run while a lock is held, so it must not call the object that uses this clock.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
@@ -180,8 +180,8 @@ impl Clock {
 
     /// Returns a time that is at most [`lag`](Self::lag) before [`now`](Self::now), and much faster to read.
     ///
-    /// It can be earlier than a time that `now` has returned before. Whoever refuses something that ends within `lag`
-    /// of this time must decide again with `now`.
+    /// It can be earlier than a time that `now` has returned before. Before a caller rejects a request because of a wait
+    /// that ends within `lag` of this time, it must check again with `now`.
     #[doc(hidden)]
     #[inline]
     pub fn recent(&self) -> Nanos {
@@ -215,7 +215,7 @@ impl Clock {
         }
     }
 
-    /// Like [`sleep`](Self::sleep), for the time limit of another wait. It never advances a manual clock. Not part of
+    /// Like [`sleep`](Self::sleep), for the timeout of another wait. It never advances a manual clock. Not part of
     /// the public API.
     #[doc(hidden)]
     pub async fn timer(&self, time: Duration) {
@@ -225,11 +225,12 @@ impl Clock {
         }
     }
 
-    /// Waits until this clock shows `end`, which is a time limit. [`Nanos::MAX`] means no limit, and needs no timer.
+    /// Waits until this clock shows `end`, which is a deadline. [`Nanos::MAX`] means no deadline, and needs no timer.
     pub(crate) async fn timer_until(&self, end: Nanos) {
         if end == Nanos::MAX {
             return pending().await;
         }
+
         #[cfg(feature = "tokio")]
         if let Some(deadline) = self.tokio_deadline(end) {
             return tokio::time::sleep_until(deadline).await;
@@ -243,6 +244,7 @@ impl Clock {
         if matches!(self.exact_source(), Source::Wall | Source::Manual(_)) {
             return 0;
         }
+
         let now = self.now().as_nanos();
         system::time_of_day().as_nanos().wrapping_sub(now).cast_signed()
     }

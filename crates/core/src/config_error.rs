@@ -3,7 +3,7 @@ use std::fmt::Display;
 
 use thiserror::Error;
 
-/// The error for an option with an invalid value, or for invalid text.
+/// The error for an option with an invalid value, or for a string that cannot be parsed.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
@@ -35,7 +35,7 @@ impl ConfigError {
         self.option
     }
 
-    /// Returns the invalid value as text.
+    /// Returns the invalid value as a string.
     pub fn given(&self) -> &str {
         &self.given
     }

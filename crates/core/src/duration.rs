@@ -1,4 +1,4 @@
-//! Durations as text: `"250ms"`, `"1.5s"`, `"1m30s"`, `"1 day"`.
+//! Human-readable durations: `"250ms"`, `"1.5s"`, `"1m30s"`, `"1 day"`.
 //!
 //! All limits, configurations, and messages of voussoir use this format. With the feature `serde`, you can
 //! use the module in your own types: `#[serde(with = "voussoir::duration")]`.
@@ -53,20 +53,24 @@ pub fn parse(text: &str) -> Result<Duration, ConfigError> {
     let mut total = Duration::ZERO;
     let mut last: Option<Unit> = None;
     reader.skip_blanks();
+
     loop {
         let start = reader.at;
         let (whole, fraction) = reader.number()?;
         reader.skip_blanks();
+
         let unit_at = reader.at;
         let unit = reader.unit()?;
         if last.is_some_and(|last| last <= unit) {
             return Err(reader.error_at(unit_at, UNIT_ORDER));
         }
         last = Some(unit);
+
         total = unit
             .times(whole, fraction)
             .and_then(|part| total.checked_add(part))
             .ok_or_else(|| reader.error_at(start, MAX_LENGTH))?;
+
         reader.skip_blanks();
         if reader.at == text.len() {
             return Ok(total);
@@ -86,6 +90,7 @@ impl fmt::Display for Text {
         if self.0.is_zero() {
             return f.write_str("0s");
         }
+
         let mut rest = self.0.as_nanos();
         for unit in Unit::LARGEST_FIRST {
             let count = rest / u128::from(unit.nanos());
@@ -126,15 +131,18 @@ impl Reader<'_> {
         if start == end {
             return Err(self.error_at(start, NUMBER));
         }
+
         let whole = self.text[start..end].parse().map_err(|_| self.error_at(start, MAX_LENGTH))?;
         if !self.rest().starts_with('.') {
             return Ok((whole, 0));
         }
+
         self.at += 1;
         let (start, end) = self.take_while(|c| c.is_ascii_digit());
         if start == end {
             return Err(self.error_at(start, NUMBER));
         }
+
         let digits = self.text[start..end].bytes().chain(std::iter::repeat(b'0')).take(18);
         Ok((whole, digits.fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0'))))
     }

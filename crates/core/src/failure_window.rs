@@ -9,7 +9,7 @@ const BUCKETS: usize = 10;
 /// The longest time that a thread is assumed to stop between reading the clock and using the window.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
-/// The calls of a sliding period, in ten buckets.
+/// A sliding window of calls, in ten buckets.
 ///
 /// A call counts for more than nine tenths of the period, and at most for all of it.
 ///
@@ -75,6 +75,7 @@ impl FailureWindow {
             self.clear();
             self.newest = current;
         }
+
         while self.newest < current {
             self.buckets.rotate_right(1);
             self.buckets[0] = CallCounts::default();

@@ -1,4 +1,4 @@
-//! The interface between `IdempotencyLayer` and the place where it keeps responses. It is in this crate, so that
+//! The interface between `IdempotencyLayer` and the store of its responses. It is in this crate, so that
 //! the crates for tower and for Redis do not need each other.
 
 use std::pin::Pin;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// The place where an `IdempotencyLayer` keeps its responses: the `IdempotencyTable` of `voussoir::tower`, the
+/// The store in which an `IdempotencyLayer` keeps responses: the `IdempotencyTable` of `voussoir::tower`, the
 /// `SharedIdempotencyTable` of `voussoir::redis`, or your own.
 ///
 /// A store holds one record for each client and key, and never looks into it. It must not drop a record before the
@@ -18,7 +18,7 @@ pub trait IdempotencyStore: Send + Sync + 'static {
     fn claim<'a>(&'a self, request: ClaimRequest<'a>) -> BoxFuture<'a, Claim>;
 }
 
-/// The question to an [`IdempotencyStore`].
+/// A request to claim a key in an [`IdempotencyStore`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct ClaimRequest<'a> {
@@ -39,7 +39,7 @@ impl<'a> ClaimRequest<'a> {
     }
 }
 
-/// The answer of an [`IdempotencyStore`].
+/// The result of claiming a key in an [`IdempotencyStore`].
 #[expect(missing_debug_implementations, reason = "records hold the responses of clients")]
 #[non_exhaustive]
 pub enum Claim {
@@ -47,7 +47,7 @@ pub enum Claim {
     ///
     /// The store must accept the record during the call. The future only waits until other callers can see it.
     Granted(Box<dyn FnOnce(Vec<u8>) -> BoxFuture<'static, ()> + Send>),
-    /// Another caller runs the request. This caller asks again soon.
+    /// Another caller runs the request. This caller retries soon.
     Running,
     /// The request has ended with this record.
     Stored(Vec<u8>),
@@ -57,6 +57,6 @@ pub enum Claim {
     ShareFull(Option<Duration>),
     /// The whole store is full. A new key fits after this time, or never with `None`.
     Full(Option<Duration>),
-    /// The store does not answer. The request must not run.
+    /// The store does not respond. The request must not run.
     Unavailable,
 }

@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use crate::duration;
 
-/// The end of a refusal's message: `; retry after 1s500ms`, or nothing if the time is unknown.
+/// The end of a rejection's message: `; retry after 1s500ms`, or nothing if the time is unknown.
 ///
 /// Rounds up to whole milliseconds, so that messages are readable and a retry at the printed time is
 /// never too early.

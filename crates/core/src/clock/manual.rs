@@ -15,7 +15,7 @@ use crate::Nanos;
 /// future of a test only after 61 other polls.
 const YIELDS_PER_STEP: u32 = 128;
 
-/// A clock that you move by hand, for tests and simulations.
+/// A mock clock that you advance manually, for tests and simulations.
 ///
 /// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
 /// them. The clock starts at 0, which counts as midnight UTC.
@@ -41,6 +41,7 @@ const YIELDS_PER_STEP: u32 = 128;
 /// assert_eq!(task.await?, Nanos::from_secs(60));
 /// # Ok(()) }
 /// ```
+#[doc(alias = "MockClock", alias = "FakeClock")]
 #[derive(Clone, Default)]
 pub struct ManualClock(Arc<Mutex<State>>);
 
@@ -115,6 +116,7 @@ impl ManualClock {
         let now = to(state.now);
         state.now = now;
         state.yields = 0;
+
         let later = state.sleeps.split_off(&(now, u64::MAX));
         let ended = mem::replace(&mut state.sleeps, later);
         // Wakers and their destructors may use this clock, so they never run under the lock.
@@ -151,6 +153,7 @@ impl ManualClock {
         if state.yields < YIELDS_PER_STEP {
             return;
         }
+
         let next = state.sleeps.first_key_value().map(|(&(end, _), _)| end);
         drop(state);
 
@@ -187,6 +190,7 @@ impl<'a> RunningSleep<'a> {
         if end == locked.now {
             return None;
         }
+
         let key = (end, locked.next_id);
         locked.next_id += 1;
         locked.yields = 0;

@@ -4,7 +4,7 @@ use std::time::Duration;
 use serde_core::de::{Deserializer, Error, Visitor};
 use serde_core::ser::Serializer;
 
-/// Serializes a duration as text.
+/// Serializes a duration as a string.
 ///
 /// # Errors
 ///
@@ -13,7 +13,7 @@ pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S:
     serializer.collect_str(&super::text(*duration))
 }
 
-/// Deserializes a duration from text.
+/// Deserializes a duration from a string.
 ///
 /// # Errors
 ///
@@ -36,7 +36,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duratio
     deserializer.deserialize_str(Text)
 }
 
-/// Like [`duration`](super), but refuses `0s`: `#[serde(with = "voussoir::duration::positive")]`.
+/// Like [`duration`](super), but rejects `0s`: `#[serde(with = "voussoir::duration::positive")]`.
 pub mod positive {
     use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub mod positive {
 
     pub use super::serialize;
 
-    /// Deserializes a duration from text.
+    /// Deserializes a duration from a string.
     ///
     /// # Errors
     ///
@@ -66,7 +66,7 @@ pub mod optional {
 
     use crate::duration::text;
 
-    /// Serializes a duration as text, if there is one.
+    /// Serializes a duration as a string, if there is one.
     ///
     /// # Errors
     ///
@@ -78,7 +78,7 @@ pub mod optional {
         duration.map(|duration| text(duration).to_string()).serialize(serializer)
     }
 
-    /// Deserializes a duration from text, if there is one.
+    /// Deserializes a duration from a string, if there is one.
     ///
     /// # Errors
     ///

@@ -66,6 +66,7 @@ impl Unit {
     pub(super) fn times(self, whole: u64, fraction: u64) -> Option<Duration> {
         const SECOND: u128 = Unit::Second.nanos() as u128;
         let unit = u128::from(self.nanos());
+
         // At most (2^64 + 1) * 86.4e12 < 2^111, and 10^18 * 86.4e12 < 2^107.
         let nanos =
             u128::from(whole) * unit + u128::from(fraction) * unit / 1_000_000_000_000_000_000;

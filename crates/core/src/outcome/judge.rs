@@ -25,7 +25,7 @@ pub struct AttemptFacts {
 pub enum Ending {
     /// The response is complete, or its body has run for long enough to show that the server works.
     Response,
-    /// The server refused the request.
+    /// The server rejected the request.
     Refusal,
     /// No server could accept the request.
     InvalidRequest,
@@ -45,7 +45,7 @@ pub enum Ending {
     Error,
 }
 
-/// Whether the server had enough time. A later variant is a better excuse.
+/// Whether the server had enough time. The later the variant, the less the server is to blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TimeLimit {
     /// The attempt had its whole `attempt_timeout`, or at least half of the policy's `timeout`.

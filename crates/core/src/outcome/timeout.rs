@@ -46,21 +46,24 @@ pub async fn timeout_since<F: Future>(
         Ok(result) => return Ok(result),
         Err(late) => late,
     };
+
     let was_busy = late > CLEARLY_LATE.max(time / 4);
     for _ in 0..EXTRA_TURNS {
         if late <= 2 * TICK {
             break;
         }
+
         // Unlike a yield, a sleep also lets the runtime look at its sockets.
         late = match race(clock, clock.now().saturating_add(TICK), call.as_mut()).await {
             Ok(result) => return Ok(result),
             Err(late) => late,
         };
     }
+
     Err(if was_busy { Outcome::Ignored } else { Outcome::TimedOut })
 }
 
-/// Returns the result of `call`, or how late the timer fired. A call that is ready at once needs no timer.
+/// Returns the result of `call`, or how late the timer fired. A call that is ready immediately needs no timer.
 async fn race<F: Future>(
     clock: &Clock,
     end: Nanos,

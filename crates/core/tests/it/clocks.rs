@@ -17,13 +17,15 @@ static SYSTEM: Clock = Clock::system();
 proptest! {
     #[test]
     fn arithmetic_saturates(a in any::<u64>(), b in any::<u64>(), secs in any::<u64>()) {
-        let (earlier, later) = (Nanos::from_nanos(a.min(b)), Nanos::from_nanos(a.max(b)));
+        let earlier = Nanos::from_nanos(a.min(b));
+        let later = Nanos::from_nanos(a.max(b));
         let step = later.saturating_duration_since(earlier);
         prop_assert_eq!(earlier.saturating_add(step), later);
         prop_assert_eq!(later.saturating_sub(step), earlier);
         if earlier < later {
             prop_assert_eq!(earlier.saturating_duration_since(later), Duration::ZERO);
         }
+
         let far = Duration::from_secs(secs);
         prop_assert!(earlier.saturating_add(far) >= earlier);
         prop_assert!(earlier.saturating_sub(far) <= earlier);
@@ -47,8 +49,10 @@ fn clones_of_a_manual_clock_show_the_same_time() {
     let same = clock.clone();
     clock.advance(Duration::from_secs(2));
     assert_eq!(same.now(), Nanos::from_secs(7));
+
     same.set(Nanos::from_secs(4));
     assert_eq!(clock.now(), Nanos::from_secs(4));
+
     clock.set(Nanos::MAX);
     clock.advance(Duration::from_secs(1));
     assert_eq!(clock.now(), Nanos::MAX);
@@ -67,7 +71,8 @@ fn the_system_clock_never_goes_backward() {
 #[test]
 fn the_wall_clock_counts_from_1970() {
     let days = Clock::wall().now().as_duration().as_secs() / 86_400;
-    let (from_2026, to_2126) = (20_454, 56_978);
+    let from_2026 = 20_454;
+    let to_2126 = 56_978;
     assert!((from_2026..to_2126).contains(&days), "{days} days since 1970");
 }
 
@@ -119,6 +124,7 @@ fn the_longest_sleep_neither_panics_nor_ends() {
             assert!(pin!(clock.sleep(Duration::MAX)).poll(&mut context).is_pending(), "{clock:?}");
         }
     };
+
     check();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(async { check() });
@@ -153,11 +159,14 @@ fn a_manual_clock_wakes_each_sleep_once_at_its_end() {
     let task = Arc::new(Task::default());
     let clock = Clock::from(&task.clock);
     assert!(task.completes(clock.sleep(Duration::ZERO)));
+
     let mut sleeps = [2, 2, 3].map(|seconds| Box::pin(clock.sleep(seconds * SECOND)));
     let mut poll_all = || sleeps.each_mut().map(|sleep| task.completes(sleep));
     assert_eq!(poll_all(), [false; 3]);
+
     task.clock.set(Nanos::from_nanos(1_999_999_999));
     assert_eq!((task.wakes(), poll_all()), (0, [false; 3]));
+
     task.clock.advance(Duration::from_nanos(1));
     assert_eq!((task.wakes(), poll_all()), (2, [true, true, false]));
 }

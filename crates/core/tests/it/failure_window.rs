@@ -15,10 +15,12 @@ proptest! {
         steps in vec((prop_oneof![9 => 0..1500_u64, 1 => 0..12_000_u64], any::<Option<bool>>()), 0..200),
     ) {
         let mut window = FailureWindow::new(PERIOD);
-        let (mut millis, mut calls) = (0, Vec::new());
+        let mut millis = 0;
+        let mut calls = Vec::new();
         for (pause, call) in steps {
             millis += pause;
-            let (now, second) = (Nanos::from_millis(millis), millis / 1000);
+            let now = Nanos::from_millis(millis);
+            let second = millis / 1000;
             if let Some(failed) = call {
                 window.record(now, failed);
                 calls.push((second, failed));

@@ -12,9 +12,11 @@ fn all_listeners_hear_each_event_in_order_although_one_panics() {
     observer.add(Arc::new(move |event| first.send(format!("first {event}")).unwrap()));
     observer.add(Arc::new(|_| panic!("planned")));
     observer.add(Arc::new(move |event| last.send(format!("last {event}")).unwrap()));
+
     for event in ["opened", "closed"].map(String::from) {
         assert_eq!(observer.notify(|listener| listener(&event)), 1);
     }
+
     let heard: Vec<_> = heard.try_iter().collect();
     assert_eq!(heard, ["first opened", "last opened", "first closed", "last closed"]);
 }
