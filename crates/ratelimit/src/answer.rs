@@ -1,4 +1,4 @@
-//! A result that is either known or still to come.
+//! A result that is either ready or pending.
 
 use std::fmt;
 use std::pin::Pin;
@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 pub enum Answer<T> {
     /// The limiter knows the result.
     Now(T),
-    /// The limiter asks a server, or waits.
+    /// The limiter queries a server, or waits.
     Later(Pin<Box<dyn Future<Output = T> + Send>>),
 }
 

@@ -27,13 +27,14 @@ use crate::rate::{Rate, constructors};
 /// If the bucket is the only limit of its plan and takes at least a second to fill, checks use the
 /// [coarse clock](crate::Clock#precision). Then t includes the age of that clock, usually a few milliseconds.
 /// [`remaining`](crate::Decision::remaining) can be too low by the tokens of that time.
+#[doc(alias = "GCRA")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TokenBucket(pub(crate) Gcra);
 
 constructors!(TokenBucket, tokens, "`tokens` requests");
 
 impl TokenBucket {
-    /// Allows `tokens` requests per `period`, and as many at once. The period is clamped to 1 ns to 10,000 days.
+    /// Allows `tokens` requests per `period`, with an equal burst. The period is clamped to 1 ns to 10,000 days.
     pub const fn new(tokens: u32, period: Duration) -> Self {
         Self(Gcra { rate: Rate::new(tokens, period), burst: tokens, debt: 0, is_queue: false })
     }
@@ -58,7 +59,7 @@ impl TokenBucket {
     }
 }
 
-/// Writes the text that [`Limit`](crate::Limit) reads, for example `100/min burst 20`.
+/// Writes the string that [`Limit`](crate::Limit) reads, for example `100/min burst 20`.
 impl fmt::Display for TokenBucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Gcra { rate, burst, debt, .. } = self.0;
@@ -103,6 +104,7 @@ impl fmt::Display for TokenBucket {
 ///
 /// Delayed requests start `cost × period / requests` apart, rounded to the nanosecond, in the order
 /// of their checks. None waits longer than `queue × period / requests`.
+#[doc(alias = "limit_req")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LeakyBucket(pub(crate) Gcra);
 
@@ -114,7 +116,7 @@ impl LeakyBucket {
         Self(TokenBucket::new(requests, period).burst(1).0)
     }
 
-    /// Allows up to `burst` requests at once, without delaying any. It replaces a queue.
+    /// Allows a burst of up to `burst` requests, without delaying any. It replaces a queue.
     #[must_use]
     pub const fn burst(self, burst: u32) -> Self {
         Self(Gcra { burst, is_queue: false, ..self.0 })
@@ -133,7 +135,7 @@ impl LeakyBucket {
     }
 }
 
-/// Writes the text that [`Limit`](crate::Limit) reads, for example `leaky 5/s queue 50`.
+/// Writes the string that [`Limit`](crate::Limit) reads, for example `leaky 5/s queue 50`.
 impl fmt::Display for LeakyBucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "leaky {}", self.0.rate)?;

@@ -46,7 +46,7 @@ pub struct RateLimiterBuilder(pub(crate) Options);
 pub struct Options {
     /// The plans.
     pub plans: Vec<Plan>,
-    /// The bound of keys, if one was set.
+    /// The maximum number of keys, if one was set.
     pub max_keys: Option<usize>,
     /// The clock.
     pub clock: Clock,
@@ -78,8 +78,8 @@ impl RateLimiterBuilder {
         self
     }
 
-    /// Sets the largest number of keys in each plan, and of keys with a [custom limit](crate::Key::with_limit).
-    /// The default is 1,000,000. New keys without space share one limit.
+    /// Sets the maximum number of keys in each plan, and of keys with a [custom limit](crate::Key::with_limit).
+    /// The default is 1,000,000. New keys that do not fit share one limit.
     pub fn max_keys(self, max_keys: usize) -> Self {
         Self(Options { max_keys: Some(max_keys), ..self.0 })
     }

@@ -50,6 +50,7 @@ fn convert_limit(old: &Limit, new: &Limit, state: &mut State, now: u64) -> State
     if new.algorithm().is_none() {
         return State::Unused;
     }
+
     // Bring the state up to date, so that the new rate does not apply to the past.
     old.consume(state, now, 0);
 

@@ -79,6 +79,7 @@ impl<C: Default> Counts<C> {
         let Ok(entry) = self.entries.find_entry(hash, |entry| entry.0 == hash) else {
             return false;
         };
+
         entry.remove();
         self.capacity.free();
         self.capacity.share();

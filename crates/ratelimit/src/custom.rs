@@ -12,7 +12,7 @@ use crate::state::{Algorithm, State};
 
 #[derive(Clone, Debug)]
 pub(crate) struct CustomCount {
-    /// The limit under which the used tokens come back.
+    /// The limit under which the used tokens are refilled.
     limit: Limit,
     state: State,
 }
@@ -61,6 +61,7 @@ impl CustomCount {
         if limit == self.limit || operation == Operation::Refund {
             return false;
         }
+
         let needed = if operation == Operation::ForceConsume { 0 } else { cost };
         let Some(room) = limit.capacity().checked_sub(needed) else { return false };
 
@@ -88,7 +89,7 @@ impl CustomCount {
         Self { limit, state }
     }
 
-    /// Applies `operation` with the capacity of `limit`, while the tokens come back under the present limit.
+    /// Applies `operation` with the capacity of `limit`, while the tokens are refilled under the current limit.
     fn apply_unchanged(
         &mut self,
         limit: Limit,
@@ -115,6 +116,7 @@ impl CustomCount {
 
 fn is_faster(one: Limit, other: Limit) -> bool {
     let (count, period) = one.rate();
+
     let (other_count, other_period) = other.rate();
     u128::from(count) * other_period.as_nanos() > u128::from(other_count) * period.as_nanos()
 }

@@ -1,4 +1,4 @@
-//! The answer of a limiter.
+//! The result of a rate limit check.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -8,8 +8,8 @@ use thiserror::Error;
 use voussoir_core::Nanos;
 use voussoir_core::internal::RetryHint;
 
-/// The answer of a limiter: whether the request is allowed, and the figures for the next step or
-/// for HTTP headers.
+/// The result of a rate limit check: whether the request is allowed, how many requests remain, and how long to wait,
+/// for example for HTTP headers.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -73,7 +73,7 @@ impl Decision {
         if self.is_allowed() { Ok(self) } else { Err(Denied { decision: self }) }
     }
 
-    /// Returns whether the request costs more than the limit ever grants at once. Such a request is
+    /// Returns whether the request costs more than the limit allows in one burst. Such a request is
     /// never allowed, however long it waits.
     pub fn exceeds_capacity(&self) -> bool {
         self.cost > self.limit
@@ -84,7 +84,7 @@ impl Decision {
         self.cost
     }
 
-    /// Returns how many tokens the limit grants at once: the burst, or the requests of one window.
+    /// Returns the capacity of the limit in tokens: the burst, or the requests of one window.
     pub fn limit(&self) -> u32 {
         self.limit
     }
@@ -155,7 +155,7 @@ impl Decision {
     /// Returns the same decision, assembled from its fields and its `cost`.
     ///
     /// A plain copy would let a rare path write its result directly to the caller's memory. The usual path would then have to
-    /// write there too, with all figures, even those that the caller does not read.
+    /// write there too, with all fields, even those that the caller does not read.
     #[inline]
     pub(crate) fn rebuilt(self, cost: u32) -> Self {
         Self { cost, ..self }
@@ -210,7 +210,7 @@ impl Denied {
         (!self.decision.exceeds_capacity()).then(|| self.decision.wait.div_ceil(1_000_000_000))
     }
 
-    /// Returns the decision with all its figures.
+    /// Returns the full decision.
     pub fn decision(&self) -> Decision {
         self.decision
     }
@@ -218,11 +218,13 @@ impl Denied {
 
 impl fmt::Display for Denied {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (cost, limit) = (self.decision.cost(), self.decision.limit());
+        let cost = self.decision.cost();
+        let limit = self.decision.limit();
         if self.decision.exceeds_capacity() {
             return write!(f, "rate limited: cost {cost} exceeds the limit of {limit}");
         }
-        let (left, hint) = (self.decision.remaining(), RetryHint(self.retry_after()));
+        let left = self.decision.remaining();
+        let hint = RetryHint(self.retry_after());
         write!(f, "rate limited: cost {cost}, {left} of {limit} left{hint}")
     }
 }

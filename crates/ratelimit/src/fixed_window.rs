@@ -36,7 +36,7 @@ use crate::state::{Algorithm, State};
 ///   since 1970. On a [`ManualClock`](crate::ManualClock), 0 is midnight.
 /// * [`starting_at`](Self::starting_at) moves them. For midnight in Berlin in winter, use 23 hours.
 /// * [`anchored`](Self::anchored) begins a window with the first request after the last window
-///   ended. Keys then reset at different times, so their clients do not all return at once.
+///   ended. Keys then reset at different times, so their clients do not all return together.
 ///
 /// A limiter reads the time of day only when it is built. If the machine can be suspended, or its time can be set
 /// later, give the limiter [`Clock::wall`](crate::Clock::wall). Otherwise, the windows move by that much.
@@ -44,7 +44,7 @@ use crate::state::{Algorithm, State};
 /// # Guarantees
 ///
 /// At most `limit` requests are allowed per window, and at most twice as many in any time of that
-/// length. With a [`burst`](Self::burst), at most `burst` requests are allowed at once.
+/// length. With a [`burst`](Self::burst), a single burst has at most `burst` requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FixedWindow {
     pub(crate) rate: Rate,
@@ -91,12 +91,15 @@ impl FixedWindow {
         let period = self.rate.period;
         let elapsed = self.start.map_or(0, |start| (now + period - start) % period);
         let latest_end = now + period - elapsed;
+
         let State::Fixed { end, count: count @ 1.. } = state else { return (latest_end, 0) };
         let count = self.burst.min(*count);
+
         if now < *end {
             *end = latest_end.min(*end); // in case the clock was set back
             return (*end, count);
         }
+
         let added = ((now - *end) / period + 1).saturating_mul(self.rate.count.into());
         (latest_end, u64::from(count).saturating_sub(added) as u32)
     }
@@ -109,6 +112,7 @@ impl Algorithm for FixedWindow {
             0 => 0,
             windows => self.rate.period.saturating_mul(windows - 1).saturating_add(end - now),
         };
+
         let left = self.burst - count;
         if cost <= left {
             Decision::allowed(self.burst, cost, left - cost, until_free(count + cost))
@@ -128,7 +132,7 @@ impl Algorithm for FixedWindow {
     }
 }
 
-/// Writes the text that [`Limit`](crate::Limit) reads, for example `fixed 1000/day start 23h`.
+/// Writes the string that [`Limit`](crate::Limit) reads, for example `fixed 1000/day start 23h`.
 impl fmt::Display for FixedWindow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "fixed {}", self.rate)?;

@@ -54,6 +54,7 @@ impl Algorithm for Gcra {
         let State::Bucket { high, low, lag } = *state else {
             return self.consume(state, now, cost);
         };
+
         let full_at = u128::from(high) << 64 | u128::from(low);
         let overdue = self.nanos(self.tick(now).saturating_sub(full_at)).div_ceil(1000);
         let lag = match u16::try_from(overdue) {
@@ -76,7 +77,9 @@ impl Algorithm for Gcra {
 impl Gcra {
     /// Returns a state that lacks as many tokens as `state` does in the bucket `old`.
     pub(crate) fn convert(&self, old: &Self, state: &mut State, now: u64) -> State {
-        let (missing, old_token, token) = (old.missing(state, now), old.ticks(1), self.ticks(1));
+        let missing = old.missing(state, now);
+        let old_token = old.ticks(1);
+        let token = self.ticks(1);
         // In two parts, because `missing × token` can overflow.
         let fraction = (missing % old_token * token).div_ceil(old_token);
         self.state(now, missing / old_token * token + fraction)
@@ -87,6 +90,7 @@ impl Gcra {
     fn missing(&self, state: &mut State, now: u64) -> u128 {
         let State::Bucket { high, low, .. } = *state else { return 0 };
         let missing = (u128::from(high) << 64 | u128::from(low)).saturating_sub(self.tick(now));
+
         if missing <= self.depth() {
             return missing;
         }
@@ -177,6 +181,7 @@ impl PreparedGcra {
         } else if excess <= gcra.tick(lag) {
             return None;
         }
+
         Some(self.decision(before, cost))
     }
 

@@ -77,10 +77,10 @@ impl<'a, K: ?Sized> Key<'a, K> {
     ///
     /// # When the limit changes
     ///
-    /// The key keeps its used tokens. Up to the request, they come back as the old limit says. The request is allowed
+    /// The key keeps its used tokens. Up to the request, they are refilled under the old limit. The request is allowed
     /// if its cost and the used tokens fit into the [capacity](Limit::capacity) of the new limit.
     ///
-    /// | The request | The used tokens then come back |
+    /// | The request | The used tokens are then refilled |
     /// |---|---|
     /// | is allowed | under the new limit |
     /// | is denied, and the new limit has a higher rate | under the new limit, or evenly at its rate if they exceed its capacity |

@@ -1,4 +1,5 @@
-//! Rate limiting for services: five algorithms, separate limits for each client, exact retry times.
+//! Rate limiting for services: throttle requests with five algorithms, a separate limit for each client, and exact
+//! retry times.
 //!
 //! ```
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -42,19 +43,19 @@
 //! | You want to | Use |
 //! |---|---|
 //! | charge more for an expensive request | [`RateLimiter::check_n`] |
-//! | wait until a request is allowed instead of denying it | [`RateLimiter::until_ready`] |
+//! | throttle calls: wait until a request is allowed instead of denying it | [`RateLimiter::until_ready`] |
 //! | wait with a deadline, or in a thread | [`RateLimiter::until_ready_within`], [`RateLimiter::until_ready_blocking`] |
 //! | send `Retry-After` | [`Denied::retry_after_secs`] |
 //! | return tokens for a request that was not served | [`RateLimiter::refund`] |
 //! | charge a cost that is known only afterwards | [`RateLimiter::force_consume`] |
-//! | apply several limits at once, such as 10 per second and 1000 per hour | [`Plan::and`] |
+//! | apply several limits together, such as 10 per second and 1000 per hour | [`Plan::and`] |
 //! | give each customer the limit of their plan | [`Plan`], [`Key::with_plan`] |
 //! | give each customer a quota from your database | [`Key::with_limit`] |
 //! | unblock a client | [`RateLimiter::remove`] |
 //! | choose at run time whether to count in memory or in Redis | `Arc<dyn `[`RateLimit`]`>` |
 //! | change limits while the service runs | [`RateLimiter::reconfigure`] |
 //! | read plans, or a limit such as `"100/min burst 20"`, from a configuration file | [`Limit`], [`RateLimiterBuilder`] |
-//! | limit an HTTP service, with headers, rules by path, and clients behind proxies | `voussoir::tower::RateLimitLayer` |
+//! | limit an HTTP service, with headers, rules by path, and clients behind proxies | the middleware `voussoir::tower::RateLimitLayer` |
 //! | count decisions in your metrics | [`observe`] |
 //!
 //! # What it does not do
@@ -74,7 +75,7 @@
 //!
 //! | Option | Default | Why |
 //! |---|---|---|
-//! | `burst` | the tokens of one period | `"100/min"` allows 100 requests at once, as most people expect |
+//! | `burst` | the tokens of one period | `"100/min"` allows a burst of 100 requests, as most users expect |
 //! | `max_keys` | 1,000,000 | bounds memory at about 50 MB for a plan with one limit and 140 MB for custom limits, except for logs |
 //! | `clock` | [`Clock::system`] | it never goes backward; windows begin at midnight UTC, [unless the time is set later](RateLimiterBuilder::clock) |
 

@@ -14,14 +14,14 @@ use crate::state::{Algorithm, State};
 
 /// A limit with an algorithm chosen at run time, usually read from a configuration.
 ///
-/// | Text | Meaning |
+/// | String | Meaning |
 /// |---|---|
-/// | `10/s` | a [`TokenBucket`]: 10 per second, 10 at once |
-/// | `100/min burst 20` | 100 per minute, 20 at once |
-/// | `5/30s` | 5 per 30 seconds, 5 at once |
+/// | `10/s` | a [`TokenBucket`]: 10 per second, in bursts of up to 10 |
+/// | `100/min burst 20` | 100 per minute, in bursts of up to 20 |
+/// | `5/30s` | 5 per 30 seconds, in bursts of up to 5 |
 /// | `1000/min debt 5000` | 1000 per minute, can be [overdrawn](TokenBucket::debt) |
 /// | `leaky 5/s` | a [`LeakyBucket`]: one every 200 ms |
-/// | `leaky 5/s burst 10` | 5 per second, 10 at once |
+/// | `leaky 5/s burst 10` | 5 per second, in bursts of up to 10 |
 /// | `leaky 5/s queue 50` | one every 200 ms, delays up to 50 requests |
 /// | `fixed 100/min` | a [`FixedWindow`]: 100 in each minute of the clock |
 /// | `fixed 100/min anchored` | 100 in each minute, counted from a key's first request |
@@ -33,7 +33,7 @@ use crate::state::{Algorithm, State};
 /// | `blocked` | denies everything, like every limit with a count or a burst of 0 |
 ///
 /// A period is `s`, `min`, `h`, `day`, or a duration such as `500ms` or `1h30m`. With
-/// the feature `serde`, a limit is read and written as this text.
+/// the feature `serde`, a limit is serialized as this string.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -50,6 +50,7 @@ use crate::state::{Algorithm, State};
 /// );
 /// # Ok::<(), voussoir_ratelimit::ConfigError>(())
 /// ```
+#[doc(alias = "Quota")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Limit {
@@ -70,7 +71,7 @@ pub enum Limit {
 }
 
 impl Limit {
-    /// Returns how many requests are allowed at once.
+    /// Returns the largest burst: how many requests an idle key may send without waiting.
     #[inline]
     pub fn capacity(&self) -> u32 {
         let (rate, burst) = self.rate_and_burst();

@@ -30,13 +30,14 @@ use crate::until_ready::{LineId, Wait, WaitLines};
 
 const DEFAULT_MAX_KEYS: usize = 1_000_000;
 
-/// The time stands still in the year 2262, so that no algorithm overflows.
+/// The time saturates in the year 2262, so that no algorithm overflows.
 const END_OF_TIME: u64 = u64::MAX / 2;
 
 /// The number of custom limits whose keys can share a count if there is no space.
 const MAX_OVERFLOW_LIMITS: usize = 1024;
 
-/// A rate limiter with a separate count for each key, such as a user, an address, or an API key.
+/// A rate limiter that throttles requests, with a separate count for each key, such as a user, an IP address, or an
+/// API key.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -48,7 +49,7 @@ const MAX_OVERFLOW_LIMITS: usize = 1024;
 /// assert!(limiter.check("bob").is_allowed());
 /// ```
 ///
-/// Clones share their counts. For one limit for everybody, use a constant key: `check("all")`. For options, use
+/// Clones share their counts. For one global limit, use a constant key: `check("all")`. For options, use
 /// [`builder`](Self::builder).
 ///
 /// # Keys
@@ -56,30 +57,31 @@ const MAX_OVERFLOW_LIMITS: usize = 1024;
 /// The limiter stores only a 64-bit hash of each key, with a secret seed. So long keys need no more memory
 /// than short ones, and it is very unlikely that two keys share a limit.
 ///
-/// `&str`, `String`, and `Arc<str>` are the same key, but an `IpAddr` and its text are different keys.
-/// `RateLimitLayer` uses text, such as `"203.0.113.7"`.
+/// `&str`, `String`, and `Arc<str>` are the same key, but an `IpAddr` and its string form are different keys.
+/// `RateLimitLayer` uses strings, such as `"203.0.113.7"`.
 ///
-/// To use another plan than the first one, or a limit that comes with the call, pass a [`Key`] to any method.
+/// To use a plan other than the first, or a limit that comes with the call, pass a [`Key`] to any method.
 ///
 /// # Memory is bounded
 ///
 /// Each plan holds at most [`max_keys`](crate::RateLimiterBuilder::max_keys) keys. Each new key evicts a few
 /// idle ones. **A key that is being limited is never evicted**: a flood of new keys cannot reset an
-/// attacker's limit. New keys without space share one limit: they slow each other down, but not the keys
-/// that have space. Their denials are remembered for the [lag of the coarse clock](crate::Clock#precision), so a refund
-/// reaches them that much later.
+/// attacker's limit. New keys that do not fit share one limit: they slow each other down, but not the keys
+/// that are already stored. Their denials are cached for the [lag of the coarse clock](crate::Clock#precision), so a
+/// refund reaches them that much later.
 ///
-/// All keys with a [custom limit](Key::with_limit) count as one more plan. Without space, those with the same limit
-/// share a count. There are 1,024 such counts, and further limits are denied until one is free.
+/// All keys with a [custom limit](Key::with_limit) count as one more plan. If they do not fit, those with the same
+/// limit share a count. There are 1,024 such counts, and further limits are denied until one is free.
 ///
 /// If the clock is set back, keys wait no longer than after using up their limit and their debt.
+#[doc(alias = "throttle", alias = "throttling", alias = "rate limiter")]
 #[derive(Clone)]
 pub struct RateLimiter {
     shared: Arc<Shared>,
 }
 
 struct Shared {
-    /// A power of two of shards.
+    /// The number of shards is a power of two.
     shards: Box<[CachePadded<Mutex<Shard>>]>,
     /// The counts that keys without space share, by the hash of their custom limit. With one count for all limits, a
     /// key with a high rate would refill it for the others.
@@ -107,6 +109,7 @@ impl RateLimiter {
     }
 
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
+    #[doc(alias = "try_acquire")]
     #[inline(always)]
     pub fn check(&self, key: &(impl AsKey + ?Sized)) -> Decision {
         self.check_n(key, 1)
@@ -132,17 +135,17 @@ impl RateLimiter {
         self.peek_n(key, 1)
     }
 
-    /// Returns the decision on a request of cost `n` for `key` without counting it. With a cost of 0, the figures
-    /// describe the key as it is.
+    /// Returns the decision on a request of cost `n` for `key` without counting it. With a cost of 0, the decision
+    /// describes the current state of the key.
     pub fn peek_n(&self, key: &(impl AsKey + ?Sized), n: u32) -> Decision {
         self.apply(&key.as_key(), Operation::Peek, n).0
     }
 
-    /// Waits until a request of cost 1 for `key` is allowed, and counts it.
+    /// Waits until a request of cost 1 for `key` is allowed, and counts it. Use it to throttle outgoing calls.
     ///
     /// Callers with the same key and plan are served in the order in which they called; different keys do
-    /// not wait for each other. No tokens are reserved while you wait: if you drop the future,
-    /// nothing was taken. If a future is first in line but nobody polls it for 10 ms, the others can pass it.
+    /// not wait for each other. No tokens are reserved while you wait, so cancellation costs none: if you drop the
+    /// future, nothing was taken. If a future is first in line but nobody polls it for 10 ms, the others can pass it.
     /// [`check`](Self::check) does not wait in line, so it can pass the waiting callers.
     ///
     /// With a limit of 0, it waits for [`reconfigure`](Self::reconfigure). With a [custom limit](Key::with_limit) of 0,
@@ -169,6 +172,7 @@ impl RateLimiter {
     /// callers catch up: with `5000/s burst 1`, five callers proceed together each millisecond. None proceeds earlier
     /// than with a perfect timer, and a lag of more than 16 ms is not made up for. So at most
     /// `burst + rate × (t + lag)` requests pass in any time t. Windows and logs never catch up.
+    #[doc(alias = "throttle", alias = "acquire")]
     pub async fn until_ready(&self, key: &(impl AsKey + ?Sized)) {
         let (hash, scope) = self.resolve(key);
         let _ = self.wait(hash, scope, Wait::forever()).await;
@@ -230,14 +234,14 @@ impl RateLimiter {
     }
 
     /// Returns `n` tokens to `key` for a request that was counted but not served. The key never gets more than
-    /// its whole limit. The tokens of a key without space return to the limit that such keys share.
+    /// its whole limit. The tokens of a key that did not fit return to the limit that such keys share.
     pub fn refund(&self, key: &(impl AsKey + ?Sized), n: u32) {
         let (hash, scope) = self.resolve(key);
         let _ = self.apply_to_hash(hash, scope, Operation::Refund, n);
         self.shared.waiting.retry_key(hash);
     }
 
-    /// Takes `n` tokens from `key` without asking, or as many as there are.
+    /// Takes `n` tokens from `key` without a check, or as many as there are.
     ///
     /// Use it for a cost that is known only afterwards, such as the bytes of a response. A token bucket with a
     /// [debt](crate::TokenBucket::debt) goes below zero, and allows no requests until the debt is paid.
@@ -350,8 +354,9 @@ impl RateLimiter {
 
         // A table that grows stops its shard, so there are many shards. But a new key evicts only keys of its
         // own shard, so each shard of a full limiter must have enough of them.
-        let processors = available_parallelism().map_or(1, usize::from);
-        let shards = (processors * 64).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
+        let cpus = available_parallelism().map_or(1, usize::from);
+        let shards = (cpus * 64).min(max_keys / 256).clamp(1, 1024).next_power_of_two();
+
         let tables = empty_tables(&plans, max_keys);
         let custom = Counts::new(max_keys);
         let empty_shard = || {
@@ -421,6 +426,7 @@ impl RateLimiter {
         keep: impl Fn(&Plan) -> P,
     ) -> (Decision, P) {
         let check = |plan: &Plan, state: &mut State, now| (plan.check(state, now, n), keep(plan));
+
         let now = self.exact_time(&mut shard);
         let table = table::of_plan(&mut shard.tables, name);
         if let Some(checked) = table.update(hash, now, check) {
@@ -481,6 +487,7 @@ impl RateLimiter {
         if limit.algorithm().is_none() {
             return limit.decide(&mut State::Unused, 0, n);
         }
+
         let (mut shard, now) = self.lock_shard(hash);
         if let Some(decision) = shard.custom.apply(hash, limit, operation, now, n) {
             return decision;
@@ -588,8 +595,8 @@ impl RateLimiter {
         }
     }
 
-    fn sum(&self, figure: fn(&Shard) -> usize) -> usize {
-        self.shared.shards.iter().map(|shard| figure(&shard.lock())).sum()
+    fn sum(&self, measure: fn(&Shard) -> usize) -> usize {
+        self.shared.shards.iter().map(|shard| measure(&shard.lock())).sum()
     }
 }
 

@@ -28,7 +28,7 @@
 //! | `observe::tracing(name)` | `tracing` | writes an event for each decision, at level TRACE if allowed and DEBUG if denied |
 //! | `observe::metrics(name)` | `metrics` | counts decisions in `ratelimit_decisions_total`, by limiter, plan, and outcome |
 //!
-//! A check of cost 0 only reads the figures of a key, so it causes no event.
+//! A check of cost 0 only reads the state of a key, so it causes no event.
 //!
 //! Events never contain the key of a request. A key is a user, an address, or a token: it does not
 //! belong in logs, and as a label it would create one time series per client.
@@ -46,7 +46,7 @@ pub(crate) type Observer = internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send +
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct LimiterEvent<'a> {
-    /// The figures of the decision.
+    /// The decision.
     pub decision: Decision,
     /// The name of the plan or the rule that decided.
     pub plan: &'a str,
@@ -68,7 +68,7 @@ impl<'a> LimiterEvent<'a> {
     }
 }
 
-/// Returns an observer that writes an event of `tracing` for each decision of the limiter `name`.
+/// Returns an observer that emits a `tracing` event for each decision of the limiter `name`.
 ///
 /// Allowed requests have the level TRACE and denied ones DEBUG, so that a flood of requests does
 /// not flood your logs by default. The target is `voussoir::ratelimit`.
@@ -78,9 +78,13 @@ pub fn tracing(
 ) -> impl Fn(&LimiterEvent<'_>) + Clone + Send + Sync + 'static {
     const TARGET: &str = "voussoir::ratelimit";
     let name = name.into();
+
     move |event| {
-        let (limiter, plan, outcome) = (name.as_str(), event.plan, event.outcome());
+        let limiter = name.as_str();
+        let plan = event.plan;
+        let outcome = event.outcome();
         let remaining = event.decision.remaining();
+
         if let Err(denied) = event.decision.into_result() {
             let hint = internal::RetryHint(denied.retry_after());
             tracing::debug!(target: TARGET, limiter, plan, outcome, remaining, "request denied{hint}");
@@ -99,9 +103,12 @@ pub fn metrics(
 ) -> impl Fn(&LimiterEvent<'_>) + Clone + Send + Sync + 'static {
     const COUNTER: &str = "ratelimit_decisions_total";
     metrics::describe_counter!(COUNTER, "Decisions of rate limiters.");
+
     let name: std::sync::Arc<str> = name.into().into();
     move |event| {
-        let (name, plan, outcome) = (name.clone(), event.plan.to_owned(), event.outcome());
+        let name = name.clone();
+        let plan = event.plan.to_owned();
+        let outcome = event.outcome();
         metrics::counter!(COUNTER, "limiter" => name, "plan" => plan, "outcome" => outcome)
             .increment(1);
     }

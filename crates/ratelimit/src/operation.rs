@@ -22,7 +22,7 @@ pub enum Operation {
 }
 
 impl Operation {
-    /// Applies the operation. `Refund` and `ForceConsume` return the figures of the key afterwards.
+    /// Applies the operation. `Refund` and `ForceConsume` return the state of the key afterwards.
     pub(crate) fn apply(
         self,
         algorithm: &dyn Algorithm,

@@ -1,4 +1,4 @@
-//! Reads limits: `[ALGORITHM] COUNT "/" PERIOD {OPTION}`, or a single word, with blanks in between.
+//! Parses limits: `[ALGORITHM] COUNT "/" PERIOD {OPTION}`, or a single word, with whitespace in between.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -36,6 +36,7 @@ impl FromStr for Limit {
             "log" => parser.rate(SlidingWindowLog::new)?.into(),
             _ => return Err(parser.error("algorithm", ALGORITHMS)),
         };
+
         match parser.word() {
             "" => Ok(limit),
             _ => Err(parser.error("option", "no more options")),
@@ -92,6 +93,7 @@ impl<'a> Parser<'a> {
         if self.take_while(|c| c == '/') != "/" {
             return Err(self.error("separator", "a rate such as 100/min"));
         }
+
         let word = self.word();
         let one = if word.chars().all(char::is_alphabetic) { "1" } else { "" };
         match duration::parse(&format!("{one}{word}")) {
@@ -124,6 +126,7 @@ impl<'a> Parser<'a> {
         if self.options.contains(&word) {
             return Err(self.error("option", "each option once"));
         }
+
         self.options.push(word);
         match CONFLICTS.iter().find(|pair| pair.iter().all(|name| self.options.contains(name))) {
             Some([one, other]) => Err(self.error("option", &format!("either {one} or {other}"))),
@@ -135,7 +138,7 @@ impl<'a> Parser<'a> {
         self.take_while(|c| !c.is_whitespace())
     }
 
-    /// Skips blanks, and reads the next part.
+    /// Skips whitespace, and reads the next part.
     fn take_while(&mut self, accepts: impl Fn(char) -> bool) -> &'a str {
         let rest = self.text[self.end..].trim_start();
         self.start = self.text.len() - rest.len();

@@ -158,9 +158,11 @@ pub(crate) fn validate(plans: &[Plan]) -> Result<(), ConfigError> {
     if plans.is_empty() {
         return Err(ConfigError::new("plans", "[]", "1 or more plans"));
     }
+
     for (index, plan) in plans.iter().enumerate() {
         let name = plan.name();
         let error = |expected| Err(ConfigError::new("name", format!("{name:?}"), expected));
+
         if !(1..=128).contains(&name.len()) || !name.bytes().all(|it| matches!(it, b' '..=b'~')) {
             return error("1 to 128 printable ASCII characters");
         }

@@ -36,7 +36,7 @@ use crate::plan::Plan;
 /// # Ok(()) }
 /// ```
 ///
-/// If the store of a limiter fails, the methods that decide still do: the limiter fails open, fails closed, or falls
+/// If the store of a limiter fails, checks still return a decision: the limiter fails open, fails closed, or falls
 /// back to local counts. The methods that only change a count return a [`StoreError`].
 pub trait RateLimit: Send + Sync + 'static {
     /// Decides on a request, and counts it if it is allowed.
@@ -49,7 +49,7 @@ pub trait RateLimit: Send + Sync + 'static {
 
     /// Waits until a request is allowed, and counts it. Callers with the same key and plan are served in order.
     ///
-    /// Nothing is reserved while you wait, so you can drop the answer. Only a call that is already on its way to a
+    /// Nothing is reserved while you wait, so you can drop the answer. Only a call that is already in flight to a
     /// server may still be counted.
     ///
     /// The result is [`Denied`] as soon as it is clear that the request is not allowed within `max_wait`. With
@@ -78,7 +78,7 @@ pub trait RateLimit: Send + Sync + 'static {
     /// Returns `n` tokens to `key` for a request that was counted but not served.
     fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>>;
 
-    /// Takes `n` tokens from `key` without asking, or as many as there are.
+    /// Takes `n` tokens from `key` without a check, or as many as there are.
     fn force_consume(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>>;
 
     /// Forgets the requests of `key` in all plans and under its custom limit. The result says whether the limiter held

@@ -54,12 +54,14 @@ impl SlidingWindowLog {
             *state = State::Log(Box::default());
             return self.current(state, now);
         };
+
         while let Some(&(time, cost)) = log.requests.front()
             && time + self.rate.period <= now
         {
             log.requests.pop_front();
             log.used -= cost;
         }
+
         // The clock may have been set back.
         for (time, _) in log.requests.iter_mut().rev().take_while(|(time, _)| *time > now) {
             *time = now;
@@ -74,11 +76,13 @@ impl Algorithm for SlidingWindowLog {
         let log = self.current(state, now);
         let until_expiry = |(time, _): &(u64, u32)| time + period - now;
         let reset = log.requests.back().map_or(0, until_expiry);
+
         let left = limit.saturating_sub(log.used);
         if cost <= left {
             let reset = if cost > 0 { period } else { reset };
             return Decision::allowed(limit, cost, left - cost, reset);
         }
+
         Decision::denied(limit, cost, left, reset, || {
             let mut used = log.used;
             let makes_room = log.requests.iter().find(|(_, expired)| {
@@ -110,7 +114,7 @@ impl Algorithm for SlidingWindowLog {
     }
 }
 
-/// Writes the text that [`Limit`](crate::Limit) reads, for example `log 100/h`.
+/// Writes the string that [`Limit`](crate::Limit) reads, for example `log 100/h`.
 impl fmt::Display for SlidingWindowLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "log {}", self.rate)

@@ -55,6 +55,7 @@ impl SlidingWindowCounter {
     /// Returns the counts of the current and the previous window.
     fn counts(&self, state: &mut State, now: u64) -> (u32, u32) {
         let State::Sliding { window, count, previous } = *state else { return (0, 0) };
+
         let mut bytes = [0; 8];
         bytes[..7].copy_from_slice(&window);
         match (now / self.rate.period).checked_sub(u64::from_le_bytes(bytes)) {
@@ -84,6 +85,7 @@ impl Algorithm for SlidingWindowCounter {
     fn decide(&self, state: &mut State, now: u64, cost: u32) -> Decision {
         let Rate { count: limit, period } = self.rate;
         let (count, previous) = self.counts(state, now);
+
         let rest = period - now % period;
         let weighted = (u128::from(previous) * u128::from(rest)).div_ceil(period.into()) as u32;
         let left = limit.saturating_sub(count).saturating_sub(weighted);
@@ -92,9 +94,11 @@ impl Algorithm for SlidingWindowCounter {
             (0, _) => rest,
             _ => rest + period,
         };
+
         if cost <= left {
             return Decision::allowed(limit, cost, left - cost, until_reset(count + cost));
         }
+
         let wait = || match (limit - cost).checked_sub(count) {
             Some(room) => rest - self.faded(previous, room),
             // The request fits only in the next window, while the requests of this one fade.
@@ -115,7 +119,7 @@ impl Algorithm for SlidingWindowCounter {
     }
 }
 
-/// Writes the text that [`Limit`](crate::Limit) reads, for example `sliding 100/min`.
+/// Writes the string that [`Limit`](crate::Limit) reads, for example `sliding 100/min`.
 impl fmt::Display for SlidingWindowCounter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "sliding {}", self.rate)

@@ -71,7 +71,7 @@ impl State {
 ///
 /// Deciding and counting are separate, because all limits of a plan must allow a request before one counts it.
 pub(crate) trait Algorithm {
-    /// Decides on a request without counting it. If it is allowed, the figures include it.
+    /// Decides on a request without counting it. If it is allowed, the decision's numbers include it.
     ///
     /// If the clock was set back, it moves the state to `now`. Otherwise, the key would be denied until
     /// the clock has caught up.
@@ -92,7 +92,7 @@ pub(crate) trait Algorithm {
         self.decide(state, now, 0).reset_after().is_zero()
     }
 
-    /// Returns the tokens that have not come back yet, rounded up.
+    /// Returns the tokens that have not been refilled yet, rounded up.
     fn used(&self, state: &mut State, now: u64) -> u32 {
         let decision = self.decide(state, now, 0);
         decision.limit() - decision.remaining()

@@ -70,6 +70,7 @@ impl Table {
         if let Some(state) = self.states.find(hash) {
             return Some(change(plan, state, now));
         }
+
         let is_idle = |state: &mut State| plan.is_idle(state, now);
         self.states.update_new(hash, is_idle, |state| change(plan, state, now))
     }

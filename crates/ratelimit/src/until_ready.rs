@@ -25,7 +25,7 @@ use crate::plan::Plan;
 pub struct WaitLines {
     lines: Mutex<Lines>,
     clock: Clock,
-    /// For a limiter in a server: how often the first caller asks again, because other processes can return tokens.
+    /// For a limiter on a server: how often the first caller asks again, because other processes can return tokens.
     poll_interval: Option<Duration>,
 }
 
@@ -107,7 +107,7 @@ impl WaitLines {
                     let has_waited = last_answer.is_some();
                     entry.stay_awake(ask(Operation::Take { has_waited })).await
                 }
-                // A request without a chance must not wait for its turn to learn that.
+                // A request that cannot succeed must not wait for its turn to learn that.
                 (Turn::Later { .. }, None) => {
                     let (decision, plan) = entry.stay_awake(ask(Operation::Peek)).await;
                     (decision.deny_if_delayed(), plan)
@@ -170,6 +170,7 @@ impl WaitLines {
         if self.lines.lock().is_empty() {
             return;
         }
+
         let now = self.clock.now();
         let wakers = self.lines.lock().retry_first_of_each(from, to, now);
         for waker in wakers {

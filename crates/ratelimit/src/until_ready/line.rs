@@ -29,10 +29,10 @@ const FIRST_RECHECK: Duration = Duration::from_millis(100);
 /// The number of callers at the front whose timers are not spread out.
 const FRONT: u64 = 32;
 
-/// The time between the timers of the other callers, so that a long line never wakes as a herd.
+/// The time between the timers of the other callers, so that a long line causes no thundering herd.
 const SPREAD_MILLIS: u64 = 2;
 
-/// The most callers that one answer of a server lets ask concurrently.
+/// The maximum number of callers that one response of a server allows to ask concurrently.
 const MAX_ASKING: usize = 256;
 
 /// The line, and a number that increases with each arrival.
@@ -184,7 +184,7 @@ impl<'a> LineEntry<'a> {
                 continue;
             }
 
-            // Held futures come in groups, so only the first of them gets the grace.
+            // Held futures come in groups, so only the first of them gets the grace period.
             let is_overdue = !removed.is_empty() || now >= first.due_at.saturating_add(GRACE);
             if !is_overdue || (first.request.is_thread && removed.is_empty()) {
                 return Poll::Ready(self.later(first, now));
@@ -243,7 +243,7 @@ impl<'a> LineEntry<'a> {
         waiter.may_ask || (waiter.due_at <= now && lines.is_first(self.position))
     }
 
-    /// Lets the next callers ask a server concurrently, as far as the `remaining` tokens suffice for them.
+    /// Lets the next callers ask a server concurrently, as long as the `remaining` tokens cover their costs.
     pub(super) fn let_others_ask(&self, mut remaining: u32) {
         let mut wakers = Vec::new();
         let mut lines = self.lines.lock();

@@ -17,22 +17,28 @@ fn errors(load: f64, seed: u64) -> (f64, usize) {
     let (counter, clock) = crate::manual(&format!("sliding {NEVER}/min"));
     let mut random = Random::seeded(seed);
     let mut log = VecDeque::new();
-    let (mut error, mut wrong, mut time) = (0.0, 0, 0.0);
+    let mut error = 0.0;
+    let mut wrong = 0;
+    let mut time = 0.0;
     let mean = PERIOD.as_secs_f64() / (f64::from(LIMIT) * load);
     let requests = 100_000;
+
     for _ in 0..requests {
         time -= mean * (1.0 - random.fraction()).ln();
         let now = Nanos::from_duration(Duration::from_secs_f64(time));
         clock.set(now);
+
         let estimate = NEVER - counter.check("all").remaining();
         log.push_back(now);
         while log.front().is_some_and(|then| now.saturating_duration_since(*then) >= PERIOD) {
             log.pop_front();
         }
+
         let truth = u32::try_from(log.len()).expect("few");
         error += f64::from(estimate.abs_diff(truth)) / f64::from(truth);
         wrong += usize::from((estimate > LIMIT) != (truth > LIMIT));
     }
+
     (error / f64::from(requests), wrong)
 }
 

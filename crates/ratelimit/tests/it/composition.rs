@@ -1,9 +1,9 @@
 //! Waiting futures inside `buffer_unordered`, `select!`, `join!`, and streams that are rarely
 //! polled.
 //!
-//! Before issue 15, the first future in line held a lock while it slept. If nobody polled it, all
-//! others waited forever. These tests run under the paused time of tokio, so a deadlock ends them
-//! after a virtual day.
+//! If the first future in line held a lock while it slept, and nobody polled it, all others would
+//! wait forever. These tests run under the paused time of tokio, so a deadlock ends them after a
+//! virtual day.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -35,6 +35,7 @@ async fn a_crawler_uses_the_whole_rate() {
             time::sleep(Duration::from_millis(20)).await;
             page
         };
+
         let start = Instant::now();
         let crawl = async {
             let mut pages = pin!(stream::iter(0..20).map(&fetch).buffer_unordered(10));
@@ -45,6 +46,7 @@ async fn a_crawler_uses_the_whole_rate() {
             }
             seen
         };
+
         assert_eq!(time::timeout(DAY, crawl).await, Ok(20), "{limit}: deadlock");
         // 40 requests at 10 per second take 4 seconds.
         assert!(start.elapsed() < Duration::from_millis(4_500), "{limit}: {:?}", start.elapsed());
@@ -57,17 +59,19 @@ async fn a_held_future_does_not_block_its_own_task() {
     let limiter = limiter("10/s burst 1");
     limiter.until_ready("all").await;
     let mut held = pin!(limiter.until_ready("all"));
+
     tokio::select! {
-            biased;
-            () = &mut held => unreachable!("no token yet"),
-            () = time::sleep(Duration::from_millis(10)) => {
-                let start = Instant::now();
-                let ready = time::timeout(DAY, limiter.until_ready("all")).await;
-                assert!(matches!(ready, Ok(())), "deadlock");
-                // The held future has 10 ms to take its turn.
-    assert_eq!(start.elapsed(), Duration::from_millis(100));
-            }
+        biased;
+        () = &mut held => unreachable!("no token yet"),
+        () = time::sleep(Duration::from_millis(10)) => {
+            let start = Instant::now();
+            let ready = time::timeout(DAY, limiter.until_ready("all")).await;
+            assert!(matches!(ready, Ok(())), "deadlock");
+            // The held future has 10 ms to take its turn.
+            assert_eq!(start.elapsed(), Duration::from_millis(100));
         }
+    }
+
     // The held future returns to its position and takes the next token.
     let start = Instant::now();
     held.await;
@@ -83,6 +87,7 @@ async fn a_held_future_does_not_block_others_after_a_large_one_gave_up() {
     let mut large = Box::pin(limiter.until_ready_n("all", 1_000));
     let mut held = pin!(limiter.until_ready("all"));
     let mut third = pin!(limiter.until_ready("all"));
+
     tokio::select! {
         biased;
         _ = &mut large => unreachable!("it needs 100 seconds"),
@@ -90,17 +95,19 @@ async fn a_held_future_does_not_block_others_after_a_large_one_gave_up() {
         () = &mut third => unreachable!("it is third in line"),
         () = time::sleep(Duration::from_millis(1)) => {}
     }
+
     drop(large);
     let start = Instant::now();
     third.await;
     assert!(start.elapsed() <= Duration::from_millis(200), "{:?}", start.elapsed());
 }
 
-/// One consumer paces a stream in a `select!` whose other branch takes a minute.
+/// One consumer throttles a stream in a `select!` whose other branch takes a minute.
 #[tokio::test(start_paused = true)]
 async fn a_busy_consumer_does_not_block_another() {
     let limiter = limiter("10/s burst 1");
     let start = Instant::now();
+
     let other = {
         let limiter = limiter.clone();
         tokio::spawn(async move {
@@ -111,18 +118,21 @@ async fn a_busy_consumer_does_not_block_another() {
             start.elapsed()
         })
     };
+
     let pages = stream::iter(0..).then(async |page: u32| {
         limiter.until_ready("all").await;
         page
     });
     let mut pages = pin!(pages);
     let mut report = time::interval_at(start + Duration::from_millis(450), DAY);
+
     for _ in 0..8 {
         tokio::select! {
             Some(_) = pages.next() => {}
             _ = report.tick() => time::sleep(Duration::from_secs(60)).await,
         }
     }
+
     let elapsed = other.await.expect("no panic");
     assert!(elapsed < Duration::from_secs(1), "the other consumer waited {elapsed:?}");
 }
@@ -142,6 +152,7 @@ async fn joined_futures_make_progress() {
 async fn late_futures_do_not_cause_a_burst() {
     let limiter = limiter("10/s burst 2");
     let mut waiting: FuturesUnordered<_> = (0..20).map(|_| limiter.until_ready("all")).collect();
+
     let mut served = Vec::new();
     while !waiting.is_empty() {
         // Poll rarely: all timers have fired by now.
@@ -150,6 +161,7 @@ async fn late_futures_do_not_cause_a_burst() {
             served.push(Instant::now());
         }
     }
+
     let most = served.chunk_by(|one, next| one == next).map(<[_]>::len).max();
     assert_eq!((served.len(), most), (20, Some(2)));
 }
@@ -162,10 +174,12 @@ async fn futures_dropped_at_random_lose_no_tokens() {
         let bucket = TokenBucket::per_second(10).burst(1);
         let limiter = RateLimiter::builder(bucket).build();
         let limiter = limiter.expect("valid");
+
         let patience = |random: &mut Random| random.up_to(Duration::from_secs(3));
         let tasks: Vec<_> = (0..60)
             .map(|number| {
-                let (limiter, patience) = (limiter.clone(), patience(&mut random));
+                let limiter = limiter.clone();
+                let patience = patience(&mut random);
                 tokio::spawn(async move {
                     let key = number % 2;
                     let ready = limiter.until_ready(&key);
@@ -176,6 +190,7 @@ async fn futures_dropped_at_random_lose_no_tokens() {
                 })
             })
             .collect();
+
         let start = Instant::now();
         let mut served = 0;
         for (number, task) in tasks.into_iter().enumerate() {
@@ -183,6 +198,7 @@ async fn futures_dropped_at_random_lose_no_tokens() {
             assert!(is_served || number < 40, "seed {seed}: {number} waits forever");
             served += u32::from(is_served);
         }
+
         // Each key serves 10 per second while somebody waits.
         let most = Duration::from_millis(100) * served + Duration::from_millis(200);
         assert!(start.elapsed() <= most, "seed {seed}: {served} in {:?}", start.elapsed());
@@ -197,6 +213,7 @@ fn threads_and_tasks_share_a_limiter() {
     let served = Arc::new(AtomicUsize::new(0));
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     let runtime = runtime.worker_threads(1).enable_time().build().expect("a runtime");
+
     std::thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
@@ -207,9 +224,11 @@ fn threads_and_tasks_share_a_limiter() {
                 }
             });
         }
+
         let tasks: Vec<_> = (0..200)
             .map(|_| {
-                let (limiter, served) = (limiter.clone(), served.clone());
+                let limiter = limiter.clone();
+                let served = served.clone();
                 runtime.spawn(async move {
                     limiter.until_ready("all").await;
                     served.fetch_add(1, Ordering::Relaxed);
@@ -220,5 +239,6 @@ fn threads_and_tasks_share_a_limiter() {
             runtime.block_on(task).expect("no panic");
         }
     });
+
     assert_eq!(served.load(Ordering::Relaxed), 200);
 }

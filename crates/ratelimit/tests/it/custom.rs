@@ -80,7 +80,7 @@ fn lowering_a_limit_grants_no_new_burst_and_raising_it_only_the_difference() {
 }
 
 #[test]
-fn a_downgrade_locks_a_key_out_no_longer_than_the_old_limit_and_an_upgrade_helps_at_once() {
+fn a_downgrade_locks_a_key_out_no_longer_than_the_old_limit_and_an_upgrade_helps_immediately() {
     for old in ["N/day", "fixed N/day", "log N/day"] {
         let (limiter, clock) = manual("blocked");
         assert!(limiter.check_n(&ada(old, 1_000), 1_000).is_allowed());

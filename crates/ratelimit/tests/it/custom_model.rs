@@ -12,7 +12,7 @@ use super::model::Model;
 pub(crate) struct CustomModel(Option<Model>);
 
 impl CustomModel {
-    /// Counts the request of `decision`, and checks its figures. Waits may be too long by `tolerance`.
+    /// Counts the request of `decision`, and checks its numbers. Waits may be too long by `tolerance`.
     pub(crate) fn compare(
         &mut self,
         now: Duration,
@@ -28,6 +28,7 @@ impl CustomModel {
         if cost > limit.capacity() {
             return assert!(decision.exceeds_capacity(), "{context}");
         }
+
         let remaining = limit.capacity().saturating_sub(self.used(now));
         assert_eq!(decision.remaining(), remaining, "{context}");
 

@@ -34,6 +34,7 @@ async fn every_method_uses_the_plan_of_its_key_and_no_other() {
             let expected = if index == chosen { 80 } else { 100 };
             assert_eq!(limiter.peek(key, 0).await.0.remaining(), expected, "{name}, {key:?}");
         }
+
         assert!(limiter.remove(&keys[0]).await.unwrap());
         assert_eq!(limiter.peek(key, 0).await.0.remaining(), 100, "{name}");
         assert!(!limiter.remove(key).await.unwrap());

@@ -48,6 +48,7 @@ fn threads_under_a_frozen_clock_get_exactly_the_limit() {
                 let clock = ManualClock::new();
                 clock.set(Nanos::from_secs(round));
                 let limiter = RateLimiter::builder(limit).clock(&clock).build().expect("valid");
+
                 let passed = passing(threads, attempts, || limiter.check(&7).is_allowed());
                 assert_eq!(passed, 1_000, "{limit} limiter, {threads} threads");
             }
@@ -61,6 +62,7 @@ fn threads_that_refund_their_tokens_leave_the_whole_limit() {
         let clock = ManualClock::new();
         clock.set(Nanos::from_secs(1));
         let limiter = RateLimiter::builder(limit).clock(&clock).build().expect("valid");
+
         thread::scope(|scope| {
             for thread in 1..=4_u32 {
                 let limiter = &limiter;
@@ -73,6 +75,7 @@ fn threads_that_refund_their_tokens_leave_the_whole_limit() {
                 });
             }
         });
+
         assert_eq!(limiter.check_n(&7, 0).remaining(), 1_000, "{limit}");
     }
 }
@@ -99,6 +102,7 @@ fn no_algorithm_denies_requests_until_a_clock_has_caught_up() {
         let limiter = RateLimiter::builder(limit).clock(&clock).build().expect("valid");
         assert!(limiter.check_n(&1, 1_000).is_allowed());
         let reset = limiter.check_n(&1, 0).reset_after();
+
         clock.set(clock.now().saturating_sub(Duration::from_secs(240 * 3600)));
         for decision in [limiter.peek(&1), limiter.check(&1)] {
             assert!(!decision.is_allowed(), "{limit}");
@@ -128,11 +132,13 @@ fn peeking_takes_nothing_and_predicts_the_check() {
     let clock = ManualClock::new();
     let bucket = TokenBucket::per_second(2);
     let limiter = RateLimiter::builder(bucket).clock(&clock).build().expect("valid");
+
     for left in [1, 0] {
         assert!(limiter.peek(&1).is_allowed());
         assert_eq!(limiter.peek(&1).remaining(), left);
         assert_eq!(limiter.check(&1).remaining(), left);
     }
+
     assert!(!limiter.peek(&1).is_allowed());
     assert!(limiter.peek(&2).is_allowed());
     assert_eq!(limiter.len(), 1);
@@ -148,6 +154,7 @@ fn a_throttled_key_survives_a_flood_and_the_memory_stays_bounded() {
         .clock(&clock)
         .build()
         .expect("valid");
+
     let throttled = u64::MAX;
     assert!(limiter.check_n(&throttled, 2).is_allowed());
     for key in 0..flood {
@@ -157,10 +164,11 @@ fn a_throttled_key_survives_a_flood_and_the_memory_stays_bounded() {
             clock.advance(Duration::from_micros(10));
         }
     }
+
     assert!(!limiter.check(&throttled).is_allowed());
     assert!(limiter.memory_bytes() < 64 * max_keys + 200_000, "{:?}", limiter.memory_bytes());
 
-    // When all keys are idle, new ones find room without a background task.
+    // When all keys are idle, new ones find space without a background task.
     clock.advance(Duration::from_secs(2 * 60));
     for key in flood..flood + max_keys as u64 {
         let _ = limiter.check(&key);
@@ -169,7 +177,7 @@ fn a_throttled_key_survives_a_flood_and_the_memory_stays_bounded() {
 }
 
 #[test]
-fn keys_without_room_share_a_limit() {
+fn keys_that_do_not_fit_share_a_limit() {
     let builder = RateLimiter::builder(TokenBucket::per_second(2)).max_keys(1);
     let limiter = builder.clock(&ManualClock::new()).build().expect("valid");
     assert!(limiter.check(&0).is_allowed());
@@ -183,6 +191,7 @@ fn peeking_at_a_new_key_predicts_the_overflow() {
         .clock(&ManualClock::new())
         .build()
         .expect("valid");
+
     assert!(limiter.check(&0).is_allowed());
     for key in [1, 2] {
         let foreseen = limiter.peek(&key).is_allowed();
@@ -212,9 +221,11 @@ fn threads_with_a_running_clock_never_exceed_the_limit() {
             }
             Nanos::from_millis(millis as u64)
         };
+
         let clock = Clock::new(now, |_| async {});
         let limiter =
             RateLimiter::builder(crate::plan("a", limit)).clock(clock.clone()).build().unwrap();
+
         let passed = passing(8, 1_000, || limiter.check(&7).is_allowed());
         let most = 10 + clock.now().as_duration().as_millis() as usize / 20;
         assert!((300..=most).contains(&passed), "{limit}: {passed} of {most}");
@@ -227,6 +238,7 @@ fn days_begin_at_midnight_utc_with_every_clock() {
     let manual = ManualClock::new();
     manual.set(Clock::wall().now());
     let custom = Clock::new(|| Nanos::from_secs(12_345), |_| async {});
+
     for clock in [Clock::system(), Clock::wall(), custom, Clock::from(&manual)] {
         for (limit, hour) in
             [("fixed 5/day", 0), ("sliding 5/day", 0), ("fixed 5/day start 23h", 23)]
@@ -249,7 +261,7 @@ fn a_limit_of_zero_denies_everything() {
 }
 
 #[test]
-fn all_kinds_of_text_are_the_same_key() {
+fn all_string_types_are_the_same_key() {
     let (limiter, _) = crate::manual("3/h");
     let _ = (limiter.check("ada"), limiter.check(&String::from("ada")));
     assert_eq!(limiter.check(&std::sync::Arc::<str>::from("ada")).remaining(), 0);

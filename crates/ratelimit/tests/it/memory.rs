@@ -1,4 +1,4 @@
-//! A keyed limiter releases its memory after a flood of keys (issue 15: it kept 35 of 35 MB).
+//! A keyed limiter releases its memory after a flood of keys.
 
 use std::time::Duration;
 
@@ -22,11 +22,13 @@ fn new_keys_release_the_memory_of_a_flood() {
     let clock = ManualClock::new();
     let limiter = flooded(&clock);
     let full = limiter.memory_bytes();
+
     // A thousand clients use the service from now on, one after the other.
     for key in (0..FLOOD).map(|request| FLOOD + request) {
         let _ = limiter.check(&key);
         clock.advance(Duration::from_millis(60));
     }
+
     assert!(limiter.len() < 10_000, "{} keys", limiter.len());
     assert!(limiter.memory_bytes() < full / 2, "{} of {full} bytes", limiter.memory_bytes());
 }
@@ -35,12 +37,14 @@ fn new_keys_release_the_memory_of_a_flood() {
 fn long_keys_take_no_more_memory_than_short_ones() {
     let (limiter, _) = crate::manual("100/h");
     let mut key = "x".repeat(50_000);
+
     let allocated = allocation_counter::measure(|| {
         for number in 0..20_000 {
             key.replace_range(49_995.., &format!("{number:05}"));
             assert_eq!(limiter.check(&key).remaining(), 99);
         }
     });
+
     assert_eq!(limiter.len(), 20_000);
     assert!(allocated.bytes_max < 2_000_000, "{allocated:?}");
 }

@@ -19,18 +19,18 @@ impl Model {
     }
 
     /// Returns the count, the period, and the capacity.
-    fn figures(&self) -> (i128, i128, i128) {
+    fn parameters(&self) -> (i128, i128, i128) {
         let (count, period) = self.limit.rate();
         (count.into(), period.as_nanos().cast_signed(), self.limit.capacity().into())
     }
 
     fn missing(&self, now: i128) -> i128 {
-        let (count, period, capacity) = self.figures();
+        let (count, period, capacity) = self.parameters();
         (self.level.1 - (now - self.level.0) * count).clamp(0, capacity * period)
     }
 
     pub(crate) fn used(&self, now: i128) -> i128 {
-        let (count, period, _) = self.figures();
+        let (count, period, _) = self.parameters();
         let round_up = |parts: i128| (parts + period - 1) / period;
         let between =
             |from, to| self.tokens.iter().filter(|time| (from..to).contains(*time)).count() as i128;
@@ -44,7 +44,8 @@ impl Model {
             Limit::FixedWindow(fixed) if fixed.start().is_some() => {
                 let window =
                     |time: i128| (time - fixed.start().unwrap().as_nanos().cast_signed()) / period;
-                let (mut used, mut last) = (0, 0);
+                let mut used = 0;
+                let mut last = 0;
                 for &time in self.tokens.iter().chain([&now]) {
                     used = (used - (window(time) - window(last)) * count).max(0) + 1;
                     last = time;
@@ -56,7 +57,7 @@ impl Model {
     }
 
     pub(crate) fn remaining(&self, now: i128) -> u32 {
-        u32::try_from(self.figures().2 - self.used(now)).unwrap_or(0)
+        u32::try_from(self.parameters().2 - self.used(now)).unwrap_or(0)
     }
 
     /// Counts `n` tokens, or returns them if `n` is negative.
@@ -67,7 +68,8 @@ impl Model {
             }
             _ => now,
         };
-        self.level = (now, (self.missing(now) + n * self.figures().1).max(0));
+
+        self.level = (now, (self.missing(now) + n * self.parameters().1).max(0));
         self.tokens.extend((0..n).map(|_| time));
         for _ in n..0 {
             self.tokens.pop();
@@ -95,9 +97,9 @@ impl Model {
         let mut changed = Self::new(limit);
         match (kind(self.limit), kind(limit)) {
             (None, None) => {
-                let missing = self.missing(now) * changed.figures().1;
-                assert_eq!(missing % self.figures().1, 0, "a fraction would be rounded");
-                changed.level = (now, missing / self.figures().1);
+                let missing = self.missing(now) * changed.parameters().1;
+                assert_eq!(missing % self.parameters().1, 0, "a fraction would be rounded");
+                changed.level = (now, missing / self.parameters().1);
             }
             (old, new) if old == new => return self.reconfigure(now, limit),
             _ => changed.add(now, self.used(now)),
@@ -107,7 +109,7 @@ impl Model {
 
     /// Sets the clock back right after a request: no token lies in the future, and none is forgotten.
     pub(crate) fn set_back(&mut self, from: i128, to: i128) {
-        let period = self.figures().1;
+        let period = self.parameters().1;
         self.add(to, 0);
         self.collapse_fixed(from, to);
         if let Limit::SlidingWindowCounter(_) = self.limit {

@@ -6,7 +6,7 @@ use voussoir_core::ManualClock;
 use voussoir_ratelimit::observe::LimiterEvent;
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
 
-/// Four requests at once: two allowed, one denied, and one that can never be allowed.
+/// Four requests in a burst: two allowed, one denied, and one that can never be allowed.
 const BUCKET: TokenBucket = TokenBucket::per_second(2);
 
 #[test]
@@ -20,6 +20,7 @@ fn limiters_report_every_decision() {
                 .push((event.outcome(), event.decision.is_allowed()));
         }
     };
+
     let expected =
         [("allowed", true), ("allowed", true), ("denied", false), ("exceeds_capacity", false)];
 
@@ -29,6 +30,7 @@ fn limiters_report_every_decision() {
         let _ = keyed.check_n(&7, n);
         let _ = keyed.peek(&7);
     }
+
     assert_eq!(*seen.lock().expect("no panic"), expected);
 }
 
@@ -88,6 +90,7 @@ mod metrics {
                 let _ = limiter.check_n(&voussoir_ratelimit::Key::new("secret").with_plan(plan), 1);
             }
         });
+
         let counters = memory.0.into_inner().expect("no panic before");
         let counted = counters.iter().map(|(key, count)| {
             let labels = key.trim_start_matches("Key(ratelimit_decisions_total, [limiter = api, ");
@@ -157,6 +160,7 @@ mod tracing {
             let limiter = builder.observer(observe::tracing("mail")).build().expect("valid");
             let _ = (limiter.check_n("all", 2), limiter.check("all"));
         });
+
         let target = "voussoir::ratelimit";
         let lines = lines.0.lock().expect("no panic before");
         assert_eq!(lines.len(), 2);

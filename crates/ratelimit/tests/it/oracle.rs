@@ -31,7 +31,7 @@ fn nanos(time: Duration) -> i128 {
     time.as_nanos().cast_signed()
 }
 
-/// Checks all figures of a decision, and counts the request in the models.
+/// Checks all numbers of a decision, and counts the request in the models.
 fn compare(models: &mut [Model], now: i128, decision: Decision) {
     let cost = decision.cost();
     let before = models.to_vec();
@@ -39,9 +39,11 @@ fn compare(models: &mut [Model], now: i128, decision: Decision) {
     let is_first = |after: Duration, holds: &dyn Fn(i128) -> bool| {
         holds(now + nanos(after)) && (after.is_zero() || !holds(now + nanos(after) - 1))
     };
+
     assert_eq!(decision.is_allowed(), fits(now));
     assert_eq!(decision.exceeds_capacity(), before.iter().any(|it| cost > it.limit.capacity()));
     assert!(retry_after(decision).is_none_or(|wait| is_first(wait, &fits)), "{decision:?}");
+
     let index = decision.limit_index();
     if decision.is_allowed() && cost > 0 {
         for model in &mut *models {
@@ -53,6 +55,7 @@ fn compare(models: &mut [Model], now: i128, decision: Decision) {
             .filter(is_queue)
             .all(|it| it.used(time) == 0)));
     }
+
     assert_eq!(decision.remaining(), models[index].remaining(now));
     assert!(
         is_first(decision.reset_after(), &|time| models[index].used(time) == 0),
@@ -78,11 +81,13 @@ proptest! {
         let mut models: Vec<_> = plan("a", &limits(count)).limits().iter().copied().map(Model::new).collect();
         clock.set(Nanos::from_nanos(1_800_000_000_000_000_000));
         let now = || nanos(clock.now().as_duration());
+
         for (action, cost, twentieths) in steps {
             let time = Duration::from_nanos(period * twentieths / 20);
             clock.advance(time);
             let decision = limiter.check_n("ada", cost);
             compare(&mut models, now(), decision);
+
             match action {
                 0 => {
                     limiter.refund("ada", cost + 1);
@@ -127,11 +132,12 @@ proptest! {
             clock.advance(Duration::from_millis(pause));
             times.extend(limiter.check("ada").into_result().map(|it| clock.now().as_duration() + it.delay()));
         }
+
         prop_assert!(times.windows(most + 1).all(|times| times[most] >= times[0] + Duration::from_secs(1)));
     }
 
     #[test]
-    fn extreme_figures_never_overflow(
+    fn extreme_values_never_overflow(
         steps in prop::collection::vec((
             prop::sample::select(&["N/P debt N", "1/P burst N", "leaky N/P queue N", "fixed 1/P burst N", "fixed N/P anchored", "sliding N/P", "log N/P"][..]),
             prop::array::uniform2(prop::sample::select(&[1, 3, u32::MAX - 1, u32::MAX][..])),
@@ -162,6 +168,7 @@ fn a_greedy_client_gets_exactly_a_rate_of_fractional_nanoseconds() {
         }
         clock.advance(Duration::from_nanos(1));
     }
+
     assert_eq!(allowed, 2 + 3_000);
 }
 

@@ -16,7 +16,7 @@ const MILLISECOND: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Buckets that hold one token, and their rate per second.
-const PACES: [(&str, u32); 7] = [
+const RATES: [(&str, u32); 7] = [
     ("800/s burst 1", 800),
     ("leaky 800/s", 800),
     ("leaky 800/s queue 9", 800),
@@ -40,7 +40,7 @@ fn assert_paced(times: &[Duration], rate: u32, lag: Duration, context: &str) {
 
 #[tokio::test(start_paused = true)]
 async fn any_number_of_callers_gets_the_full_rate_and_no_more() {
-    for (limit, rate) in PACES {
+    for (limit, rate) in RATES {
         for callers in [1, 3, rate] {
             let limiter = limiter(limit);
             let times = Arc::new(Mutex::new(Vec::new()));
@@ -70,7 +70,7 @@ async fn any_number_of_callers_gets_the_full_rate_and_no_more() {
 async fn a_custom_limit_gets_the_full_rate_with_the_timer_of_windows() {
     const STEP: Duration = Duration::from_micros(15_625);
 
-    for (limit, rate) in &PACES[..6] {
+    for (limit, rate) in &RATES[..6] {
         let manual = ManualClock::new();
         let reader = manual.clone();
         let sleeper = manual.clone();
@@ -100,12 +100,12 @@ async fn a_pause_of_the_caller_earns_no_burst() {
         }
         time::sleep(MILLISECOND * pause).await;
 
-        let mut at_once = 0;
+        let mut immediate = 0;
         while limiter.until_ready_within("all", 1, Duration::ZERO).await.is_ok() {
-            at_once += 1;
+            immediate += 1;
         }
         // Only the 0.8 ms by which the timer was late can be made up for.
-        assert!((1..=5).contains(&at_once), "{at_once} after {pause} ms");
+        assert!((1..=5).contains(&immediate), "{immediate} after {pause} ms");
     }
 }
 
@@ -243,7 +243,7 @@ async fn threads_share_the_line_with_tasks_and_need_no_runtime() {
 /// Prints the rates with a real timer. They depend on the load of the machine, so only the upper bound is checked.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_real_timer_never_exceeds_the_rate() {
-    for (limit, rate) in &PACES[..4] {
+    for (limit, rate) in &RATES[..4] {
         let requests = size(rate / 20, rate * 2);
         let limiter = limiter(limit);
         let start = Instant::now();

@@ -38,6 +38,7 @@ fn no_request_is_lost_while_the_plans_change_under_load() {
     let (limiter, _) = manual(HUNDRED[0]);
     let load =
         || (0..20_000).filter(|request| limiter.check(&(request % 200)).is_allowed()).count();
+
     thread::scope(|scope| {
         let threads = [(); 3].map(|()| scope.spawn(load));
         for limits in
@@ -62,14 +63,17 @@ fn a_daily_quota_keeps_its_count_at_another_position() {
 fn added_renamed_and_removed_plans_give_no_second_burst() {
     let (limiter, _) = manual("10/h");
     assert!(limiter.check_n(&Key::new("ada").with_plan("pro"), 7).is_allowed());
+
     limiter
         .reconfigure(RateLimiterBuilder::from_plans([plan("free", "10/h"), plan("pro", "20/h")]))
         .unwrap();
     assert_eq!(limiter.check_n(&Key::new("ada").with_plan("pro"), 2).remaining(), 11);
+
     limiter
         .reconfigure(RateLimiterBuilder::from_plans([plan("free", "10/h"), plan("gold", "20/h")]))
         .unwrap();
     assert_eq!(left(&limiter, "ada", "gold"), 11);
+
     limiter.reconfigure(plan("free", "10/h")).unwrap();
     assert_eq!(left(&limiter, "ada", "gold"), 1);
 }
@@ -83,13 +87,14 @@ fn changing_back_and_forth_gains_nothing() {
         plans.filter(|plan| limiter.check(&Key::new("ada").with_plan(plan)).is_allowed()).count(),
         11
     );
+
     limiter.refund(&Key::new("ada").with_plan("pro"), 3);
     assert_eq!(["free", "pro"].map(|plan| left(&limiter, "ada", plan)), [0, 3]);
     assert!(limiter.remove("ada") && limiter.is_empty());
 }
 
 #[test]
-fn keys_without_room_keep_their_shared_count() {
+fn keys_that_do_not_fit_keep_their_shared_count() {
     let limiter = RateLimiter::builder(plan("a", "5/h")).max_keys(1).build().unwrap();
     assert!(["ada", "bob", "eve"].iter().all(|key| limiter.check(key).is_allowed()));
     limiter.reconfigure(plan("a", "9/h")).unwrap();
@@ -103,6 +108,7 @@ fn invalid_options_change_nothing() {
         let plans = names.iter().map(|name| plan(name, "1/s"));
         assert!(limiter.reconfigure(RateLimiterBuilder::from_plans(plans)).is_err());
     }
+
     assert_eq!(left(&limiter, "ada", "a"), 5);
     let error = RateLimiter::builder(plan("a", "1/s")).max_keys(0).build().unwrap_err();
     assert_eq!(error.to_string(), "invalid max_keys 0: expected 1 or more");
@@ -124,11 +130,14 @@ fn a_new_bound_of_keys_keeps_the_counts_and_outlasts_new_plans() {
     let daily = voussoir_ratelimit::TokenBucket::per_day;
     let limiter = RateLimiter::builder(daily(1)).max_keys(1).build().unwrap();
     assert!(limiter.check("ada").is_allowed());
+
     limiter.reconfigure(RateLimiter::builder(daily(1)).max_keys(3)).unwrap();
     assert!(!limiter.check("ada").is_allowed());
+
     limiter.reconfigure(daily(2)).unwrap();
     (0..10).for_each(|key| _ = limiter.check(&key));
     assert_eq!(limiter.len(), 3);
+
     limiter.reconfigure(RateLimiter::builder(daily(2)).max_keys(1)).unwrap();
     assert_eq!(limiter.check_n("ada", 0).remaining(), 1);
     assert!(limiter.reconfigure(RateLimiter::builder(daily(2)).max_keys(0)).is_err());

@@ -62,7 +62,7 @@ fn nobody_is_denied_after_waiting_for_retry_after() {
 
 #[test]
 fn a_flood_of_keys_fills_exactly_max_keys() {
-    // Enough for the shards to take their places in batches.
+    // Enough for the shards to take their slots in batches.
     const MAX_KEYS: usize = 140_000;
     let limiter = limiter(TokenBucket::per_day(1), MAX_KEYS);
     let keys = |thread: u64, range: Range<u64>| range.map(move |key| (thread, key));

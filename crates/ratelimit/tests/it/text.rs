@@ -1,4 +1,4 @@
-//! The text form of limits and errors.
+//! The string form of limits and errors.
 
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ fn a_limit_can_be_read_from_its_text() {
         let limit: Limit = text.parse().expect(text);
         assert_eq!(limit.to_string(), text);
     }
+
     let same = [
         ("10/second", "10/s"),
         (" 10 / sec ", "10/s"),
@@ -77,6 +78,7 @@ fn errors_name_the_column_and_what_is_expected() {
         ("10/s burst x", "number `x` at column 12"),
         ("10/s burst 5 burst 6", "option `burst` at column 14: expected each option once"),
     ];
+
     for (text, message) in cases {
         let error = text.parse::<Limit>().expect_err(text);
         assert!(error.to_string().contains(message), "{text}: {error}");
@@ -101,12 +103,13 @@ fn serde_reads_and_writes_the_text() {
     let limit: Limit = serde_json::from_str(r#""100/min burst 20""#).expect("a limit");
     assert_eq!(limit, TokenBucket::per_minute(100).burst(20).into());
     assert_eq!(serde_json::to_string(&limit).expect("a string"), r#""100/min burst 20""#);
+
     let error = serde_json::from_str::<Limit>(r#""10/foo""#).unwrap_err();
     assert!(error.to_string().contains("invalid period `foo` at column 4"), "{error}");
     assert!(serde_json::from_str::<Limit>("10").is_err());
 }
 
-/// `denied.to_string()` contained nanoseconds, so every log line was different .
+/// `denied.to_string()` contained nanoseconds, so every log line was different.
 #[test]
 fn messages_round_the_wait_up_to_milliseconds() {
     let bucket = TokenBucket::new(1, Duration::from_nanos(29_967_248_883));
@@ -114,6 +117,7 @@ fn messages_round_the_wait_up_to_milliseconds() {
     assert!(limiter.check("all").is_allowed());
     let denied = limiter.check("all").into_result().expect_err("no tokens");
     assert_eq!(denied.to_string(), "rate limited: cost 1, 0 of 1 left; retry after 29s968ms");
+
     let denied = limiter.check_n("all", 2).into_result().expect_err("too many");
     assert_eq!(denied.to_string(), "rate limited: cost 2 exceeds the limit of 1");
 }

@@ -30,14 +30,17 @@ fn limiter(limit: &str) -> RateLimiter {
 #[tokio::test(start_paused = true)]
 async fn callers_are_served_in_order() {
     for limit in LIMITS {
-        let (limiter, served) = (limiter(limit), Arc::new(Mutex::new(Vec::new())));
+        let limiter = limiter(limit);
+        let served = Arc::new(Mutex::new(Vec::new()));
         let tasks = (0..20).map(|number| {
-            let (limiter, served) = (limiter.clone(), served.clone());
+            let limiter = limiter.clone();
+            let served = served.clone();
             tokio::spawn(async move {
                 limiter.until_ready("all").await;
                 served.lock().expect("no panic").push(number);
             })
         });
+
         for task in tasks.collect::<Vec<_>>() {
             task.await.expect("no panic");
         }
@@ -48,15 +51,18 @@ async fn callers_are_served_in_order() {
 #[tokio::test(start_paused = true)]
 async fn callers_of_each_key_are_served_in_order() {
     for limit in LIMITS {
-        let (limiter, served) = (limiter(limit), Arc::new(Mutex::new(vec![Vec::new(); 3])));
+        let limiter = limiter(limit);
+        let served = Arc::new(Mutex::new(vec![Vec::new(); 3]));
         let tasks = (0..30).map(|number| {
-            let (limiter, served) = (limiter.clone(), served.clone());
+            let limiter = limiter.clone();
+            let served = served.clone();
             tokio::spawn(async move {
                 let key = (number % 3).to_string();
                 limiter.until_ready(key.as_str()).await;
                 served.lock().expect("no panic")[number % 3].push(number / 3);
             })
         });
+
         for task in tasks.collect::<Vec<_>>() {
             task.await.expect("no panic");
         }
@@ -73,9 +79,11 @@ async fn a_key_does_not_wait_for_another() {
     let slow = limiter.clone();
     let slow = tokio::spawn(async move { slow.until_ready("slow").await });
     tokio::task::yield_now().await;
+
     let start = Instant::now();
     limiter.until_ready("quick").await;
     assert_eq!(start.elapsed(), Duration::ZERO);
+
     slow.await.expect("no panic");
     assert_eq!(start.elapsed().as_secs(), 60);
 }
@@ -84,24 +92,27 @@ async fn a_key_does_not_wait_for_another() {
 async fn small_requests_do_not_pass_a_large_one() {
     let limiter = limiter("10/s");
     limiter.force_consume("all", 10);
-    let (large, small) = (limiter.clone(), limiter);
+    let large = limiter.clone();
+    let small = limiter;
+
     let start = Instant::now();
     let large = tokio::spawn(async move { large.until_ready_n("all", 10).await });
     tokio::task::yield_now().await;
     let small = tokio::spawn(async move { small.until_ready("all").await });
+
     large.await.expect("no panic").expect("allowed");
     assert_eq!(start.elapsed().as_millis() / 10, 100);
     small.await.expect("no panic");
     assert_eq!(start.elapsed().as_millis() / 10, 110);
 }
 
-/// A request of a queue was given back only if nobody had taken tokens since (issue 15, robustness
-/// C).
+/// A dropped request of a queue must return its token, even if others have taken tokens since.
 #[tokio::test(start_paused = true)]
 async fn a_dropped_future_has_taken_nothing() {
     for limit in ["10/s burst 1", "leaky 10/s queue 5", "fixed 1/100ms anchored", "log 1/100ms"] {
         let limiter = limiter(limit);
         limiter.until_ready("all").await;
+
         let mut held = Vec::new();
         for _ in 0..50 {
             let mut waiting = Box::pin(limiter.until_ready("all"));
@@ -109,6 +120,7 @@ async fn a_dropped_future_has_taken_nothing() {
             held.push(waiting);
         }
         drop(held);
+
         let start = Instant::now();
         limiter.until_ready("all").await;
         assert_eq!(start.elapsed(), Duration::from_millis(100), "{limit}");
@@ -116,10 +128,11 @@ async fn a_dropped_future_has_taken_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_move_up_when_one_gives_up() {
+async fn callers_move_up_when_one_is_canceled() {
     let limiter = limiter("10/s burst 1");
     limiter.force_consume("key", 1);
     let start = Instant::now();
+
     let wait = |patience: u64| {
         let limiter = limiter.clone();
         tokio::spawn(async move {
@@ -128,6 +141,7 @@ async fn callers_move_up_when_one_gives_up() {
             served.is_ok().then(|| start.elapsed().as_millis())
         })
     };
+
     let mut served = Vec::new();
     for waiting in [50, 10_000, 120, 10_000].map(wait) {
         served.push(waiting.await.expect("no panic"));
@@ -141,6 +155,7 @@ async fn a_refund_wakes_the_first_caller() {
     assert!(limiter.check("all").is_allowed());
     let waiting = limiter.clone();
     let waiting = tokio::spawn(async move { waiting.until_ready("all").await });
+
     let start = Instant::now();
     time::sleep(Duration::from_secs(5)).await;
     limiter.refund("all", 1);
@@ -182,7 +197,7 @@ fn a_refund_at_any_moment_of_the_first_poll_is_not_lost() {
 }
 
 #[tokio::test]
-async fn impossible_requests_are_denied_at_once() {
+async fn impossible_requests_are_denied_immediately() {
     let denied = limiter("2/s").until_ready_n("all", 3).await.expect_err("too many");
     assert!(denied.decision().exceeds_capacity());
     assert!(limiter("blocked").until_ready_n("key", 1).await.is_err());
@@ -204,13 +219,13 @@ async fn impossible_requests_do_not_wait_for_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_without_room_share_a_limit() {
+async fn callers_whose_keys_do_not_fit_share_a_limit() {
     let limiter = RateLimiter::builder(TokenBucket::per_second(1)).max_keys(1);
     let limiter = limiter.build().expect("valid");
     assert!(limiter.check(&0).is_allowed());
     let start = Instant::now();
     for key in 1..=3 {
-        // The first key would be idle, and make room, after a second.
+        // The first key would be idle, and free its slot, after a second.
         let _ = limiter.check(&0);
         limiter.until_ready(&key).await;
     }
@@ -220,14 +235,17 @@ async fn callers_without_room_share_a_limit() {
 #[tokio::test(start_paused = true)]
 async fn new_plans_wake_the_callers() {
     for limit in ["1/h", "0/s", "blocked"] {
-        let (limiter, start) = (limiter(limit), Instant::now());
+        let limiter = limiter(limit);
+        let start = Instant::now();
         limiter.force_consume("key", 1);
         let waiting = limiter.clone();
         let waiting = tokio::spawn(async move {
             tokio::join!(waiting.until_ready("key"), waiting.until_ready("key"))
         });
+
         time::sleep(Duration::from_secs(5)).await;
         assert!(!waiting.is_finished());
+
         limiter.reconfigure(plan("default", "3/h")).unwrap();
         waiting.await.unwrap();
         assert_eq!(start.elapsed().as_secs(), 5, "{limit}");
