@@ -1,4 +1,4 @@
-//! The options of a cache, and their checks.
+//! The options of a cache, and their validation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ impl<K, V> CacheBuilder<K, V> {
         }
     }
 
-    /// Sets how long values live after they were inserted or loaded.
+    /// Sets the time to live: how long values live after they were inserted or loaded.
     ///
     /// With 0, the cache stores nothing, but concurrent callers still share a load.
     ///
@@ -86,30 +86,32 @@ impl<K, V> CacheBuilder<K, V> {
 
     /// Sets a function that returns the time to live of each new value. For `None`, [`ttl`](Self::ttl) applies.
     ///
+    /// For negative caching, use an `Option` as the value, and give `None` a short time to live:
+    ///
     /// ```
     /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
     /// use std::time::Duration;
     /// use voussoir::cache::Cache;
     ///
-    /// // "There is no such user" is an answer too, but it is kept for only a second.
+    /// // Negative caching: "there is no such user" is cached too, but for only a second.
     /// let users = Cache::<u32, Option<String>>::builder(10_000)
     ///     .ttl(Duration::from_secs(300))
     ///     .ttl_by(|_, user| user.is_none().then_some(Duration::from_secs(1)))
     ///     .build()?;
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
-    #[doc(alias = "expire_after")]
+    #[doc(alias = "expire_after", alias = "negative caching", alias = "negative cache")]
     pub fn ttl_by(self, ttl: impl Fn(&K, &V) -> Option<Duration> + Send + Sync + 'static) -> Self {
         Self { ttl_by: Some(Arc::new(ttl)), ..self }
     }
 
-    /// Sets how long values live without being read. A read never extends the time to live.
+    /// Sets the time to idle: how long values live without being read. A read never extends the time to live.
     #[doc(alias = "time_to_idle")]
     pub fn tti(self, tti: Duration) -> Self {
         Self { tti: Some(tti), ..self }
     }
 
-    /// Shortens each time to live by a random share of up to `share`, so that entries that were inserted
+    /// Shortens each time to live by a random fraction of up to `share`, so that entries that were inserted
     /// together do not expire together. `share` ranges from 0 to 1.
     pub fn jitter(self, share: f64) -> Self {
         Self { jitter: share, ..self }
@@ -118,14 +120,14 @@ impl<K, V> CacheBuilder<K, V> {
     /// Reloads values that are read in the last `ahead` of their time to live. Choose several times the
     /// duration of a load.
     ///
-    /// Only calls with a loader start a refresh. The probability of each call grows from 0 to 1 at the end of the
-    /// value, which spreads the reloads of many entries and processes. If `ttl_by` or `jitter` leave a value
+    /// Only calls with a loader start a refresh. The probability that a call does so grows from 0 to 1 as the value
+    /// nears its expiry, which spreads the reloads of many entries and processes. If `ttl_by` or `jitter` leave a value
     /// no more time than `ahead`, the value is reloaded in the second half of its life.
     ///
     /// * With the feature `tokio` and inside its runtime, [`get_or_load_async`](crate::Cache::get_or_load_async)
-    ///   spawns the refresh, so no caller waits. The task is dropped when the old value expires. With threads and on
+    ///   spawns the refresh, so no caller waits. The task is dropped when the value expires. With threads and on
     ///   other runtimes, the one caller that starts the refresh waits for it.
-    /// * While the old value is valid, no caller gets the error of a refresh. The [observer](Self::observer) gets it.
+    /// * While the value is valid, no caller gets the error of a refresh. The [observer](Self::observer) gets it.
     /// * A key has at most one refresh at a time. After a failure, the next one waits for a quarter of `ahead`.
     #[doc(alias = "stale_while_revalidate")]
     pub fn refresh_ahead(self, ahead: Duration) -> Self {
@@ -139,8 +141,8 @@ impl<K, V> CacheBuilder<K, V> {
         Self { keep_stale: time, ..self }
     }
 
-    /// Sets how long [`get_or_stale_async`](crate::Cache::get_or_stale_async) starts no load of a key after one has
-    /// failed. The default is 1 s, so a database that is down gets about one query per key and second.
+    /// Sets how long [`get_or_stale_async`](crate::Cache::get_or_stale_async) backs off from a key after a failed
+    /// load. The default is 1 s, so a database that is down gets about one query per key and second.
     pub fn error_backoff(self, time: Duration) -> Self {
         Self { error_backoff: time, ..self }
     }
@@ -183,6 +185,7 @@ impl<K, V> CacheBuilder<K, V> {
         if !(0.0..=1.0).contains(&self.jitter) {
             return Err(ConfigError::new("jitter", self.jitter, "0 to 1"));
         }
+
         let ahead = self.refresh_ahead;
         let expected = match self.ttl {
             Some(ttl) if !ttl.is_zero() && ahead >= ttl => "less than the ttl",
@@ -216,7 +219,7 @@ impl<K, V> Clone for CacheBuilder<K, V> {
     }
 }
 
-/// Functions are equal only if one builder got them as a clone of the other.
+/// Closures are compared by identity, so they are equal only in clones of the same builder.
 impl<K, V> PartialEq for CacheBuilder<K, V> {
     fn eq(&self, other: &Self) -> bool {
         let options = |builder: &Self| {

@@ -19,13 +19,16 @@ use crate::shard::{NewValue, Removals, Shard};
 /// Smaller shards lower the hit ratio.
 const MIN_SHARD_CAPACITY: u64 = 512;
 
-/// The number of shards does not depend on the processors, so that a cache behaves alike on all machines.
+/// The number of shards does not depend on the CPU count, so that a cache behaves alike on all machines.
 const MAX_SHARDS: u64 = 64;
 
 /// A weighted cache has fewer shards, because each entry must fit into one.
 const MAX_WEIGHTED_SHARDS: u64 = 16;
 
-/// A cache that threads and tasks share. All clones have the same entries.
+/// A concurrent cache with stampede protection, for threads and tasks. All clones have the same entries.
+///
+/// With [`get_or_load`](Self::get_or_load) and [`get_or_load_async`](Self::get_or_load_async), concurrent misses for a
+/// key share one load (single flight), so a popular key that expires does not cause a cache stampede.
 ///
 /// ```
 /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -40,6 +43,12 @@ const MAX_WEIGHTED_SHARDS: u64 = 16;
 /// Reads clone the value under a lock, so put large values into an `Arc`. The `Clone` of a value, the methods of a
 /// key, and the `Drop` of a loader's error must not call the cache. Loaders, observers, and the `Drop` of a value may
 /// call it.
+#[doc(
+    alias = "stampede",
+    alias = "cache stampede",
+    alias = "thundering herd",
+    alias = "LoadingCache"
+)]
 pub struct Cache<K, V>(pub(crate) Arc<Shared<K, V>>);
 
 pub(crate) struct Shared<K, V> {
@@ -77,6 +86,7 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         let mut shard = self.lock(hash);
         let value = shard.read(hash, key).map(|slot| shard.value(slot).clone());
         drop(shard);
+
         self.notify_read(value.is_some());
         value
     }
@@ -95,7 +105,7 @@ impl<K: Hash + Eq, V> Cache<K, V> {
 
     /// Removes the value of `key`, and returns it unless it has expired.
     ///
-    /// A running load of `key` may have read old data. So its result is not stored, and later callers do not get it.
+    /// A running load of `key` may have read stale data, so its result is not stored, and later callers do not get it.
     #[doc(alias = "invalidate")]
     pub fn remove<Q>(&self, key: &Q) -> Option<V>
     where
@@ -116,11 +126,11 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         self.lock(hash).peek(hash, key).is_some()
     }
 
-    /// Returns the value of `key`, also if it expired less than [`keep_stale`](CacheBuilder::keep_stale) ago.
+    /// Returns the value of `key`, even if it expired less than [`keep_stale`](CacheBuilder::keep_stale) ago.
     ///
     /// Async code can use [`get_or_stale_async`](Self::get_or_stale_async), which also covers loads that hang.
     /// Otherwise, call this after a load has failed because of an outage. "There is no such row" is not an outage:
-    /// load it as `Ok(None)`, so that it replaces the old value.
+    /// load it as `Ok(None)`, so that it replaces the stale value.
     ///
     /// An expired value counts as a [stale hit](crate::CacheStats::stale_hits). Other results are not counted.
     ///
@@ -129,7 +139,8 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     /// use std::time::Duration;
     /// use voussoir::cache::{Cache, ManualClock};
     ///
-    /// let (minute, clock) = (Duration::from_secs(60), ManualClock::new());
+    /// let minute = Duration::from_secs(60);
+    /// let clock = ManualClock::new();
     /// let users = Cache::<u32, _>::builder(100).ttl(minute).keep_stale(60 * minute).clock(&clock).build()?;
     /// users.insert(7, Some("Ada"));
     /// clock.advance(2 * minute);
@@ -155,9 +166,11 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     {
         let hash = self.hash(key);
         let mut shard = self.lock(hash);
+
         if let Some(valid) = shard.peek(hash, key) {
             return Some(MaybeStale::fresh(valid.clone()));
         }
+
         let value = shard.read_stale(hash, key)?.clone();
         drop(shard);
 
@@ -170,11 +183,13 @@ impl<K, V> Cache<K, V> {
     fn with_options(options: CacheBuilder<K, V>) -> Self {
         let most = if options.weigher.is_some() { MAX_WEIGHTED_SHARDS } else { MAX_SHARDS };
         let count = 1 << (options.capacity / MIN_SHARD_CAPACITY).clamp(1, most).ilog2();
+
         let shard = |number| {
             let capacity = options.capacity / count + u64::from(number < options.capacity % count);
             let lifetimes = Lifetimes::new(options.expiry(), options.clock.clone());
             CachePadded::new(Mutex::new(Shard::new(capacity, options.policy, lifetimes)))
         };
+
         let shards = (0..count).map(shard).collect();
         Self(Arc::new(Shared { shards, options, hasher: RandomState::new() }))
     }

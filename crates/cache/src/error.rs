@@ -1,4 +1,4 @@
-//! The error of a load, and its form without a type, which callers with different loaders can share.
+//! The error of a load, and its type-erased form, which callers with different loaders can share.
 
 use std::any::Any;
 use std::error::Error;

@@ -63,13 +63,13 @@ pub enum CacheEvent<'a, K, V> {
         /// The error of the first one.
         error: &'a (dyn Error + Send + Sync + 'static),
     },
-    /// A write-behind queue gave up a change that kept failing alone while others succeeded.
+    /// A write-behind queue abandoned a change that kept failing alone while others succeeded.
     WriteAbandoned {
         /// The key that was to be changed.
         key: &'a K,
         /// The new value, or `None` if the key was to be deleted.
         value: Option<&'a V>,
-        /// How often the store was asked.
+        /// The number of attempts to write it.
         attempts: u32,
         /// The last error.
         error: &'a (dyn Error + Send + Sync + 'static),
@@ -89,13 +89,13 @@ pub enum CacheEvent<'a, K, V> {
 pub enum RemovalCause {
     /// The cache was full.
     Capacity,
-    /// Its time to live or to idle was over.
+    /// Its time to live or time to idle had passed.
     Expired,
     /// Another value was inserted for its key.
     Replaced,
     /// It was removed by `remove`, `update`, `retain`, or `clear`.
     Removed,
-    /// It was never stored, because it was too heavy or had no time to live.
+    /// It was never stored, because it was too heavy or its time to live or to idle was 0.
     Rejected,
 }
 

@@ -22,7 +22,7 @@ use crate::steady_time::SteadyTime;
 /// A lifetime begins on the coarse clock if it is at least this many times as long as the clock's lag.
 const MIN_LAGS: u32 = 32;
 
-/// The options of a cache about time.
+/// The expiry options of a cache.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Expiry {
     /// Whether any entry can expire.
@@ -81,7 +81,7 @@ impl Lifetimes {
     }
 
     #[inline]
-    pub(crate) fn ends_at_once(&self, own_ttl: Option<Duration>) -> bool {
+    pub(crate) fn expires_immediately(&self, own_ttl: Option<Duration>) -> bool {
         let is_zero = |time| time == Some(Duration::ZERO);
         self.options.is_enabled
             && (is_zero(own_ttl.or(self.options.ttl)) || is_zero(self.options.tti))
@@ -93,6 +93,7 @@ impl Lifetimes {
         if !self.options.is_enabled {
             return;
         }
+
         let ttl = own_ttl.or(self.options.ttl).map_or(Duration::MAX, |ttl| self.with_jitter(ttl));
         let ttl_end = self.end_of(ttl);
 
@@ -134,11 +135,12 @@ impl Lifetimes {
         self.slots.get(slot).is_none_or(|life| self.is_before(life.end.saturating_add(stale)))
     }
 
-    /// Decides by chance whether a read refreshes the value. If so, returns the rest of its time to live.
+    /// Decides randomly whether a read refreshes the value. If so, returns the rest of its time to live.
     #[inline]
     pub(crate) fn draw_refresh(&mut self, slot: usize) -> Option<Duration> {
         let now = self.time.now();
         let life = self.slots.get(slot).filter(|life| life.refresh_from < now)?;
+
         let window = life.ttl_end.saturating_duration_since(life.refresh_from);
         let rest = life.ttl_end.saturating_duration_since(now);
         (self.random.up_to(window) >= rest).then_some(rest)

@@ -1,6 +1,6 @@
 //! Finds the slot of an entry by the hash of its key: a hash table with linear probing.
 //!
-//! Hash and slot lie next to each other, so a lookup usually reads one cache line before the entry. hashbrown would
+//! Hash and slot are adjacent, so a lookup usually reads one cache line before the entry. hashbrown would
 //! read two. The table also grows without reading any entry, and removals leave no tombstones.
 
 use std::mem;
@@ -50,6 +50,7 @@ impl Index {
     pub(crate) fn remove(&mut self, hash: u32, slot: usize) {
         let mut gap = self.search(hash, |other| other == slot);
         let mut at = self.wrap(gap + 1);
+
         while self.buckets[at] != EMPTY {
             let distance_from = |start| self.wrap(at.wrapping_sub(start));
             if distance_from(self.buckets[at].hash as usize) >= distance_from(gap) {
@@ -58,6 +59,7 @@ impl Index {
             }
             at = self.wrap(at + 1);
         }
+
         self.buckets[gap] = EMPTY;
         self.len -= 1;
     }

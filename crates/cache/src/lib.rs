@@ -7,7 +7,7 @@
 //! use voussoir::cache::Cache;
 //!
 //! let users = Cache::<u32, String>::builder(10_000).ttl(Duration::from_secs(300)).build()?;
-//! // If many callers need user 7 at the same time, one of them asks the database.
+//! // If many callers need user 7 at the same time, only one of them queries the database.
 //! let user = users.get_or_load(&7, |id| Ok::<_, std::io::Error>(format!("user {id}")))?;
 //! assert_eq!(user, "user 7");
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -26,20 +26,26 @@
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | load a missing value once for all callers | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
+//! | prevent a cache stampede: load a missing value once for all callers (single flight) | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
 //! | load with a future that borrows, such as from a transaction | [`Cache::get_or_load_scoped`] |
 //! | load many missing values with one query | [`Cache::get_many_or_load_async`] |
-//! | keep callers from waiting for reloads | [`CacheBuilder::refresh_ahead`] |
+//! | keep callers from waiting for reloads (refresh-ahead) | [`CacheBuilder::refresh_ahead`] |
 //! | serve stale values while the database is down or slow (stale-if-error) | [`Cache::get_or_stale_async`] |
 //! | write in batches, with backpressure and without losing writes in an outage | [`write_behind`] |
-//! | remember that a key has no value (negative caching) | an `Option` as the value, and [`CacheBuilder::ttl_by`] |
+//! | cache that a key has no value (negative caching) | an `Option` as the value, and [`CacheBuilder::ttl_by`] |
 //! | change a value atomically, with or without a new time to live | [`Cache::update`] |
-//! | remove related entries | [`Cache::retain`] |
+//! | invalidate related entries | [`Cache::retain`] |
 //! | limit bytes instead of entries | [`CacheBuilder::weigher`] |
 //! | get metrics and logs | [`observe`], [`Cache::stats`] |
-//! | switch a cache off | a capacity or a [`ttl`](CacheBuilder::ttl) of 0 |
+//! | disable a cache | a capacity or a [`ttl`](CacheBuilder::ttl) of 0 |
 //!
-//! The chart shows a cache stampede: concurrent loads of a value that lives for a second and takes 200 ms to load:
+//! # Stampede protection (single flight)
+//!
+//! When a popular value expires, all of its readers miss at the same time and query the database. This is a cache
+//! stampede, or thundering herd. [`Cache::get_or_load_async`] and [`Cache::get_or_load`] prevent it by request
+//! coalescing: one caller loads the value, and the others wait for its result.
+//!
+//! The chart shows the concurrent loads of a value that lives for a second and takes 200 ms to load:
 //!
 #![doc = include_str!("../docs/stampede.svg")]
 //!
@@ -56,7 +62,7 @@
 //! | `TinyLfu` | 46.2% | 65.4% | if requests loop over more keys than the cache holds |
 //! | `Lfu` | 43.6% | 65.5% | if popularity changes slowly |
 //! | `Lru` | 42.0% | 63.5% | if recent keys are all that matters, or with very few entries |
-//! | `Random` | 40.3% | 60.9% | against request patterns that are made to defeat the others |
+//! | `Random` | 40.3% | 60.9% | against request patterns that are designed to defeat the others |
 //! | `Fifo` | 40.2% | 61.0% | if only the age of entries matters |
 //!
 //! The curves show four of the traces:
@@ -66,15 +72,15 @@
 //! # What it does not do
 //!
 //! * **Clean up in the background.** Reads skip expired entries, and later insertions reclaim their
-//!   memory. [`Cache::remove_expired`] reclaims it at once.
-//! * **Limit the time of a load.** Put a timeout into the loader.
+//!   memory. [`Cache::remove_expired`] reclaims it immediately.
+//! * **Time out a load.** Put a timeout into the loader.
 //! * **Share entries between processes.** For that, use a server such as Redis.
-//! * **Notice changes of the original data.** Set a time to live, or remove entries.
+//! * **Notice changes to the source data.** Set a time to live, or remove entries.
 //!
 //! # Limits
 //!
 //! The number and the weight of entries never exceed the capacity. A capacity of 1,024 or more is divided among
-//! up to 64 shards, each with its own lock. Each shard evicts for itself, so evictions begin shortly before the
+//! up to 64 shards, each with its own lock. Each shard evicts independently, so evictions begin shortly before the
 //! whole cache is full. A hit takes constant time, and allocates only if cloning the value does.
 //!
 //! An entry of a full cache takes the size of its key and value, and 30 to 42 bytes. Add 24 bytes if entries can
@@ -87,10 +93,10 @@
 //!
 //! | Option | Default | Why |
 //! |---|---|---|
-//! | [`policy`](CacheBuilder::policy) | [`EvictionPolicy::S3Fifo`] | it suits the traces of services, and a hit moves nothing |
+//! | [`policy`](CacheBuilder::policy) | [`EvictionPolicy::S3Fifo`] | it does best on the traces of services, and a hit moves no entry |
 //! | [`ttl`](CacheBuilder::ttl), [`tti`](CacheBuilder::tti) | none | only you know how long your data is valid |
 //! | [`jitter`](CacheBuilder::jitter), [`refresh_ahead`](CacheBuilder::refresh_ahead) | 0 | both cause more loads |
-//! | [`keep_stale`](CacheBuilder::keep_stale) | 0 | expired values take the room of valid ones |
+//! | [`keep_stale`](CacheBuilder::keep_stale) | 0 | expired values take capacity from valid ones |
 //! | [`error_backoff`](CacheBuilder::error_backoff) | 1 s | a database that is down gets one query per key and second |
 //! | [`clock`](CacheBuilder::clock) | [`Clock::system`] | it never jumps |
 
@@ -101,8 +107,8 @@
 
 // How to read this crate:
 // * A key goes from `cache` to its `shard`. The shard finds it in `index`, stores it in `list`, and asks `expiry` and
-//   `policy` when it leaves.
-// * A missing key goes on to `lookup`, which notes the load in the shard's `load_table`. Each way to load has a file
+//   `policy` when to remove it.
+// * A missing key goes on to `lookup`, which records the load in the shard's `load_table`. Each way to load has a file
 //   `load*`. Tasks drive a future that owns its data together, in `shared_load`.
 // * `write_behind` is independent of the cache.
 mod builder;

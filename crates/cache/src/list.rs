@@ -14,7 +14,7 @@ pub(crate) struct Lists<T> {
     ends: Box<[Ends]>,
 }
 
-/// The rank lies next to the item, so that counting a hit needs no further cache line.
+/// The rank is stored next to the item, so that counting a hit needs no further cache line.
 pub(crate) struct Node<T> {
     pub(crate) item: T,
     pub(crate) hash: u32,
@@ -60,6 +60,7 @@ impl<T> Lists<T> {
         if let Some(weight) = weight {
             replace_or_push(&mut self.weights, slot, weight);
         }
+
         self.link(slot);
         old.map(|node| node.item)
     }
@@ -77,6 +78,7 @@ impl<T> Lists<T> {
         if !self.weights.is_empty() {
             self.weights.swap_remove(slot);
         }
+
         if let Some(&Node { older, newer, rank, .. }) = self.nodes.get(slot) {
             *self.link_after(older, rank.list) = slot as u32;
             *self.link_before(newer, rank.list) = slot as u32;

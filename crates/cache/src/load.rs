@@ -1,4 +1,4 @@
-//! One load for many tasks, with a future that owns its data, so that any of them can drive it.
+//! Single flight for tasks, with a future that owns its data, so that any of them can drive it.
 
 use std::borrow::Borrow;
 use std::hash::Hash;
@@ -18,7 +18,7 @@ where
     V: Clone + Send + Sync + 'static,
 {
     /// Returns the value of `key`, and loads it if it is missing. Concurrent tasks share one load (single flight),
-    /// on any runtime.
+    /// on any runtime, which prevents a cache stampede.
     ///
     /// ```
     /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -44,9 +44,9 @@ where
     ///
     /// | Situation | Effect |
     /// |---|---|
-    /// | a caller leaves, or is no longer polled | the other callers continue the same load |
-    /// | all callers leave | the load is dropped |
-    /// | the load hangs | when its first caller has left, new callers begin a new load; if that succeeds, the earlier callers also get its value |
+    /// | a caller is canceled, or is no longer polled | the other callers continue the same load |
+    /// | all callers are canceled | the load is dropped |
+    /// | the load hangs | once its first caller is canceled, new callers begin a new load; if that succeeds, the earlier callers also get its value |
     /// | the key is written or removed meanwhile | the waiting callers get the loaded value, but it is not stored |
     /// | a thread loads the key with [`get_or_load`](Self::get_or_load) | both loads run; threads and tasks never wait for each other |
     /// | two loads of a key succeed | the cache keeps the value of the one that began later |
@@ -57,7 +57,8 @@ where
     /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
     /// type tries again instead. If a loader panics, its own caller gets [`LoadError::Panicked`], and the others try
     /// once more.
-    #[doc(alias = "try_get_with")]
+    #[doc(alias = "try_get_with", alias = "stampede", alias = "request coalescing")]
+    #[doc(alias = "single flight", alias = "singleflight", alias = "read_through")]
     pub async fn get_or_load_async<Q, E, Kind, F>(
         &self,
         key: &Q,
@@ -94,6 +95,7 @@ where
                 }
             }
         };
+
         downcast(result).unwrap_or(Err(LoadError::Panicked))
     }
 
@@ -114,6 +116,7 @@ where
     {
         let shared = Arc::new(SharedLoad::new());
         start_load(&shared, running, load);
+
         if shared.run_in_background(&self.0.options.clock, remaining) {
             return Ok(value);
         }

@@ -1,4 +1,4 @@
-//! One load for many threads: the first one runs its closure, and the others wait for the result.
+//! Single flight for threads: the first one runs its closure, and the others wait for the result.
 
 use std::borrow::Borrow;
 use std::convert::Infallible;
@@ -12,9 +12,10 @@ use crate::load_table::Access;
 use crate::lookup::{Joinable, Lookup, RunningLoad};
 
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
-    /// Returns the value of `key`, and loads it if it is missing. Concurrent threads share one load.
+    /// Returns the value of `key`, and loads it if it is missing. Concurrent threads share one load (single flight),
+    /// which prevents a cache stampede.
     ///
-    /// The first thread runs its `load`, and the others block until it ends. So limit the time inside `load`. Two
+    /// The first thread runs its `load`, and the others block until it ends. So put a timeout inside `load`. Two
     /// threads whose loaders request each other's keys wait forever. If `load` panics, the panic reaches only its own
     /// caller, and the next thread runs its loader.
     ///
@@ -24,6 +25,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     ///
     /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
     /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
+    #[doc(alias = "stampede", alias = "single flight", alias = "singleflight")]
     pub fn get_or_load<Q, E, Kind>(
         &self,
         key: &Q,
@@ -37,6 +39,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         let run = |running: RunningLoad<K, V>| {
             running.finish(load(key.to_owned().into()).map_err(Failure::new))
         };
+
         let result = loop {
             match self.look_up::<Q, BlockingLoad<V>>(key) {
                 Lookup::Hit(value) => return Ok(value),
@@ -55,6 +58,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
                 Lookup::Refresh { running, .. } => break self.or_valid_value(key, run(running)),
             }
         };
+
         downcast(result).unwrap_or(Err(LoadError::Panicked))
     }
 
@@ -92,7 +96,7 @@ impl<V> Joinable<V> for BlockingLoad<V> {
     }
 }
 
-/// Wakes the waiting threads, also if the loader panics.
+/// Wakes the waiting threads, even if the loader panics.
 struct Sender<'a, V>(&'a OnceLock<SharedResult<V>>);
 
 impl<V: Clone> Sender<'_, V> {

@@ -9,7 +9,7 @@ use crate::error::{Failure, LoadError, LoaderError, SharedError};
 use crate::load_table::Access;
 
 impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
-    /// Returns the values of `keys`, and loads all missing ones with one call, such as one query of a database.
+    /// Returns the values of `keys`, and loads all missing ones with one call, such as one database query.
     ///
     /// ```
     /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -28,10 +28,10 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
     /// ```
     ///
     /// If a key is written or removed meanwhile, the caller gets the loaded value, but it is not stored. Your own
-    /// calls of `get` and `insert` would bring the old value back.
+    /// calls of `get` and `insert` would bring the stale value back.
     ///
-    /// A key that `load` leaves out is not in the result, and counts as a failed load. To remember that a row does
-    /// not exist, load `None` for it. Values of keys that were not missing are ignored.
+    /// A key that `load` leaves out is not in the result, and counts as a failed load. To cache that a row does not
+    /// exist (negative caching), load `None` for it. Values of keys that were not missing are ignored.
     ///
     /// Unlike [`get_or_load_async`](Self::get_or_load_async), concurrent callers do not share loads, and no value is
     /// refreshed ahead of its expiry. The future of `load` may borrow.
@@ -50,17 +50,22 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
         F: Future<Output = Result<I, E>>,
         I: IntoIterator<Item = (K, V)>,
     {
-        let (mut found, mut loads, mut missing) = (HashMap::new(), HashMap::new(), Vec::new());
+        let mut found = HashMap::new();
+        let mut loads = HashMap::new();
+        let mut missing = Vec::new();
+
         for key in keys {
             if found.contains_key(&key) || loads.contains_key(&key) {
                 continue;
             }
+
             let hash = self.hash(&key);
             let mut shard = self.lock(hash);
             let value = shard.read(hash, &key).map(|slot| shard.value(slot).clone());
             let lookup =
                 value.ok_or_else(|| self.add_load(&mut shard.loads, hash, &key, Access::Private));
             drop(shard);
+
             self.notify_read(lookup.is_ok());
             match lookup {
                 Ok(value) => drop(found.insert(key, value)),
@@ -70,9 +75,11 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
                 }
             }
         }
+
         if missing.is_empty() {
             return Ok(found);
         }
+
         let loaded = load(missing).await.map_err(|error| {
             let error = SharedError::new(error);
             let failure = Failure::Load(Arc::new(error.clone()));
@@ -81,6 +88,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
             }
             LoadError::Load(error)
         })?;
+
         found.extend(loaded.into_iter().filter_map(|(key, value)| {
             let value = loads.remove(&key)?.finish(Ok(value)).ok()?;
             Some((key, value))

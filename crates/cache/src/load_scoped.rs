@@ -1,4 +1,4 @@
-//! One load for many tasks, with a loader that borrows: the first task runs its own future, and the others wait.
+//! Single flight for tasks, with a loader that borrows: the first task runs its own future, and the others wait.
 
 use std::borrow::Borrow;
 use std::future::poll_fn;
@@ -90,6 +90,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
                 }
             }
         };
+
         downcast(result).unwrap_or(Err(LoadError::Panicked))
     }
 }
@@ -117,6 +118,7 @@ impl<V: Clone> ScopedLoad<V> {
             if self.loader.is_current() {
                 return Poll::Ready(Err(Failure::Recursive));
             }
+
             waiter.register(context.waker());
             self.result.get().cloned().map_or(Poll::Pending, Poll::Ready)
         })

@@ -24,7 +24,7 @@ const SUSPECT_HANG_AFTER: Duration = Duration::from_secs(10);
 pub struct MaybeStale<V> {
     /// The value.
     pub value: V,
-    /// Whether the value has expired, and stands in for a load that has failed or is slow.
+    /// Whether the value has expired, and is returned because the load has failed or is slow.
     pub is_stale: bool,
 }
 
@@ -67,9 +67,9 @@ where
     /// |---|---|
     /// | the load has run for `patience` | its callers get the stale value, and later ones get it without waiting; the load continues in a tokio task |
     /// | the load has run for 10 s | the next caller starts another one; the oldest load of a key continues while the stale value is kept, a second one until it is half as old as that, and others are dropped |
-    /// | the load fails | the key rests for [`error_backoff`](crate::CacheBuilder::error_backoff): this method starts no load, and returns the stale value or else the same error |
+    /// | the load fails | the key backs off for [`error_backoff`](crate::CacheBuilder::error_backoff): this method starts no load, and returns the stale value or else the same error |
     /// | the key has no stale value | callers wait for the load, however long it takes |
-    /// | the key is removed, even during the wait | the removed value is not returned, and the key's rest ends |
+    /// | the key is removed, even during the wait | the removed value is not returned, and the key's backoff ends |
     /// | no tokio runtime, or no feature `tokio` | the load cannot continue alone, so the one caller that starts it waits for it |
     ///
     /// # Errors
@@ -92,7 +92,7 @@ where
         let mut has_seen_panic = false;
 
         let result = loop {
-            let lookup = match self.look_up_unless_resting(key) {
+            let lookup = match self.look_up_unless_backing_off(key) {
                 Ok(lookup) => lookup,
                 Err(failure) => {
                     if let Some(stale) = self.read_maybe_stale(key) {
@@ -121,7 +121,7 @@ where
                 }
                 Lookup::Load(shared, mut running) => {
                     let open = OpenLoad::new(self, &shared, &running);
-                    running.rests_after_failure = true;
+                    running.backs_off_after_failure = true;
                     start_load(&shared, running, load);
 
                     // Unless a task takes the load over, it stays open as long as this caller waits.
@@ -143,23 +143,24 @@ where
                 }
             }
         };
+
         downcast(result.map(MaybeStale::fresh)).unwrap_or(Err(LoadError::Panicked))
     }
 
-    /// Like [`Self::look_up`], but returns the last failure of a key that rests.
-    fn look_up_unless_resting<Q>(&self, key: &Q) -> Result<Lookup<K, V, SharedLoad<V>>, Failure>
+    /// Like [`Self::look_up`], but returns the last failure of a key that is in its error backoff.
+    fn look_up_unless_backing_off<Q>(&self, key: &Q) -> Result<Lookup<K, V, SharedLoad<V>>, Failure>
     where
         K: Borrow<Q> + From<Q::Owned>,
         Q: Hash + Eq + ToOwned + ?Sized,
     {
         let hash = self.hash(key);
         let mut shard = self.lock(hash);
-        let lookup = match shard.loads.rest_of(hash, key) {
-            Some(rest)
-                if rest.time.contains(&self.0.options.clock.now())
+        let lookup = match shard.loads.backoff_of(hash, key) {
+            Some(backoff)
+                if backoff.time.contains(&self.0.options.clock.now())
                     && shard.peek(hash, key).is_none() =>
             {
-                let failure = rest.failure.clone();
+                let failure = backoff.failure.clone();
                 shard.stats.misses += 1;
                 Err(failure)
             }
@@ -190,6 +191,7 @@ where
         {
             early_result = Some(result);
         }
+
         let result = match early_result {
             Some(result) => result,
             None => match self.read_maybe_stale(key) {
@@ -228,8 +230,8 @@ where
                 let earlier = shard.loads.closed_before(open.id, key);
                 drop(shard);
 
-                // The oldest load goes on, or loads that are merely slow would never replace the value. But it may
-                // hang, so a second one goes on too, and each such load gets more time than the one before.
+                // The oldest load continues, or loads that are merely slow would never replace the value. But it may
+                // hang, so a second one continues too, and each such load gets more time than the one before.
                 match &earlier[..] {
                     [] => {}
                     [oldest] if load.age(clock) <= oldest.age(clock) / 2 => {}

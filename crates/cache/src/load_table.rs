@@ -1,7 +1,7 @@
-//! The running loads of a shard, and the keys that rest after a failed one.
+//! The running loads of a shard, and the keys that back off after a failed one.
 //!
 //! A load may store its value only while it is in this table. Each write of a key discards the loads of that key, so
-//! old data cannot return. A key can have several loads, but only one is open for each kind of caller.
+//! stale data cannot return. A key can have several loads, but only one is open for each kind of caller.
 
 use std::borrow::Borrow;
 use std::ops::Range;
@@ -23,7 +23,7 @@ pub(crate) type Filter<K, V> = Arc<dyn Fn(&K, &V) -> bool + Send + Sync>;
 
 pub(crate) struct LoadTable<K, V> {
     loads: HashTable<Load<K, V>>,
-    rests: HashTable<Rest<K>>,
+    backoffs: HashTable<Backoff<K>>,
     started: u64,
 }
 
@@ -52,12 +52,12 @@ pub(crate) enum Access<V> {
     Private,
 }
 
-/// A key whose last load has failed.
-pub(crate) struct Rest<K> {
+/// The error backoff of a key whose last load has failed.
+pub(crate) struct Backoff<K> {
     pub(crate) hash: u64,
     pub(crate) key: K,
     pub(crate) failure: Failure,
-    /// A range, so that a clock that is set back ends the rest instead of extending it.
+    /// A range, so that a clock that is set back ends the backoff instead of extending it.
     pub(crate) time: Range<Nanos>,
 }
 
@@ -73,7 +73,7 @@ impl<K, V> Load<K, V> {
 
 impl<K, V> LoadTable<K, V> {
     pub(crate) fn new() -> Self {
-        Self { loads: HashTable::new(), rests: HashTable::new(), started: 0 }
+        Self { loads: HashTable::new(), backoffs: HashTable::new(), started: 0 }
     }
 
     pub(crate) fn add(&mut self, hash: u64, key: K, access: Access<V>) -> LoadId {
@@ -147,7 +147,7 @@ impl<K, V> LoadTable<K, V> {
             }
         }
 
-        self.end_rest(id.hash, &load.key);
+        self.end_backoff(id.hash, &load.key);
         Some(load)
     }
 
@@ -157,12 +157,12 @@ impl<K, V> LoadTable<K, V> {
         K: Borrow<Q>,
     {
         while self.remove_where(hash, |load| load.key.borrow() == key).is_some() {}
-        self.end_rest(hash, key);
+        self.end_backoff(hash, key);
     }
 
     pub(crate) fn discard_all(&mut self) {
         self.loads = HashTable::new();
-        self.rests = HashTable::new();
+        self.backoffs = HashTable::new();
     }
 
     /// Makes the values of all running loads pass `keep` before they are stored.
@@ -173,44 +173,45 @@ impl<K, V> LoadTable<K, V> {
         });
     }
 
-    pub(crate) fn begin_rest(&mut self, rest: Rest<K>)
+    pub(crate) fn begin_backoff(&mut self, backoff: Backoff<K>)
     where
         K: Eq,
     {
-        self.end_rest(rest.hash, &rest.key);
+        self.end_backoff(backoff.hash, &backoff.key);
 
-        // The table grows only for rests that are not over. The reserve makes such sweeps rare.
-        if self.rests.len() == self.rests.capacity() {
-            self.remove_ended_rests(rest.time.start);
-            self.rests.reserve(self.rests.len(), |rest| spread(rest.hash));
+        // The table grows only for backoffs that have not ended. The spare capacity makes such sweeps rare.
+        if self.backoffs.len() == self.backoffs.capacity() {
+            self.remove_ended_backoffs(backoff.time.start);
+            self.backoffs.reserve(self.backoffs.len(), |backoff| spread(backoff.hash));
         }
-        self.rests.insert_unique(spread(rest.hash), rest, |rest| spread(rest.hash));
+        self.backoffs.insert_unique(spread(backoff.hash), backoff, |backoff| spread(backoff.hash));
     }
 
-    pub(crate) fn rest_of<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<&Rest<K>>
+    pub(crate) fn backoff_of<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<&Backoff<K>>
     where
         K: Borrow<Q>,
     {
-        self.rests.find(spread(hash), |rest| rest.key.borrow() == key)
+        self.backoffs.find(spread(hash), |backoff| backoff.key.borrow() == key)
     }
 
-    pub(crate) fn rests(&self) -> impl Iterator<Item = &Rest<K>> {
-        self.rests.iter()
+    pub(crate) fn backoffs(&self) -> impl Iterator<Item = &Backoff<K>> {
+        self.backoffs.iter()
     }
 
-    pub(crate) fn end_rest_by_hash(&mut self, hash: u64) {
-        if let Ok(rest) = self.rests.find_entry(spread(hash), |rest| rest.hash == hash) {
-            rest.remove();
+    pub(crate) fn end_backoff_by_hash(&mut self, hash: u64) {
+        if let Ok(backoff) = self.backoffs.find_entry(spread(hash), |backoff| backoff.hash == hash)
+        {
+            backoff.remove();
         }
     }
 
-    pub(crate) fn remove_ended_rests(&mut self, now: Nanos) {
-        self.rests.retain(|rest| rest.time.contains(&now));
-        self.rests.shrink_to_fit(|rest| spread(rest.hash));
+    pub(crate) fn remove_ended_backoffs(&mut self, now: Nanos) {
+        self.backoffs.retain(|backoff| backoff.time.contains(&now));
+        self.backoffs.shrink_to_fit(|backoff| spread(backoff.hash));
     }
 
     pub(crate) fn memory_bytes(&self) -> usize {
-        self.loads.allocation_size() + self.rests.allocation_size()
+        self.loads.allocation_size() + self.backoffs.allocation_size()
     }
 
     #[inline]
@@ -227,14 +228,15 @@ impl<K, V> LoadTable<K, V> {
     }
 
     #[inline]
-    fn end_rest<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q)
+    fn end_backoff<Q: Eq + ?Sized>(&mut self, hash: u64, key: &Q)
     where
         K: Borrow<Q>,
     {
-        if !self.rests.is_empty()
-            && let Ok(rest) = self.rests.find_entry(spread(hash), |rest| rest.key.borrow() == key)
+        if !self.backoffs.is_empty()
+            && let Ok(backoff) =
+                self.backoffs.find_entry(spread(hash), |backoff| backoff.key.borrow() == key)
         {
-            rest.remove();
+            backoff.remove();
         }
     }
 }

@@ -12,7 +12,7 @@ use voussoir_core::Nanos;
 use crate::cache::Cache;
 use crate::error::{Failure, LoadError, SharedResult, downcast};
 use crate::event::CacheEvent;
-use crate::load_table::{Access, LoadId, LoadTable, Rest};
+use crate::load_table::{Access, Backoff, LoadId, LoadTable};
 use crate::shard::Shard;
 
 pub(crate) enum Lookup<K: Eq, V, L> {
@@ -133,7 +133,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
             key: key.to_owned().into(),
             start: (!options.observer.is_empty()).then(|| options.clock.now()),
             result: None,
-            rests_after_failure: false,
+            backs_off_after_failure: false,
             // Last, so that a panic above leaves no entry in the table.
             id: loads.add(hash, key.to_owned().into(), access),
         }
@@ -155,7 +155,7 @@ pub(crate) struct RunningLoad<K: Eq, V> {
     start: Option<Nanos>,
     /// `None` until the loader has returned.
     result: Option<SharedResult<()>>,
-    pub(crate) rests_after_failure: bool,
+    pub(crate) backs_off_after_failure: bool,
 }
 
 impl<K: Eq, V: Clone> RunningLoad<K, V> {
@@ -194,10 +194,10 @@ impl<K: Eq, V> RunningLoad<K, V> {
         let mut shard = self.cache.lock(self.id.hash);
         let Some(key) = shard.fail_load(self.id) else { return };
 
-        if let Some(failure) = failure.filter(|_| self.rests_after_failure) {
+        if let Some(failure) = failure.filter(|_| self.backs_off_after_failure) {
             let now = options.clock.now();
             let time = now..now.saturating_add(options.error_backoff);
-            shard.loads.begin_rest(Rest { hash: self.id.hash, key, failure, time });
+            shard.loads.begin_backoff(Backoff { hash: self.id.hash, key, failure, time });
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::stats::CacheStats;
 impl<K, V> Cache<K, V> {
     /// Removes all entries for which `keep` returns `false`, including stale ones. Takes linear time.
     ///
-    /// Running loads continue. Their values may come from old data, so each is stored only if it also passes `keep`.
+    /// Running loads continue. Their values may come from stale data, so each is stored only if it also passes `keep`.
     /// That is why `keep` must own its data (use `move`). It runs under the lock of a shard, and must not call the
     /// cache.
     #[doc(alias = "invalidate_entries_if")]
@@ -23,7 +23,7 @@ impl<K, V> Cache<K, V> {
         for shard in self.shards() {
             self.write(shard, |shard, removals| {
                 shard.loads.add_filter(&keep);
-                shard.end_rests_unless(&*keep);
+                shard.end_backoffs_unless(&*keep);
                 shard.retain(&*keep, removals);
             });
         }
@@ -40,14 +40,15 @@ impl<K, V> Cache<K, V> {
         }
     }
 
-    /// Removes the entries whose life and [`keep_stale`](crate::CacheBuilder::keep_stale) are over. Takes linear time.
+    /// Removes the entries that have expired and outlived [`keep_stale`](crate::CacheBuilder::keep_stale).
+    /// Takes linear time.
     ///
     /// Each insertion does a small part of this work. Call it only if an idle cache must release its memory.
     #[doc(alias = "run_pending_tasks")]
     pub fn remove_expired(&self) {
         for shard in self.shards() {
             self.write(shard, |shard, removals| {
-                shard.loads.remove_ended_rests(self.0.options.clock.now());
+                shard.loads.remove_ended_backoffs(self.0.options.clock.now());
                 shard.remove_expired(removals);
             });
         }

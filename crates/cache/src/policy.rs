@@ -1,4 +1,4 @@
-//! Which entry leaves a full shard. LRU, FIFO, and random eviction need one list and a few lines here. The other
+//! Which entry a full shard evicts. LRU, FIFO, and random eviction need one list and a few lines here. The other
 //! policies have their own files.
 
 mod ghost;
@@ -14,7 +14,7 @@ use self::s3_fifo::S3Fifo;
 use self::tiny_lfu::TinyLfu;
 use crate::list::{Lists, Rank};
 
-/// The rule by which a full cache evicts entries. The crate page compares the hit ratios.
+/// The eviction policy: which entries a full cache evicts. The crate page compares the hit ratios.
 ///
 /// In configuration files, the names are `s3_fifo`, `tiny_lfu`, `lru`, `lfu`, `fifo`, and `random`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -27,13 +27,13 @@ pub enum EvictionPolicy {
     S3Fifo,
     /// W-TinyLFU: keeps a new entry only if its key is requested more often than that of an old one.
     TinyLfu,
-    /// Evicts the entry that was not used for the longest time. A single large scan replaces all entries.
+    /// Evicts the least recently used entry. A single large scan replaces all entries.
     Lru,
-    /// Evicts the entry that was used least often. Older uses count less.
+    /// Evicts the least frequently used entry. Older uses count less.
     Lfu,
     /// Evicts the value that was stored first.
     Fifo,
-    /// Evicts any entry.
+    /// Evicts a random entry.
     Random,
 }
 
@@ -69,7 +69,7 @@ impl Eviction {
         }
     }
 
-    /// Returns the rank of a new entry, for which the shard has room.
+    /// Returns the rank of a new entry, for which the shard has capacity.
     pub(crate) fn admit<T>(&mut self, lists: &mut Lists<T>, hash: u32, weight: u64) -> Rank {
         match self {
             Self::S3Fifo(policy) => policy.admit(hash),

@@ -1,9 +1,9 @@
 //! Everything that one lock protects: entries, their index, and the running loads.
 //!
 //! The entries fill the slots `0..len` without gaps. A new entry takes the slot of the one that it replaces or evicts.
-//! When an entry leaves without a successor, the last one moves into its slot.
+//! When an entry is removed without a replacement, the last one moves into its slot.
 //!
-//! Code of the user runs only while all tables agree, so its panics cannot damage the shard.
+//! User code runs only while all tables are consistent, so its panics cannot damage the shard.
 
 use std::borrow::Borrow;
 use std::time::Duration;
@@ -67,7 +67,7 @@ impl<K, V> Shard<K, V> {
         }
     }
 
-    /// Returns the slot of `key`, also if its value has expired.
+    /// Returns the slot of `key`, even if its value has expired.
     #[inline]
     fn find<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<usize>
     where
@@ -114,6 +114,7 @@ impl<K, V> Shard<K, V> {
             self.stats.misses += 1;
             return None;
         };
+
         self.stats.hits += 1;
         self.lifetimes.touch(slot);
         self.eviction.hit(&mut self.entries, slot);
@@ -162,7 +163,7 @@ impl<K, V> Shard<K, V> {
         let old = self.find(hash, &key);
 
         let weight = new.weight.unwrap_or(1);
-        if weight > self.capacity || self.lifetimes.ends_at_once(new.ttl) {
+        if weight > self.capacity || self.lifetimes.expires_immediately(new.ttl) {
             if let Some(slot) = old {
                 self.remove_slot(slot, RemovalCause::Replaced, removals);
             }
@@ -229,17 +230,18 @@ impl<K, V> Shard<K, V> {
         self.shrink();
     }
 
-    /// Ends the rests of the keys whose values do not pass `keep`.
-    pub(crate) fn end_rests_unless(&mut self, keep: impl Fn(&K, &V) -> bool)
+    /// Ends the backoffs of the keys whose values do not pass `keep`.
+    pub(crate) fn end_backoffs_unless(&mut self, keep: impl Fn(&K, &V) -> bool)
     where
         K: Eq,
     {
-        let ended = self.loads.rests().filter(|rest| {
-            self.find(rest.hash, &rest.key).is_some_and(|slot| !keep(&rest.key, self.value(slot)))
+        let ended = self.loads.backoffs().filter(|backoff| {
+            self.find(backoff.hash, &backoff.key)
+                .is_some_and(|slot| !keep(&backoff.key, self.value(slot)))
         });
-        let hashes: Vec<_> = ended.map(|rest| rest.hash).collect();
+        let hashes: Vec<_> = ended.map(|backoff| backoff.hash).collect();
         for hash in hashes {
-            self.loads.end_rest_by_hash(hash);
+            self.loads.end_backoff_by_hash(hash);
         }
     }
 
@@ -294,6 +296,7 @@ impl<K, V> Shard<K, V> {
             if let Some(vacancy) = vacancy.take() {
                 self.close(vacancy, removals);
             }
+
             let Some(slot) = self.eviction.victim(&mut self.entries, weight) else { break };
             vacancy = Some(self.vacate(slot, RemovalCause::Capacity));
         }
@@ -329,6 +332,7 @@ impl<K, V> Shard<K, V> {
         if slot != last {
             self.index.change_slot(self.entries[last].hash, last, slot);
         }
+
         self.lifetimes.swap_remove(slot);
         let (key, value) = self.entries.swap_remove(slot);
         removals.push((key, value, cause));

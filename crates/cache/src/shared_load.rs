@@ -1,7 +1,7 @@
 //! A future that many tasks await. No caller owns it: each wake reaches all callers, and any of them polls it.
 //!
 //! `Shared` of futures-util has the same idea, but relies on the polling task to come back if a wake arrives during
-//! its poll. If that task leaves instead, the other callers wait forever.
+//! its poll. If that task is canceled instead, the other callers wait forever.
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -69,6 +69,7 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
         let Ok(mut future) = self.loader.catch(|| Box::pin(create())) else {
             return self.complete(Err(Failure::Panicked));
         };
+
         let loader = Arc::clone(&self.loader);
         let future = poll_fn(move |context| {
             let poll = loader.catch(|| future.as_mut().poll(context));
@@ -84,11 +85,13 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
             if self.loader.is_current() {
                 return Poll::Ready(Err(Failure::Recursive));
             }
+
             caller.register(context.waker());
             if let Some(result) = self.poll_work(caller.number() >= SPAWN_AT) {
                 caller.unregister();
                 self.complete(result);
             }
+
             self.result.get().cloned().map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -97,7 +100,8 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
     /// Lets a tokio task drive the load for at most `time`. Returns `false` outside tokio.
     pub(crate) fn run_in_background(self: &Arc<Self>, clock: &Clock, time: Duration) -> bool {
         let Some(runtime) = Runtime::current() else { return false };
-        let (load, clock) = (Arc::clone(self), clock.clone());
+        let load = Arc::clone(self);
+        let clock = clock.clone();
         runtime.spawn(async move {
             select(pin!(load.result()), pin!(clock.timer(time))).await;
         });
@@ -110,20 +114,23 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
         if has_many_callers && let Some(runtime) = work.runtime.take() {
             work.future = runtime.move_to_task(work.future);
         }
-        let (before, waker) = (self.callers.wakes(), Waker::from(Arc::clone(&self.callers)));
+
+        let wakes_before = self.callers.wakes();
+        let waker = Waker::from(Arc::clone(&self.callers));
         if let Poll::Ready(result) = work.future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(result);
         }
+
         *self.work.lock() = Some(work);
         // Callers that were woken during the poll may have found no future.
-        if self.callers.wakes() != before {
+        if self.callers.wakes() != wakes_before {
             self.callers.wake_all();
         }
         None
     }
 }
 
-/// The thread that runs code of the loader at this moment. A call from that thread comes from the loader itself.
+/// The thread that runs the loader's code at this moment. A call from that thread comes from the loader itself.
 #[derive(Default)]
 pub(crate) struct LoaderThread(Mutex<Option<ThreadId>>);
 

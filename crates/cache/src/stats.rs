@@ -20,7 +20,7 @@ pub struct CacheStats {
     pub inserted: u64,
     /// Values that were replaced by another for their key.
     pub replaced: u64,
-    /// Values that were evicted to make room.
+    /// Values that were evicted because the cache was full.
     pub evicted: u64,
     /// Values that expired.
     pub expired: u64,

@@ -11,7 +11,7 @@ pub(crate) struct SteadyTime {
 }
 
 impl SteadyTime {
-    /// Moves on to a reading. Take it under the lock of the owner: readings out of order would look like steps.
+    /// Advances to a reading. Take it under the owner's lock: readings out of order would look like steps.
     #[inline]
     pub(crate) fn advance(&mut self, reading: Nanos) -> Nanos {
         self.now = self.at(reading);
@@ -19,7 +19,7 @@ impl SteadyTime {
         self.now
     }
 
-    /// Returns the time of a later reading, without moving on.
+    /// Returns the time of a later reading, without advancing.
     #[inline]
     pub(crate) fn at(&self, reading: Nanos) -> Nanos {
         let last = self.last_reading.unwrap_or(reading);

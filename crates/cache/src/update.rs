@@ -70,7 +70,7 @@ impl<K: Hash + Eq, V> Cache<K, V> {
                 return;
             };
 
-            // `ttl_by` has no say, so it must not reject the value either.
+            // `ttl_by` does not apply here, so it must not reject the value either.
             let new = NewValue { ttl: Some(Duration::MAX), ..new };
             if let Some(slot) = shard.insert(hash, key, new, removals) {
                 shard.lifetimes.restore(slot, lifetime);

@@ -1,4 +1,4 @@
-//! Writes that return immediately, and reach a store later in batches.
+//! Write-behind (write-back): writes return immediately, and reach a store later in batches.
 //!
 //! Implement [`Store`] for your database, file, or service, and put a [`WriteBehind`] in front of it.
 //!
@@ -42,8 +42,8 @@
 //!   change of its key. Changes of different keys have no order. After an error or a dropped future, the store must
 //!   not complete that write later, or it could replace a newer one.
 //! * **At least once**: a change is retried until the store accepts it, so the store may get it twice.
-//! * **No silent loss**: every accepted change is written, replaced by a later change of its key, or given up as a bad
-//!   write. The next [flush](WriteBehind::flush) returns the changes that were given up, and the
+//! * **No silent loss**: every accepted change is written, replaced by a later change of its key, or abandoned as a bad
+//!   write. The next [flush](WriteBehind::flush) returns the abandoned changes, and the
 //!   [observer](WriteBehindBuilder::observer) sees them immediately.
 //! * **Backpressure**: when the queue is full, [`put`](WriteBehind::put) returns the change, and
 //!   [`put_async`](WriteBehind::put_async) waits.
@@ -61,7 +61,7 @@
 //! | hangs on a batch | sends other batches meanwhile, and treats the [timeout](WriteBehindBuilder::timeout) as a failure |
 //! | fails one write, but accepts others | retries that write alone [`max_attempts`](WriteBehindBuilder::max_attempts) times, and then compares it with new writes |
 //!
-//! In a comparison, the queue sends the suspect write, and right after it a new one. The write is given up only after
+//! In a comparison, the queue sends the suspect write, and right after it a new one. The write is abandoned only after
 //! the store has refused it and accepted the new one eight times in a row, because nothing else tells a bad write from
 //! an outage or a rate limit. So without new writes, a bad write stays pending, and a flush reports it as such.
 //!
@@ -99,8 +99,8 @@
 //!
 //! A merge such as "keep the larger one" is idempotent by itself.
 
-// How to read this module: `handle` talks to callers and to the store, and `queue` keeps the account. `pending` holds
-// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is given up, and `room` when
+// How to read this module: `handle` talks to callers and to the store, and `queue` tracks all changes. `pending` holds
+// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is abandoned, and `room` when
 // the queue is full.
 mod blame;
 mod builder;

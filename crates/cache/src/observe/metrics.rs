@@ -35,12 +35,14 @@ pub fn metrics<K: 'static, V: 'static>(
     describe_histogram!(LOADS, "How long caches took to load values.");
     describe_counter!(BATCHES, "Batches that a store did not accept in full.");
     describe_counter!(WRITES, "Changes that a store did not receive.");
+
     let name = name.into();
     // Reads are frequent, so their counters are looked up only once.
     let [hits, misses, stale_hits] = ["hit", "miss", "stale"].map(|result| {
         let name = name.clone();
         LazyLock::new(move || counter!(READS, "cache" => name, "result" => result))
     });
+
     move |event| match event {
         CacheEvent::Hit => hits.increment(1),
         CacheEvent::Miss => misses.increment(1),

@@ -21,6 +21,7 @@ impl Ghost {
         if wanted > 2 * self.buckets.len() || 2 * wanted < self.buckets.len() {
             self.buckets = vec![[FREE; WAYS]; wanted].into();
         }
+
         if let Some((bucket, fingerprint)) = self.locate(hash) {
             bucket.copy_within(..WAYS - 1, 1);
             bucket[0] = fingerprint;
@@ -30,10 +31,12 @@ impl Ghost {
     /// Removes a key, and returns whether it was there.
     pub(super) fn take(&mut self, hash: u32) -> bool {
         let Some((bucket, fingerprint)) = self.locate(hash) else { return false };
-        // Most keys are unknown, and this compares all fingerprints at once.
+
+        // Most keys are unknown, and this compares all fingerprints without a branch.
         if bucket.iter().fold(0, |found, &held| found | u16::from(held == fingerprint)) == 0 {
             return false;
         }
+
         let way = bucket.iter().take_while(|&&held| held != fingerprint).count();
         bucket.copy_within(way + 1.., way);
         bucket[WAYS - 1] = FREE;
@@ -62,6 +65,7 @@ mod tests {
         let hash = |key: u32| key.wrapping_mul(2_654_435_761);
         let mut ghost = Ghost::default();
         (0..5000).for_each(|key| ghost.insert(hash(key), 1000));
+
         let mut known = |keys: Range<u32>| keys.filter(|&key| ghost.take(hash(key))).count();
         assert!(known(0..3000) < 10, "evicted two lengths ago");
         assert!(known(4500..5000) > 480, "evicted half a length ago");

@@ -1,7 +1,7 @@
 //! S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP 2023).
 //!
 //! New entries wait in a small queue, which has a tenth of the capacity. If they are used there, they move on to the
-//! main queue. Otherwise, they leave, and a ghost queue remembers their keys. A hit only increments a counter.
+//! main queue. Otherwise, they are evicted, and a ghost queue remembers their keys. A hit only increments a counter.
 
 use super::ghost::Ghost;
 use crate::list::{Lists, Rank};
@@ -33,7 +33,7 @@ impl S3Fifo {
 
     pub(super) fn hit<T>(lists: &mut Lists<T>, slot: usize) {
         let uses = lists.uses_mut(slot);
-        // Popular entries are only read, so that processors can share their cache lines.
+        // Popular entries are only read, so that CPUs can share their cache lines.
         if *uses < MAX_USES {
             *uses += 1;
         }
@@ -47,14 +47,17 @@ impl S3Fifo {
                 self.ghost.insert(lists[slot].hash, lists.len() - lists.len() / 10);
                 return Some(slot);
             }
+
             *lists.uses_mut(slot) = 0;
             lists.move_to(slot, MAIN);
         }
+
         loop {
             let slot = lists.oldest(MAIN)?;
             if lists[slot].rank.uses == 0 {
                 return Some(slot);
             }
+
             *lists.uses_mut(slot) -= 1;
             lists.move_to(slot, MAIN);
         }

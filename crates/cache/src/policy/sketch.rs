@@ -42,7 +42,7 @@ impl Sketch {
         }
     }
 
-    /// Lets all counts age by one request.
+    /// Ages all counts by one request.
     pub(super) fn age(&mut self) {
         self.requests += 1;
         if self.requests / PERIOD >= self.entries {
@@ -86,6 +86,7 @@ mod tests {
             sketch.grow_to(key as usize);
             sketch.add(hash(key), (key % 4) as u8);
         }
+
         let error = |key| sketch.count(hash(key)).checked_sub(u64::from(key % 4)).unwrap();
         assert!((0..4096).filter(|&key| error(key) > 0).count() < 400);
     }

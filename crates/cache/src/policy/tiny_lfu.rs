@@ -34,6 +34,7 @@ impl TinyLfu {
         self.sketch.grow_to(lists.len() + 1);
         self.sketch.add(hash, 1);
         self.sketch.age();
+
         while let Some(slot) = self.leaving_window(lists, weight) {
             lists.move_to(slot, PROBATION);
         }
@@ -52,6 +53,7 @@ impl TinyLfu {
         {
             lists.move_to(slot, PROBATION);
         }
+
         let new = self.leaving_window(lists, weight);
         let old = [PROBATION, PROTECTED, WINDOW].into_iter().find_map(|list| lists.oldest(list))?;
         let requests = |slot: usize| self.sketch.count(lists[slot].hash);

@@ -5,7 +5,7 @@
 //! the control succeeds, the write gets a *strike*. A store that ignores the content of a call favors neither of the
 //! two, so a good write succeeds long before it has enough strikes in a row.
 
-/// The strikes in a row after which a write is given up.
+/// The strikes in a row after which a write is abandoned.
 const STRIKES: u32 = 8;
 
 /// The failures of a write.
@@ -43,7 +43,7 @@ impl Record {
         }
     }
 
-    /// Takes note of the result of a control. Its failure shows that the earlier strikes may have been chance.
+    /// Records the result of a control. Its failure shows that the earlier strikes may have been chance.
     pub(super) fn compare(&mut self, has_control_succeeded: bool, max_attempts: u32) {
         let is_strike = has_control_succeeded && self.is_hopeless(max_attempts);
         self.strikes = if is_strike { self.strikes.saturating_add(1) } else { 0 };

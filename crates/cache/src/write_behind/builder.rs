@@ -1,4 +1,4 @@
-//! The options of a write-behind queue, and their checks.
+//! The options of a write-behind queue, and their validation.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::event::{CacheEvent, Observer};
 
 /// The options of a [`WriteBehind`](super::WriteBehind).
 ///
-/// With the feature `serde`, a builder can be read from a configuration file. Durations are text such as `"100ms"`,
+/// With the feature `serde`, a builder can be read from a configuration file. Durations are strings such as `"100ms"`,
 /// and missing options have their defaults.
 #[must_use = "a builder does nothing until you call `build`"]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -44,20 +44,21 @@ pub(super) struct Options {
 }
 
 impl<K, V> WriteBehindBuilder<K, V> {
-    /// Sets the most changes in a batch. A full batch is written at once. The default is 128, which a database
-    /// accepts in one statement.
+    /// Sets the maximum number of changes in a batch. A full batch is written immediately. The default is 128, which a
+    /// database accepts in one statement.
     pub fn batch_size(mut self, changes: usize) -> Self {
         self.options.batch_size = changes;
         self
     }
 
-    /// Sets how long a change waits for others. The default is 100 ms, so that a crash loses little.
+    /// Sets how long a change waits for a batch to fill. The default is 100 ms, so that a crash loses little.
     pub fn interval(mut self, interval: Duration) -> Self {
         self.options.interval = interval;
         self
     }
 
-    /// Sets the most keys with pending changes, which bounds the memory during an outage. The default is 65,536.
+    /// Sets the maximum number of keys with pending changes, which bounds the memory during an outage. The default is
+    /// 65,536.
     ///
     /// There is one exception, so that bad writes cannot block the queue. After each minute in which it is full and the
     /// store accepts nothing, it takes one more key to test the store. Once a write succeeds, it has space for one more
@@ -67,7 +68,7 @@ impl<K, V> WriteBehindBuilder<K, V> {
         self
     }
 
-    /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is given up. The default is
+    /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is abandoned. The default is
     /// 10, which with the default backoff outlasts a row that is locked for 11 seconds.
     ///
     /// A number below 8 also lowers the number of comparisons, so an unreliable store is more likely to lose a write.
@@ -77,13 +78,13 @@ impl<K, V> WriteBehindBuilder<K, V> {
     }
 
     /// Sets how long a key waits after it has failed alone. The wait doubles with each further failure, and half of it
-    /// is random. The default is 50 ms, because most failures are short.
+    /// is jitter. The default is 50 ms, because most failures are short.
     pub fn backoff(mut self, wait: Duration) -> Self {
         self.options.backoff = wait;
         self
     }
 
-    /// Sets the longest wait of a key after a failure. The default is 10 s, so that writes resume soon after an outage.
+    /// Sets the longest backoff of a key after a failure. The default is 10 s, so writes resume soon after an outage.
     pub fn max_backoff(mut self, wait: Duration) -> Self {
         self.options.max_backoff = wait;
         self
@@ -106,7 +107,7 @@ impl<K, V> WriteBehindBuilder<K, V> {
     /// deletion still replaces all earlier values, and reaches the store before later ones.
     ///
     /// Merged values are one write. If the store rejects it because of one bad value, the good values in it are
-    /// given up and reported with it. So check each value before you `put` it.
+    /// abandoned and reported with it. So check each value before you `put` it.
     ///
     /// `merge` runs under the lock of the queue, and must not call the queue.
     #[doc(alias = "coalesce")]
@@ -121,7 +122,7 @@ impl<K, V> WriteBehindBuilder<K, V> {
         self
     }
 
-    /// Adds a function that is called for each failed batch, each change that is given up, and the changes that are
+    /// Adds a function that is called for each failed batch, each abandoned change, and the changes that are
     /// lost when the queue is dropped. It runs outside all locks, and its panics do not reach the caller.
     pub fn observer(
         mut self,

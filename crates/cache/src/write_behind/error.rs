@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::error::DynError;
 
-/// A change that was refused because the store is down, or slower than its writers.
+/// The error for a change that was rejected because the queue is full: the store is down, or slower than its writers.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("write queue full: {capacity} changes pending")]
 #[non_exhaustive]
@@ -34,7 +34,7 @@ impl<K, V> fmt::Debug for QueueFull<K, V> {
 pub struct FlushError<K, V> {
     /// The number of keys with earlier changes that are still in the queue. The queue keeps trying them.
     pub pending: usize,
-    /// The number of changes that were given up, and that no flush had reported when this one began.
+    /// The number of changes that were abandoned, and that no flush had reported when this one began.
     pub abandoned: u64,
     /// Those changes, oldest first. The queue keeps at most `capacity` of them. Of concurrent flushes, the one that
     /// ends first gets them.
@@ -65,7 +65,8 @@ impl<K, V> Error for FlushError<K, V> {
     }
 }
 
-/// A change that was given up, because it kept failing alone while the store accepted others (a dead letter).
+/// A dead letter: a change that was abandoned because it kept failing alone while the store accepted others.
+#[doc(alias = "dead letter")]
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct AbandonedWrite<K, V> {
@@ -73,7 +74,7 @@ pub struct AbandonedWrite<K, V> {
     pub key: K,
     /// The new value, or `None` if the key was to be deleted.
     pub value: Option<V>,
-    /// How often the store was asked, alone or in a batch.
+    /// The number of attempts to write it, alone or in a batch.
     pub attempts: u32,
     /// The last error of the store. `downcast_ref` restores its type.
     pub error: Arc<dyn Error + Send + Sync>,

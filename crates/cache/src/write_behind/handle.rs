@@ -20,16 +20,17 @@ use super::store::{AnyStore, BatchError, Store, share};
 use crate::event::{CacheEvent, Observer};
 use crate::wakers::{Waiter, Wakers};
 
-/// The most batches of one writer that the store has at a time. The last place is for keys that have not failed yet.
+/// The maximum number of batches in flight per writer. The last slot is reserved for keys that have not failed yet.
 const MAX_BATCHES: usize = 8;
 
-/// A batch that has used this part of its timeout may hang, so the writer does not wait for it.
+/// A batch that has used this fraction of its timeout may hang, so the writer does not wait for it.
 const SLOW_AFTER_ONE_IN: u32 = 30;
 
-/// A queue of changes that reach a [`Store`] later, in batches. All clones share the queue.
+/// A write-behind queue: its changes reach a [`Store`] later, in batches. All clones share the queue.
 ///
 /// It starts no task. Spawn [`run`](Self::run), and call [`flush`](Self::flush) before your program ends. The
 /// [module page](super) has an example.
+#[doc(alias = "write_back")]
 pub struct WriteBehind<K, V>(Arc<Shared<K, V>>);
 
 struct Shared<K, V> {
@@ -71,8 +72,9 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Like [`put`](Self::put), but waits while the queue is full (backpressure).
     ///
-    /// Only [`run`](Self::run) or a flush makes room. An outage can be long, so put a timeout around the call. If you
-    /// drop the future, the change is not made.
+    /// Only [`run`](Self::run) or a flush frees capacity. An outage can be long, so put a timeout around the call. If
+    /// you drop the future, the change is not made.
+    #[doc(alias = "backpressure")]
     pub async fn put_async(&self, key: K, value: V) {
         self.push_when_ready(key, Some(value)).await;
     }
@@ -127,8 +129,8 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     ///
     /// # Errors
     ///
-    /// Returns the changes that were given up since the last flush. Also fails if a change has used up its attempts,
-    /// but [too few others have succeeded](super#outages-and-bad-writes) to give it up. Such a change stays pending.
+    /// Returns the changes that were abandoned since the last flush. Also fails if a change has used up its attempts,
+    /// but [too few others have succeeded](super#outages-and-bad-writes) to abandon it. Such a change stays pending.
     pub async fn flush(&self) -> Result<(), FlushError<K, V>> {
         let flush = self.0.queue.lock().begin_flush(false);
         self.write_batches(Some(flush)).await;

@@ -9,7 +9,7 @@ use super::blame::Record;
 
 pub(super) type Merge<V> = Arc<dyn Fn(&mut V, V) + Send + Sync>;
 
-/// The place of a change in the queue.
+/// The position of a change in the queue.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Position {
     pub(super) number: u64,
@@ -22,8 +22,8 @@ pub(super) struct Change<V> {
     pub(super) id: u64,
     /// The position of the oldest change that this one includes or replaces, so that a flush of that one waits for it.
     pub(super) position: Position,
-    /// How often the store has got this change. Once it has, the value must stay as it is, because the store may have
-    /// applied it without saying so.
+    /// How often the store has received this change. Once it has, the value must stay as it is, because the store
+    /// may have applied it without saying so.
     pub(super) attempts: u32,
 }
 
@@ -58,6 +58,7 @@ impl<V> Pending<V> {
             merge(sum, value);
             return 1;
         }
+
         self.changes.push(new);
         self.drop_replaced(merge.is_some())
     }

@@ -1,4 +1,4 @@
-//! Keeps the account of all changes, from their acceptance until they are written or given up. It does no I/O.
+//! Tracks all changes, from their acceptance until they are written or abandoned. It does no I/O.
 //!
 //! A key with pending changes is either in the schedule or in one batch, and only its oldest change is sent. So the
 //! changes of a key cannot overtake each other.
@@ -32,13 +32,13 @@ pub struct WriteStats {
     pub pending: usize,
     /// Changes that were accepted.
     pub accepted: u64,
-    /// Changes that were refused because the queue was full.
+    /// Changes that were rejected because the queue was full.
     pub refused: u64,
     /// Changes that were replaced by a later one, or merged with an earlier one, before they were written.
     pub coalesced: u64,
     /// Changes that the store has confirmed.
     pub written: u64,
-    /// Changes that were given up.
+    /// Changes that were abandoned.
     pub abandoned: u64,
     /// Attempts that failed, counted for each change of a batch.
     pub failures: u64,
@@ -86,7 +86,7 @@ pub(super) struct Queue<K, V> {
     unconfirmed: BTreeMap<u64, K>,
     schedule: Schedule<K>,
     room: Room,
-    /// The changes that were given up since the last flush.
+    /// The changes that were abandoned since the last flush.
     unreported: Vec<AbandonedWrite<K, V>>,
     /// The value of `stats.abandoned` at the end of the last flush.
     reported: u64,
@@ -200,7 +200,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         Next::Write(Batch { writes, origin, follows_success, tried })
     }
 
-    /// Records the store's answer to a batch, and returns the writes that are given up.
+    /// Records the result of a batch, and returns the abandoned writes.
     pub(super) fn complete(
         &mut self,
         batch: Batch<K, V>,
@@ -218,6 +218,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
                 None => self.confirm(write.key),
             }
         }
+
         self.stats.failures += failed.len() as u64;
         if let Some((_, error)) = failed.last() {
             self.last_error = Some(Arc::clone(error));
@@ -229,6 +230,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         } else {
             self.schedule.note_failure(origin, now);
         }
+
         for key in tried {
             if let Some(pending) = self.keys.get_mut(&key) {
                 pending.record.compare(is_success, self.options.max_attempts);
@@ -253,7 +255,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         abandoned
     }
 
-    /// Takes back a batch that was dropped before the store answered. This is no failure.
+    /// Takes back a batch that was dropped before the store answered. This is not a failure.
     pub(super) fn cancel(&mut self, batch: Batch<K, V>) {
         let now = self.now();
         let mut half = Vec::new();
@@ -270,13 +272,14 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
                 Origin::Suspect | Origin::Trial => self.schedule.add_suspect(key, 0, false, now),
             }
         }
+
         if !half.is_empty() {
             self.schedule.add_half(half);
         }
     }
 
     /// Returns whether a flush has nothing left to wait for. In a quiet queue, a bad write may lack the controls to
-    /// be given up. A flush without a deadline tries it once more and then ends, because it would never end otherwise.
+    /// be abandoned. A flush without a deadline tries it once more and then ends, because it would never end otherwise.
     fn is_over(&self, flush: Flush) -> bool {
         let mut awaited =
             self.unconfirmed.range(..flush.end).filter_map(|(_, key)| self.keys.get(key));
@@ -305,7 +308,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         self.schedule.add_half(second);
     }
 
-    /// Schedules a write for another attempt, or gives it up and returns it.
+    /// Schedules a write for another attempt, or abandons and returns it.
     fn fail_alone(
         &mut self,
         write: Write<K, V>,
@@ -337,6 +340,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
 
         self.remove_first_change(key.clone());
         self.stats.abandoned += 1;
+
         let abandoned = AbandonedWrite { key, value, attempts: attempt, error };
         if self.unreported.len() < self.options.capacity {
             self.unreported.push(abandoned.clone());

@@ -17,7 +17,7 @@ pub(super) struct Room {
     limit: usize,
     /// The number of keys when the queue was last stuck, until it is below its capacity again.
     stuck_keys: Option<usize>,
-    /// The time of the first failure since the queue has last had room or a success.
+    /// The time of the first failure since the queue has last had capacity or a success.
     blocked_since: Option<Nanos>,
 }
 
@@ -32,7 +32,7 @@ impl Room {
         keys < self.limit
     }
 
-    /// Takes note of the result of a batch, after which the queue has this number of keys.
+    /// Records the result of a batch, after which the queue has this number of keys.
     pub(super) fn update(&mut self, keys: usize, is_success: bool, now: Nanos) {
         if keys < self.capacity {
             self.stuck_keys = None;

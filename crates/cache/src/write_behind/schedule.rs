@@ -166,6 +166,7 @@ impl<K> Schedule<K> {
         if now < self.paused_until {
             return Some(self.paused_until);
         }
+
         let fresh = self.fresh.keys().next().filter(|_| self.free_keys() > 0);
         let fresh = fresh.map(|position| position.due);
         let control = self.round.as_ref().map(|round| round.end);
@@ -178,7 +179,7 @@ impl<K> Schedule<K> {
         self.has_succeeded_within(WITNESS_FOR, now)
     }
 
-    /// Takes note of a batch that has ended or was dropped.
+    /// Records a batch that has ended or was dropped.
     pub(super) fn note_end(&mut self, origin: Origin) {
         self.running_trials -= usize::from(origin == Origin::Trial);
     }
@@ -204,6 +205,7 @@ impl<K> Schedule<K> {
                 self.has_fresh_failure = true;
             }
         }
+
         self.failures_in_row = self.failures_in_row.saturating_add(1);
 
         let probes = self.failures_in_row.saturating_sub(OUTAGE_AFTER);
@@ -293,7 +295,7 @@ impl<K> Schedule<K> {
         self.tickets
     }
 
-    /// Returns a wait that doubles with each failure, and of which half is random. No failure means no wait.
+    /// Returns an exponential backoff, of which half is jitter. No failure means no wait.
     fn backoff(&mut self, failures: u32, longest: Duration) -> Duration {
         let factor = failures.checked_sub(1).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
         let half = self.options.backoff.saturating_mul(factor).min(longest) / 2;

@@ -1,4 +1,4 @@
-//! The trait that users implement, and its form without types, which a queue can hold.
+//! The trait that users implement, and its type-erased form, which a queue can hold.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -87,6 +87,7 @@ impl<K: Sync, V: Sync, S: Store<K, V>> AnyStore<K, V> for S {
                 ),
             })
         };
+
         Box::pin(async move {
             let result = AssertUnwindSafe(write).catch_unwind().await;
             result.unwrap_or_else(|_| Err(BatchError::All(share("the store panicked"))))

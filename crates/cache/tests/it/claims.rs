@@ -19,13 +19,16 @@ fn a_value_that_is_too_heavy_is_rejected_and_the_old_value_is_removed() {
         .observer(removals(move |_, &value, cause| log.lock().unwrap().push((value, cause))))
         .build()
         .unwrap();
+
     assert_eq!(cache.insert(1, 4), None);
     assert_eq!(cache.insert(1, 11), Some(4));
     assert!(cache.is_empty());
+
     assert_eq!(cache.insert(2, 0), None);
     assert_eq!(cache.weight(), 1, "a weight of 0 counts as 1");
     assert_eq!(cache.insert(3, 10), None);
     assert_eq!((cache.len(), cache.weight()), (1, 10));
+
     let expected =
         [(4, RemovalCause::Replaced), (11, RemovalCause::Rejected), (0, RemovalCause::Capacity)];
     assert_eq!(*causes.lock().unwrap(), expected);
@@ -50,6 +53,7 @@ fn a_value_that_grows_evicts_others_and_is_stored() {
             for key in 0..5 {
                 cache.insert(key, 2);
             }
+
             assert_eq!(cache.insert(grows, 6), Some(2), "{policy:?} {grows}");
             assert_eq!(
                 (cache.get_stale(&grows), cache.weight()),
@@ -88,12 +92,14 @@ fn keys_with_equal_hashes_are_told_apart() {
     for policy in POLICIES {
         let builder = Cache::builder(50).policy(policy);
         let cache = builder.build().unwrap();
+
         for key in 0..200 {
             cache.insert(Same(key), key * 7);
             for old in 0..=key {
                 assert!(cache.get(&Same(old)).is_none_or(|value| value == old * 7), "{policy:?}");
             }
         }
+
         assert_eq!(cache.len(), 50);
     }
 }
@@ -133,6 +139,7 @@ fn entries_are_as_small_as_documented() {
             (0..2000).for_each(|key| _ = cache.insert(key, key));
             cache.memory_bytes() / cache.len() - size_of::<(u64, u64)>()
         };
+
         let plain = bytes(Cache::builder(capacity));
         assert!((30..=42).contains(&plain), "{plain}");
         assert_eq!(bytes(Cache::builder(capacity).ttl(Duration::MAX)), plain + 24);
@@ -151,6 +158,7 @@ fn memory_is_released_after_a_spike() {
             clock.advance(SEC);
             cache.remove_expired();
         };
+
         for release in
             [&expire as &dyn Fn(), &|| cache.clear(), &|| cache.retain(|key, _| key % 500 == 0)]
         {
@@ -171,6 +179,7 @@ fn memory_is_released_after_a_spike() {
 fn tiny_lfu_keeps_a_loop_among_scans() {
     // 10,000 keys are requested in every round, and twice as many others only once.
     let cache = Cache::<u64, u64>::builder(20_000).policy(EvictionPolicy::TinyLfu).build().unwrap();
+
     for round in 0..20 {
         for key in 1_000_000..1_010_000 {
             cache.get_or_insert_with(&key, |_| key);
@@ -179,6 +188,7 @@ fn tiny_lfu_keeps_a_loop_among_scans() {
             cache.get_or_insert_with(&(2_000_000 + round * 20_000 + key), |_| key);
         }
     }
+
     let kept = (1_000_000..1_010_000).filter(|key| cache.contains_key(key)).count();
     assert!(kept > 9_000, "{kept} of 10000");
 }
@@ -201,6 +211,7 @@ fn keys_behind_pointers_are_found_by_their_content() {
         cache.insert(key, ());
         cache.contains_key(content)
     }
+
     let found = [
         is_found(Box::<str>::from("a"), "a"),
         is_found(Arc::<str>::from("a"), "a"),

@@ -15,10 +15,12 @@ fn calls_of_a_cache_without_a_limit() {
     assert_eq!(cache.get_or_insert_with(&2, |key| key), 2);
     assert_eq!(run(cache.get_or_load_async(&3, async |key| Ok::<_, Infallible>(key))), Ok(3));
     assert!(cache.get_or_load(&4, |_| Err("down")).is_err() && !cache.contains_key(&4));
+
     assert_eq!(cache.update(1, |old| Some(old? + 10)), Some(1));
     assert_eq!((cache.get(&1), cache.remove(&1)), (Some(11), Some(11)));
     cache.retain(|key, _| *key == 3);
     assert!(cache.iter().eq([(3, 3)]));
+
     cache.clear();
     assert_eq!((cache.len(), cache.stats().hits, cache.stats().misses), (0, 1, 3));
 }
@@ -29,9 +31,11 @@ fn weights_evictions_and_reads_that_do_not_count() {
     let cache = Cache::builder(10).policy(EvictionPolicy::Lru).weigher(|_, weight| *weight);
     let cache = cache.observer(removals(move |key, _, cause| report.send((*key, cause)).unwrap()));
     let cache = cache.build().unwrap();
+
     cache.insert('a', 5);
     cache.insert('b', 5);
     assert_eq!((cache.get(&'a'), cache.get_stale(&'b')), (Some(5), Some(5)));
+
     cache.insert('c', 0);
     assert!(reported.try_iter().eq([('b', RemovalCause::Capacity)]));
     assert_eq!((cache.weight(), cache.len()), (6, 2));
@@ -51,6 +55,7 @@ fn only_the_time_to_idle_begins_again_at_each_read() {
             cache.get_or_insert_with(&(), |()| ());
             clock.advance(2 * SEC);
         }
+
         cache.remove_expired();
         assert_eq!(cache.len(), left);
     }
@@ -61,9 +66,11 @@ fn only_some_is_stored_and_remains_as_a_fallback() {
     let clock = ManualClock::new();
     let cache = Cache::<u8, Option<u8>>::builder(10).ttl(SEC).keep_stale(SEC).clock(&clock);
     let cache = cache.ttl_by(|_, value| value.is_none().then_some(Duration::ZERO)).build().unwrap();
+
     cache.insert(1, Some(1));
     cache.insert(2, None);
     clock.advance(SEC);
+
     assert!(cache.get_or_load(&1, |_| Err("down")).is_err());
     assert_eq!((cache.get_stale(&1), cache.len()), (Some(Some(1)), 1));
     assert!(format!("{cache:?}").contains("ttl: Some(1s)"));

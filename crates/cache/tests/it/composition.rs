@@ -39,6 +39,7 @@ async fn the_body_of_a_buffered_loop_may_need_a_key_in_the_buffer() {
         }
         links
     };
+
     assert_eq!(timeout(DAY, work).await, Ok((1..=20).sum()));
 }
 
@@ -50,10 +51,12 @@ async fn a_load_that_select_holds_delays_no_other_task() {
         _ = &mut held => unreachable!("the load takes 11 ms"),
         () = sleep(MS(1)) => {}
     }
+
     let other = {
         let cache = cache.clone();
         tokio::spawn(async move { load(&cache, 1).await })
     };
+
     // Holds the first load for a day without polling it.
     let started = Instant::now();
     assert_eq!(timeout(DAY, other).await.unwrap().unwrap(), 1);
@@ -72,6 +75,7 @@ fn a_thread_never_waits_for_a_task_that_may_need_it() {
             let cache = cache.clone();
             tokio::spawn(async move { load(&cache, 1).await })
         };
+
         while !leader.is_finished() {
             let cache = cache.clone();
             let blocking = async move { cache.get_or_load(&1, |_| Ok::<_, Infallible>(1)) };
@@ -88,11 +92,14 @@ async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
     let seed = Random::from_entropy().next_u64();
     println!("seed {seed}");
     let mut random = Random::seeded(seed);
+
     for _ in 0..rounds {
         let cache = Cache::<u32, u32>::builder(4).build().unwrap();
         let mut rarely = FuturesUnordered::new();
         for _ in 0..8 {
-            let (key, other, polls) = (random.below(4), random.below(4), random.below(4));
+            let key = random.below(4);
+            let other = random.below(4);
+            let polls = random.below(4);
             let cache = &cache;
             let mut call = join(load(cache, key), load(cache, other)).boxed_local();
             let is_done = (0..polls).any(|_| (&mut call).now_or_never().is_some());
@@ -102,12 +109,14 @@ async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
                 _ => {}
             }
         }
+
         let _ = rarely.next().now_or_never();
         let all = async {
             for key in 0..4 {
                 assert_eq!(load(&cache, key).await, key);
             }
         };
+
         assert!(timeout(DAY, all).await.is_ok(), "seed {seed}");
         assert!(timeout(DAY, rarely.collect::<Vec<_>>()).await.is_ok(), "seed {seed}");
     }

@@ -15,6 +15,7 @@ fn invalid_options_are_refused_by_name() {
     ] {
         assert_eq!(builder.build().unwrap_err().option(), option);
     }
+
     assert!(
         builder().ttl(std::time::Duration::ZERO).refresh_ahead(SEC).build().is_ok(),
         "switched off"

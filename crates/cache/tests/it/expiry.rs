@@ -17,12 +17,15 @@ fn an_entry_expires_at_its_nanosecond() {
         let clock = ManualClock::new();
         let builder = Cache::<u8, u8>::builder(10).policy(policy).clock(&clock);
         let cache = builder.ttl(nanos(100)).build().unwrap();
+
         cache.insert(1, 1);
         clock.advance(nanos(99));
         assert!(cache.contains_key(&1) && cache.get(&1).is_some());
+
         clock.advance(nanos(1));
         assert!(!cache.contains_key(&1) && cache.get(&1).is_none());
         assert_eq!((cache.get_stale(&1), cache.iter().count()), (None, 0));
+
         cache.remove_expired();
         assert_eq!((cache.len(), cache.stats().expired), (0, 1));
     }
@@ -34,12 +37,15 @@ fn a_read_keeps_an_idle_entry_and_other_calls_do_not() {
     let cache = Cache::<u8, u8>::builder(10).tti(nanos(100)).clock(&clock).build().unwrap();
     cache.insert(1, 1);
     cache.insert(2, 2);
+
     clock.advance(nanos(60));
     assert!(cache.get(&1).is_some() && cache.get_stale(&2).is_some() && cache.contains_key(&2));
     clock.advance(nanos(40));
     assert!(cache.contains_key(&1) && !cache.contains_key(&2));
+
     clock.advance(nanos(60));
     assert!(!cache.contains_key(&1));
+
     cache.remove_expired();
     assert!(cache.is_empty());
 }
@@ -51,9 +57,11 @@ fn a_small_step_of_the_clock_backward_revives_nothing() {
     let cache = Cache::<u8, u8>::builder(10).ttl(nanos(100)).clock(&clock).build().unwrap();
     cache.insert(1, 1);
     clock.advance(nanos(100));
+
     assert_eq!(cache.get(&1), None);
     clock.set(clock.now().saturating_sub(nanos(100)));
     assert_eq!(cache.get(&1), None);
+
     cache.insert(2, 2);
     assert_eq!(cache.get(&2), Some(2));
 }
@@ -61,22 +69,26 @@ fn a_small_step_of_the_clock_backward_revives_nothing() {
 /// An entry with 60 s to live was served for 23 hours.
 #[test]
 fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
-    let (day, hour) = (86_400 * SEC, 3_600 * SEC);
+    let day = 86_400 * SEC;
+    let hour = 3_600 * SEC;
     for wrong_insertion in [false, true] {
         let clock = ManualClock::new();
         clock.set(Nanos::from_secs(3_600));
         let cache = Cache::<u8, u8>::builder(100).ttl(60 * SEC).clock(&clock).build().unwrap();
         cache.insert(1, 1);
+
         clock.advance(day);
         assert_eq!(cache.get(&1), None);
         if wrong_insertion {
             cache.insert(2, 2);
         }
+
         clock.set(clock.now().saturating_sub(day));
         cache.insert(3, 3);
         assert_eq!(cache.get(&3), Some(3));
         clock.advance(60 * SEC);
         assert_eq!((cache.get(&1), cache.get(&2), cache.get(&3)), (None, None, None));
+
         clock.advance(hour);
         cache.remove_expired();
         assert!(cache.is_empty(), "the memory is reclaimed, too");
@@ -85,9 +97,11 @@ fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
 
 #[test]
 fn the_longest_times_do_not_overflow() {
-    let (clock, max) = (ManualClock::new(), Duration::MAX);
+    let clock = ManualClock::new();
+    let max = Duration::MAX;
     let builder = Cache::builder(10).ttl(max).tti(max).keep_stale(max).refresh_ahead(max / 2);
     let cache = builder.jitter(1.0).clock(&clock).build().unwrap();
+
     cache.insert(1, 1);
     clock.advance(1_000_000_000 * SEC);
     assert_eq!(cache.get_or_insert_with(&1, |key| key), 1);
@@ -95,7 +109,7 @@ fn the_longest_times_do_not_overflow() {
     assert_eq!((cache.len(), cache.stats().misses), (1, 0));
 }
 
-/// Paused time stands for a suspended machine: only the time of day goes on.
+/// Paused time simulates a suspended machine: only the wall clock advances.
 #[tokio::test(start_paused = true)]
 async fn values_expire_during_a_suspend_with_the_wall_clock() {
     let cache = Cache::builder(10).ttl(SEC / 100).clock(Clock::wall()).build().unwrap();
@@ -108,6 +122,7 @@ async fn values_expire_during_a_suspend_with_the_wall_clock() {
 fn insertions_reclaim_expired_entries() {
     let clock = ManualClock::new();
     let cache = Cache::builder(u64::MAX).ttl(1000 * SEC).clock(&clock).build().unwrap();
+
     for key in 0..20_000 {
         cache.insert(key, ());
         clock.advance(SEC);
@@ -123,10 +138,12 @@ fn jitter_shortens_by_at_most_its_share() {
     for key in 0..1000 {
         cache.insert(key, ());
     }
+
     let at = |now| {
         clock.set(Nanos::from_nanos(now));
         (0..1000).filter(|key| cache.contains_key(key)).count()
     };
+
     assert_eq!(at(799), 1000);
     let half = at(900);
     assert!((400..600).contains(&half), "{half}");
@@ -139,8 +156,10 @@ fn entries_can_have_their_own_ttl() {
     let own = |_: &u8, ttl: &u64| (*ttl > 0).then(|| nanos(*ttl));
     let builder = Cache::<u8, u64>::builder(10).ttl_by(own).ttl(nanos(50));
     let cache = builder.clock(&clock).build().unwrap();
+
     cache.insert(1, 20);
     cache.insert(2, 0);
+
     clock.advance(nanos(20));
     assert_eq!((cache.get(&1), cache.get(&2)), (None, Some(0)));
     clock.advance(nanos(30));
@@ -156,6 +175,7 @@ fn a_value_lives_from_the_moment_it_is_made() {
         clock.advance(60 * SEC);
         7
     };
+
     assert_eq!(cache.get_or_insert_with(&1, slow), 7);
     assert_eq!(cache.get(&1), Some(7));
     clock.advance(5 * SEC);
@@ -166,6 +186,7 @@ fn a_value_lives_from_the_moment_it_is_made() {
 fn an_update_can_keep_the_remaining_time_to_live() {
     let clock = ManualClock::new();
     let cache = Cache::<u8, u32>::builder(10).ttl(60 * SEC).clock(&clock).build().unwrap();
+
     let counts = [(); 5].map(|()| {
         cache.update(1, |count| Update::Change(count.unwrap_or(&0) + 1));
         clock.advance(25 * SEC);

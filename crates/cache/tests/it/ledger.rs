@@ -65,7 +65,8 @@ fn step() -> impl Strategy<Value = (Op, u8, Value)> {
 }
 
 fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
-    let (clock, (report, reported)) = (ManualClock::new(), mpsc::channel());
+    let clock = ManualClock::new();
+    let (report, reported) = mpsc::channel();
     let cache = Cache::<u8, Value>::builder(capacity)
         .policy(policy)
         .weigher(|_, value| value.weight)
@@ -76,9 +77,12 @@ fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
         .observer(removals(move |key, value, cause| report.send((*key, *value, cause)).unwrap()))
         .build()
         .unwrap();
-    let (mut model, mut now) = (BTreeMap::<u8, Held>::new(), 0);
+
+    let mut model = BTreeMap::<u8, Held>::new();
+    let mut now = 0;
     let weight =
         |model: &BTreeMap<u8, Held>| model.values().map(|held| held.value.weight).sum::<u64>();
+
     for (op, key, new) in steps {
         let held_for =
             |extra| model.get(&key).filter(|held| now < held.end() + extra).map(|held| held.value);
@@ -87,6 +91,7 @@ fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
             (cache.contains_key(&key), cache.get_stale(&key)),
             (valid.is_some(), held_for(KEEP_STALE))
         );
+
         match op {
             Op::Get => assert_eq!(cache.get(&key), valid),
             Op::Load => assert_eq!(cache.get_or_insert_with(&key, |_| new), valid.unwrap_or(new)),
@@ -102,9 +107,11 @@ fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
                 now += 1;
             }
         }
+
         let writes = matches!((op, valid), (Op::Insert | Op::Update, _) | (Op::Load, None));
         let removes = matches!(op, Op::Remove | Op::Retain);
         let fits = new.weight <= capacity && new.ttl > 0;
+
         for (gone, value, cause) in reported.try_iter() {
             if cause == RemovalCause::Rejected {
                 assert!(value == new && !fits);
@@ -124,12 +131,14 @@ fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
                 (held.value, if now < held.end() { expected } else { RemovalCause::Expired })
             );
         }
+
         assert!(!((writes || removes) && model.contains_key(&key)));
         if writes && fits {
             model.insert(key, Held { value: new, stored: now, read: now });
         } else if let (Op::Get | Op::Load, Some(_)) = (op, valid) {
             model.get_mut(&key).unwrap().read = now;
         }
+
         assert!(
             op != Op::RemoveExpired || model.values().all(|held| now < held.end() + KEEP_STALE)
         );

@@ -11,12 +11,15 @@ type Loaded = Result<Vec<(u32, u32)>, &'static str>;
 async fn only_missing_keys_are_loaded_and_each_of_them_once() {
     let cache = Cache::new(100);
     cache.insert(1, 10);
+
     let load = |missing| {
         assert_eq!(missing, [3, 2]);
         ready(Loaded::Ok(vec![(1, 0), (2, 20), (9, 90)]))
     };
+
     let found = cache.get_many_or_load_async([3, 1, 2, 3, 1], load).await.unwrap();
     assert_eq!(found, [(1, 10), (2, 20)].into());
+
     let again = cache.get_many_or_load_async([1, 2], |_| ready(Loaded::Err("not needed")));
     assert_eq!(again.await.unwrap(), found);
     assert_eq!(cache.len(), 2);
@@ -30,6 +33,7 @@ async fn a_write_during_the_load_wins() {
         cache.insert(2, 21);
         Loaded::Ok(vec![(1, 10), (2, 20), (3, 30)])
     };
+
     assert_eq!(cache.get_many_or_load_async([1, 2, 3], load).await.unwrap().len(), 3);
     assert_eq!([1, 2, 3].map(|key| cache.get(&key)), [None, Some(21), Some(30)]);
 }
@@ -39,6 +43,7 @@ async fn a_load_that_hangs_or_fails_blocks_no_other_caller() {
     let cache = Cache::new(100);
     let mut hanging = Box::pin(cache.get_many_or_load_async([1], |_| pending::<Loaded>()));
     assert!((&mut hanging).now_or_never().is_none());
+
     let failed = cache.get_many_or_load_async([1], |_| ready(Loaded::Err("down"))).await;
     assert_eq!(failed.unwrap_err().loader_error(), Some(&"down"));
     assert_eq!(cache.get_or_load_async(&1, |_| ready(Ok::<_, &str>(10))).await, Ok(10));

@@ -83,6 +83,7 @@ async fn scoped_callers_with_timeouts_recover_from_a_load_that_hangs() {
         }));
         sleep(5 * MS).await;
     }
+
     let results = futures_util::future::try_join_all(callers).await.unwrap();
     assert!(results[42..].iter().all(|is_ok| *is_ok));
 }
@@ -169,6 +170,7 @@ async fn retain_does_not_disturb_the_loads_of_other_keys() {
         sleep(100 * MS).await;
         cache.retain(|key, value| *key != 2 && *value != 2);
     }
+
     assert_eq!(futures_util::future::try_join_all(callers).await.unwrap(), vec![Ok(1); 100]);
     assert_eq!(loads.load(SeqCst), 1);
 }

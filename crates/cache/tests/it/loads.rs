@@ -1,4 +1,4 @@
-//! A missing value is loaded once, whatever happens meanwhile.
+//! Single flight: a missing value is loaded once, whatever happens meanwhile.
 
 use std::future::{pending, poll_fn, ready};
 use std::pin::pin;
@@ -63,12 +63,13 @@ async fn count_polls(polls: Arc<AtomicU32>, call: impl Future<Output = Loaded>) 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hundred_tasks_of_tokio_make_one_load_also_if_the_cache_is_switched_off() {
+async fn a_hundred_tokio_tasks_share_one_load_even_if_the_cache_is_disabled() {
     let no_time = Cache::builder(10).ttl(Duration::ZERO).keep_stale(SEC).build().unwrap();
     for (cache, stored) in [(Cache::new(10), 1), (Cache::new(0), 0), (no_time, 0)] {
         let polls = Arc::new(AtomicU32::new(0));
         let call =
             |value| tokio::spawn(count_polls(Arc::clone(&polls), get_slowly(cache.clone(), value)));
+
         assert!(
             join_all((0..100).map(call)).await.into_iter().all(|value| value.unwrap() == Ok(0))
         );
@@ -79,7 +80,8 @@ async fn a_hundred_tasks_of_tokio_make_one_load_also_if_the_cache_is_switched_of
 
 #[test]
 fn callers_without_a_runtime_are_polled_only_after_a_wake() {
-    let (cache, clock) = (Numbers::new(10), voussoir_cache::ManualClock::new());
+    let cache = Numbers::new(10);
+    let clock = voussoir_cache::ManualClock::new();
     let load = |key| {
         let clock = Clock::from(&clock);
         async move {
@@ -89,6 +91,7 @@ fn callers_without_a_runtime_are_polled_only_after_a_wake() {
             Ok::<_, &str>(key)
         }
     };
+
     let mut callers: Vec<_> =
         (0..100).map(|_| started(cache.get_or_load_async(&1, load))).collect();
     for expected in [Poll::Pending, Poll::Pending, Poll::Ready(Ok(1))] {
@@ -100,14 +103,17 @@ fn callers_without_a_runtime_are_polled_only_after_a_wake() {
 
 #[test]
 fn a_hundred_tasks_of_another_runtime_make_one_load() {
-    let (cache, loads) = (Numbers::new(0), AtomicU32::new(0));
+    let cache = Numbers::new(0);
+    let loads = AtomicU32::new(0);
     let load = |_| {
-        let (everybody, number) = (until_100_wait(cache.clone()), loads.fetch_add(1, SeqCst));
+        let everybody = until_100_wait(cache.clone());
+        let number = loads.fetch_add(1, SeqCst);
         async move {
             everybody.await;
             Ok::<_, &str>(number)
         }
     };
+
     let values = on_threads(|_| block_on(cache.get_or_load_async(&1, load)));
     assert!(values.into_iter().all(|value| value.unwrap() == Ok(0)));
     assert_eq!(loads.into_inner(), 1);
@@ -116,12 +122,14 @@ fn a_hundred_tasks_of_another_runtime_make_one_load() {
 #[test]
 fn a_hundred_threads_share_one_value_or_one_error() {
     for result in [Ok(7), Err("down")] {
-        let (cache, loads) = (Numbers::new(0), AtomicU32::new(0));
+        let cache = Numbers::new(0);
+        let loads = AtomicU32::new(0);
         let load = |_| {
             loads.fetch_add(1, SeqCst);
             block_on(until_100_wait(cache.clone()));
             result
         };
+
         let expected = result.map_err(|error| LoadError::Load(SharedError::new(error)));
         assert!(
             on_threads(|_| cache.get_or_load(&1, load))
@@ -134,19 +142,22 @@ fn a_hundred_threads_share_one_value_or_one_error() {
 
 #[test]
 fn loads_of_different_keys_do_not_wait_for_each_other() {
-    let (cache, everybody) = (Cache::<u32, _>::new(100), Barrier::new(100));
+    let cache = Cache::<u32, _>::new(100);
+    let everybody = Barrier::new(100);
     on_threads(|key| cache.get_or_insert_with(&key, |_| everybody.wait().is_leader()));
     assert_eq!(cache.len(), 100);
 }
 
 #[test]
 fn the_panic_of_a_thread_reaches_only_its_caller() {
-    let (cache, loads) = (Numbers::new(10), AtomicU32::new(0));
+    let cache = Numbers::new(10);
+    let loads = AtomicU32::new(0);
     let load = |key| {
         block_on(until_100_wait(cache.clone()));
         assert!(loads.fetch_add(1, SeqCst) > 0, "intended");
         key
     };
+
     let served = on_threads(|_| cache.get_or_insert_with(&1, load)).into_iter().flatten().count();
     assert_eq!((served, loads.into_inner()), (99, 2));
 }
@@ -168,28 +179,32 @@ fn the_panic_of_a_task_reaches_only_its_caller() {
 
 #[tokio::test(start_paused = true)]
 async fn callers_do_not_queue_up_behind_a_loader_that_always_panics() {
-    let (cache, began) = (Numbers::new(10), Instant::now());
+    let cache = Numbers::new(10);
+    let began = Instant::now();
     let load = |_| async {
         sleep(SEC).await;
         panic!("intended")
     };
+
     let results: Vec<Loaded> = join_all((0..100).map(|_| cache.get_or_load_async(&1, load))).await;
     assert_eq!((results, began.elapsed()), (vec![Err(LoadError::Panicked); 100], 2 * SEC));
 }
 
 #[test]
-fn a_first_caller_that_leaves_or_is_not_polled_harms_no_other() {
+fn a_first_caller_that_is_canceled_or_not_polled_harms_no_other() {
     for is_held in [false, true] {
         let cache = Numbers::new(10);
-        let (first, second) = (started(get(&cache, 1)), started(get(&cache, 2)));
+        let first = started(get(&cache, 1));
+        let second = started(get(&cache, 2));
         let _held = is_held.then_some(first);
         assert_eq!((run_all(vec![second]), cache.get(&1)), (vec![Ok(1)], Some(1)));
     }
 }
 
 #[test]
-fn a_wake_during_the_last_poll_of_a_leaving_caller_is_not_lost() {
-    let (cache, step) = (Numbers::new(10), Arc::new(Barrier::new(2)));
+fn a_wake_during_the_last_poll_of_a_canceled_caller_is_not_lost() {
+    let cache = Numbers::new(10);
+    let step = Arc::new(Barrier::new(2));
     let mut pause = Some(Arc::clone(&step));
     let load = poll_fn(move |context| {
         let Some(step) = pause.take() else { return Poll::Ready(Ok::<_, &str>(1)) };
@@ -198,6 +213,7 @@ fn a_wake_during_the_last_poll_of_a_leaving_caller_is_not_lost() {
         step.wait();
         Poll::Pending
     });
+
     let second = thread::scope(|scope| {
         scope.spawn(|| drop(started(cache.get_or_load_async(&1, |_| load))));
         step.wait();
@@ -205,17 +221,20 @@ fn a_wake_during_the_last_poll_of_a_leaving_caller_is_not_lost() {
         step.wait();
         second
     });
+
     assert_eq!(run_all(vec![second]), [Ok(1)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_load_is_dropped_when_all_callers_have_left() {
+async fn a_load_is_dropped_when_all_callers_are_canceled() {
     for callers in [1, 100] {
-        let (cache, connection) = (Numbers::new(10), Arc::new(()));
+        let cache = Numbers::new(10);
+        let connection = Arc::new(());
         let load = |_| {
             let connection = Arc::clone(&connection);
             async move { (pending::<Result<u32, &str>>().await, connection).0 }
         };
+
         join_all((0..callers).map(|_| timeout(SEC, cache.get_or_load_async(&1, load)))).await;
         sleep(SEC).await;
         assert_eq!(Arc::strong_count(&connection), 1);
@@ -225,7 +244,8 @@ async fn a_load_is_dropped_when_all_callers_have_left() {
 /// A value takes 1 s to load, requests may take 2 s, and one arrives every 7 ms.
 #[tokio::test(start_paused = true)]
 async fn one_load_that_hangs_fails_at_most_2_percent_of_the_requests_of_a_minute() {
-    let (cache, mut requests) = (Numbers::new(10), Vec::new());
+    let cache = Numbers::new(10);
+    let mut requests = Vec::new();
     for (number, cache) in vec![cache; 8571].into_iter().enumerate() {
         let load = move |key| async move {
             sleep(if number == 0 { 3600 * SEC } else { SEC }).await;
@@ -236,12 +256,13 @@ async fn one_load_that_hangs_fails_at_most_2_percent_of_the_requests_of_a_minute
         }));
         sleep(7 * SEC / 1000).await;
     }
+
     let failed = 8571 - join_all(requests).await.into_iter().flatten().flatten().count();
     assert_eq!(failed, 144);
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_all_give_up_early_still_fill_the_cache() {
+async fn callers_that_all_time_out_early_still_fill_the_cache() {
     let cache = Numbers::new(10);
     for value in 0..10 {
         tokio::spawn(timeout(2 * SEC, get_slowly(cache.clone(), value)));
@@ -260,6 +281,7 @@ fn a_change_during_a_load_keeps_its_value_from_later_callers() {
         |cache| cache.retain(|_, value| *value != 1),
         Cache::clear,
     ];
+
     for change in changes {
         let cache = Numbers::new(10);
         let early = started(get(&cache, 1));
@@ -304,7 +326,9 @@ fn errors_are_shared_only_with_loaders_of_the_same_type() {
             Err(error.to_owned())
         }))
     };
-    let (failing, other) = (vec![fail("first"), fail("second")], started(get(&cache, 7)));
+
+    let failing = vec![fail("first"), fail("second")];
+    let other = started(get(&cache, 7));
     assert_eq!(
         run_all(failing),
         vec![Err(LoadError::Load(SharedError::new("first".to_owned()))); 2]
@@ -318,6 +342,7 @@ async fn a_loader_that_requests_its_own_key_gets_an_error() {
     let recursive = Err(LoadError::Load(SharedError::new(LoadError::Recursive)));
     assert_eq!(cache.get_or_load(&1, |key| cache.get_or_load(&key, Ok::<_, &str>)), recursive);
     assert_eq!(cache.get_or_insert_with(&1, |key| cache.get_or_insert_with(&key, |_| 7)), 7);
+
     let load = |_| {
         let cache = cache.clone();
         async move {
@@ -325,6 +350,7 @@ async fn a_loader_that_requests_its_own_key_gets_an_error() {
             get(&cache, 1).await
         }
     };
+
     for callers in [1, 100] {
         let results =
             timeout(9 * SEC, join_all((0..callers).map(|_| cache.get_or_load_async(&1, load))));
@@ -345,6 +371,7 @@ fn two_loads_that_wait_for_each_other_end() {
                 .or(Err("inner"))
         }
     };
+
     let both = [&0, &1].map(|key| started(cache.get_or_load_async(key, load)));
     assert!(run_all(both.into()).iter().all(Result::is_err));
 }

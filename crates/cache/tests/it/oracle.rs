@@ -52,7 +52,8 @@ impl Model {
                     let victim = self.victim();
                     self.floor = self.items.remove(victim).priority;
                 }
-                let (uses, is_main) = (u64::from(self.policy == Lfu), self.ghost.contains(&key));
+                let uses = u64::from(self.policy == Lfu);
+                let is_main = self.ghost.contains(&key);
                 self.ghost.retain(|other| *other != key);
                 self.items.push(Item { key, uses, priority: self.floor + 1, is_main });
             }
@@ -87,12 +88,14 @@ impl Model {
 fn agrees(policy: EvictionPolicy, capacity: usize, ops: &[(Op, u8)]) -> bool {
     let cache = Cache::builder(capacity as u64).policy(policy).build().unwrap();
     let mut model = Model { policy, capacity, ..Model::default() };
+
     ops.iter().all(|&(op, key)| {
         match op {
             Op::Get => cache.get(&key),
             Op::Insert => cache.insert(key, ()),
             Op::Remove => cache.remove(&key),
         };
+
         model.run(op, key);
         let keys: BTreeSet<_> = cache.iter().map(|(key, ())| key).collect();
         keys == model.items.iter().map(|item| item.key).collect()

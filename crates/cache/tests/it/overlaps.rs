@@ -34,6 +34,7 @@ fn the_later_load_decides_whichever_ends_first() {
                 [(); 2].map(|()| started(get(&cache, &clock, SEC, Ok(Some("Ada")))));
             drop(first);
             let late = started(get(&cache, &clock, SEC, result));
+
             clock.advance(SEC);
             run_all(if is_overtaken { vec![late, early] } else { vec![early, late] });
             clock.advance(59 * SEC);
@@ -57,12 +58,15 @@ fn a_load_that_succeeds_answers_the_callers_of_one_that_hangs() {
 #[test]
 fn callers_whose_runtime_pauses_or_ends_harm_no_other() {
     for is_kept in [true, false] {
-        let (cache, clock) = (Cache::new(10), ManualClock::new());
+        let cache = Cache::new(10);
+        let clock = ManualClock::new();
         let first = started(get(&cache, &clock, SEC, Ok(Some("Ada"))));
+
         let runtime = Builder::new_current_thread().build().unwrap();
         for _ in 0..100 {
             runtime.block_on(async { drop(started(get(&cache, &clock, SEC, Ok(None)))) });
         }
+
         let _idle = is_kept.then_some(runtime);
         clock.advance(SEC);
         assert_eq!(run_all(vec![first]), [Ok(Some("Ada"))]);
@@ -71,12 +75,14 @@ fn callers_whose_runtime_pauses_or_ends_harm_no_other() {
 
 #[test]
 fn callers_load_again_if_the_runtime_of_the_first_one_ends() {
-    let (cache, clock) = (Cache::new(10), ManualClock::new());
+    let cache = Cache::new(10);
+    let clock = ManualClock::new();
     let runtime = Builder::new_current_thread().build().unwrap();
     let first = {
         let _context = runtime.enter();
         started(get(&cache, &clock, SEC, Ok(None)))
     };
+
     let others = (0..100).map(|_| started(get(&cache, &clock, Duration::ZERO, Ok(None)))).collect();
     drop((first, runtime));
     clock.advance(SEC);

@@ -30,6 +30,7 @@ fn a_loader_may_call_everything() {
             do_everything(&cache, 1);
             Ok::<_, &str>(Arc::new(9))
         };
+
         assert_eq!(cache.get_or_load(&1, load).as_deref(), Ok(&9));
         assert_eq!(cache.get(&1), None, "the loader has cleared the cache");
         assert!(cache.is_empty());
@@ -39,8 +40,10 @@ fn a_loader_may_call_everything() {
 #[test]
 fn an_observer_may_call_everything_and_hears_of_each_entry_once() {
     let cell = Arc::new(OnceLock::<Cache<u32, Arc<u32>>>::new());
-    let (inner, seen) = (Arc::downgrade(&cell), Arc::new(AtomicU64::new(0)));
-    let (depth, count) = (AtomicU64::new(0), Arc::clone(&seen));
+    let inner = Arc::downgrade(&cell);
+    let seen = Arc::new(AtomicU64::new(0));
+    let depth = AtomicU64::new(0);
+    let count = Arc::clone(&seen);
     let builder = Cache::<u32, Arc<u32>>::builder(20).observer(removals(move |&key, _, _| {
         count.fetch_add(1, Ordering::Relaxed);
         // Its own calls are reported, too: two levels are enough.
@@ -52,10 +55,12 @@ fn an_observer_may_call_everything_and_hears_of_each_entry_once() {
         }
         depth.fetch_sub(1, Ordering::Relaxed);
     }));
+
     let cache = cell.get_or_init(|| builder.build().unwrap());
     for key in 0..50 {
         do_everything(cache, key);
     }
+
     let stats = cache.stats();
     let gone = stats.replaced + stats.evicted + stats.expired + stats.removed;
     assert_eq!(seen.load(Ordering::Relaxed), gone + stats.rejected, "{stats:?}");
@@ -72,6 +77,7 @@ impl Drop for Restless {
         let Some(cell) = self.0.upgrade() else { return };
         let Some(cache) = cell.get() else { return };
         DROPS.fetch_add(1, Ordering::Relaxed);
+
         let quiet = || Arc::new(Self(Weak::new()));
         cache.insert(1000, quiet());
         cache.get(&1);
@@ -90,6 +96,7 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
         let cache = cell.get_or_init(|| builder.build().unwrap());
         let value = || Arc::new(Restless(Arc::downgrade(&cell)));
         DROPS.store(0, Ordering::Relaxed);
+
         for key in 0..40 {
             cache.insert(key, value());
         }
@@ -97,10 +104,12 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
             cache.insert(key, value());
         }
         assert!(DROPS.load(Ordering::Relaxed) >= 60, "evicted and replaced");
+
         drop(cache.insert(3, value()));
         cache.update(3, |_| Some(value()));
         cache.clear();
         cache.remove_expired();
+
         for key in 0..20 {
             cache.insert(key, value());
         }

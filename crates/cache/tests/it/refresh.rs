@@ -38,6 +38,7 @@ fn others_get_the_old_value_during_the_one_refresh() {
     let cache = builder().clock(&clock).build().unwrap();
     cache.insert(1, 0);
     clock.advance(59 * SEC);
+
     let refresh = |key| {
         assert!((0..100).all(|_| cache.get_or_insert_with(&key, |_| 2) == 0));
         1
@@ -48,8 +49,10 @@ fn others_get_the_old_value_during_the_one_refresh() {
 #[test]
 fn failed_refreshes_reach_only_the_observer_and_are_repeated_after_a_pause() {
     for is_async in [false, true] {
-        let (clock, failures) = (ManualClock::new(), Arc::new(Mutex::new(Vec::new())));
-        let (log, time) = (Arc::clone(&failures), clock.clone());
+        let clock = ManualClock::new();
+        let failures = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&failures);
+        let time = clock.clone();
         let cache = builder().clock(&clock).observer(move |event| {
             if let CacheEvent::LoadFailed { error: Some(error), .. } = event {
                 assert_eq!(error.to_string(), "down");
@@ -57,17 +60,20 @@ fn failed_refreshes_reach_only_the_observer_and_are_repeated_after_a_pause() {
             }
         });
         let cache = cache.build().unwrap();
+
         let get = || {
             if is_async {
                 return run(cache.get_or_load_async(&1, |_| ready(Err("down"))));
             }
             cache.get_or_load(&1, |_| Err("down"))
         };
+
         cache.insert(1, 0);
         for _ in 0..60 {
             assert!((0..500).all(|_| get() == Ok(0)));
             clock.advance(SEC);
         }
+
         assert_eq!(*failures.lock().unwrap(), [41, 47, 53, 59]);
         assert!(get().is_err(), "the value ends on time");
     }
@@ -95,8 +101,11 @@ mod on_tokio {
     #[tokio::test(start_paused = true)]
     async fn a_refresh_that_fails_hangs_or_panics_harms_no_reader() {
         for (fault, expected) in [("error", 2..=4), ("hang", 1..=1), ("panic", 2..=4)] {
-            let (cache, connection, mut loads) = (builder().build().unwrap(), Arc::new(()), 0);
+            let cache = builder().build().unwrap();
+            let connection = Arc::new(());
+            let mut loads = 0;
             cache.insert(1, 0);
+
             for _ in 0..600 {
                 let load = |_| {
                     loads += 1;
@@ -111,6 +120,7 @@ mod on_tokio {
                 assert_eq!(cache.get_or_load_async(&1, load).now_or_never(), Some(Ok(0)));
                 sleep(SEC / 10).await;
             }
+
             assert_eq!(cache.get_or_load_async(&1, async |_| Ok::<_, &str>(7)).await, Ok(7));
             sleep(SEC / 10).await;
             assert_eq!(Arc::strong_count(&connection), 1, "the refresh ends with the value");
@@ -126,6 +136,7 @@ fn a_deleted_row_never_returns() {
         Cache::builder(10).ttl(60 * SEC).keep_stale(3600 * SEC).clock(&clock).build().unwrap();
     users.insert(7, Some("Ada"));
     clock.advance(120 * SEC);
+
     assert!(users.get_or_load(&7, |_| Err("row not found")).is_err());
     assert_eq!(users.get_or_load(&7, |_| Ok::<_, &str>(None)), Ok(None));
     clock.advance(120 * SEC);
@@ -134,13 +145,15 @@ fn a_deleted_row_never_returns() {
 
 #[test]
 fn hits_misses_and_stale_hits_are_counted_and_observed() {
-    let (clock, events) = (ManualClock::new(), Arc::new(Mutex::new(Vec::new())));
+    let clock = ManualClock::new();
+    let events = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&events);
     let cache = builder().keep_stale(SEC).clock(&clock);
     let cache = cache
         .observer(move |event| log.lock().unwrap().push(format!("{event:?}")))
         .build()
         .unwrap();
+
     cache.get_or_insert_with(&1, |key| {
         clock.advance(SEC);
         key
@@ -148,6 +161,7 @@ fn hits_misses_and_stale_hits_are_counted_and_observed() {
     assert_eq!((cache.get(&1), cache.get_stale(&1)), (Some(1), Some(1)));
     clock.advance(60 * SEC);
     assert_eq!((cache.get(&1), cache.get_stale(&1)), (None, Some(1)));
+
     assert_eq!(
         *events.lock().unwrap(),
         ["Miss", "Loaded { key: 1, took: 1s }", "Hit", "Miss", "StaleHit"]

@@ -21,15 +21,18 @@ struct Model {
 }
 
 async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
-    let (Model { cache, clock, database, oldest }, mut random) = (&*model, Random::seeded(seed));
+    let Model { cache, clock, database, oldest } = &*model;
+    let mut random = Random::seeded(seed);
     for _ in 0..if is_long() { 1_000_000 } else { 5000 } {
-        let (key, polls, fails) =
-            (random.below(3) as usize, random.below(4) as usize, random.below(8) == 0);
+        let key = random.below(3) as usize;
+        let polls = random.below(4) as usize;
+        let fails = random.below(8) == 0;
         let read = |key: usize| if fails { Err("down") } else { Ok(database[key].load(SeqCst)) };
         let load = |key| {
             let version = read(key);
             async move { (YieldTimes(polls).await, version).1 }
         };
+
         let expected = oldest[key].load(SeqCst);
         let found = match random.below(16) {
             removal @ 0..3 => {
@@ -64,6 +67,7 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
             }
             _ => cache.get_or_load_async(&key, load).await.ok(),
         };
+
         assert!(found.is_none_or(|found| found >= expected), "{found:?} < {expected}, seed {seed}");
     }
 }
@@ -75,9 +79,11 @@ async fn nobody_gets_a_value_that_was_removed_before_the_call() {
     let cache = cache.clock(&clock).build().unwrap();
     let model =
         Arc::new(Model { cache, clock, database: Default::default(), oldest: Default::default() });
+
     let work = |may_block| work(Arc::clone(&model), Random::from_entropy().next_u64(), may_block);
     let threads =
         [true; 4].map(work).map(|work| thread::spawn(|| futures_executor::block_on(work)));
+
     for task in [false; 24].map(work).map(tokio::spawn) {
         task.await.unwrap();
     }

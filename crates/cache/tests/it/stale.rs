@@ -48,6 +48,7 @@ impl Service {
                 answer
             }
         };
+
         let found = self.cache.get_or_stale_async(&key, PATIENCE, load).await;
         let found = found.map_err(|error| error.into_loader_error(|_| "panicked"))?;
         assert_eq!(found.is_stale, found.value == STALE);
@@ -109,7 +110,7 @@ async fn a_database_that_is_down_gets_one_query_per_key_and_second() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_load_replaces_the_value_after_its_callers_have_left() {
+async fn a_slow_load_replaces_the_value_after_its_callers_are_gone() {
     for (time, is_canceled) in [(3 * SEC, false), (3 * SEC, true), (45 * SEC, false)] {
         let service = Service::new(1).await;
         let read = service.clone().read(0, Some(time), Ok(FRESH));
@@ -167,7 +168,7 @@ async fn a_value_that_is_removed_during_the_wait_is_not_returned() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removal_ends_the_rest_of_a_key() {
+async fn a_removal_ends_the_backoff_of_a_key() {
     let removals: [fn(&Cache<u32, u32>); 2] =
         [|cache| _ = cache.remove(&0), |cache| cache.retain(|key, _| *key != 0)];
     for remove in removals {
@@ -183,7 +184,7 @@ async fn a_removal_ends_the_rest_of_a_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn rests_that_are_over_release_their_memory() {
+async fn ended_backoffs_release_their_memory() {
     let service = Service::new(0).await;
     for key in 0..5000 {
         assert!(service.clone().read(key, Some(100 * MS), Err("down")).await.is_err());
@@ -198,9 +199,11 @@ async fn a_loader_that_panics_counts_as_failed() {
         queries.fetch_add(1, SeqCst);
         async { panics() }
     };
+
     for _ in 0..2 {
         assert!(cache.get_or_stale_async(&0, PATIENCE, load).await.unwrap().is_stale);
     }
+
     assert_eq!(queries.load(SeqCst), 1);
     assert_eq!(cache.get_or_stale_async(&1, PATIENCE, load).await, Err(LoadError::Panicked));
 }

@@ -52,18 +52,22 @@ fn the_capacity_is_never_exceeded_and_every_value_is_counted() {
             }))
             .build()
             .unwrap();
+
         thread::scope(|scope| {
-            let (cache, alive) = (&cache, &alive);
+            let cache = &cache;
+            let alive = &alive;
             for seed in 0..8 {
                 scope.spawn(move || work(cache, alive, seed, rounds));
             }
         });
+
         let stats = cache.stats();
         let gone = stats.evicted + stats.expired;
         let left = stats.replaced + stats.removed + gone;
         assert_eq!(stats.inserted, left + cache.len() as u64, "{policy:?}: {stats:?}");
         assert_eq!(told.load(Ordering::Relaxed), left + stats.rejected, "{policy:?}");
         assert_eq!(alive.load(Ordering::Relaxed).cast_unsigned(), cache.len() as u64, "{policy:?}");
+
         drop(cache);
         assert_eq!(alive.load(Ordering::Relaxed), 0, "{policy:?}");
     }
@@ -76,6 +80,7 @@ fn work(cache: &Cache<u32, Counted>, alive: &Arc<AtomicI64>, seed: u64, rounds: 
         let key = random.below(3000);
         let weight = random.below_u64(4);
         let value = || Counted::new(alive, weight);
+
         match random.below(20) {
             0..8 => drop(cache.get(&key)),
             8..14 => drop(cache.insert(key, value())),
@@ -92,7 +97,8 @@ fn work(cache: &Cache<u32, Counted>, alive: &Arc<AtomicI64>, seed: u64, rounds: 
 #[test]
 fn an_observer_may_call_the_cache_and_panic() {
     let place: Arc<std::sync::OnceLock<Cache<u32, u32>>> = Arc::default();
-    let (inner, calls) = (Arc::clone(&place), Arc::new(AtomicU64::new(0)));
+    let inner = Arc::clone(&place);
+    let calls = Arc::new(AtomicU64::new(0));
     let counted = Arc::clone(&calls);
     let cache = Cache::<u32, u32>::builder(10)
         .observer(removals(move |&key, _, _| {
@@ -107,10 +113,12 @@ fn an_observer_may_call_the_cache_and_panic() {
         }))
         .build()
         .unwrap();
+
     place.set(cache.clone()).unwrap();
     for key in 0..200 {
         cache.insert(key, key);
     }
+
     let calls = calls.load(Ordering::Relaxed);
     assert!(calls > 190 && cache.len() <= 10, "{calls}");
 }
@@ -199,6 +207,7 @@ fn act(cache: &Panicky, random: &mut Random, moods: &Arc<AtomicU64>, alive: &Arc
     let key = Touchy(random.below(40), Arc::clone(moods));
     let value = Value::new(&key, alive);
     let number = key.0;
+
     let odd = |key: &Touchy| {
         may(&key.1, CALLBACK);
         key.0 % 2 == 1
@@ -207,6 +216,7 @@ fn act(cache: &Panicky, random: &mut Random, moods: &Arc<AtomicU64>, alive: &Arc
         may(moods, CALLBACK);
         (!number.is_multiple_of(3)).then(|| value.clone())
     };
+
     match random.below(12) {
         0 => drop(cache.get(&key)),
         1 => drop(cache.get_stale(&key)),
@@ -244,6 +254,7 @@ fn every_entry_is_reported_even_if_dropping_one_panics() {
     for key in 0..10 {
         cache.insert(key, Bomb(key == 0));
     }
+
     assert!(catch_unwind(AssertUnwindSafe(|| cache.clear())).is_err());
     assert_eq!((cache.len(), told.load(Ordering::Relaxed)), (0, 10));
 }
@@ -253,9 +264,13 @@ fn panics_of_user_code_leave_the_cache_consistent() {
     let rounds = if is_long() { 300_000 } else { 6_000 };
     for policy in POLICIES {
         let moods = Arc::new(AtomicU64::new(0));
-        let (alive, clock) = (Arc::new(AtomicI64::new(0)), ManualClock::new());
+        let alive = Arc::new(AtomicI64::new(0));
+        let clock = ManualClock::new();
         let cache = panicky(policy, &clock, &moods);
-        let (mut random, mut panics, mut leaked) = (Random::seeded(9), [0_u32; 7], 0);
+        let mut random = Random::seeded(9);
+        let mut panics = [0_u32; 7];
+        let mut leaked = 0;
+
         for _ in 0..rounds {
             let mood = random.below(14);
             moods.store(if mood < 7 { 1 << mood } else { 0 }, Ordering::Relaxed);
@@ -265,6 +280,7 @@ fn panics_of_user_code_leave_the_cache_consistent() {
             if panicked {
                 panics[mood as usize] += 1;
             }
+
             clock.advance(Duration::from_nanos(1));
             cache.remove_expired();
             let found: Vec<_> = cache.iter().map(|(key, value)| (key.0, value.0.0)).collect();
@@ -273,10 +289,12 @@ fn panics_of_user_code_leave_the_cache_consistent() {
             for (key, _) in found {
                 assert!(cache.contains_key(&Touchy(key, Arc::clone(&moods))), "{policy:?}: {key}");
             }
+
             let stats = cache.stats();
             let gone = stats.evicted + stats.expired;
             let left = stats.replaced + stats.removed + gone;
             assert_eq!(stats.inserted, left + cache.len() as u64, "{policy:?}: {stats:?}");
+
             let beside = alive.load(Ordering::Relaxed) - i64::try_from(cache.len()).unwrap();
             if 1 << mood == DROP {
                 // If a local variable panics when it is dropped, the return value leaks
@@ -286,6 +304,7 @@ fn panics_of_user_code_leave_the_cache_consistent() {
             }
             assert_eq!(beside, leaked, "{policy:?}");
         }
+
         // The cache catches panics of observers.
         assert!(
             (0..7).all(|mood| if 1 << mood == LISTEN {
@@ -295,12 +314,14 @@ fn panics_of_user_code_leave_the_cache_consistent() {
             }),
             "{policy:?}: {panics:?}"
         );
+
         for key in 0..40 {
             let key = || Touchy(key, Arc::clone(&moods));
             cache.insert(key(), Value::new(&key(), &alive));
             assert!(cache.contains_key(&key()), "{policy:?}");
         }
         assert_eq!(cache.len(), 20);
+
         drop(cache);
         assert_eq!(alive.load(Ordering::Relaxed), leaked, "{policy:?}");
     }

@@ -1,4 +1,4 @@
-//! Hit ratios on generated traces, and on recorded ones if `VOUSSOIR_TRACES` names a folder that contains
+//! Hit ratios on generated traces, and on recorded ones if `VOUSSOIR_TRACES` names a directory that contains
 //! them. Their format is `NAME.u64.gz`: compressed 64-bit keys, little endian. Use a release build.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
@@ -29,11 +29,13 @@ type Keys = Box<dyn Fn(u64, &mut Random) -> u64>;
 
 fn generated() -> Vec<Trace> {
     let requests = if is_long() { 1_000_000 } else { 40_000 };
-    let (keys, mut random) = (requests / 10, Random::seeded(7));
+    let keys = requests / 10;
+    let mut random = Random::seeded(7);
     let mut trace = |name: &str, key: Keys| Trace {
         name: name.to_owned(),
         keys: (0..requests).map(|at| key(at, &mut random)).collect(),
     };
+
     vec![
         trace("zipf", Box::new(move |_, random| zipf(random, keys))),
         trace("uniform", Box::new(move |_, random| random.below_u64(keys))),
@@ -55,8 +57,9 @@ fn generated() -> Vec<Trace> {
 }
 
 fn recorded() -> Vec<Trace> {
-    let Some(folder) = std::env::var_os("VOUSSOIR_TRACES") else { return Vec::new() };
-    let files = Path::new(&folder).read_dir().expect("VOUSSOIR_TRACES names a folder");
+    let Some(directory) = std::env::var_os("VOUSSOIR_TRACES") else { return Vec::new() };
+    let files = Path::new(&directory).read_dir().expect("VOUSSOIR_TRACES names a folder");
+
     let read = |path: &Path| {
         let name = path.file_name()?.to_str()?.strip_suffix(".u64.gz")?.to_owned();
         let bytes = Command::new("gzip").arg("-dc").arg(path).output().expect("gzip runs").stdout;
@@ -64,6 +67,7 @@ fn recorded() -> Vec<Trace> {
         assert!(rest.is_empty() && !numbers.is_empty(), "{name} is cut off");
         Some(Trace { name, keys: numbers.iter().copied().map(u64::from_le_bytes).collect() })
     };
+
     let traces: Vec<_> = files.filter_map(|file| read(&file.unwrap().path())).collect();
     assert!(!traces.is_empty(), "there is no trace in the folder of VOUSSOIR_TRACES");
     traces
@@ -77,12 +81,15 @@ fn sizes(trace: &Trace) -> [u64; 3] {
 
 /// Counts the hits of a simple LRU cache.
 fn naive_lru(keys: &[u64], capacity: u64) -> u64 {
-    let (mut used, mut by_use, mut hits) = (HashMap::new(), BTreeMap::new(), 0);
+    let mut used = HashMap::new();
+    let mut by_use = BTreeMap::new();
+    let mut hits = 0;
     for (now, &key) in keys.iter().enumerate() {
         if let Some(before) = used.insert(key, now) {
             by_use.remove(&before);
             hits += 1;
         }
+
         by_use.insert(now, key);
         if used.len() as u64 > capacity {
             let (_, oldest) = by_use.pop_first().unwrap();
@@ -94,12 +101,15 @@ fn naive_lru(keys: &[u64], capacity: u64) -> u64 {
 
 /// Counts the hits of a simple FIFO cache.
 fn naive_fifo(keys: &[u64], capacity: u64) -> u64 {
-    let (mut held, mut order, mut hits) = (HashSet::new(), VecDeque::new(), 0);
+    let mut held = HashSet::new();
+    let mut order = VecDeque::new();
+    let mut hits = 0;
     for &key in keys {
         if !held.insert(key) {
             hits += 1;
             continue;
         }
+
         order.push_back(key);
         if order.len() as u64 > capacity {
             held.remove(&order.pop_front().unwrap());
@@ -110,12 +120,15 @@ fn naive_fifo(keys: &[u64], capacity: u64) -> u64 {
 
 /// Counts the hits of a cache that knows the future and keeps the keys that are used next (Belady, 1966).
 fn optimum(keys: &[u64], capacity: u64) -> u64 {
-    let (mut next, mut seen) = (vec![usize::MAX; keys.len()], HashMap::new());
+    let mut next = vec![usize::MAX; keys.len()];
+    let mut seen = HashMap::new();
     for (at, key) in keys.iter().enumerate().rev() {
         next[at] = seen.insert(key, at).unwrap_or(usize::MAX);
     }
+
     // When the kept keys are used next. All times are different.
-    let (mut kept, mut hits) = (BTreeSet::new(), 0);
+    let mut kept = BTreeSet::new();
+    let mut hits = 0;
     for (at, &next) in next.iter().enumerate() {
         hits += u64::from(kept.remove(&at));
         if next < usize::MAX {
@@ -131,6 +144,7 @@ fn optimum(keys: &[u64], capacity: u64) -> u64 {
 fn count_hits(policy: EvictionPolicy, keys: &[u64], capacity: u64) -> u64 {
     let builder = Cache::<u64, ()>::builder(capacity).policy(policy);
     let cache = builder.build().unwrap();
+
     let mut hits = 0;
     for &key in keys {
         if cache.get(&key).is_some() {
@@ -139,6 +153,7 @@ fn count_hits(policy: EvictionPolicy, keys: &[u64], capacity: u64) -> u64 {
             cache.insert(key, ());
         }
     }
+
     assert!(cache.len() as u64 <= capacity);
     hits
 }
@@ -210,6 +225,7 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
             "VOUSSOIR_TRACES does not name the 13 traces",
         );
     }
+
     for (policy, only_services, least) in [
         (EvictionPolicy::S3Fifo, false, 45.4),
         (EvictionPolicy::S3Fifo, true, 66.0),
@@ -223,6 +239,7 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
         };
         let ratios: Vec<_> =
             traces.flat_map(|trace| sizes(trace).map(|size| percent(trace, size))).collect();
+
         let mean = ratios.iter().sum::<f64>() / ratios.len() as f64;
         assert!(mean >= least, "{policy:?}: {mean}, expected {least}");
     }

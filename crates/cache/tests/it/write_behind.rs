@@ -46,9 +46,11 @@ impl Store<u8, u32> for Table {
 
     async fn write_batch(&self, writes: &[Write<u8, u32>]) -> Result<(), BatchError<Self::Error>> {
         YieldTimes(2).await;
-        let (mut state, mut failed) = (self.0.lock(), HashMap::new());
+        let mut state = self.0.lock();
+        let mut failed = HashMap::new();
         state.batches.push((Instant::now(), writes.to_vec()));
         assert!(!std::mem::take(&mut state.panics), "intended");
+
         for (index, write) in writes.iter().enumerate() {
             if state.failures > 0 || state.bad_key == Some(write.key) {
                 state.failures = state.failures.saturating_sub(1);
@@ -61,7 +63,7 @@ impl Store<u8, u32> for Table {
     }
 }
 
-/// Retries at once.
+/// Retries immediately.
 fn builder() -> WriteBehindBuilder<u8, u32> {
     WriteBehind::builder().interval(SEC).backoff(Duration::ZERO)
 }
@@ -83,12 +85,14 @@ fn a_change_waits_for_the_interval_or_for_a_full_batch() {
     let clock = ManualClock::new();
     let (queue, table) = build(builder().batch_size(3).clock(&clock));
     let mut writer = Polled::new(queue.run());
+
     for (key, value, written) in [(1, 1, 0), (1, 2, 0), (2, 2, 0), (3, 3, 3), (4, 4, 3)] {
         queue.put(key, value).unwrap();
         settle(&mut writer);
         assert_eq!(queue.stats().written, written);
     }
     assert_eq!(table.0.lock().history[&1], [Some(2)]);
+
     for (nanos, value) in [(999_999_999, None), (1_000_000_000, Some(4))] {
         clock.set(Nanos::from_nanos(nanos));
         settle(&mut writer);
@@ -116,8 +120,10 @@ async fn backoffs_double_up_to_the_longest() {
     let clock = voussoir_cache::Clock::new(move || Nanos::from_duration(start.elapsed()), sleep);
     let (queue, table) = build(builder().backoff(SEC).max_backoff(8 * SEC).clock(clock));
     table.0.lock().failures = 6;
+
     queue.put(1, 1).unwrap();
     queue.flush().await.unwrap();
+
     let batches = &table.0.lock().batches;
     assert_eq!(batches.len(), 7);
     for (pair, longest) in batches.windows(2).zip([1, 2, 4, 8, 8, 8]) {
@@ -160,11 +166,14 @@ fn failed_abandoned_and_lost_changes_are_reported() {
         });
         panic!("ignored");
     }));
+
     table.0.lock().bad_key = Some(8);
     queue.put(8, 1).and(queue.put(9, 1)).unwrap();
     assert_eq!((run(queue.flush()).unwrap_err().abandoned, table.value(9)), (1, Some(1)));
+
     queue.put(1, 1).unwrap();
     drop(queue);
+
     assert_eq!(
         *events.lock(),
         ["1 failed: planned", "8 after 1: planned", "WritesLost { changes: 1 }"]
@@ -197,11 +206,14 @@ fn a_flush_that_is_dropped_costs_no_attempt() {
 fn a_flush_waits_for_the_batch_of_another_task_and_for_nothing_later() {
     let (queue, _) = build(builder().clock(&ManualClock::new()));
     queue.put(1, 1).unwrap();
-    let (mut first, mut second) = (Polled::new(queue.flush()), Polled::new(queue.flush()));
+    let mut first = Polled::new(queue.flush());
+    let mut second = Polled::new(queue.flush());
     assert!(first.poll().is_pending() && second.poll().is_pending());
+
     queue.put(1, 2).and(queue.put(2, 2)).unwrap();
     settle(&mut second);
     while first.poll().is_pending() {}
+
     assert!(second.is_woken());
     assert_eq!(
         (second.poll().map(|result| result.is_ok()), queue.stats().pending),
@@ -215,10 +227,12 @@ fn a_dropped_flush_leaves_no_waker_behind() {
     impl Wake for Counted {
         fn wake(self: Arc<Self>) {}
     }
+
     let (queue, _) = build(builder());
     queue.put(1, 1).unwrap();
     let mut writer = Polled::new(queue.flush());
     assert!(writer.poll().is_pending());
+
     let task = Arc::new(Counted);
     let waker = Arc::clone(&task).into();
     assert!(Box::pin(queue.flush()).as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
@@ -226,14 +240,16 @@ fn a_dropped_flush_leaves_no_waker_behind() {
 }
 
 #[test]
-fn readers_see_accepted_changes_at_once() {
+fn readers_see_accepted_changes_immediately() {
     let (queue, table) = build(builder().batch_size(2).capacity(2));
     let get = |key| run(queue.get(&key, || table.read(key))).unwrap();
+
     queue.put(1, 1).and(queue.put(2, 2)).and(queue.put(1, 3)).unwrap();
     let full = queue.put(4, 4).unwrap_err();
     assert_eq!((full.key, full.value, get(4)), (4, Some(4), None));
     assert_eq!(full.to_string(), "write queue full: 2 changes pending");
     assert_eq!((get(1), table.value(1)), (Some(3), None));
+
     run(queue.flush()).unwrap();
     queue.delete(1).unwrap();
     assert_eq!((get(1), table.value(1)), (None, Some(3)));
@@ -257,7 +273,8 @@ fn invalid_options_are_refused_by_name() {
 #[test]
 fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
     for seed in 0..if is_long() { 5000 } else { 200 } {
-        let (clock, mut random) = (ManualClock::new(), Random::seeded(seed));
+        let clock = ManualClock::new();
+        let mut random = Random::seeded(seed);
         let (queue, table) = build(
             builder()
                 .batch_size(2)
@@ -266,9 +283,12 @@ fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
                 .timeout(Duration::MAX)
                 .clock(&clock),
         );
-        let (mut latest, mut flushes) = (HashMap::new(), Vec::new());
+        let mut latest = HashMap::new();
+        let mut flushes = Vec::new();
+
         for step in 0..300 {
-            let (key, at) = (random.below(4) as u8, random.below(flushes.len() as u32) as usize);
+            let key = random.below(4) as u8;
+            let at = random.below(flushes.len() as u32) as usize;
             match random.below(12) {
                 0..3 => _ = (queue.put(key, step).unwrap(), latest.insert(key, step)),
                 3 => table.0.lock().failures = 1,
@@ -285,17 +305,21 @@ fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
                 }
                 _ => {}
             }
+
             assert_eq!(
                 run(queue.get(&key, || table.read(key))).unwrap(),
                 latest.get(&key).copied(),
                 "seed {seed}"
             );
         }
+
         drop(flushes);
         table.0.lock().failures = 0;
         clock.advance(10 * SEC);
         run(queue.flush()).unwrap();
-        let (stats, table) = (queue.stats(), table.0.lock());
+
+        let stats = queue.stats();
+        let table = table.0.lock();
         assert_eq!(
             (stats.accepted, stats.pending),
             (stats.coalesced + stats.written, 0),

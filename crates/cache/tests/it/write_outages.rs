@@ -1,4 +1,4 @@
-//! Write-behind in front of a database that has outages, rejects rows, loses answers, and hangs.
+//! Write-behind in front of a database that has outages, rejects rows, loses responses, and hangs.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::future::pending;
@@ -53,7 +53,7 @@ enum Fault {
     LosesAnswers,
 }
 
-/// A reason to refuse calls that has nothing to do with their rows.
+/// A reason to reject calls that has nothing to do with their rows.
 #[derive(Clone, Copy, Debug)]
 enum Limit {
     TokenBucket { period: Duration, burst: u32 },
@@ -107,11 +107,13 @@ impl State {
         if self.is_over_limit(writes.len()) {
             return Some(Fault::Refuses);
         }
+
         for (key, time, fault) in &self.locks {
             if time.contains(&Instant::now()) && writes.iter().any(|write| write.key == *key) {
                 return Some(*fault);
             }
         }
+
         if self.random.as_mut().is_some_and(|random| random.fraction() < self.flakiness) {
             return Some(Fault::Refuses);
         }
@@ -473,7 +475,7 @@ impl Scene {
         }
     }
 
-    /// Makes a random change. The queue may refuse it, or the caller may stop waiting for capacity.
+    /// Makes a random change. The queue may reject it, or the caller may stop waiting for capacity.
     async fn change(&mut self, keys: u32, step: u32) {
         let adds = self.database.0.lock().adds;
         let mut key = self.random.below(keys);
