@@ -7,8 +7,8 @@ use crate::CodeError;
 /// | [`encode`](Self::encode), [`decode`](Self::decode) | `g`, `0` | as short as possible |
 /// | [`encode_fixed`](Self::encode_fixed), [`decode_fixed`](Self::decode_fixed) | `0000000000g`, `00000000000` | always 11 |
 ///
-/// The alphabet is `0-9A-Za-z`, the order of ASCII, so texts of fixed length sort like their numbers.
-/// Decoding accepts only the text that encoding returns, so a number has one text in each form.
+/// The alphabet is `0-9A-Za-z`, the order of ASCII, so strings of fixed length sort like their numbers.
+/// Decoding accepts only the string that encoding returns, so a number has one encoding in each form.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -28,7 +28,8 @@ const WIDTH: usize = 11;
 
 /// The position of each byte in the alphabet.
 static DIGITS: [Option<u8>; 256] = {
-    let (mut digits, mut digit) = ([None; 256], 0);
+    let mut digits = [None; 256];
+    let mut digit = 0;
     while digit < ALPHABET.len() {
         digits[ALPHABET[digit] as usize] = Some(digit as u8);
         digit += 1;
@@ -69,12 +70,14 @@ impl Base62 {
 
     /// Writes at least `min` digits. `min` is at most 11.
     pub(crate) fn write(mut number: u64, min: usize) -> String {
-        let (mut text, mut start) = ([b'0'; WIDTH], WIDTH);
+        let mut text = [b'0'; WIDTH];
+        let mut start = WIDTH;
         while number > 0 {
             start -= 1;
             text[start] = ALPHABET[(number % 62) as usize];
             number /= 62;
         }
+
         // Never the default, because all digits are ASCII.
         String::from_utf8(text[start.min(WIDTH - min)..].to_vec()).unwrap_or_default()
     }
@@ -82,6 +85,7 @@ impl Base62 {
     /// Reads `min` to `max` digits, which may begin with zeros. `max` is at most 11.
     pub(crate) fn read(text: &[u8], min: usize, max: usize) -> Result<u64, CodeError> {
         CodeError::check_length(text.len(), min, max)?;
+
         let mut number = 0;
         for (column, &found) in (1..).zip(text) {
             let Some(digit) = DIGITS[usize::from(found)] else {

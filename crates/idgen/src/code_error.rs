@@ -2,7 +2,7 @@ use std::fmt;
 
 use thiserror::Error;
 
-/// The error for a text or a number that is not a valid id or code.
+/// The error for a string or a number that is not a valid id or code.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }

@@ -63,7 +63,7 @@ impl SnowflakeId {
         Base62::encode_fixed(self.0)
     }
 
-    /// Reads the text that [`to_base62`](Self::to_base62) returns, and no other.
+    /// Parses the string that [`to_base62`](Self::to_base62) returns, and no other.
     ///
     /// # Errors
     ///

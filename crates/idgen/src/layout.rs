@@ -6,7 +6,7 @@ use voussoir_core::{ConfigError, Nanos};
 
 use crate::SnowflakeId;
 
-/// The division of an id's 63 bits into timestamp, worker, and sequence.
+/// The bit layout of an id: how its 63 bits are divided into timestamp, worker, and sequence.
 ///
 /// [`time`](Self::time) and [`parts`](Self::parts) read an id. Never change the layout of stored ids:
 /// another epoch or other widths would read them wrongly.
@@ -71,6 +71,7 @@ impl Layout {
             let expected = "at most 63 in total and at least 1 for the timestamp";
             return Err(ConfigError::new("layout", given, expected));
         }
+
         Ok(Self {
             timestamp_bits: timestamp,
             worker_bits: worker,

@@ -1,6 +1,6 @@
 use voussoir_core::Nanos;
 
-/// The right to make ids as one worker for a limited time.
+/// A lease on a worker id: the right to generate ids as that worker for a limited time.
 ///
 /// A lease covers the time that *ids carry*, and two leases of the same worker never overlap. A
 /// generator with a lease makes only ids that the lease covers. So ids stay unique even if a
@@ -23,7 +23,9 @@ use voussoir_core::Nanos;
 /// use voussoir::idgen::{Clock, Layout, Snowflake, WorkerLease};
 ///
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)] async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let (worker, fence, from) = (7, 1, Clock::wall().now());
+/// # let worker = 7;
+/// # let fence = 1;
+/// # let from = Clock::wall().now();
 /// # let until = from.saturating_add(Duration::from_secs(60));
 /// # let renew_in_database = async |lease: &WorkerLease| Ok::<_, ()>(*lease);
 /// let mut lease = WorkerLease::new(worker, fence, from, until); // from your database
@@ -60,8 +62,9 @@ impl WorkerLease {
         self.worker
     }
 
-    /// Returns a number that grows with each holder of the worker. Send it along with writes, so
-    /// that a database can refuse writes of an earlier holder.
+    /// Returns the fencing token, a number that grows with each holder of the worker. Send it along with
+    /// writes, so that a database can reject writes of an earlier holder.
+    #[doc(alias = "fencing_token")]
     pub const fn fence(&self) -> u64 {
         self.fence
     }

@@ -1,4 +1,4 @@
-//! Unique 63-bit ids that sort by time, short codes for URLs, and ranges of keys.
+//! Unique 63-bit Snowflake ids that sort by time, short codes for URL shorteners, and Hi/Lo key ranges.
 //!
 //! ```
 //! # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -31,7 +31,7 @@
 //! | ids for rows, messages, or events | [`Snowflake`] | unique and increasing per worker, under any clock |
 //! | short codes for a URL shortener | [`ShortCode`] | no collisions and no lookups |
 //! | a counter that many processes share | [`RangeAllocator`] | no number twice; gaps after a crash |
-//! | any number as short text | [`Base62`] | one text per number |
+//! | any number as a short string | [`Base62`] | one string per number |
 //!
 //! For 128-bit ids, use the crate `uuid`: version 7 needs no worker ids, and version 4 reveals
 //! neither the time nor the order. For 128-bit ids of 26 characters, use the crate `ulid`.
@@ -78,7 +78,7 @@
 //! | two processes have the same worker id, for example during a rolling update | stop the old process before the new one starts |
 //! | two host names end with the same number, as `web-1` and `api-1` do | add an offset to [`worker_of_host`] |
 //! | a process builds several generators for one worker | build one, and clone it |
-//! | the clock is set back during a restart | store [`Snowflake::close`]'s mark for [`SnowflakeBuilder::resume_from`]; a crash leaves no mark |
+//! | the clock is set back during a restart | store [`Snowflake::close`]'s high-water mark for [`SnowflakeBuilder::resume_from`]; a crash leaves no mark |
 //! | the process restarts while its ids are ahead of the clock, with [`ClockPolicy::Borrow`] | the same, or wait for longer than `at_most` at the start |
 //!
 //! Ids of different [`Layout`]s or epochs can be equal, too, so never change them.
@@ -89,7 +89,7 @@
 //!   a [`WorkerLease`] if you cannot configure them.
 //! * **Hide anything.** An id reveals when it was made and by which worker, and a [`ShortCode`] is
 //!   not encryption. Use `uuid` version 4 for ids that reveal nothing.
-//! * **Store anything.** Keep marks, leases, and counters in your own database.
+//! * **Store anything.** Keep high-water marks, leases, and counters in your own database.
 //!
 //! # Limits
 //!

@@ -9,7 +9,7 @@ use feistel::Feistel;
 ///
 /// Each number below the [`capacity`](Self::capacity) has exactly one code of the given length, so
 /// codes never collide and need no lookup. The codes are **not secret**: the mixing is not
-/// encryption, and anybody can find valid codes by trying.
+/// encryption, and anybody can find valid codes by guessing.
 ///
 /// Codes depend only on length and key. They never change between versions of this
 /// crate.
@@ -20,7 +20,8 @@ use feistel::Feistel;
 ///
 /// let codes = ShortCode::new(7, 0x5EED_0F_A_5409_7E4E4)?;
 /// assert_eq!(codes.capacity(), 3_521_614_606_208);
-/// let (first, second) = (codes.encode(1)?, codes.encode(2)?);
+/// let first = codes.encode(1)?;
+/// let second = codes.encode(2)?;
 /// assert_eq!((first.len(), second.len()), (7, 7));
 /// assert_eq!(codes.decode(first), Ok(1));
 /// assert_eq!(codes.decode(second), Ok(2));

@@ -17,8 +17,8 @@ use waiting::Waiting;
 /// The state of a closed generator. It lies beyond the end of every layout.
 const CLOSED: u64 = u64::MAX;
 
-/// A generator of unique, increasing ids. Call [`next`](Self::next), or [`next_async`](Self::next_async)
-/// in async code.
+/// A generator of unique, increasing Snowflake ids. Call [`next`](Self::next), or
+/// [`next_async`](Self::next_async) in async code.
 ///
 /// Build **one generator per worker id**, and share clones of it for as long as the
 /// process runs. Two generators with the same worker make the same ids. So does a new generator for
@@ -34,7 +34,8 @@ const CLOSED: u64 = u64::MAX;
 /// use voussoir::idgen::{Layout, Snowflake};
 ///
 /// let ids = Snowflake::builder(Layout::TWITTER).worker(7).build()?;
-/// let (first, second) = (ids.next()?, ids.next()?);
+/// let first = ids.next()?;
+/// let second = ids.next()?;
 /// assert!(first < second);
 /// assert_eq!(Layout::TWITTER.parts(first).worker, 7);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -73,13 +74,14 @@ impl Snowflake {
     /// # Errors
     ///
     /// See [`NextError`].
+    #[doc(alias = "generate", alias = "next_id")]
     #[inline]
     pub fn next(&self) -> Result<SnowflakeId, NextError> {
         self.try_next().or_else(|refused| self.wait_for_next(refused))
     }
 
     /// Like [`next`](Self::next), but sleeps instead of blocking the thread. Works on any runtime.
-    /// Dropping the future uses no id.
+    /// It is cancellation safe: dropping the future uses no id.
     ///
     /// # Errors
     ///
@@ -99,7 +101,7 @@ impl Snowflake {
         self.0.rules.layout
     }
 
-    /// Returns the first time that no id made so far carries.
+    /// Returns the high-water mark: the first time that is later than the timestamps of all ids so far.
     ///
     /// Store it when the generator is no longer used, and pass it to
     /// [`resume_from`](SnowflakeBuilder::resume_from) at the next start. Then ids stay unique even if the
@@ -111,7 +113,7 @@ impl Snowflake {
         }
     }
 
-    /// Ends the generator and returns its [`high_water`](Self::high_water), even if other threads
+    /// Closes the generator and returns its [`high_water`](Self::high_water), even if other threads
     /// make ids at this moment. Another holder can use the worker from that time on.
     ///
     /// This is final: later calls fail with [`NextError::Closed`], and the lease cannot be extended.
@@ -120,7 +122,7 @@ impl Snowflake {
         self.0.rules.high_water(*free)
     }
 
-    /// Makes ids until the end of a renewed lease.
+    /// Lets the generator continue until the end of a renewed lease.
     ///
     /// # Errors
     ///

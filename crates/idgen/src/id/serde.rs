@@ -5,8 +5,8 @@ use serde::ser::{Serialize, Serializer};
 
 use super::SnowflakeId;
 
-/// Writes decimal text in formats for people, such as JSON, because browsers read numbers only up
-/// to 2^53. Writes a number in binary formats.
+/// Writes a decimal string in human-readable formats, such as JSON, because browsers read numbers
+/// only up to 2^53. Writes a number in binary formats.
 impl Serialize for SnowflakeId {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if serializer.is_human_readable() {
@@ -17,7 +17,7 @@ impl Serialize for SnowflakeId {
     }
 }
 
-/// Reads text or a number in formats for people, and a number in binary formats.
+/// Reads a string or a number in human-readable formats, and a number in binary formats.
 impl<'de> Deserialize<'de> for SnowflakeId {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         if deserializer.is_human_readable() {

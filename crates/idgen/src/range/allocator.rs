@@ -15,7 +15,7 @@ use super::RangeError;
 use super::blocks::{Blocks, Step};
 use super::source::{Request, Source};
 
-/// An allocator of unique numbers from a shared counter, which it asks for blocks instead of single
+/// A Hi/Lo allocator of unique numbers, which reserves blocks from a shared counter instead of single
 /// numbers.
 ///
 /// A number costs a lock and an addition. When a tenth of a block is used, one caller
@@ -48,6 +48,7 @@ use super::source::{Request, Source};
 /// assert_eq!((keys.next().await?, keys.next().await?), (1, 2));
 /// # Ok(()) }
 /// ```
+#[doc(alias = "HiLo")]
 pub struct RangeAllocator<E>(Arc<Shared<E>>);
 
 struct Shared<E> {
@@ -101,7 +102,7 @@ impl<E> RangeAllocator<E> {
 
     /// Returns the next number. Works on any runtime.
     ///
-    /// Dropping the future uses no number. A future that is not polled delays no other caller.
+    /// It is cancellation safe: dropping the future uses no number. A future that is not polled delays no other caller.
     ///
     /// # Errors
     ///
@@ -116,6 +117,7 @@ impl<E> RangeAllocator<E> {
         if let Some(number) = self.0.take() {
             return Ok(number);
         }
+
         self.0.state.lock().waiting += 1;
         let mut caller =
             Caller { allocator: &self.0, waiter: self.0.signal.callers.listen(), request: None };
@@ -136,6 +138,7 @@ impl<E> Shared<E> {
         let end_on_panic = EndOnPanic { allocator: self };
         let answer = request.as_mut().poll(&mut Context::from_waker(&waker));
         mem::forget(end_on_panic);
+
         let Poll::Ready(answer) = answer else {
             self.state.lock().request = Some(request);
             // Callers that were woken in the meantime found no request to poll.
@@ -144,6 +147,7 @@ impl<E> Shared<E> {
             }
             return Poll::Pending;
         };
+
         drop(request);
         self.end_request(|blocks| match answer {
             Ok(block) => blocks.add(block).err(),
@@ -161,6 +165,7 @@ impl<E> Shared<E> {
         let error = end(&mut state.blocks);
         let last_error = mem::replace(&mut state.error, error);
         drop(state);
+
         drop(last_error);
         self.signal.wake_callers();
     }
@@ -177,10 +182,12 @@ struct Caller<'a, E> {
 impl<E> Caller<'_, E> {
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<u64, RangeError<E>>> {
         let Shared { source, clock, state, signal } = self.allocator;
+
         // Register before looking at the state, so that no wake-up in between is lost.
         while Pin::new(&mut self.waiter).poll(context).is_ready() {
             self.waiter = signal.callers.listen();
         }
+
         loop {
             let mut state = state.lock();
             if self.request != Some(state.ended) {
@@ -192,6 +199,7 @@ impl<E> Caller<'_, E> {
                         return Poll::Ready(Err(error.clone()));
                     }
                 }
+
                 match state.blocks.step(|| clock.now()) {
                     Step::Take(number) => return Poll::Ready(Ok(number)),
                     Step::Request(n) => {
@@ -202,9 +210,11 @@ impl<E> Caller<'_, E> {
                 }
                 self.request = Some(state.ended);
             }
+
             let is_ready = |_: &mut _| signal.is_ready.swap(false, Ordering::AcqRel);
             let Some(request) = state.request.take_if(is_ready) else { return Poll::Pending };
             drop(state);
+
             if self.allocator.poll_request(request).is_pending() {
                 return Poll::Pending;
             }

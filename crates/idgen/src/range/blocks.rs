@@ -90,6 +90,7 @@ impl Blocks {
         if start < self.end {
             return Err(RangeError::Overlap { start, min: self.end });
         }
+
         self.has_failed = false;
         (self.end, self.next) = (end, start..end);
         if self.current.is_empty() {
@@ -118,6 +119,7 @@ impl Blocks {
     /// more than twice the target.
     fn adapt_size(&mut self, now: Nanos) {
         let Some(requested_at) = self.requested_at.replace(now) else { return };
+
         let lasted = now.saturating_duration_since(requested_at);
         if lasted < TARGET {
             self.size = self.size.saturating_mul(2).min(self.limits.1);

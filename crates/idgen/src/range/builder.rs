@@ -62,7 +62,7 @@ impl<E: 'static> RangeAllocatorBuilder<E> {
         self
     }
 
-    /// Sets how long the source may take to answer a request.
+    /// Sets how long the source may take to respond to a request.
     ///
     /// After that time, the allocator drops the request and sends another one. If that times out,
     /// too, callers that find no number get [`RangeError::Timeout`](super::RangeError::Timeout).

@@ -11,7 +11,7 @@ pub enum RangeError<E> {
     /// The source failed. All callers that waited for the same block share the error.
     #[error("{0}")]
     Source(#[source] Arc<E>),
-    /// The source answered neither a request nor its retry in time.
+    /// The source responded to neither a request nor its retry in time.
     #[error("source timed out: no block within {}", duration::text(*timeout))]
     #[non_exhaustive]
     Timeout {

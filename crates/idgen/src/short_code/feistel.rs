@@ -84,7 +84,8 @@ impl Feistel {
 /// both halves of the key.
 fn round_keys(key: u128) -> impl Iterator<Item = u64> {
     const GOLDEN_RATIO: u64 = 0x9E37_79B9_7F4A_7C15;
-    let (mut low, high) = (key as u64, finalize((key >> 64) as u64 ^ GOLDEN_RATIO));
+    let mut low = key as u64;
+    let high = finalize((key >> 64) as u64 ^ GOLDEN_RATIO);
     std::iter::repeat_with(move || {
         low = low.wrapping_add(GOLDEN_RATIO);
         finalize(finalize(low) ^ high)

@@ -109,6 +109,7 @@ impl SnowflakeBuilder {
             Some(lease) => (lease.from().max(self.resume_from), rules.state_until(lease.until())),
             None => (self.resume_from, rules.end()),
         };
+
         Ok(Snowflake::new(rules, rules.state_from(from)..end, self.lease, self.clock))
     }
 
@@ -117,6 +118,7 @@ impl SnowflakeBuilder {
         let leased = self.lease.map(|lease| lease.worker());
         let invalid =
             |given: &dyn Display, expected| Err(ConfigError::new("worker", given, expected));
+
         match (self.worker, leased) {
             (Some(worker), Some(leased)) if worker != leased => {
                 invalid(&worker, format!("{leased}, as in the lease"))

@@ -24,7 +24,7 @@ use crate::{ClockPolicy, Layout, NextError, SnowflakeId};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
     pub(crate) layout: Layout,
-    /// The worker, at its place in an id.
+    /// The worker, at its position in an id.
     worker: u64,
     sequence_mask: u64,
     when_exhausted: ClockPolicy,
@@ -104,10 +104,12 @@ impl Rules {
         if timestamp >= 1 << self.layout.timestamp_bits() {
             return Err(NextError::EndOfTime { end: self.layout.end() });
         }
+
         let next = free.max(self.first_of(timestamp));
         if next >= end {
             return Err(self.out_of_bounds(end));
         }
+
         let last = next >> self.layout.sequence_bits();
         let is_behind = self.is_behind(free, timestamp);
         let max_lead = if is_behind { self.max_lead_behind } else { self.max_lead };
@@ -155,6 +157,7 @@ impl Rules {
             last.saturating_sub(self.max_lead)
         };
         let retry_after = self.layout.start_of(timestamp).saturating_duration_since(now);
+
         if !is_behind {
             return NextError::Exhausted { retry_after };
         }

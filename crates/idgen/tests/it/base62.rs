@@ -16,6 +16,7 @@ fn encode_slowly(mut number: u64) -> String {
             break;
         }
     }
+
     digits.reverse();
     String::from_utf8(digits).unwrap()
 }
@@ -47,6 +48,7 @@ fn all_short_texts_are_decoded_only_if_canonical() {
         assert_eq!(Base62::decode(text).ok(), valid.get(text).copied(), "{}", text.escape_ascii());
         assert!(Base62::decode_fixed(text).is_err());
     };
+
     check(b"");
     for a in 0..=u8::MAX {
         check(&[a]);
@@ -54,6 +56,7 @@ fn all_short_texts_are_decoded_only_if_canonical() {
             check(&[a, b]);
         }
     }
+
     for a in 0..128 {
         for b in 0..128 {
             for c in 0..128 {
@@ -133,6 +136,7 @@ proptest! {
             (|id| id.to_base62().as_bytes().to_vec(), |text| SnowflakeId::from_base62(text)),
             (|id| id.to_string().into_bytes(), |text| String::from_utf8_lossy(text).parse()),
         ];
+
         let id = SnowflakeId::new(number).unwrap();
         for (encode, decode) in FORMS {
             prop_assert_eq!(decode(&encode(id)), Ok(id));

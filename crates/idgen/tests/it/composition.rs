@@ -87,21 +87,25 @@ fn work_per_waiting_task_is_constant() {
             Ok::<_, Infallible>(0..n)
         }
     };
+
     let keys = RangeAllocator::builder(source).block(1_000_000).build().unwrap();
     let woken: Vec<_> = (0..TASKS).map(|_| Arc::new(Woken::default())).collect();
     let mut tasks: Vec<_> = (0..TASKS).map(|_| Box::pin(keys.next())).collect();
     let mut poll = |at: usize| {
         tasks[at].as_mut().poll(&mut Context::from_waker(&Waker::from(Arc::clone(&woken[at]))))
     };
+
     assert!((0..TASKS).all(|task| poll(task).is_pending()));
     switch.turn_on();
     assert!(woken.iter().all(|woken| woken.0.load(SeqCst) == 1));
+
     let numbers: HashSet<_> = (0..TASKS)
         .map(|task| match poll(task) {
             Poll::Ready(number) => number.unwrap(),
             Poll::Pending => panic!("task {task} has to wait again"),
         })
         .collect();
+
     assert_eq!(numbers.len(), TASKS);
     assert!(woken.iter().all(|woken| woken.0.load(SeqCst) <= 2));
     assert_eq!(switch.polls.load(SeqCst), 2);
@@ -123,6 +127,7 @@ async fn select_in_a_loop_makes_progress() {
     let keys = RangeAllocator::builder(slow_counter()).block(1).max_block(1).build().unwrap();
     let mut first = pin!(keys.next());
     let mut ticks = 0;
+
     let number = loop {
         tokio::select! {
             number = &mut first => break number,
@@ -135,6 +140,7 @@ async fn select_in_a_loop_makes_progress() {
             }
         }
     };
+
     number.unwrap();
     assert!(ticks < 20, "{ticks}");
 }
@@ -152,13 +158,16 @@ async fn streams_and_joins_get_each_number_once() {
         .buffer_unordered(10)
         .collect()
         .await;
+
     let (a, b, c) = tokio::join!(keys.next(), keys.next(), keys.next());
     numbers.extend([a.unwrap(), b.unwrap(), c.unwrap()]);
+
     let mut rarely: FuturesUnordered<_> = (0..20).map(|_| keys.next()).collect();
     while let Some(number) = rarely.next().await {
         numbers.push(number.unwrap());
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+
     assert_eq!(numbers.iter().collect::<HashSet<_>>().len(), 123);
 }
 
@@ -169,6 +178,7 @@ async fn futures_dropped_at_random_polls_lose_no_wake_up() {
     let mut random = Random::seeded(seed);
     let keys = RangeAllocator::builder(slow_counter()).block(4).max_block(4).build().unwrap();
     let mut numbers = HashSet::new();
+
     for _ in 0..300 {
         let mut tasks: FuturesUnordered<_> = (0..8)
             .map(|_| {
@@ -182,6 +192,7 @@ async fn futures_dropped_at_random_polls_lose_no_wake_up() {
             }
         }
     }
+
     let last = tokio::time::timeout(Duration::from_millis(110), keys.next()).await;
     assert!(numbers.insert(last.expect("progress").unwrap()));
 }
@@ -195,6 +206,7 @@ fn request_is_canceled_with_its_last_caller() {
             self.0.fetch_sub(1, SeqCst);
         }
     }
+
     let open = Arc::new(AtomicUsize::new(0));
     let calls = AtomicUsize::new(0);
     let count = Arc::clone(&open);
@@ -210,6 +222,7 @@ fn request_is_canceled_with_its_last_caller() {
             Ok::<_, ()>(0..10)
         }
     };
+
     let keys = RangeAllocator::builder(source).build().unwrap();
     let mut context = Context::from_waker(Waker::noop());
     {
@@ -221,6 +234,7 @@ fn request_is_canceled_with_its_last_caller() {
         }
         assert_eq!(open.load(SeqCst), 1, "the second caller still waits");
     }
+
     assert_eq!(open.load(SeqCst), 0);
     assert_eq!(block_on(keys.next()), Ok(0));
 }
@@ -229,18 +243,22 @@ fn request_is_canceled_with_its_last_caller() {
 fn all_waiting_callers_share_a_failure() {
     let switch = Switch::default();
     let calls = Arc::new(AtomicUsize::new(0));
-    let (request, count) = (switch.clone(), Arc::clone(&calls));
+    let request = switch.clone();
+    let count = Arc::clone(&calls);
     let source = move |_| {
-        let (request, call) = (request.wait(), count.fetch_add(1, SeqCst));
+        let request = request.wait();
+        let call = count.fetch_add(1, SeqCst);
         async move {
             request.await;
             if call == 0 { Err("down") } else { Ok(0..10) }
         }
     };
+
     let keys = RangeAllocator::builder(source).build().unwrap();
     let mut context = Context::from_waker(Waker::noop());
     let mut waiting: Vec<_> = (0..5).map(|_| Box::pin(keys.next())).collect();
     assert!(waiting.iter_mut().all(|next| next.as_mut().poll(&mut context).is_pending()));
+
     switch.turn_on();
     let down = Poll::Ready(Err(RangeError::Source(Arc::new("down"))));
     assert!(waiting.iter_mut().all(|next| next.as_mut().poll(&mut context) == down));
@@ -248,7 +266,7 @@ fn all_waiting_callers_share_a_failure() {
     assert_eq!(block_on(keys.next()), Ok(0));
 }
 
-/// tokio makes a task yield after some operations. Polling again at once would never end.
+/// tokio makes a task yield after some operations. Polling again immediately would never end.
 #[tokio::test]
 async fn source_may_yield_to_the_runtime() {
     let source = |n| async move {
@@ -272,12 +290,14 @@ fn threads_and_tasks_share_an_allocator() {
             Ok::<_, ()>(start..start + n)
         }
     };
+
     let keys = RangeAllocator::builder(source).block(3).max_block(9).build().unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
         .enable_time()
         .build()
         .unwrap();
+
     let tasks: Vec<_> = (0..20)
         .map(|_| {
             let keys = keys.clone();
@@ -290,6 +310,7 @@ fn threads_and_tasks_share_an_allocator() {
             })
         })
         .collect();
+
     let mut numbers: Vec<u64> = thread::scope(|scope| {
         let next = || {
             // `yield_now` needs the runtime.
@@ -299,6 +320,7 @@ fn threads_and_tasks_share_an_allocator() {
         let threads: Vec<_> = (0..4).map(|_| scope.spawn(next)).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
+
     for task in tasks {
         numbers.extend(runtime.block_on(task).unwrap());
     }
@@ -324,7 +346,8 @@ fn with_sleep(
     manual: &ManualClock,
     sleep: impl Fn(&ManualClock, Duration) + Send + Sync + 'static,
 ) -> Clock {
-    let (read, moved) = (manual.clone(), manual.clone());
+    let read = manual.clone();
+    let moved = manual.clone();
     Clock::new(
         move || read.now(),
         move |time| {
@@ -341,10 +364,12 @@ async fn next_async_sleeps_exactly_until_the_next_step() {
     clock.set(start);
     let ids =
         Snowflake::builder(tiny()).clock(with_sleep(&clock, ManualClock::advance)).build().unwrap();
+
     let mut made = Vec::new();
     for _ in 0..40 {
         made.push(ids.next_async().await.unwrap());
     }
+
     assert!(made.is_sorted_by(|a, b| a < b));
     assert_eq!(tiny().time(made[39]), start.saturating_add(Duration::from_millis(9)));
 }
@@ -361,6 +386,7 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
         .clock(with_sleep(&clock, move |_, _| _ = count.fetch_add(1, SeqCst)))
         .build()
         .unwrap();
+
     assert!((0..4).all(|_| ids.next().is_ok()));
     let error = NextError::Exhausted { retry_after: Duration::from_millis(1) };
     assert_eq!(ids.next_async().await, Err(error));
@@ -377,13 +403,16 @@ fn time_without_a_poll_does_not_count_as_waiting() {
     let builder = Snowflake::builder(tiny()).when_exhausted(wait).when_clock_behind(wait);
     let ids = builder.clock(&clock).build().unwrap();
     assert!((0..4).all(|_| ids.next().is_ok()));
+
     let mut next = pin!(ids.next_async());
     let mut poll = || next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(poll().is_pending());
+
     // The first sleep takes longer than the limit, and others use up the ids in the meantime.
     clock.advance(Duration::from_millis(10));
     assert!((0..4).all(|_| ids.next().is_ok()));
     assert!(poll().is_pending());
+
     clock.advance(Duration::from_millis(1));
     assert!(matches!(poll(), Poll::Ready(Ok(_))));
 }

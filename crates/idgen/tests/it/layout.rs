@@ -46,7 +46,8 @@ fn presets_end_at_the_documented_time() {
 #[test]
 fn everything_about_a_layout_can_be_read_back() {
     for layout in ALL {
-        let (timestamp, worker) = (layout.timestamp_bits(), layout.worker_bits());
+        let timestamp = layout.timestamp_bits();
+        let worker = layout.worker_bits();
         let copy = Layout::new(timestamp, worker, layout.sequence_bits()).unwrap();
         let copy = copy.with_epoch(layout.epoch());
         assert_eq!(copy, layout);
@@ -88,7 +89,8 @@ proptest! {
     fn min_and_max_id_enclose_exactly_the_ids_of_their_millisecond(number in 1_u64 << 23..1 << 62) {
         for layout in ALL {
             let time = layout.time(id(number));
-            let (min, max) = (layout.min_id_at(time), layout.max_id_at(time));
+            let min = layout.min_id_at(time);
+            let max = layout.max_id_at(time);
             prop_assert_eq!((layout.time(min), layout.time(max)), (time, time));
             prop_assert!(layout.time(id(min.to_u64() - 1)) < time);
             prop_assert!(layout.time(id(max.to_u64() + 1)) > time);

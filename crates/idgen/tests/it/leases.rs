@@ -33,6 +33,7 @@ fn generator_stops_when_its_lease_ends() {
     let expired = NextError::LeaseExpired { until: lease.until() };
     assert_eq!(ids.next_at(at(10_000)), Err(expired));
     assert_eq!(ids.next_at(at(60_000)), Err(expired));
+
     // It does not borrow ids from beyond the end either.
     let ids = generator(&lease);
     assert!((0..4_096).all(|_| ids.next_at(at(9_999)).is_ok()));
@@ -46,9 +47,11 @@ fn generator_accepts_only_its_own_lease_after_a_renewal() {
     let ids = generator(&lease);
     assert_eq!(ids.extend_lease(&other).unwrap_err().option(), "lease");
     assert!(ids.extend_lease(&lease_at(0, 2, START)).is_err());
+
     let renewed = WorkerLease::new(0, 1, START, at(15_000));
     ids.extend_lease(&renewed).unwrap();
     assert!(ids.next_at(at(14_999)).is_ok());
+
     // An older copy does not shorten the lease.
     ids.extend_lease(&lease).unwrap();
     assert!(ids.next_at(at(14_999)).is_ok());
@@ -111,6 +114,7 @@ fn former_holder_and_its_successor_make_different_ids() {
     let old = generator(&lease_at(0, 1, START));
     let new = generator(&lease_at(0, 2, at(10_000)));
     let mut seen = HashSet::new();
+
     for millis in (0..30_000).step_by(7).chain((0..30_000).rev().step_by(11)) {
         for ids in [&old, &new] {
             if let Ok(id) = ids.next_at(at(millis)) {
@@ -118,6 +122,7 @@ fn former_holder_and_its_successor_make_different_ids() {
             }
         }
     }
+
     assert!(seen.len() > 2_000);
 }
 
@@ -144,6 +149,7 @@ proptest! {
         let mut holders: Vec<(WorkerLease, Generator)> = Vec::new();
         let mut seen = HashSet::new();
         let mut now = 100_000;
+
         for (op, which, skew) in ops {
             now += 700;
             let skewed = at((now + skew).unsigned_abs());

@@ -69,6 +69,7 @@ impl Oracle {
     fn take(&mut self, now: Nanos) -> Option<(u64, u64)> {
         let elapsed = now.as_nanos().checked_sub(EPOCH.as_nanos())?;
         let step = elapsed / 1_000_000;
+
         let Steps { exhausted, behind } = self.steps;
         let is_behind = self.last.is_some_and(|(last, _)| last > step + exhausted);
         let lead = if is_behind { exhausted.max(behind) } else { exhausted };
@@ -77,6 +78,7 @@ impl Oracle {
             Some((last, number)) if last >= step => (last, number + 1),
             _ => (step, 0),
         };
+
         if next.0 > 63 || step > 63 || next.0 > step + lead {
             return None;
         }
@@ -101,6 +103,7 @@ proptest! {
         let mut oracle = Oracle { last: None, steps };
         let mut now = EPOCH;
         let mut last = None;
+
         for op in ops {
             let count = match op {
                 Op::Next(count) => count,
@@ -113,6 +116,7 @@ proptest! {
                     continue;
                 }
             };
+
             for _ in 0..count {
                 let expected = oracle.take(now);
                 match ids.next_at(now) {
@@ -149,11 +153,13 @@ fn retry_after_is_exact(
         prop_assert!(!ever, "{error}");
         return Ok(());
     };
+
     let then = now.saturating_add(wait);
     if let NextError::BeforeEpoch { .. } = error {
         prop_assert_eq!(then, EPOCH);
         return Ok(());
     }
+
     // The layout may end in the meantime.
     let ends = oracle.last.is_some_and(|(step, number)| step * 8 + number + 1 >= 64 * 8);
     prop_assert!(succeeds(then) || ends, "{error}");
@@ -169,11 +175,13 @@ fn clock_that_is_set_back_causes_no_duplicates() {
     let builder = builder.when_clock_behind(ClockPolicy::Refuse);
     let ids = Generator::new(builder.when_exhausted(ClockPolicy::Refuse));
     let at = |millis: u64| Nanos::from_millis(1_700_000_000_000 + millis);
+
     let first = ids.next_at(at(10)).unwrap();
     let error = ids.next_at(at(5)).unwrap_err();
     let wait = Duration::from_millis(5);
     assert_eq!(error, NextError::ClockBehind { by: wait, retry_after: wait });
     assert_eq!(error.to_string(), "clock is 5ms behind the last id; retry after 5ms");
+
     assert!(ids.next_at(at(10)).unwrap() > first);
 }
 
@@ -185,6 +193,7 @@ fn step_has_exactly_as_many_ids_as_its_sequence() {
     let step: Vec<_> = (0..4_096).map(|_| ids.next_at(now).unwrap()).collect();
     assert!(step.iter().all(|id| Layout::TWITTER.time(*id) <= now));
     assert!(step.is_sorted_by(|a, b| a < b));
+
     let retry_after = Duration::from_micros(600);
     assert_eq!(ids.next_at(now), Err(NextError::Exhausted { retry_after }));
     assert!(ids.next_at(now.saturating_add(retry_after)).is_ok());
@@ -196,10 +205,12 @@ fn ids_end_with_an_error_and_do_not_wrap() {
     for policy in [ClockPolicy::Refuse, borrow] {
         let builder = Snowflake::builder(tiny()).worker(3).when_exhausted(policy);
         let ids = Generator::new(builder.when_clock_behind(policy));
+
         let end = tiny().end();
         let last_step = end.saturating_sub(Duration::from_nanos(1));
         let made: Vec<_> = (0..8).map(|_| ids.next_at(last_step).unwrap()).collect();
         assert_eq!(tiny().parts(made[7]).sequence, 7);
+
         for now in [last_step, end, Nanos::MAX] {
             assert_eq!(ids.next_at(now), Err(NextError::EndOfTime { end }));
         }
@@ -223,13 +234,14 @@ fn wait_ends_if_the_clock_stands_still() {
     let clock = ManualClock::new();
     clock.set(now);
     let ids = builder.clock(&clock).build().unwrap();
+
     assert!((0..8).all(|_| ids.next().is_ok()));
     let retry_after = Duration::from_nanos(1);
     assert_eq!(ids.next(), Err(NextError::Exhausted { retry_after }));
 }
 
 #[test]
-fn wait_beyond_the_limit_fails_at_once() {
+fn wait_beyond_the_limit_fails_immediately() {
     let wait = ClockPolicy::Wait { at_most: STEP };
     let builder = Snowflake::builder(tiny()).worker(0).when_clock_behind(wait);
     let builder = builder.resume_from(EPOCH.saturating_add(STEP * 50));
@@ -246,12 +258,14 @@ fn resumed_generator_repeats_no_id() {
         let first = Generator::new(Snowflake::builder(tiny()).worker(1));
         let last = [now; 5].map(|now| first.next_at(now).unwrap())[4];
         let mark = first.high_water();
+
         let resumed = Generator::new(
             Snowflake::builder(tiny())
                 .worker(1)
                 .resume_from(mark)
                 .when_exhausted(ClockPolicy::Refuse),
         );
+
         assert!(resumed.next_at(now).is_err(), "the first generator may use this step further");
         assert!(resumed.next_at(mark).unwrap() > last);
     }

@@ -58,11 +58,13 @@ impl Counter {
 fn next_block_is_requested_when_a_tenth_is_used() {
     let counter = Counter::default();
     let keys = counter.builder().block(100).max_block(100).build().unwrap();
+
     let mut requests = Vec::new();
     for number in 0..301 {
         assert_eq!(block_on(keys.next()), Ok(number));
         requests.push(counter.requests());
     }
+
     assert_eq!((requests[0], requests[9], requests[10]), (1, 1, 2));
     assert_eq!((requests[109], requests[110], requests[210]), (2, 3, 4));
 }
@@ -96,6 +98,7 @@ fn blocks_grow_if_they_last_less_than_15_minutes_and_shrink_after_30() {
     let clock = ManualClock::new();
     let builder = counter.builder().block(10).max_block(40).clock(&clock);
     let keys = builder.build().unwrap();
+
     for lasting in [0, 1, 14, 1, 20, 31, 31, 31] {
         let requests = counter.requests();
         clock.advance(Duration::from_secs(lasting * 60));
@@ -103,6 +106,7 @@ fn blocks_grow_if_they_last_less_than_15_minutes_and_shrink_after_30() {
             block_on(keys.next()).unwrap();
         }
     }
+
     assert_eq!(*counter.requested.lock().unwrap(), [10, 20, 40, 40, 40, 20, 10, 10]);
 }
 
@@ -115,6 +119,7 @@ fn failures_do_not_make_blocks_grow() {
         ready(Err("down"))
     };
     let keys = RangeAllocator::builder(source).block(10).build().unwrap();
+
     (0..5).for_each(|_| assert_eq!(block_on(keys.next()), down()));
     assert_eq!(*sizes.lock().unwrap(), [10; 5]);
 }
@@ -133,12 +138,14 @@ fn threads_get_each_number_once_and_see_them_increase() {
         thread::yield_now();
         ready(if call % 6 == 4 { Err("lost") } else { Ok(block) })
     };
+
     let keys = RangeAllocator::builder(source).block(7).max_block(100).build().unwrap();
     let numbers: Vec<Vec<u64>> = thread::scope(|scope| {
         let numbers = || (0..20_000).filter_map(|_| block_on(keys.next()).ok()).collect();
         let threads: Vec<_> = (0..8).map(|_| scope.spawn(numbers)).collect();
         threads.into_iter().map(|thread| thread.join().unwrap()).collect()
     });
+
     assert!(numbers.iter().all(|numbers| numbers.is_sorted_by(|a, b| a < b)));
     let all = numbers.concat();
     assert!(all.len() > 100_000);

@@ -64,7 +64,7 @@ fn binary_formats_store_the_number() {
     use serde::de::value::{Error, U64Deserializer};
     use serde::de::{Deserializer, IntoDeserializer, Visitor};
 
-    /// A format that is not for people and contains only numbers.
+    /// A format that is not human-readable and contains only numbers.
     struct Binary(u64);
 
     impl<'de> Deserializer<'de> for Binary {

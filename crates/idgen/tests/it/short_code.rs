@@ -30,6 +30,7 @@ fn cycles_of_seven_characters_close_at_their_first_number() {
     for (digit, letter) in ('0'..='9').chain('A'..='Z').chain('a'..='z').enumerate() {
         digits[letter as usize] = digit as u64;
     }
+
     let mut trail = HashSet::new();
     let mut number = 1;
     for _ in 0..steps {
@@ -41,6 +42,7 @@ fn cycles_of_seven_characters_close_at_their_first_number() {
             break;
         }
     }
+
     assert!(trail.len() > 1_000, "the cycle is too short to prove anything");
 }
 
@@ -58,6 +60,7 @@ fn codes_are_those_of_the_first_version() {
         (10, 0, "CwnRk6llH9"),
         (10, 123_456_789_012, "JR2GNeiQpf"),
     ];
+
     for (length, number, code) in golden {
         let codes = ShortCode::new(length, key).unwrap();
         assert_eq!(codes.encode(number).unwrap(), code);

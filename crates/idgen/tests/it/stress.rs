@@ -16,12 +16,13 @@ fn ids_per_thread() -> usize {
     all / THREADS
 }
 
-/// Runs `make` on all threads at once and returns the ids of each thread in order.
+/// Runs `make` on all threads concurrently and returns the ids of each thread in order.
 fn on_all_threads(make: impl Fn(usize) -> Vec<SnowflakeId> + Sync) -> Vec<Vec<SnowflakeId>> {
     let barrier = Barrier::new(THREADS);
     thread::scope(|scope| {
         let threads = (0..THREADS).map(|thread| {
-            let (make, barrier) = (&make, &barrier);
+            let make = &make;
+            let barrier = &barrier;
             scope.spawn(move || {
                 barrier.wait();
                 make(thread)
@@ -61,6 +62,7 @@ fn ids_are_unique_and_increasing_under_each_policy() {
         ClockPolicy::Borrow { at_most: Duration::from_secs(2 * 3600) },
     ];
     let wide = Layout::new(39, 2, 20).unwrap().with_epoch(Nanos::from_secs(1_700_000_000));
+
     for layout in [Layout::TWITTER, wide] {
         for policy in policies {
             let builder = Snowflake::builder(layout).worker(1).when_exhausted(policy);
@@ -78,6 +80,7 @@ fn threads_make_exactly_the_ids_of_a_step() {
     clock.set(Nanos::from_secs(1_700_000_000));
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
     let ids = builder.clock(&clock).build().unwrap();
+
     for _ in 0..20 {
         clock.advance(Duration::from_millis(1));
         let made = on_all_threads(|_| (0..4_096).filter_map(|_| ids.next().ok()).collect());
@@ -93,6 +96,7 @@ fn threads_borrow_exactly_up_to_the_limit() {
     let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(30) };
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(borrow);
     let ids = builder.clock(&clock).build().unwrap();
+
     for _ in 0..3 {
         // Later than all that the last round borrowed.
         clock.advance(Duration::from_secs(1));
@@ -113,6 +117,7 @@ fn no_clock_causes_duplicates_between_threads() {
         clock.set(start);
         let builder = Snowflake::builder(layout).when_exhausted(borrow).worker(1);
         let ids = builder.when_clock_behind(borrow).clock(&clock).build().unwrap();
+
         let count = ids_per_thread() / 8;
         let made = on_all_threads(|thread| {
             let mut random = Random::seeded(thread as u64 + lead);
@@ -129,6 +134,7 @@ fn no_clock_causes_duplicates_between_threads() {
             }
             made
         });
+
         assert!(made.concat().len() > count, "too few ids to prove anything");
         assert_increasing_and_unique(&made);
     }
@@ -145,6 +151,7 @@ fn clock_that_only_advances_is_never_reported_as_set_back() {
     let builder = Snowflake::builder(layout).worker(1).when_exhausted(ClockPolicy::Refuse);
     let builder = builder.when_clock_behind(ClockPolicy::Refuse);
     let ids = builder.clock(fast).build().unwrap();
+
     let count = ids_per_thread();
     on_all_threads(|_| {
         for _ in 0..count {
@@ -164,6 +171,7 @@ fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
             let mark = Mutex::new(Nanos::MAX);
             // On a busy machine, the generator can be closed before another thread has begun.
             let first = ids.next().unwrap();
+
             let made = on_all_threads(|thread| {
                 if thread == 0 {
                     thread::sleep(Duration::from_millis(2));
@@ -171,6 +179,7 @@ fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
                 }
                 iter::from_fn(|| ids.next().ok()).collect()
             });
+
             assert_increasing_and_unique(&made);
             let last = made.concat().into_iter().fold(first, Ord::max);
             assert!(layout.time(last) < mark.into_inner().unwrap());
