@@ -39,6 +39,7 @@ impl<'a, F: Fn(usize) -> Option<u32>> Candidates<'a, F> {
         {
             return Some(node);
         }
+
         // Without this check, the last call would search through the whole ring.
         while self.returned.len < self.nodes.weighted_count() {
             let node = self.next_in_order()?;
@@ -58,8 +59,10 @@ impl<'a, F: Fn(usize) -> Option<u32>> Candidates<'a, F> {
                 return Some(node);
             }
         }
+
         // Start again and return the nodes that were skipped.
-        (self.skips_known_zones, self.position) = (false, 0);
+        self.skips_known_zones = false;
+        self.position = 0;
         None
     }
 
@@ -94,10 +97,12 @@ impl IndexSet {
     /// Adds `index` and returns whether it is new.
     #[inline]
     fn insert(&mut self, index: u32) -> bool {
-        let (word, bit) = (index as usize / 64, 1 << (index % 64));
+        let word = index as usize / 64;
+        let bit = 1 << (index % 64);
         if self.words.len() <= word {
             self.words.resize(word + 1, 0);
         }
+
         let is_new = self.words[word] & bit == 0;
         self.words[word] |= bit;
         self.len += usize::from(is_new);

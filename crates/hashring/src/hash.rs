@@ -5,7 +5,7 @@ pub(crate) use xxhash_rust::xxh3::xxh3_64 as hash;
 /// Returns the random numbers that place a node with this label: the outputs of `SplitMix64`,
 /// seeded with the label's hash.
 ///
-/// Hashing label and number as one text would make "node1" + "1" equal to "node" + "11"
+/// Hashing label and number as one string would make "node1" + "1" equal to "node" + "11"
 /// (buraksezer/consistent#17).
 pub(crate) fn sequence(label: &str) -> impl Iterator<Item = u64> + use<> {
     let seed = hash(label.as_bytes());

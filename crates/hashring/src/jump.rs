@@ -34,8 +34,8 @@ impl Jump {
     ///
     /// # Errors
     ///
-    /// Returns an error if a weight is not 1, if two nodes have the same id or label, or if a text is too
-    /// long.
+    /// Returns an error if a weight is not 1, if two nodes have the same id or label, or if an id, label, or
+    /// zone is too long.
     pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
         let nodes: Vec<Node> = nodes.into_iter().map(Into::into).collect();
         if let Some(node) = nodes.iter().find(|node| node.weight() != 1) {
@@ -56,7 +56,8 @@ impl Jump {
 #[inline]
 fn bucket(hash: u64, buckets: u32) -> Option<u32> {
     let mut key = hash;
-    let (mut bucket, mut next) = (0_i64, 0_i64);
+    let mut bucket = 0_i64;
+    let mut next = 0_i64;
     while next < i64::from(buckets) {
         bucket = next;
         key = key.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);

@@ -36,7 +36,7 @@ pub enum RingLayout {
     Ketama,
     /// The layout of nginx with `hash … consistent`, which Tengine and pingora also use.
     ///
-    /// Labels are the texts of the `server` directives. nginx resolves names before it hashes them, so
+    /// Labels are the addresses in the `server` directives. nginx resolves names before it hashes them, so
     /// use IP addresses.
     #[cfg(feature = "ketama")]
     Nginx,
@@ -85,6 +85,7 @@ impl RingLayout {
             let given = format!("{} in total, which needs {count} points", nodes.total_weight());
             return Err(ConfigError::new("weight", given, format!("at most {MAX_POINTS} points")));
         }
+
         let mut points = Vec::with_capacity(count as usize);
         for (index, node) in nodes.weighted() {
             let add = |hash| points.push((hash, index));

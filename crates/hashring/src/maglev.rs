@@ -43,7 +43,7 @@ impl Maglev {
     ///
     /// # Errors
     ///
-    /// Returns an error if two nodes have the same id or label, or if a text is too long.
+    /// Returns an error if two nodes have the same id or label, or if an id, label, or zone is too long.
     pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
         let nodes = NodeTable::sorted(nodes)?;
         Ok(Self { table: fill::table(&nodes, default_slots(nodes.weighted_count())), nodes })
@@ -54,7 +54,8 @@ impl Maglev {
     ///
     /// # Errors
     ///
-    /// Like [`new`](Self::new), and also if `slots` is not a prime between the number of nodes and 2^24.
+    /// Returns the errors of [`new`](Self::new), and an error if `slots` is not a prime between the number of nodes
+    /// and 2^24.
     pub fn with_slots(
         nodes: impl IntoIterator<Item = impl Into<Node>>,
         slots: u32,
@@ -65,6 +66,7 @@ impl Maglev {
             let expected = format!("a prime from {min} to {MAX_SLOTS}");
             return Err(ConfigError::new("slots", slots, expected));
         }
+
         Ok(Self { table: fill::table(&nodes, slots), nodes })
     }
 
@@ -105,10 +107,12 @@ mod tests {
     fn max_load(weights: &[u32]) -> f64 {
         let node = |(n, &weight)| Node::new(format!("{n:04}")).with_weight(weight);
         let table = Maglev::new(weights.iter().enumerate().map(node)).expect("valid").table;
+
         let mut loads = vec![0.0; weights.len()];
         for &owner in &table {
             loads[owner as usize] += 1.0 / f64::from(weights[owner as usize]);
         }
+
         let average = table.len() as f64 / f64::from(weights.iter().sum::<u32>());
         loads.into_iter().fold(0.0, f64::max) / average
     }

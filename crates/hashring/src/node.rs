@@ -3,7 +3,7 @@ use std::sync::Arc;
 /// A node that can own keys: an id with an optional weight, zone, and label.
 ///
 /// Wherever a `Node` is expected, you can also pass the id alone. Cloning a node is cheap because its
-/// texts are shared.
+/// strings are shared.
 ///
 /// ```
 /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }

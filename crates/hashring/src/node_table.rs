@@ -37,6 +37,7 @@ impl NodeTable {
     /// Keeps the nodes in the given order.
     pub(crate) fn in_order(nodes: Vec<Node>) -> Result<Self, ConfigError> {
         check(&nodes)?;
+
         let mut zones = Vec::new();
         if nodes.iter().any(|node| node.zone().is_some()) {
             let mut first_in_zone = BTreeMap::new();
@@ -45,6 +46,7 @@ impl NodeTable {
                 None => index,
             }));
         }
+
         let owns_keys = |node: &&Node| node.weight() > 0;
         let zones_with_keys = zones.iter().zip(&nodes).filter(|(_, node)| owns_keys(node));
         Ok(Self {
@@ -110,11 +112,13 @@ fn check(nodes: &[Node]) -> Result<(), ConfigError> {
     if nodes.len() > MAX_NODES {
         return Err(ConfigError::new("nodes", nodes.len(), format!("at most {MAX_NODES}")));
     }
+
     for node in nodes {
         check_length("id", node.id(), 1)?;
         check_length("label", node.label(), 1)?;
         check_length("zone", node.zone().unwrap_or_default(), 0)?;
     }
+
     check_unique("id", nodes.iter().map(Node::id))?;
     check_unique("label", nodes.iter().map(Node::label))
 }
@@ -135,6 +139,7 @@ fn check_unique<'a>(
     if texts.clone().is_sorted_by(|a, b| a < b) {
         return Ok(());
     }
+
     let mut seen = BTreeSet::new();
     match texts.find(|text| !seen.insert(*text)) {
         Some(text) => Err(ConfigError::new(

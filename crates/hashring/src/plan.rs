@@ -60,9 +60,11 @@ impl MigrationPlan {
         let is_in =
             |nodes: &[&Node], node: &Node| nodes.iter().any(|other| other.id() == node.id());
         let from = before.iter().find(|node| is_in(after, node)).or(before.first()).copied();
+
         for &to in after.iter().filter(|node| !is_in(before, node)) {
             self.transfers.push(Transfer { range, from: from.cloned(), to: to.clone() });
         }
+
         let lost = before.iter().filter(|node| !is_in(after, node));
         self.released.extend(lost.map(|&node| (range, node.clone())));
     }

@@ -44,6 +44,8 @@ impl Points {
         if points.is_empty() {
             return Self { words: Box::default(), starts: Box::default(), bits };
         }
+
+        // A counting sort by bucket: count the points, find the end of each bucket, and fill it from there.
         let bucket = |hash: u64| (hash >> (64 - bits)) as usize;
         let mut starts = vec![0_u32; (1 << bits) + 1];
         for &(hash, _) in points {
@@ -54,15 +56,18 @@ impl Points {
             end += *start;
             *start = end;
         }
+
         let mut words = vec![0; points.len() + PADDING];
         for &(hash, owner) in points {
             let start = &mut starts[bucket(hash)];
             *start -= 1;
             words[*start as usize] = hash << bits | u64::from(owner);
         }
+
         for range in starts.windows(2) {
             words[range[0] as usize..range[1] as usize].sort_unstable();
         }
+
         let first = words[0];
         words[points.len()..].fill(first);
         Self { words: words.into(), starts: starts.into(), bits }
@@ -79,12 +84,15 @@ impl Points {
         if self.words.is_empty() {
             return 0;
         }
+
         let bucket = (hash >> (64 - self.bits)) as usize;
-        let (start, end) = (self.starts[bucket] as usize, self.starts[bucket + 1] as usize);
+        let start = self.starts[bucket] as usize;
+        let end = self.starts[bucket + 1] as usize;
         let rest = hash << self.bits;
         if end - start > PADDING {
             return start + self.words[start..end].partition_point(|&word| word < rest);
         }
+
         let mut smaller = 0;
         for (index, &word) in self.words[start..start + PADDING].iter().enumerate() {
             // Multiplying avoids a branch that the CPU could not predict.
@@ -102,7 +110,8 @@ impl Points {
     /// Returns the owner of the point that is `steps` after the index `start`, or `None` after a full turn.
     #[inline]
     pub(crate) fn owner_after(&self, start: usize, steps: usize) -> Option<u32> {
-        let (index, len) = (start + steps, self.len());
+        let index = start + steps;
+        let len = self.len();
         self.owner(index.checked_sub(len).unwrap_or(index)).filter(|_| steps < len)
     }
 
@@ -126,7 +135,6 @@ impl fmt::Debug for Points {
 
 #[cfg(test)]
 mod tests {
-
     use proptest::prelude::*;
 
     use super::*;
@@ -150,6 +158,7 @@ mod tests {
             let points = Points::new(12, &pairs);
             pairs.sort_unstable();
             prop_assert_eq!(points.iter().collect::<Vec<_>>(), pairs.clone());
+
             for hash in queries.into_iter().chain(pairs.iter().map(|pair| pair.0)) {
                 let index = pairs.partition_point(|pair| pair.0 < hash);
                 let owner = pairs.get(index).or(pairs.first()).map(|pair| pair.1);

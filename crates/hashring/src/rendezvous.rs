@@ -31,6 +31,7 @@ use crate::node_table::NodeTable;
 /// assert!((7_300..7_700).contains(&owners.filter(|node| node.id() == "b").count()));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "HRW")]
 #[derive(Clone)]
 #[must_use]
 pub struct Rendezvous {
@@ -67,7 +68,7 @@ impl Rendezvous {
     ///
     /// # Errors
     ///
-    /// Returns an error if two nodes have the same id or label, or if a text is too long.
+    /// Returns an error if two nodes have the same id or label, or if an id, label, or zone is too long.
     pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
         let nodes = NodeTable::sorted(nodes)?;
         let scorers: Box<[Scorer]> = nodes
@@ -77,6 +78,7 @@ impl Rendezvous {
                 Scorer { seed, node: index, weight: node.weight() }
             })
             .collect();
+
         let equal_weights = scorers.windows(2).all(|pair| pair[0].weight == pair[1].weight);
         Ok(Self { nodes, scorers, equal_weights })
     }
@@ -97,6 +99,7 @@ impl Rendezvous {
         let hash = hash(key.as_ref());
         let mut ranks: Vec<_> = self.scorers.iter().map(|node| node.rank(hash)).collect();
         ranks.sort_unstable();
+
         Candidates::new(&self.nodes, move |at| ranks.get(at).map(|rank| rank.2)).take(count)
     }
 
@@ -105,7 +108,9 @@ impl Rendezvous {
         if !self.equal_weights {
             return self.scorers.iter().map(|node| node.rank(hash)).min().map(|rank| rank.2);
         }
-        let (mut best_score, mut best) = (0, 0);
+
+        let mut best_score = 0;
+        let mut best = 0;
         for (index, scorer) in self.scorers.iter().enumerate() {
             let score = scorer.score(hash);
             // Two conditional moves instead of a branch, which the CPU could not predict.

@@ -32,6 +32,7 @@ pub use builder::RingBuilder;
 /// assert_eq!(copies.first().copied(), owner);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+#[doc(alias = "HashRing", alias = "consistent hashing")]
 #[derive(Clone, Debug)]
 #[must_use = "a ring is immutable: `with_node` and `without_node` return a new one"]
 pub struct Ring {
@@ -78,6 +79,7 @@ impl Ring {
     /// is up. The first nodes are the [`replicas`](Self::replicas).
     ///
     /// The iterator searches for each node only when you ask for it.
+    #[doc(alias = "preference_list")]
     #[inline]
     pub fn candidates<K: AsRef<[u8]> + ?Sized>(
         &self,

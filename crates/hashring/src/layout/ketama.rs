@@ -8,7 +8,7 @@ use crate::node_table::NodeTable;
 /// A digest of 16 bytes gives four points of 32 bits.
 const POINTS_PER_DIGEST: u32 = 4;
 
-/// libmemcached omits this port from the text that it hashes.
+/// libmemcached omits this port from the string that it hashes.
 const DEFAULT_PORT: &str = ":11211";
 
 /// Returns the four little-endian words of the MD5 digest, each as the upper half of a hash.
@@ -43,10 +43,9 @@ fn digest_count(nodes: &NodeTable, node: &Node, vnodes: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
-
     use super::*;
 
-    /// uhashring and other clients include port 11211 in the text.
+    /// uhashring and other clients include port 11211 in the string.
     #[test]
     fn writing_the_default_port_twice_includes_it() {
         let first_point = |label: &str| {

@@ -17,6 +17,7 @@ pub(super) fn for_each_point(node: &Node, vnodes: u32, mut add: impl FnMut(u64))
     base.update(host.as_bytes());
     base.update(&[0]);
     base.update(port.as_bytes());
+
     let mut previous = 0_u32;
     for _ in 0..u64::from(node.weight()) * u64::from(vnodes) {
         let mut hasher = base.clone();

@@ -27,7 +27,8 @@ pub(super) fn table(nodes: &NodeTable, slots: u32) -> Box<[u32]> {
         .map(|(index, node)| {
             let mut random = sequence(node.label());
             let mut below = |end: u32| (random.next().unwrap_or(0) % u64::from(end)) as u32;
-            let (next, skip) = (below(slots), below(slots - 1) + 1);
+            let next = below(slots);
+            let skip = below(slots - 1) + 1;
             Preference {
                 node: index,
                 next,
@@ -37,9 +38,11 @@ pub(super) fn table(nodes: &NodeTable, slots: u32) -> Box<[u32]> {
             }
         })
         .collect();
+
     if preferences.is_empty() {
         return Box::default();
     }
+
     let mut table = vec![FREE; slots as usize];
     let mut free_slots = slots;
     loop {
@@ -48,10 +51,12 @@ pub(super) fn table(nodes: &NodeTable, slots: u32) -> Box<[u32]> {
             if preference.credit < turn_cost {
                 continue;
             }
+
             preference.credit -= turn_cost;
             while table[preference.next as usize] != FREE {
                 preference.advance(slots);
             }
+
             table[preference.next as usize] = preference.node;
             free_slots -= 1;
             if free_slots == 0 {

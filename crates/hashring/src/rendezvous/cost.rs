@@ -62,7 +62,9 @@ fn negative_log2(score: u64) -> u64 {
     let fraction = (score << zeros) & !(1 << 63);
     let index = (fraction >> (63 - INDEX_BITS)) as usize;
     let rest = fraction & ((1 << (63 - INDEX_BITS)) - 1);
-    let (low, high) = (LOG2[index], LOG2[index + 1]);
+
+    let low = LOG2[index];
+    let high = LOG2[index + 1];
     let interpolated = (u128::from(high - low) * u128::from(rest)) >> (63 - INDEX_BITS);
     (u64::from(zeros + 1) << FRACTION_BITS) - (low + interpolated as u64)
 }
@@ -83,10 +85,12 @@ const fn log2_entry(i: u64) -> u64 {
     if i == 1 << INDEX_BITS {
         return 1 << FRACTION_BITS;
     }
+
     // A number from 1 to 2 with 63 binary digits.
     let mut x = ((1 << INDEX_BITS) + i) << (63 - INDEX_BITS);
     let mut digits = 0;
     let mut count = 0;
+
     while count < FRACTION_BITS {
         let square = (x as u128 * x as u128) >> 63;
         digits <<= 1;
@@ -103,7 +107,6 @@ const fn log2_entry(i: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-
     use voussoir_core::internal::Random;
 
     use super::*;
@@ -139,6 +142,7 @@ mod tests {
             let higher = score.saturating_add(1 + random.below_u64(max_step));
             assert!(negative_log2(score) >= negative_log2(higher));
         }
+
         for index in 0..=1_u64 << INDEX_BITS {
             let edge = (1 << 63) + (index << (63 - INDEX_BITS)).min((1 << 63) - 1);
             assert!(negative_log2(edge - 1) >= negative_log2(edge));

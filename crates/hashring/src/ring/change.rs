@@ -9,12 +9,12 @@ impl Ring {
     /// Returns a new ring with one more node. Keys move only to that node.
     ///
     /// The [layout](crate::RingLayout) `Ketama` is an exception: it can also move keys between the other
-    /// nodes, above all if their weights differ. [`diff`](Self::diff) lists every range that moves.
+    /// nodes, especially if their weights differ. [`diff`](Self::diff) lists every range that moves.
     ///
     /// # Errors
     ///
-    /// Returns an error if another node has the same id or label, if a text is too long, or if the ring
-    /// needs more than 2^24 points.
+    /// Returns an error if another node has the same id or label, if the id, label, or zone is too long, or if
+    /// the ring needs more than 2^24 points.
     #[doc(alias = "add", alias = "insert")]
     #[must_use = "this returns a new ring, and leaves the original unchanged"]
     pub fn with_node(&self, node: impl Into<Node>) -> Result<Self, ConfigError> {

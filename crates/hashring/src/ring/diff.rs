@@ -6,7 +6,7 @@ use crate::plan::MigrationPlan;
 use crate::range::HashRange;
 
 impl Ring {
-    /// Returns the exact ranges of hashes that have another owner in the ring `next`.
+    /// Returns the exact ranges of hashes that have a different owner in the ring `next`.
     ///
     /// The rings can have any nodes, weights, and numbers of points.
     ///
@@ -28,7 +28,7 @@ impl Ring {
         self.diff_replicas(next, 1)
     }
 
-    /// Returns the exact ranges of hashes that have other replicas in the ring `next`, if each key is
+    /// Returns the exact ranges of hashes that have different replicas in the ring `next`, if each key is
     /// stored on `count` nodes.
     ///
     /// # Errors
@@ -39,6 +39,7 @@ impl Ring {
             let expected = format!("{:?}, as in the other ring", self.layout);
             return Err(ConfigError::new("layout", format!("{:?}", next.layout), expected));
         }
+
         // Replicas can change only at a point of one of the rings.
         let mut ends: Vec<u64> =
             self.points.iter().chain(next.points.iter()).map(|(hash, _)| hash).collect();
@@ -50,17 +51,21 @@ impl Ring {
         for end in ends {
             let range = HashRange::new(previous, end);
             previous = end;
+
             let replicas = |ring| Self::candidates_hashed(ring, end).take(count);
             if replicas(self).map(Node::id).eq(replicas(next).map(Node::id)) {
                 continue;
             }
-            let (before, after) = (replicas(self).collect(), replicas(next).collect());
+
+            let before = replicas(self).collect();
+            let after = replicas(next).collect();
             let next = Move { range, before, after };
             match moves.last_mut().filter(|last| continues(last, &next)) {
                 Some(last) => last.range = HashRange::new(last.range.after(), end),
                 None => moves.push(next),
             }
         }
+
         // The last range can continue in the first.
         if let [first, .., last] = &mut *moves
             && continues(last, first)
@@ -68,6 +73,7 @@ impl Ring {
             first.range = HashRange::new(last.range.after(), first.range.through());
             moves.pop();
         }
+
         let mut plan = MigrationPlan::new(next.candidates_hashed(0).take(count).count());
         for Move { range, before, after } in moves {
             plan.add(range, &before, &after);

@@ -1,4 +1,4 @@
-//! The figures for balance and memory in the documentation.
+//! The numbers for balance and memory in the documentation.
 
 use allocation_counter::measure;
 use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
@@ -28,12 +28,14 @@ fn shares_follow_weights() {
         named(12).zip(1..).map(|(node, n)| node.with_weight(1 + n % 4)).collect();
     let total: u32 = nodes.iter().map(Node::weight).sum();
     let rendezvous = Rendezvous::new(nodes.clone()).expect("valid");
+
     for (node, share) in rendezvous.shares() {
         let expected = f64::from(node.weight()) / f64::from(total);
         // 3.5 standard deviations of a sample of 100,000 keys.
         let tolerance = 3.5 * (expected / 100_000.0).sqrt();
         assert!((share - expected).abs() < tolerance, "{node:?}: {share} {expected}");
     }
+
     let ring = Ring::builder().nodes(nodes.clone()).build().expect("valid");
     assert!(load_deviation(&ring) < 0.07);
 }
@@ -45,6 +47,7 @@ fn loads_are_as_documented() {
         let ring = Ring::builder().nodes(nodes).vnodes(vnodes).build();
         ring.expect("valid")
     };
+
     let mean = |vnodes| (0..10).map(|seed| max_load(&ring(vnodes, seed))).sum::<f64>() / 10.0;
     assert!(mean(Ring::DEFAULT_VNODES) < 1.2 && mean(160) < 1.35);
     assert!(load_deviation(&ring(160, 0)) < 0.095);
@@ -55,7 +58,8 @@ fn loads_are_as_documented() {
 #[test]
 fn memory_is_as_documented() {
     let nodes: Vec<_> = named(1000).collect();
-    let (mut ring, mut table) = (None, None);
+    let mut ring = None;
+    let mut table = None;
     let of_ring = measure(|| ring = Ring::builder().nodes(nodes.clone()).build().ok());
     assert!((4300..4600).contains(&(of_ring.bytes_current / 1000)), "{of_ring:?}");
     let of_table = measure(|| table = Maglev::new(nodes.clone()).ok());

@@ -22,6 +22,7 @@ fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
             (0..u64::from(slots)).map(|n| nth(n) as usize).collect()
         })
         .collect();
+
     let cost = nodes.iter().map(|node| u64::from(node.weight())).max().unwrap_or(0);
     let mut credit = vec![cost.saturating_sub(1); nodes.len()];
     let mut table = vec![None; slots as usize];
@@ -35,6 +36,7 @@ fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
             }
         }
     }
+
     table
 }
 
@@ -72,11 +74,13 @@ proptest! {
             .map(|node| Node::new(node.id()).with_label(node.label()).with_weight(node.weight()))
             .collect();
         let rendezvous = Rendezvous::new(without_zones).expect("valid");
+
         for key in keys {
             let hash = xxh3_64(&key);
             let order: Vec<&Node> = rendezvous.replicas(&key, usize::MAX).collect();
             for pair in order.windows(2) {
-                let (better, worse) = (rendezvous_cost(pair[0], hash), rendezvous_cost(pair[1], hash));
+                let better = rendezvous_cost(pair[0], hash);
+                let worse = rendezvous_cost(pair[1], hash);
                 prop_assert!(better <= worse * 1.001, "{better} {worse}");
             }
         }

@@ -87,6 +87,7 @@ fn assert_unchanged(name: &str, actual: &[u8]) {
 fn placements_are_the_same_as_in_the_first_version() {
     let mut text = String::from("# Each key's first three replicas, or its owner.\n");
     let long_key = "a key that is longer than the short path of every hash";
+
     for (name, placement) in placements() {
         writeln!(text, "{name} xxh3").expect("text");
         let mut add = |name: &str, key: &[u8]| {
@@ -100,6 +101,7 @@ fn placements_are_the_same_as_in_the_first_version() {
             add(&format!("{key} in 4 bytes"), &key.to_le_bytes());
         }
     }
+
     assert_unchanged("placements.tsv", text.as_bytes());
 }
 
@@ -110,6 +112,7 @@ fn defaults_place_keys_as_in_the_first_version() {
         let owners = (0..10_000_u32).filter_map(|key| placement.get(&key.to_le_bytes()));
         RingLayout::Absolute.hash(ids(owners).concat().as_bytes()) as u32
     };
+
     for (count, expected) in [
         (3, [0x008D_4CBE, 0x248C_FB07, 0x5DFC_0BFE, 0xB265_7418]),
         (655, [0x2AE7_AC6E, 0x5107_A4D6, 0xB7D7_E722, 0xC773_8F18]),

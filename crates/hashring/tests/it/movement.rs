@@ -37,15 +37,18 @@ fn a_new_node_takes_its_share_and_no_other_keys_move() {
         let new: Vec<Node> = named(count).chain([Node::new("new")]).collect();
         let before = weighted(&old).into_iter().chain([jump(&old)]);
         let after = weighted(&new).into_iter().chain([jump(&new)]);
+
         for ((name, before), (_, after)) in before.zip(after) {
             let mut moved = 0;
             for key in random_keys() {
-                let (old, new) = (owner(&*before, key), owner(&*after, key));
+                let old = owner(&*before, key);
+                let new = owner(&*after, key);
                 if old != new {
                     assert_eq!(new, Some("new"), "{name}: {key} moved from {old:?}");
                     moved += 1;
                 }
             }
+
             // Three standard deviations of the sample and of the node's share.
             let share = 1.0 / f64::from(count + 1);
             let sample_deviation = (share * (1.0 - share) / f64::from(KEYS)).sqrt();
@@ -61,21 +64,27 @@ fn maglev_moves_few_keys_between_other_nodes() {
     let maglev = |nodes: Vec<Node>| Maglev::new(nodes).expect("valid");
     for count in [2, 10, 50] {
         let with = |weight| named(count).chain([Node::new("new").with_weight(weight)]).collect();
-        let (without, one, two) =
-            (maglev(named(count).collect()), maglev(with(1)), maglev(with(2)));
+        let without = maglev(named(count).collect());
+        let one = maglev(with(1));
+        let two = maglev(with(2));
         let share = |weight: u32| f64::from(weight) / f64::from(count + weight);
+
         // When the node leaves or becomes lighter, the same keys move back.
         for (before, after, share) in
             [(&without, &one, share(1)), (&one, &two, share(2) - share(1))]
         {
-            let (mut to_new, mut others) = (0, 0);
+            let mut to_new = 0;
+            let mut others = 0;
             for key in random_keys() {
-                let (old, new) = (owner(before, key), owner(after, key));
+                let old = owner(before, key);
+                let new = owner(after, key);
                 if old != new {
                     *(if new == Some("new") { &mut to_new } else { &mut others }) += 1;
                 }
             }
-            let (to_new, others) = (f64::from(to_new), f64::from(others));
+
+            let to_new = f64::from(to_new);
+            let others = f64::from(others);
             let keys = f64::from(KEYS);
             assert!(others / keys < 0.01, "{count}: {others}");
             assert!(
@@ -99,10 +108,13 @@ proptest! {
             nodes.push(Node::new("changed").with_weight(weight));
             nodes
         };
-        let (old, new) = (with_weight(weights.0), with_weight(weights.1));
+        let old = with_weight(weights.0);
+        let new = with_weight(weights.1);
+
         for ((name, before), (_, after)) in weighted(&old).into_iter().zip(weighted(&new)) {
             for key in random_keys().take(1000) {
-                let (old, new) = (owner(&*before, key), owner(&*after, key));
+                let old = owner(&*before, key);
+                let new = owner(&*after, key);
                 if old != new {
                     let changed = if weights.1 > weights.0 { new } else { old };
                     prop_assert_eq!(changed, Some("changed"), "{}", name);
@@ -119,13 +131,17 @@ proptest! {
             given.iter().map(|node| Node::new(node.id()).with_weight(node.weight())).collect();
         let mut others = without_zones.clone();
         let removed = others.remove(index % given.len());
+
         let rendezvous = |nodes: &[Node]| {
             Rendezvous::new(nodes.iter().cloned()).expect("valid")
         };
-        let (all, rest) = (ring(&without_zones, 8), ring(&others, 8));
-        let (all_rendezvous, rest_rendezvous) = (rendezvous(&without_zones), rendezvous(&others));
+        let all = ring(&without_zones, 8);
+        let rest = ring(&others, 8);
+        let all_rendezvous = rendezvous(&without_zones);
+        let rest_rendezvous = rendezvous(&others);
         let pairs: [(&dyn Placement, &dyn Placement); 2] =
             [(&all, &rest), (&all_rendezvous, &rest_rendezvous)];
+
         for key in random_keys().take(500) {
             for (all, rest) in pairs {
                 let next = all.order(&key.to_le_bytes()).into_iter().find(|node| node.id() != removed.id());

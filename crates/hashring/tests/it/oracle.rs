@@ -20,6 +20,7 @@ proptest! {
         let ring = ring(&nodes, vnodes);
         let model = NaiveRing::new(&nodes, vnodes);
         prop_assert!(points(&ring).eq(model.points()));
+
         for (number, hash) in probes(model.points().map(|point| point.0), seed).into_iter().enumerate() {
             prop_assert_eq!(ring.get_hashed(hash).map(Node::id), model.owner(hash));
             if number % 7 == 0 {
@@ -38,6 +39,7 @@ proptest! {
         let node = Node::new("new").with_weight(weight);
         let before = ring(&given, vnodes);
         let after = before.with_node(node.clone()).expect("new");
+
         let mut nodes = given;
         nodes.push(node);
         let expected = ring(&shuffled(&nodes, seed), vnodes);
@@ -57,6 +59,7 @@ proptest! {
                 prop_assert_eq!(ring.get_hashed(hash), Some(owner));
             }
         }
+
         let has_owners = points(&ring).next().is_some();
         prop_assert_eq!(covered, if has_owners { 1 << 64 } else { 0 });
         let sum: f64 = ring.shares().values().sum();
@@ -69,6 +72,7 @@ fn a_ring_of_ten_thousand_nodes_agrees_with_the_model() {
     let nodes: Vec<Node> = named(10_000).collect();
     let ring = ring(&nodes, 16);
     let model = NaiveRing::new(&nodes, 16);
+
     let mut random = Random::seeded(1);
     for _ in 0..50 {
         let hash = random.next_u64();

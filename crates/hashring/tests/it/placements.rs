@@ -25,6 +25,7 @@ proptest! {
             }
             let list: Vec<&Node> = placement.order(&key);
             prop_assert_eq!(list.first().copied(), placement.get(&key), "{}", name);
+
             let mut found = ids(list.iter().copied());
             found.sort_unstable();
             let mut expected = ids(nodes.iter().filter(|node| node.weight() > 0));
@@ -72,6 +73,7 @@ fn without_nodes_nothing_has_an_owner() {
         assert_eq!(placement.get(b"key"), None, "{name}");
         assert_eq!(placement.order(b"key").len(), 0, "{name}");
     }
+
     let idle = [Node::new("a").with_weight(0), Node::new("b").with_weight(0)];
     for (name, placement) in placements(&idle).into_iter().filter(|(name, _)| *name != "jump") {
         assert_eq!(placement.get(b"key"), None, "{name}");
@@ -123,6 +125,7 @@ fn every_algorithm_supports_ten_thousand_nodes() {
         ("rendezvous", Box::new(Rendezvous::new(given()).expect("valid"))),
         ("jump", Box::new(Jump::new(given()).expect("valid"))),
     ];
+
     for (name, placement) in all {
         assert_eq!(
             placement.order(b"key").len(),
@@ -148,13 +151,16 @@ fn if_points_are_equal_the_smaller_id_owns_the_key() {
     let build = |ids: Vec<String>| Ring::builder().layout(RingLayout::Nginx).nodes(ids).build();
     let ring = build(ids.clone()).expect("valid");
     let other = build(shuffled(&ids, 5)).expect("valid");
+
     let alone: Vec<Ring> = ids.into_iter().flat_map(|id| build(vec![id])).collect();
     let mut points: Vec<_> = alone.iter().flat_map(crate::common::points).collect();
     points.sort_by_key(|point| point.0);
+
     let is_tie = |pair: &&[(u64, &Node)]| pair[0].0 == pair[1].0 && pair[0].1 != pair[1].1;
     let mut ties = 0;
     for pair in points.windows(2).filter(is_tie) {
-        let (hash, mut expected) = (pair[0].0, [pair[0].1.id(), pair[1].1.id()]);
+        let hash = pair[0].0;
+        let mut expected = [pair[0].1.id(), pair[1].1.id()];
         expected.sort_unstable();
         for ring in [&ring, &other] {
             assert_eq!(ring.get_hashed(hash).map(Node::id), Some(expected[0]));
@@ -165,6 +171,7 @@ fn if_points_are_equal_the_smaller_id_owns_the_key() {
         }
         ties += 1;
     }
+
     assert!(ties > 3, "{ties}");
 }
 

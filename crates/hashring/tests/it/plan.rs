@@ -29,12 +29,14 @@ fn check(
             let released = plan.released_by(id).filter(|range| range.contains(hash));
             prop_assert_eq!(released.count(), usize::from(old.contains(&id) && !new.contains(&id)));
         }
+
         // A node that leaves may have failed, so it is the source only if there is no other.
         let source = old.iter().find(|id| new.contains(id)).or(old.first());
         for transfer in plan.transfers().iter().filter(|transfer| transfer.range().contains(hash)) {
             prop_assert_eq!(nodes_of(transfer).0, source.copied());
         }
     }
+
     // Adjacent ranges that move between the same nodes are merged.
     let list = plan.transfers();
     for (one, next) in list.iter().zip(list.iter().cycle().skip(1)) {
@@ -56,7 +58,8 @@ proptest! {
         vnodes in (1..10_u32, 1..10_u32),
         count in 0..5_usize,
     ) {
-        let (before, after) = (ring(&old, vnodes.0), ring(&new, vnodes.1));
+        let before = ring(&old, vnodes.0);
+        let after = ring(&new, vnodes.1);
         let plan = before.diff_replicas(&after, count).expect("the same layout");
         check(&plan, &before, &after, count)?;
 
@@ -66,7 +69,8 @@ proptest! {
 
 #[test]
 fn the_first_node_takes_all_hashes() {
-    let (empty, one) = (ring(&[], 10), ring(&[Node::new("a")], 10));
+    let empty = ring(&[], 10);
+    let one = ring(&[Node::new("a")], 10);
     let plan = empty.diff(&one).expect("the same layout");
     let moves = plan.transfers();
     assert_eq!((moves.len(), moves[0].range().count()), (1, 1 << 64));
@@ -82,6 +86,7 @@ fn the_fraction_is_the_share_of_the_new_node() {
     let plan = before.diff(&after).expect("the same layout");
     let share = after.shares()[&Node::new("new")];
     assert!((plan.fraction() - share).abs() < 1e-12);
+
     let replicas = before.diff_replicas(&after, 3).expect("the same layout");
     assert!((replicas.fraction() - share).abs() < 0.02, "{}", replicas.fraction());
 }

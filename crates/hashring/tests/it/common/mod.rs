@@ -49,11 +49,13 @@ impl NaiveRing {
         let mut list: Vec<&Node> = Vec::new();
         let same_zone =
             |a: &Node, b: &Node| a.id() == b.id() || a.zone().is_some() && a.zone() == b.zone();
+
         for node in &walk {
             if has_zones && !list.iter().any(|other| same_zone(other, node)) {
                 list.push(node);
             }
         }
+
         for node in walk {
             if !list.iter().any(|other| other.id() == node.id()) {
                 list.push(node);
