@@ -58,7 +58,8 @@ where
     /// type tries again instead. If a loader panics, its own caller gets [`LoadError::Panicked`], and the others try
     /// once more.
     #[doc(alias = "try_get_with", alias = "stampede", alias = "request coalescing")]
-    #[doc(alias = "single flight", alias = "singleflight", alias = "read_through")]
+    #[doc(alias = "single flight", alias = "single-flight", alias = "singleflight")]
+    #[doc(alias = "read_through")]
     pub async fn get_or_load_async<Q, E, Kind, F>(
         &self,
         key: &Q,

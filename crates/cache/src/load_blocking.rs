@@ -25,7 +25,8 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     ///
     /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
     /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
-    #[doc(alias = "stampede", alias = "single flight", alias = "singleflight")]
+    #[doc(alias = "stampede")]
+    #[doc(alias = "single flight", alias = "single-flight", alias = "singleflight")]
     pub fn get_or_load<Q, E, Kind>(
         &self,
         key: &Q,
