@@ -1,4 +1,4 @@
-//! The delays between attempts, and between the tests of an open circuit breaker.
+//! The delays between attempts, and between the probes of an open circuit breaker.
 
 mod text;
 
@@ -8,7 +8,7 @@ use std::time::Duration;
 use voussoir_core::ConfigError;
 use voussoir_core::internal::Random;
 
-/// The delays between the attempts of a call.
+/// The delays between the attempts of a call: exponential backoff with optional jitter, a fixed delay, or a list.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -20,14 +20,14 @@ use voussoir_core::internal::Random;
 /// assert_eq!("exponential 1s cap 5s".parse(), Ok(backoff));
 /// ```
 ///
-/// Add [`jitter`](Self::jitter) if many clients may fail at the same time. Without it, they all come back at the
-/// same time as well, again and again.
+/// Add [`jitter`](Self::jitter) if many clients may fail at the same time. Without it, they all retry at the same time
+/// as well, again and again (a thundering herd).
 ///
 #[doc = include_str!("../docs/herd.svg")]
 ///
-/// # Text
+/// # Syntax
 ///
-/// `cap` and `jitter` may follow the delays. A duration alone is a fixed delay.
+/// A backoff can be parsed from a string. `cap` and `jitter` may follow the delays. A duration alone is a fixed delay.
 ///
 /// ```text
 /// 250ms
@@ -36,6 +36,7 @@ use voussoir_core::internal::Random;
 /// steps 1s 5s 30s 5m
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "ExponentialBackoff", alias = "exponential backoff")]
 pub struct Backoff {
     curve: Curve,
     cap: Option<Duration>,
@@ -83,13 +84,15 @@ impl Backoff {
 
     /// Sets the longest delay.
     ///
-    /// By default, exponential delays stop growing at 60 s. This default never shortens a delay that you have named.
+    /// By default, exponential delays stop growing at 60 s. This default never shortens a delay that you have
+    /// specified.
     #[must_use]
+    #[doc(alias = "max_delay")]
     pub fn cap(self, cap: Duration) -> Self {
         Self { cap: Some(cap), ..self }
     }
 
-    /// Draws each delay at random between half of it and all of it.
+    /// Adds jitter: each delay becomes a random time between half of it and all of it.
     ///
     /// So delays vary at the cap, too, and never exceed it. This is the "equal jitter" of M. Brooker,
     /// "Exponential backoff and jitter" (AWS Architecture Blog, 2015).
@@ -98,7 +101,7 @@ impl Backoff {
         Self { jitter: true, ..self }
     }
 
-    /// Returns the delay after this number of failures in a row. 0 counts as 1.
+    /// Returns the delay after this many consecutive failures. 0 counts as 1.
     pub fn delay(&self, failures: u32) -> Duration {
         let index = failures.saturating_sub(1);
         let delay = match &self.curve {
@@ -111,6 +114,7 @@ impl Backoff {
             Curve::Steps(steps) => steps[(index as usize).min(steps.len() - 1)],
         };
         let delay = delay.min(self.cap.unwrap_or(Duration::MAX));
+
         if self.jitter {
             delay.saturating_sub(Random::from_entropy().up_to(delay / 2))
         } else {

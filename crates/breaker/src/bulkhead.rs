@@ -37,7 +37,11 @@ use crate::event::BreakerEvent;
 /// The timers of tokio stand still while a thread blocks their runtime. This clock has a timer of its own.
 pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 
-/// A concurrency limit with load shedding: calls beyond the limit wait in a queue or are refused.
+/// A concurrency limit with load shedding: calls beyond the limit wait in a queue or are rejected.
+///
+/// It works like a semaphore with a bounded queue, and shares its permits fairly among clients. A call that waits in
+/// the [`queue`](BulkheadBuilder::queue) slows its caller down (backpressure). A call that does not fit into the queue
+/// is rejected (load shedding).
 ///
 /// Pass its builder to [`PolicyBuilder::bulkhead`](crate::PolicyBuilder::bulkhead), or ask for permits yourself.
 /// Clones share their permits.
@@ -58,7 +62,7 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 ///
 /// # Fairness
 ///
-/// If several clients share a bulkhead, name the client of each call with [`for_key`](Self::for_key). Then a noisy
+/// If several clients share a bulkhead, identify the client of each call with [`for_key`](Self::for_key). Then a noisy
 /// neighbor cannot crowd out the others, whether it sends many calls or slow ones.
 ///
 /// ```
@@ -73,8 +77,8 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 /// ```
 ///
 /// * **Keys share the permits by time** (fair queueing). The key that has held permits for the least time goes next,
-///   so one call of a second counts as much as 100 calls of 10 ms. A key neither saves up while it is idle, nor clears
-///   its debt with a pause. This rule needs a [`queue`](BulkheadBuilder::queue).
+///   so one call of a second counts as much as 100 calls of 10 ms. A key neither earns credit while it is idle, nor
+///   clears its debt by pausing. This rule needs a [`queue`](BulkheadBuilder::queue).
 /// * **A key leaves permits free**, because a permit cannot be taken back. A key that is alone gets all but a fifth of
 ///   the limit, and never the last permit unless the limit is 1. Beyond that, a key holds about four permits for each
 ///   free one. A key without a permit may take any free one.
@@ -106,7 +110,8 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 ///
 /// While nobody waits, a call without a key takes no lock and does not read the clock.
 #[derive(Clone)]
-#[doc(alias = "Semaphore", alias = "ConcurrencyLimit")]
+#[doc(alias = "semaphore", alias = "ConcurrencyLimit", alias = "concurrency limit")]
+#[doc(alias = "LoadShed", alias = "load shedding", alias = "backpressure")]
 pub struct Bulkhead {
     shared: Arc<Shared>,
     client: Client,
@@ -129,7 +134,7 @@ struct Client {
 }
 
 impl Bulkhead {
-    /// Creates a builder for a bulkhead with `limit` permits. A limit of 0 refuses all calls.
+    /// Creates a builder for a bulkhead with `limit` permits. A limit of 0 rejects all calls.
     pub fn builder(limit: u32) -> BulkheadBuilder {
         BulkheadBuilder::new(limit)
     }
@@ -146,8 +151,8 @@ impl Bulkhead {
 
     /// Returns the same bulkhead for calls of another priority. 0 is the highest priority, and the default.
     ///
-    /// A call passes all waiting calls of lower priorities. If the queue is full, one of them is refused in its place.
-    /// Running calls are never interrupted.
+    /// A call goes ahead of all waiting calls of lower priorities. If the queue is full, one of them is rejected in its
+    /// place. Running calls are never interrupted.
     ///
     /// Priorities are strict: as long as higher ones fill the bulkhead, lower ones starve. So do not let clients
     /// choose their priority.
@@ -183,7 +188,7 @@ impl Bulkhead {
         }
     }
 
-    /// Takes a permit. Blocks the thread while none is free. `max_wait` is real time, whatever the clock.
+    /// Takes a permit. Blocks the thread while none is free. `max_wait` is real time, regardless of the clock.
     ///
     /// # Errors
     ///
@@ -192,7 +197,7 @@ impl Bulkhead {
         block_on(self.acquire_within(Duration::MAX, &BLOCKING_TIMER))
     }
 
-    /// Takes a permit. Waits while none is free. Dropping the future leaves the queue.
+    /// Takes a permit. Waits while none is free. Dropping the future cancels the call, and removes it from the queue.
     ///
     /// # Errors
     ///
@@ -206,7 +211,7 @@ impl Bulkhead {
         self.shared.with_state(|state| state.limit())
     }
 
-    /// Returns the number of permits that no call uses, whatever its key.
+    /// Returns the number of permits that are not in use, regardless of this handle's key.
     pub fn available(&self) -> u32 {
         self.shared.with_state(|state| state.available())
     }
@@ -221,7 +226,7 @@ impl Bulkhead {
         self.shared.change(|state| state.set_limit(limit));
     }
 
-    /// Like `try_acquire`, but does not tell the observer, because the caller will wait. Not part of the public API.
+    /// Like `try_acquire`, but does not notify the observer, because the caller will wait. Not part of the public API.
     #[doc(hidden)]
     #[inline]
     pub fn take(&self) -> Option<BulkheadPermit> {
@@ -230,6 +235,16 @@ impl Bulkhead {
             Err(miss) => self.lease_after(miss).ok()?,
         };
         Some(BulkheadPermit::new(&self.shared, lease))
+    }
+
+    fn new(options: BulkheadBuilder) -> Self {
+        let shared = Shared {
+            hasher: RandomState::new(),
+            free_permits: FreePermits::new(options.limit),
+            state: Mutex::new(State::new(options.clone())),
+            options,
+        };
+        Self { shared: Arc::new(shared), client: Client::default() }
     }
 
     #[inline]
@@ -273,7 +288,7 @@ impl Bulkhead {
         }
     }
 
-    /// Creates the permit, or tells the observer of the refusal.
+    /// Creates the permit, or notifies the observer of the rejection.
     fn conclude(
         &self,
         taken: Result<Lease, BulkheadError>,
@@ -296,19 +311,6 @@ impl fmt::Debug for Bulkhead {
             .field("waiting", &self.waiting())
             .field("priority", &self.client.priority)
             .finish_non_exhaustive()
-    }
-}
-
-impl BulkheadBuilder {
-    /// Creates the bulkhead. All values of the options are valid.
-    pub fn build(self) -> Bulkhead {
-        let shared = Shared {
-            hasher: RandomState::new(),
-            free_permits: FreePermits::new(self.limit),
-            state: Mutex::new(State::new(self.clone())),
-            options: self,
-        };
-        Bulkhead { shared: Arc::new(shared), client: Client::default() }
     }
 }
 

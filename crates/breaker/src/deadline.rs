@@ -1,15 +1,15 @@
-//! The time after which nobody waits for an answer.
+//! The time after which nobody waits for a response.
 
 use std::time::Duration;
 
 use thiserror::Error;
 use voussoir_core::{Clock, Nanos};
 
-/// The time after which nobody waits for an answer.
+/// The time after which nobody waits for a response.
 ///
-/// Pass the deadline of a request on to everything that the request calls. Work on a thread cannot
-/// be interrupted, so it should [`check`](Self::check) its deadline between steps. To another
-/// process, send the [`remaining`](Self::remaining) time.
+/// Propagate the deadline of a request to everything that the request calls. Work on a thread cannot be interrupted, so
+/// it should [`check`](Self::check) its deadline between steps. To propagate it to another process, send the
+/// [`remaining`](Self::remaining) time.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -33,18 +33,18 @@ pub struct Deadline {
     pub(crate) clock: Clock,
 }
 
-/// The deadline passed before there was an answer.
+/// The deadline passed before there was a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("deadline exceeded")]
 pub struct DeadlineExceeded;
 
 impl Deadline {
-    /// Creates a deadline that lies `time` from now on [`Clock::system`].
+    /// Creates a deadline that is `time` from now on [`Clock::system`].
     pub fn within(time: Duration) -> Self {
         Self::on_clock(Clock::system(), time)
     }
 
-    /// Creates a deadline that lies `time` from now on `clock`.
+    /// Creates a deadline that is `time` from now on `clock`.
     pub fn on_clock(clock: impl Into<Clock>, time: Duration) -> Self {
         let clock = clock.into();
         Self { end: clock.now().saturating_add(time), clock }

@@ -88,7 +88,7 @@ pub enum StopReason {
     /// The request cannot be sent again, for example because its body was a long stream.
     #[error("not repeatable")]
     Unrepeatable,
-    /// The circuit breaker refused the attempt, or would refuse the next one.
+    /// The circuit breaker rejected the attempt, or would reject the next one.
     #[error("circuit breaker open")]
     BreakerOpen,
     /// The server may have done the work, and the call is not idempotent.
@@ -133,10 +133,10 @@ pub enum AttemptError<E> {
     /// The deadline passed before or during the attempt.
     #[error(transparent)]
     TimedOut(#[from] DeadlineExceeded),
-    /// The circuit breaker refused the attempt.
+    /// The circuit breaker rejected the attempt.
     #[error(transparent)]
     Open(#[from] CircuitOpen),
-    /// The bulkhead refused the attempt.
+    /// The bulkhead rejected the attempt.
     #[error(transparent)]
     Full(#[from] BulkheadError),
     /// The rate limit of the policy did not allow the attempt in time.
@@ -171,9 +171,9 @@ impl<E> AttemptError<E> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct CallError<E> {
-    /// The reason why the last attempt failed. If the policy refused a retry, it is the error before that retry.
+    /// The reason why the last attempt failed. If the policy rejected a retry, it is the error before that retry.
     pub cause: AttemptError<E>,
-    /// The number of attempts, including those that were refused without a call.
+    /// The number of attempts, including those that were rejected without a call.
     pub attempts: u32,
     /// The reason why no other attempt followed.
     pub stop: StopReason,
@@ -219,7 +219,7 @@ impl<E> CallError<E> {
         cause.split().unwrap_or_else(|cause| NoAnswer { cause, attempts, stop, retry_after }.into())
     }
 
-    /// Returns the error of your work, unless the call timed out or was refused.
+    /// Returns the error of your work, unless the call timed out or was rejected.
     pub fn into_inner(self) -> Option<E> {
         self.cause.split().ok()
     }
@@ -260,7 +260,7 @@ impl<E: fmt::Display> fmt::Display for CallError<E> {
     }
 }
 
-/// The circuit breaker refused a call.
+/// The circuit breaker rejected a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("circuit breaker {}{}", if retry_after.is_some() { "open" } else { "isolated" }, RetryHint(*retry_after))]
 pub struct CircuitOpen {
@@ -301,7 +301,7 @@ impl fmt::Display for RateLimited {
     }
 }
 
-/// The bulkhead refused a call.
+/// The bulkhead rejected a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BulkheadError {

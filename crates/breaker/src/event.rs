@@ -22,8 +22,8 @@ use crate::stats::BreakerState;
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
 /// use voussoir::breaker::{BreakerEvent, CircuitBreaker};
 ///
-/// let refusals = Arc::new(AtomicU32::new(0));
-/// let counter = Arc::clone(&refusals);
+/// let rejections = Arc::new(AtomicU32::new(0));
+/// let counter = Arc::clone(&rejections);
 /// let breaker = CircuitBreaker::builder()
 ///     .observer(move |event| {
 ///         if matches!(event, BreakerEvent::CircuitOpen(_)) {
@@ -33,7 +33,7 @@ use crate::stats::BreakerState;
 ///     .build()?;
 /// breaker.isolate();
 /// assert!(breaker.try_acquire().is_err());
-/// assert_eq!(refusals.load(Ordering::Relaxed), 1);
+/// assert_eq!(rejections.load(Ordering::Relaxed), 1);
 /// # Ok::<(), voussoir_core::ConfigError>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -53,9 +53,9 @@ pub enum BreakerEvent {
         /// Its last state.
         state: BreakerState,
     },
-    /// A circuit breaker refused a call.
+    /// A circuit breaker rejected a call.
     CircuitOpen(CircuitOpen),
-    /// A bulkhead refused a call.
+    /// A bulkhead rejected a call.
     BulkheadRefused(BulkheadError),
     /// The rate limit of a policy did not allow an attempt in time.
     RateLimited(RateLimited),
@@ -87,7 +87,7 @@ pub enum BreakerEvent {
         /// The latency of the call, with all its attempts and waits.
         took: Duration,
     },
-    /// A call failed for good.
+    /// A call failed, and is not retried.
     #[non_exhaustive]
     GaveUp {
         /// The number of attempts.
@@ -97,9 +97,9 @@ pub enum BreakerEvent {
         /// The latency of the call, with all its attempts and waits.
         took: Duration,
     },
-    /// A second attempt started beside a slow one.
+    /// A hedge started: a second attempt that runs concurrently with a slow one.
     HedgeStarted,
-    /// The second attempt succeeded first.
+    /// The hedge succeeded first.
     HedgeWon,
 }
 

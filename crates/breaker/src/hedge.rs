@@ -8,13 +8,13 @@ use voussoir_core::ConfigError;
 
 use self::budget::HedgeBudget;
 
-/// The rules by which a [`Policy`](crate::Policy) starts a second attempt beside a slow one. The first success counts.
+/// Hedged requests: a [`Policy`](crate::Policy) starts a second attempt while a slow one still runs, to cut tail
+/// latency. The first success wins.
 ///
-/// The slowest of many calls are mostly slow by bad luck: a full queue, a pause, a busy host. Dean
-/// and Barroso ("The Tail at Scale", 2013) cut a 99.9th percentile from 1,800 ms to 74 ms with 2%
-/// more requests.
+/// The slowest of many calls are mostly slow by bad luck: a full queue, a pause, a busy host. Dean and Barroso ("The
+/// Tail at Scale", 2013) cut the 99.9th percentile latency from 1,800 ms to 74 ms with 2% more requests.
 ///
-/// **Use it only for calls that may be made twice.** Calls that block a thread are never hedged.
+/// **Use it only for idempotent calls.** Calls that block a thread are never hedged.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -33,6 +33,7 @@ use self::budget::HedgeBudget;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 #[must_use = "pass it to the builder of a policy"]
+#[doc(alias = "hedged request", alias = "tail latency", alias = "backup request")]
 pub struct Hedge {
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) delay: Duration,
@@ -45,12 +46,12 @@ const fn default_budget() -> f64 {
 }
 
 impl Hedge {
-    /// Starts the second attempt after `delay`. Choose a time within which 95% of the calls end.
+    /// Starts the second attempt after `delay`. Choose the 95th percentile of the latency.
     pub const fn new(delay: Duration) -> Self {
         Self { delay, budget: default_budget() }
     }
 
-    /// Limits the second attempts to this share of the calls of the last 10 s, plus 10. The default is 0.1.
+    /// Limits the hedges to this share of the calls of the last 10 s, plus 10. The default is 0.1.
     ///
     /// Without a limit, the load would double just when all calls are slow.
     pub const fn budget(self, share: f64) -> Self {

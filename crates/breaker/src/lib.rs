@@ -1,4 +1,4 @@
-//! Timeouts, retries, circuit breakers, and bulkheads for calls to servers that fail or hang.
+//! Timeouts, retries with backoff, circuit breakers, and bulkheads for calls to servers that fail or hang.
 //!
 //! ```
 //! # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -35,32 +35,34 @@
 //!
 //! | You want to | Use | Guarantee |
 //! |---|---|---|
-//! | limit the time of a call | [`timeout`](PolicyBuilder::timeout), [`attempt_timeout`](PolicyBuilder::attempt_timeout) | late futures are dropped |
-//! | repeat calls that fail | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it, and a budget stops retry storms |
+//! | limit the time of a call | [`timeout`](PolicyBuilder::timeout), [`attempt_timeout`](PolicyBuilder::attempt_timeout) | a future that times out is canceled (dropped) |
+//! | retry failed calls, with exponential backoff and jitter | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it, and a budget stops retry storms |
 //! | fail fast while a service is down | [`CircuitBreaker`] | it stays closed while calls succeed regularly |
-//! | limit how many calls run at the same time | [`Bulkhead`] | never more than the limit, and a fair share for each client |
-//! | stay within the rate limit of an API | `PolicyBuilder::rate_limit`, with the feature `ratelimit` | retries count, and a wait is never a failure of the server |
-//! | avoid the slowest of many replicas | [`Hedge`] | about 1.1 times the calls at most, by default |
-//! | do so for each host or tenant | [`PolicyRegistry`] | no name suffers from the failures of another |
+//! | limit concurrency, with load shedding or backpressure | [`Bulkhead`], a fair semaphore | never more than the limit, and a fair share for each client |
+//! | stay within the rate limit of an API (client-side throttling) | `PolicyBuilder::rate_limit`, with the feature `ratelimit` | retries count, and a wait is never a failure of the server |
+//! | cut tail latency with hedged requests | [`Hedge`] | about 1.1 times the calls at most, by default |
+//! | have a separate policy for each host or tenant | [`PolicyRegistry`] | the failures of one name do not affect another |
 //!
 //! # Common tasks
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | say which errors are worth a retry, or log each retry | [`Policy::call_with`], [`Policy::call_async_with`] |
+//! | decide which errors are retried, or log each retry | [`Policy::call_with`], [`Policy::call_async_with`] |
 //! | retry in a script, without timeouts or a policy | [`Retry::call`], [`Retry::call_async`] |
 //! | use a `&mut` client, or a future that exists only once | [`Policy::retry_loop`], [`Policy::call_once_async`] |
 //! | return your own error type, `anyhow::Error`, or `Box<dyn Error>` | [`CallError::flatten`] |
 //! | let a call take any time | [`PolicyBuilder::no_timeout`] |
-//! | obey a `Retry-After` header | [`ErrorClass::Refused`] |
+//! | honor a `Retry-After` header | [`ErrorClass::Refused`] |
 //! | limit a retry storm, or retry until a call succeeds | [`Retry::budget`] |
 //! | open the breaker at a failure rate, as resilience4j does | [thresholds](CircuitBreaker#thresholds) |
 //! | keep one client from taking all permits | [`Bulkhead::for_key`], [`Policy::for_key`] |
 //! | serve urgent calls first | [`Bulkhead::with_priority`], [`Policy::with_priority`] |
+//! | slow callers down instead of rejecting their calls (backpressure) | [`BulkheadBuilder::queue`] |
 //! | keep latency low in a long overload | [`BulkheadBuilder::newest_first`] |
 //! | limit work that outlives its caller | move the [`BulkheadPermit`] into the work |
-//! | pass on the deadline of a request | [`Policy::until`] |
-//! | use a default if a call fails | [`Result::unwrap_or`] |
+//! | know what happens when a caller drops a call | [cancellation](Policy#cancellation) |
+//! | propagate the deadline of a request | [`Policy::until`] |
+//! | fall back to a default if a call fails | [`Result::unwrap_or`] |
 //! | report an outcome that is known later | [`CircuitBreaker::try_acquire`] returns a [`Permit`] |
 //! | log or count what happens | [`PolicyBuilder::observer`], and the adapters in [`observe`] |
 //! | see which host is down, or give one host its own options | [`PolicyRegistry::iter`], [`PolicyRegistryBuilder`] |
@@ -72,13 +74,13 @@
 //! * **Open the breaker in a partial outage.** By default, it stays closed while some calls succeed. To shed load from
 //!   a slow service, add a [`Bulkhead`]. To fail fast anyway, set a
 //!   [`failure_rate`](CircuitBreakerBuilder::failure_rate).
-//! * **Know which client caused an error.** One client's failures use up the retry budget of all. They also open the
-//!   breaker if no other call succeeds for longer than usual. Classify errors that depend on the request as
+//! * **Know which client caused an error.** One client's failures use up the retry budget for everyone. They also open
+//!   the breaker if no other call succeeds for longer than usual. Classify errors that depend on the request as
 //!   [`Permanent`](ErrorClass::Permanent), or give each tenant its own policy.
 //! * **Choose among servers.** `voussoir::balance` avoids a broken server. It needs no breaker for each server.
-//! * **Understand HTTP or gRPC.** `voussoir::tower` has a layer for that.
-//! * **Share state between processes.** Each process notices failures of its own calls sooner than others could
-//!   tell it. Only a rate limit can be shared, through `voussoir::redis`.
+//! * **Understand HTTP or gRPC.** `voussoir::tower` has middleware for that.
+//! * **Share state between processes.** Each process notices the failures of its own calls sooner than another process
+//!   could report them. Only a rate limit can be shared, through `voussoir::redis`.
 //!
 //! # Defaults
 //!
@@ -88,8 +90,8 @@
 //! | [`timeout`](PolicyBuilder::timeout) | 30 s | enough for three attempts |
 //! | [`max_attempts`](Retry::max_attempts) | 3 | further attempts rarely help, and multiply the load |
 //! | [`budget`](Retry::budget) | 0.1 failed retries per success, and a reserve of 100 | without a budget, retries can keep a service overloaded after the cause has ended |
-//! | [`min_calls`](CircuitBreakerBuilder::min_calls) | 20 without a success, over at least 1 s | fewer calls say little, and a shorter burst can have a single cause |
-//! | [`failure_rate`](CircuitBreakerBuilder::failure_rate), [`consecutive_failures`](CircuitBreakerBuilder::consecutive_failures) | off | [one client or one closed connection](CircuitBreaker#why-the-default-differs-from-that-of-resilience4j) would open the breaker for all |
+//! | [`min_calls`](CircuitBreakerBuilder::min_calls) | 20 without a success, over at least 1 s | fewer calls are weak evidence, and a shorter burst can have a single cause |
+//! | [`failure_rate`](CircuitBreakerBuilder::failure_rate), [`consecutive_failures`](CircuitBreakerBuilder::consecutive_failures) | off | [one client or one closed connection](CircuitBreaker#why-the-default-differs-from-that-of-resilience4j) would open the breaker for everyone |
 //! | [`window`](CircuitBreakerBuilder::window) | 10 s | as in Hystrix; only the failure rate and the statistics use it |
 //! | [`open_for`](CircuitBreakerBuilder::open_for) | 250 ms, doubling up to 5 s | a wrong decision costs little, and calls resume soon after a long outage |
 //! | [`half_open_calls`](CircuitBreakerBuilder::half_open_calls) | 5 | a single probe could be a request that always fails |

@@ -17,8 +17,8 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use voussoir_core::Nanos;
 use voussoir_core::internal::block_on;
-use voussoir_core::{ConfigError, Nanos};
 
 use self::attempt::{Call, Mode};
 use self::builder::{Parts, PolicyBuilder};
@@ -73,7 +73,13 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 /// * The timeout includes all attempts, the delays between them, and the waits for the bulkhead and the rate limit.
 /// * The breaker sees each attempt that is made. [`Outcome`](crate::Outcome) lists what counts as a failure.
 /// * An attempt that has waited asks the breaker again. No permit is held between attempts.
-/// * An attempt that the bulkhead refused is retried. An attempt that the breaker or the rate limit refused is not.
+/// * An attempt that the bulkhead rejected is retried. An attempt that the breaker or the rate limit rejected is not.
+///
+/// # Cancellation
+///
+/// To cancel an async call, drop its future. That drops all its attempts, and releases their permits. The circuit
+/// breaker counts an attempt that was running as [`Abandoned`](crate::Outcome::Abandoned). A blocking call cannot be
+/// canceled.
 #[derive(Clone, Debug)]
 pub struct Policy {
     parts: Arc<Parts>,
@@ -99,8 +105,8 @@ impl Policy {
     /// Awaits the futures of `work` until one succeeds or the policy gives up.
     ///
     /// Each error counts as [`Transient`](ErrorClass::Transient). `work` is a `Fn`, because hedged attempts run
-    /// side by side. For a `&mut` client, use [`retry_loop`](Self::retry_loop). If you drop the future, all attempts
-    /// are dropped.
+    /// concurrently. For a `&mut` client, use [`retry_loop`](Self::retry_loop). Dropping the future cancels all
+    /// attempts.
     ///
     /// # Errors
     ///
@@ -117,7 +123,7 @@ impl Policy {
 
     /// Like [`call_async`](Self::call_async), but blocks the thread.
     ///
-    /// Work on a thread cannot be interrupted, so it should obey the deadline of its [`Attempt`]. With a
+    /// Work on a thread cannot be interrupted, so it should check the deadline of its [`Attempt`]. With a
     /// [`ManualClock`](crate::ManualClock), delays advance the clock instead of blocking.
     ///
     /// # Errors
@@ -235,7 +241,7 @@ impl Policy {
         RetryLoop::new(self.clone())
     }
 
-    /// Makes a call for the layers of `voussoir-tower`. Not part of the public API.
+    /// Makes a call for the middleware of `voussoir-tower`. Not part of the public API.
     #[doc(hidden)]
     pub async fn call_for<T, E, F>(
         &self,
@@ -263,7 +269,7 @@ impl Policy {
     /// Returns the same policy for the calls of one client, which gets a [fair share](Bulkhead#fairness) of the bulkhead
     /// and of the rate limit.
     ///
-    /// All keys share the other parts. So without these two, the key has no effect.
+    /// All keys share the other parts. So without a bulkhead or a rate limit, the key has no effect.
     ///
     /// ```
     /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -326,25 +332,14 @@ impl Policy {
         }
     }
 
-    /// Returns whether the policy has clones, or holds back calls.
+    /// Returns whether the policy has clones, or currently rejects or pauses calls.
     pub(crate) fn is_needed(&self) -> bool {
         #[cfg(feature = "ratelimit")]
         if self.parts.throttle.as_ref().is_some_and(crate::throttle::Throttle::is_paused) {
             return true;
         }
+
         Arc::strong_count(&self.parts) > 1
             || self.breaker().is_some_and(|breaker| !breaker.would_admit())
-    }
-}
-
-impl PolicyBuilder {
-    /// Creates the policy with parts of its own. To share a breaker or a bulkhead, clone the policy.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error for the first option of any part that is out of range.
-    pub fn build(self) -> Result<Policy, ConfigError> {
-        self.check()?;
-        Ok(Policy::new(self))
     }
 }

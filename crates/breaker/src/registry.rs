@@ -46,7 +46,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// A registry with [`max_names`](PolicyRegistryBuilder::max_names) policies drops its idle ones. A policy is idle if it
 /// was not requested for a minute, has no clones, and admits calls. If none is idle, a new name gets a policy that is
-/// not stored. Its timeouts and retries work, but its breaker and its bulkhead know no other calls. A rate limit counts
+/// not stored. Its timeouts and retries work, but its breaker and its bulkhead see no other calls. A rate limit counts
 /// each name, whether its policy is stored or not.
 ///
 /// Names with their own options do not count, and are never dropped.
@@ -149,6 +149,7 @@ impl PolicyRegistryBuilder {
         if max_names == 0 {
             return Err(ConfigError::new("max_names", 0, "1 or more"));
         }
+
         default.check()?;
         #[cfg(feature = "ratelimit")]
         let default = default.with_shared_limiter();
@@ -160,6 +161,7 @@ impl PolicyRegistryBuilder {
             entries: DashMap::new(),
             usage: Mutex::default(),
         }));
+
         for (name, options) in names {
             registry.insert(&name, options).map_err(|error| {
                 let given = format!("{} for {name:?}", error.given());
@@ -186,10 +188,12 @@ impl Shared {
         if let Some(added_meanwhile) = self.find(name, now) {
             return added_meanwhile;
         }
+
         if usage.names >= self.max_names && distance(usage.last_sweep, now) >= SWEEP_INTERVAL {
             usage.last_sweep = now;
             _idle_policies = self.remove_idle(now, &mut usage);
         }
+
         if usage.names < self.max_names {
             let entry = Entry { policy: policy.clone(), last_used: now, has_own_options: false };
             self.entries.insert(name.into(), entry);

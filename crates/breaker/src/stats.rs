@@ -9,11 +9,11 @@ use std::fmt;
 pub enum BreakerState {
     /// All calls pass.
     Closed,
-    /// All calls are refused. The first call after the open time ends this state.
+    /// All calls are rejected. The first call after the open time ends this state.
     Open,
     /// A few probes test whether the service is back.
     HalfOpen,
-    /// All calls are refused until you call [`reset`](crate::CircuitBreaker::reset).
+    /// All calls are rejected until you call [`reset`](crate::CircuitBreaker::reset).
     Isolated,
 }
 
@@ -35,7 +35,7 @@ impl fmt::Display for BreakerState {
     }
 }
 
-/// The state and the counts of a circuit breaker. To count refused calls, use an observer.
+/// The state and the counts of a circuit breaker. To count rejected calls, use an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]

@@ -1,4 +1,4 @@
-//! Counts successes without a lock, as long as they say nothing new.
+//! Counts successes without a lock, as long as they change nothing but a count.
 //!
 //! In a busy service, many calls succeed within one tick of the coarse clock. The first ones take the lock of their
 //! breaker or budget, and pass through its rules. If more of them would change nothing but a count, the holder of the

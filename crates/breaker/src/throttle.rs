@@ -1,5 +1,5 @@
-//! The rate limit of a policy. An attempt waits in a `line` until it is at the front, then for the end of a `pause`
-//! that the server has asked for, and then for its tokens. Only the last step uses the limiter.
+//! The rate limit of a policy. An attempt waits in a queue (`line`) until it is at the front, then for the end of a
+//! `pause` that the server has asked for, and then for its tokens. Only the last step uses the limiter.
 
 mod line;
 pub(crate) mod options;
@@ -24,7 +24,7 @@ use self::pause::Pause;
 use crate::error::RateLimited;
 use crate::event::{BreakerEvent, Observer};
 
-/// How long the figures of a plan are used. The owner of a limiter can change its plans at any time.
+/// How long the values of a plan are cached. The owner of a limiter can change its plans at any time.
 const RATE_IS_FRESH_FOR: Duration = Duration::from_secs(10);
 
 /// The time until a new waiter looks at the front of the line. It doubles with each look.
@@ -53,7 +53,7 @@ struct State {
     peak_latency: Duration,
 }
 
-/// What the policy needs to know about the plan of its limiter. Both figures are `None` until the limiter has answered.
+/// What the policy needs to know about the plan of its limiter. Both values are `None` until the limiter has answered.
 #[derive(Clone, Copy, Default)]
 struct Rate {
     /// The time between two tokens of the fastest limit.
@@ -80,7 +80,7 @@ pub(crate) struct Request {
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum RequestKind {
     First,
-    /// Passes the first attempts, because its call has already waited in line.
+    /// Goes ahead of first attempts, because its call has already waited in line.
     Retry,
     /// Never waits.
     Hedge,
@@ -112,7 +112,7 @@ impl Throttle {
         }
     }
 
-    /// Holds back all attempts, because the server has answered one that began at `start` with `retry_after`.
+    /// Pauses all attempts, because the server has responded to one that began at `start` with `retry_after`.
     pub(crate) fn pause(&self, start: Nanos, retry_after: Duration) {
         let now = self.clock.now();
         let mut state = self.state.lock();
@@ -224,6 +224,7 @@ impl<'a> LineEntry<'a> {
         // In an overload, each call would otherwise reach the front at its last moment, and all would time out.
         let needed = state.peak_latency.saturating_mul(2).saturating_add(MIN_TIME_FOR_ATTEMPT);
         let latest_start = request.end.saturating_sub(needed.min(request.max_reserve));
+
         let give_up_at = match request.kind {
             RequestKind::Hedge => arrival,
             _ => arrival.saturating_add(throttle.max_wait).min(latest_start),
@@ -231,7 +232,7 @@ impl<'a> LineEntry<'a> {
         Self { throttle, request, position, arrival, give_up_at }
     }
 
-    /// Shows the others that this future is being polled.
+    /// Tells the other waiters that this future is being polled.
     fn register(&self, waker: &Waker) {
         let Request { cost, is_thread, .. } = self.request;
         let waiter = Waiter::new(cost, is_thread, self.give_up_at, waker.clone());
@@ -255,7 +256,8 @@ impl<'a> LineEntry<'a> {
             }
 
             throttle.ask_limiter(*request, max_wait).await?;
-            // Tokens that arrive during a pause are given up. If they were used later, the rate could exceed the limit.
+            // Tokens that arrive during a pause are discarded. If they were used later, the rate could exceed the
+            // limit.
             if !throttle.is_paused() {
                 throttle.state.lock().line.serve(self.position);
                 return Ok(());
@@ -284,6 +286,7 @@ impl<'a> LineEntry<'a> {
                 Some(max_wait) => Poll::Ready(Some(max_wait)),
                 None => look.as_mut().poll(context).map(|()| None),
             });
+
             if let Some(max_wait) = turn.await {
                 return max_wait;
             }
@@ -306,7 +309,7 @@ impl<'a> LineEntry<'a> {
         is_hopeless.then_some(Duration::ZERO)
     }
 
-    /// Passes futures that nobody polls. Returns whether it has woken any in order to find out.
+    /// Skips futures that nobody polls. Returns whether it has woken any in order to find out.
     fn look_at_front(&self, has_woken_others: bool) -> bool {
         let now = self.throttle.clock.now();
         let mut state = self.throttle.state.lock();
@@ -316,6 +319,7 @@ impl<'a> LineEntry<'a> {
         if wakers.is_empty() && !has_woken_others {
             wakers.extend(state.line.test_first(self.position, now));
         }
+
         let is_testing = !wakers.is_empty();
         wakers.extend(state.line.wake_front(interval));
         drop(state);

@@ -1,4 +1,4 @@
-//! Backoffs as text, for configuration files.
+//! Parses and formats backoffs, for configuration files.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,6 +19,7 @@ impl FromStr for Backoff {
             let delay = words.get(at).and_then(|word| duration::parse(word).ok());
             delay.ok_or_else(|| expected(at, "a duration in one word, such as 100ms"))
         };
+
         let (mut backoff, mut at) = match words.first().copied() {
             Some("fixed") => (Self::fixed(delay(1)?), 2),
             Some("exponential") => (Self::exponential(delay(1)?), 2),
@@ -38,6 +39,7 @@ impl FromStr for Backoff {
                 }
             },
         };
+
         while let Some(&word) = words.get(at) {
             (backoff, at) = match word {
                 "cap" => (backoff.cap(delay(at + 1)?), at + 2),
@@ -49,7 +51,7 @@ impl FromStr for Backoff {
     }
 }
 
-/// Writes the text that [`FromStr`] reads.
+/// Writes the string that [`FromStr`] reads.
 impl fmt::Display for Backoff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.curve {
@@ -60,6 +62,7 @@ impl fmt::Display for Backoff {
                 steps.iter().try_for_each(|step| write!(f, " {}", duration::text(*step)))?;
             }
         }
+
         if let Some(cap) = self.cap {
             write!(f, " cap {}", duration::text(cap))?;
         }

@@ -17,7 +17,7 @@ pub(super) struct Account {
     pub(super) lanes: Vec<Lane>,
     /// Whether the key holds its permits for long, or has never returned one.
     pub(super) is_slow: bool,
-    /// Idle accounts with a lower value are forgotten first.
+    /// Idle accounts with a lower value are evicted first.
     pub(super) retention: (u128, u64),
     /// How long the permit that the key returned last was held.
     last_hold: Option<u128>,
@@ -27,7 +27,7 @@ pub(super) struct Account {
     charged_until: Nanos,
 }
 
-/// The calls of one key that have the same priority. Calls are named by their order of arrival.
+/// The calls of one key that have the same priority. Calls are identified by their order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct Lane {
     pub(super) priority: u8,
@@ -68,7 +68,7 @@ impl Account {
         &mut self.lanes[index]
     }
 
-    /// Charges the time since the last charge. So a permit that is never returned has a price, too.
+    /// Charges the time since the last charge. So a permit that is never returned is charged, too.
     pub(super) fn charge(&mut self, now: Nanos, mean_hold: u128) {
         let elapsed = now.saturating_duration_since(self.charged_until).as_nanos();
         self.charged_until = now;

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use voussoir_core::Clock;
 
+use super::Bulkhead;
 use crate::event::{BreakerEvent, Observer};
 
-/// The options of a [`Bulkhead`](crate::Bulkhead). In a file, only `limit` is required.
+/// The options of a [`Bulkhead`]. In a configuration file, only `limit` is required.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
@@ -42,6 +43,9 @@ impl BulkheadBuilder {
     }
 
     /// Sets how many calls may wait for a permit. The default is 0.
+    ///
+    /// Waiting slows the callers down (backpressure). Calls that do not fit into the queue are rejected (load
+    /// shedding).
     pub fn queue(self, queue: u32) -> Self {
         Self { queue, ..self }
     }
@@ -65,7 +69,7 @@ impl BulkheadBuilder {
     /// many calls are served, but most of them quickly. It is off by default, because some callers need the order.
     ///
     /// The overload begins when the queue is full, or when the oldest call of the key has waited for half of its time
-    /// (at most 1 s without a `max_wait`). A full queue then refuses the oldest call of a key instead of the newest.
+    /// (at most 1 s without a `max_wait`). A full queue then rejects the oldest call of a key instead of the newest.
     #[doc(alias = "lifo")]
     pub fn newest_first(self) -> Self {
         Self { newest_first: true, ..self }
@@ -76,9 +80,14 @@ impl BulkheadBuilder {
         Self { clock: clock.into(), ..self }
     }
 
-    /// Adds a closure that hears refused calls.
+    /// Adds a closure that is called for each rejected call.
     pub fn observer(mut self, observe: impl Fn(&BreakerEvent) + Send + Sync + 'static) -> Self {
         self.observer.add(Arc::new(observe));
         self
+    }
+
+    /// Creates the bulkhead. All values of the options are valid.
+    pub fn build(self) -> Bulkhead {
+        Bulkhead::new(self)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Client;
 use super::account::{Account, Lane};
 
-/// Its entries are computed from the accounts. So remove an account before it changes, and insert it afterward.
+/// The entries are computed from the accounts. So remove an account before it changes, and insert it afterward.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// The lanes with queued calls. Keys with `n` different numbers of permits hold about `n² / 2` of them, so there

@@ -71,7 +71,7 @@ impl Scene {
     }
 }
 
-/// Plays each role in a thread. No two may work concurrently, all must end, and the permit must be free afterwards.
+/// Runs each role in a thread. No two may work concurrently, all must end, and the permit must be free afterwards.
 fn check(roles: &[Role], max_preemptions: usize) {
     let roles = roles.to_vec();
     let mut model = loom::model::Builder::new();

@@ -1,4 +1,5 @@
-//! The rules by which keys share a bulkhead: who may have another permit, who goes next, and who leaves a full queue.
+//! The rules by which keys share a bulkhead: who may have another permit, who goes next, and who is dropped from a full
+//! queue.
 //!
 //! The order is that of start-time fair queueing (Goyal, Vin, and Cheng, 1996), where the cost of a call is the time
 //! for which it holds its permit. Each priority has a virtual time, which follows the calls that start. A key that
@@ -91,7 +92,7 @@ impl Scheduler {
         account.is_some_and(|account| self.may_acquire(Standing::of(client, account), permits, 0))
     }
 
-    /// Returns whether the key of a refused call is the reason, and not the load of others.
+    /// Returns whether the key of a rejected call is the reason, and not the load of others.
     pub(super) fn is_share_used_up(&self, client: Client, permits: Permits) -> bool {
         let held = self.accounts.get(&client.key).map_or(0, Account::held);
         let is_held_back = permits.free() > 0 || held >= permits.largest_share();

@@ -19,14 +19,14 @@ use crate::error::BulkheadError;
 /// How long a free permit is reserved for a call that was woken.
 const RESERVED_FOR: Duration = Duration::from_millis(10);
 
-/// Stands in for a missing `max_wait` where `newest_first` needs one.
+/// Replaces a missing `max_wait` where `newest_first` needs one.
 const ASSUMED_MAX_WAIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct State {
     limit: u32,
     in_use: u32,
-    /// The waiting calls by their order of arrival. A call that is missing here has been refused.
+    /// The waiting calls by their order of arrival. A call that is missing here has been rejected.
     calls: BTreeMap<u64, Waiting>,
     next_call: u64,
     /// The calls for which a permit is reserved, by the time at which they were woken.
@@ -135,7 +135,7 @@ impl State {
 
     /// Adds a call that waits for at most `time` to the queue, and returns its number.
     ///
-    /// If the queue overflows, this call or another one is refused.
+    /// If the queue overflows, this call or another one is rejected.
     pub(super) fn join(&mut self, client: Client, time: Duration) -> Result<u64, BulkheadError> {
         let BulkheadBuilder { queue, max_wait, max_per_key, newest_first, .. } = self.options;
         let is_hopeless = self.limit == 0 || (client.key.is_some() && max_per_key == Some(0));
@@ -155,6 +155,7 @@ impl State {
         {
             self.evict(if newest_first { backlog.oldest } else { backlog.newest });
         }
+
         if self.calls.contains_key(&call) {
             Ok(call)
         } else {
@@ -202,7 +203,7 @@ impl State {
         waker
     }
 
-    /// Returns the error for a refused call: `error`, unless its key is the reason.
+    /// Returns the error for a rejected call: `error`, unless its key is the reason.
     #[inline]
     pub(super) fn explain(&self, client: Client, error: BulkheadError) -> BulkheadError {
         let is_key_at_fault = client.key.is_some()
@@ -223,9 +224,9 @@ impl State {
         mem::take(&mut self.to_wake)
     }
 
-    /// Returns how soon a waiting call looks for a permit whose reservation has ended.
+    /// Returns how soon a waiting call checks for a permit whose reservation has ended.
     ///
-    /// Any call that looks wakes the right one. So the more calls wait, the less often each of them looks.
+    /// Any call that checks wakes the right one. So the more calls wait, the less often each of them checks.
     pub(super) fn recheck_after(&self) -> Duration {
         let rounds = if self.reservations.is_empty() { self.calls.len().clamp(1, 100) } else { 1 };
         RESERVED_FOR * rounds as u32
@@ -242,7 +243,7 @@ impl State {
         Lease::Charged { client, start: now }
     }
 
-    /// Refuses a waiting call.
+    /// Rejects a waiting call.
     fn evict(&mut self, call: u64) {
         let waker = self.leave(call);
         self.to_wake.extend(waker);

@@ -36,7 +36,7 @@ pub(super) struct Probes {
     batch: Batch,
 }
 
-/// Names the probes that hold slots. When their lease ends, the next batch begins.
+/// Identifies the probes that hold slots. When their lease ends, the next batch begins.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Batch(NonZeroU32);
 
@@ -97,7 +97,8 @@ impl Probes {
         if batch == self.batch {
             self.running = self.running.saturating_sub(1);
         }
-        // A probe without an answer makes room for one that may get an answer.
+
+        // A probe without an answer frees its slot for one that may get an answer.
         if outcome == Outcome::Success || outcome.is_failure() {
             self.ended = self.ended.saturating_add(1);
         }

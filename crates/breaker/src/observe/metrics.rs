@@ -52,13 +52,14 @@ pub fn metrics(name: impl Into<Arc<str>>) -> impl Fn(&BreakerEvent) + Send + Syn
 /// Like [`metrics()`], for a [registry](crate::PolicyRegistryBuilder::observer). Each metric also has the label `name`,
 /// such as the host.
 ///
-/// The first 1,000 names get their own label. Later ones share the label `other`, so the number of series is bounded.
+/// The first 1,000 names get their own label. Later ones share the label `other`, so the cardinality is bounded.
 pub fn metrics_by_name(
     registry: impl Into<Arc<str>>,
 ) -> impl Fn(&str, &BreakerEvent) + Send + Sync + 'static {
     describe();
     let registry = SharedString::from(registry.into());
     let labels = NameLabels::default();
+
     move |name, event| {
         let (label, is_new) = labels.get(name);
         let source = Source { name: registry.clone(), member: Some(label) };

@@ -17,7 +17,7 @@ const TARGET: &str = "voussoir::breaker";
 /// | a closed breaker opens | `WARN` |
 /// | another state change of a breaker, a pause that the server asked for | `INFO` |
 /// | a change between open and half-open, which happens every few seconds during an outage | `DEBUG` |
-/// | a refusal, a timeout, a retry, the end of all retries, an attempt of a hedge | `DEBUG` |
+/// | a rejection, a timeout, a retry, the end of all retries, a hedge | `DEBUG` |
 /// | a success after retries, a hedge that answered first | `TRACE` |
 ///
 /// ```

@@ -85,6 +85,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     {
         let Parts { clock, observer, .. } = self.parts;
         let bulkhead = self.policy.bulkhead();
+
         let mut start = now;
         let mut permit = self.admit(now)?;
         let _bulkhead_permit = match bulkhead.map(|bulkhead| (bulkhead, bulkhead.take())) {
@@ -122,6 +123,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
             Mode::Blocking => Ok(work.as_mut().await),
             Mode::Async => self.in_time(&mut start, work.as_mut()).await,
         };
+
         let (cause, class, ending) = match result {
             Ok(Ok(value)) => {
                 running.end(AttemptFacts::new(Ending::Response));
@@ -145,6 +147,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
         running.end(AttemptFacts { time: self.time_limit(start), ..AttemptFacts::new(ending) });
         #[cfg(feature = "ratelimit")]
         self.inform_throttle(start, Some(class));
+
         if class == ErrorClass::TimedOut && !self.is_idempotent() {
             unknown_outcome::note();
         }
@@ -187,6 +190,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
             let (Err(_), Some(since_upload)) = (&result, self.caller.since_upload()) else {
                 return result;
             };
+
             let now = clock.now();
             *start = now.saturating_sub(since_upload).max(*start);
             if now >= self.end_of_attempt(*start) {
@@ -222,7 +226,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
 pub(super) struct Failure<E> {
     pub(super) cause: AttemptError<E>,
     pub(super) class: ErrorClass,
-    /// `false` if the policy refused the attempt.
+    /// `false` if the policy rejected the attempt.
     pub(super) is_real: bool,
 }
 
@@ -232,7 +236,7 @@ impl<E> Failure<E> {
         Box::new(Self { cause: cause.into(), class: ErrorClass::Unsent, is_real: false })
     }
 
-    /// Replaces a refusal by an earlier failure, which says what is wrong with the service.
+    /// Replaces a rejection by an earlier failure, which says what is wrong with the service.
     pub(super) fn or_real(self: Box<Self>, earlier: Option<Box<Self>>) -> Box<Self> {
         earlier.filter(|_| !self.is_real).unwrap_or(self)
     }

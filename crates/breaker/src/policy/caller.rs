@@ -15,16 +15,16 @@ use crate::permit::BorrowedPermit;
 pub struct Attempt {
     /// The number of the attempt, from 1.
     pub number: u32,
-    /// Whether the attempt runs beside a slow one, which has the same number.
+    /// Whether the attempt is a hedge: it runs concurrently with a slow one, which has the same number.
     pub is_hedge: bool,
-    /// The time after which the answer comes too late.
+    /// The time after which the response comes too late.
     pub deadline: Deadline,
     /// Whether the attempt begins with less than a fair time. Not part of the public API.
     #[doc(hidden)]
     pub is_hurried: bool,
 }
 
-/// The knowledge of a caller about one call. Not part of the public API.
+/// What a caller knows about one call. Not part of the public API.
 ///
 /// The defaults describe a plain function. `voussoir-tower` knows more, because requests and responses are streams,
 /// and a service can have several servers.
@@ -37,7 +37,7 @@ pub trait Caller<E> {
         class.into()
     }
 
-    /// Hears of a retry before its delay.
+    /// Is called before the delay of each retry.
     fn notify(&self, _: &AttemptError<E>, _delay: Duration) {}
 
     /// Returns whether the work may be done twice, or `None` if the options of the policy decide.
@@ -50,7 +50,7 @@ pub trait Caller<E> {
         false
     }
 
-    /// Returns the wait that the server asked for with an error that is no refusal.
+    /// Returns the wait that the server asked for with an error that is not a refusal.
     fn retry_after(&self, _: &E) -> Option<Duration> {
         None
     }

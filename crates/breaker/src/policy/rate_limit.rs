@@ -44,6 +44,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
             1 => RequestKind::First,
             _ => RequestKind::Retry,
         };
+
         let time_of_call = self.end.saturating_duration_since(self.start);
         let request = Request {
             cost: self.policy.cost,
@@ -119,7 +120,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     /// Returns how long an error of this class pauses all calls.
     pub(super) fn pause_after(&self, class: ErrorClass) -> Option<Duration> {
         self.parts.throttle.as_ref()?;
-        // One server does not speak for the others.
+        // One server's refusal says nothing about the other servers.
         class.retry_after().filter(|time| !time.is_zero() && !self.caller.has_untried_server())
     }
 }

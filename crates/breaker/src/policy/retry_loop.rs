@@ -49,7 +49,7 @@ use crate::error::{AttemptError, CallError, ErrorClass};
 /// All parts of the policy apply, except for hedging. The timeout begins with the first attempt. After the call has
 /// ended, another attempt begins a new call.
 ///
-/// # Cancel safety
+/// # Cancellation
 ///
 /// You may drop the future of an attempt, as `select!` does. If its work had begun, the attempt counts as timed out. So
 /// the work runs again only if it is idempotent and attempts are left.

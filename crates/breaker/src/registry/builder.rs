@@ -10,7 +10,8 @@ use crate::policy::builder::PolicyBuilder;
 
 pub(super) type NamedObserver = internal::Observer<dyn Fn(&str, &BreakerEvent) + Send + Sync>;
 
-/// The options of a [`PolicyRegistry`](crate::PolicyRegistry). With the feature `serde`, you can read them from a file:
+/// The options of a [`PolicyRegistry`](crate::PolicyRegistry). With the feature `serde`, you can read them from a
+/// configuration file:
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -61,7 +62,7 @@ impl PolicyRegistryBuilder {
         self
     }
 
-    /// Adds a closure that hears the events of all policies, each with the name of its policy.
+    /// Adds a closure that is called for each event of any policy, with the name of its policy.
     ///
     /// For logs and metrics, pass `tracing_by_name` or `metrics_by_name` of [`observe`](crate::observe).
     pub fn observer(

@@ -18,7 +18,7 @@ const RESERVE: f64 = 100.0;
 /// How fast the reserve refills. This is the rate of retries during a long outage.
 const REFILL_PER_SECOND: f64 = 1.0;
 
-/// Tokens above the reserve fade with this time constant. Otherwise, a good day would pay for a retry storm.
+/// Tokens above the reserve decay with this time constant. Otherwise, a good day would pay for a retry storm.
 const FADE_SECONDS: f64 = 10.0;
 
 /// The cost of a retry that times out. It has probably added to an overload, unlike one that fails immediately.
@@ -94,7 +94,7 @@ impl RetryBudget {
     }
 }
 
-/// The token of a retry. It returns to the budget if the retry is canceled or refused before it is sent.
+/// The token of a retry. It is refunded to the budget if the retry is canceled or rejected before it is sent.
 pub(crate) struct Reservation {
     budget: Arc<RetryBudget>,
     /// A retry and its hedge share the token.
@@ -118,7 +118,7 @@ impl Drop for Reservation {
 #[derive(Debug)]
 struct Bucket {
     tokens: f64,
-    /// The time up to which the tokens have refilled or faded.
+    /// The time up to which the tokens have refilled or decayed.
     updated: Nanos,
     last_success: Option<Nanos>,
 }
@@ -141,7 +141,7 @@ impl Bucket {
         };
     }
 
-    /// Without this, tokens would neither refill nor fade until the clock has caught up.
+    /// Without this, tokens would neither refill nor decay until the clock has caught up.
     fn restart_if_set_back(&mut self, now: Nanos) {
         if now.saturating_add(MAX_DELAY) < self.updated {
             self.tokens = self.tokens.min(RESERVE);

@@ -1,11 +1,11 @@
 //! The order of the attempts that wait for the rate limit, without locks and clocks.
 //!
 //! Only the attempts at the front use the limiter. The others wait here, so they keep their order across a pause, an
-//! urgent call can pass them, and a token wakes only one of them.
+//! urgent call can overtake them, and a token wakes only one of them.
 //!
 //! Clients take turns by the cost of their attempts, as in self-clocked fair queueing (Golestani, 1994).
 //!
-//! A future can be held without being polled, as in `buffer_unordered`. So each waiter now and then tests the first
+//! A future can be held without being polled, as in `buffer_unordered`. So each waiter periodically tests the first
 //! one by waking it. One that does not react in time leaves the line, and returns to its position when it is polled.
 
 use std::collections::BTreeMap;
@@ -76,7 +76,7 @@ impl Waiter {
             return None;
         }
         self.tested_at = Some(now);
-        // A waiter that was woken for another reason is tested all the same.
+        // A waiter that was woken for another reason is tested anyway.
         Some(self.waker.take().unwrap_or_else(|| Waker::noop().clone()))
     }
 
@@ -138,7 +138,7 @@ impl Line {
         is_at_front
     }
 
-    /// Returns the wakers of those who have reached the front.
+    /// Returns the wakers of the waiters that have reached the front.
     pub(super) fn wake_front(&mut self, interval: Option<Duration>) -> Vec<Waker> {
         let mut wakers = Vec::new();
         for (_, waiter) in self.front(interval).filter(|(_, waiter)| waiter.is_parked) {
@@ -148,7 +148,7 @@ impl Line {
         wakers
     }
 
-    /// Returns the wakers of those who cannot wait until `time`.
+    /// Returns the wakers of the waiters that cannot wait until `time`.
     pub(super) fn wake_all_that_end_before(&mut self, time: Nanos) -> Vec<Waker> {
         let too_late = self.waiters.values_mut().filter(|waiter| waiter.give_up_at < time);
         too_late.filter_map(|waiter| waiter.waker.take()).collect()
@@ -187,7 +187,7 @@ impl Line {
     }
 }
 
-/// Even an attempt that costs nothing takes a turn, so a backlog is empty exactly if its cost is 0.
+/// Even an attempt that costs nothing takes a turn, so a backlog is empty if and only if its cost is 0.
 fn charge(request: &Request) -> u64 {
     request.cost.max(1).into()
 }

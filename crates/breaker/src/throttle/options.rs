@@ -53,13 +53,13 @@ impl PolicyBuilder {
     /// wait in the order of their arrival. Retries and calls with a higher [priority](crate::Policy::with_priority) go
     /// first. A hedge does not wait: without a token, it is not sent. If you cancel a call that waits, it takes nothing.
     ///
-    /// The wait counts for the [`timeout`](Self::timeout), so raise that for large batches. It never counts for the
-    /// `attempt_timeout` or the circuit breaker. A call fails with [`RateLimited`](crate::RateLimited) if it gets no
-    /// tokens while there is still time for an attempt, which is twice the recent latency. So in an overload, the
-    /// excess is rejected, and the other calls succeed.
+    /// The wait counts toward the [`timeout`](Self::timeout), so raise that for large batches. It never counts toward
+    /// the `attempt_timeout` or the circuit breaker. A call fails with [`RateLimited`](crate::RateLimited) if it gets
+    /// no tokens while there is still time for an attempt, which is twice the recent latency. So in an overload, the
+    /// excess calls are rejected (load shedding), and the others succeed.
     ///
-    /// If you call on behalf of several clients, name them with [`for_key`](crate::Policy::for_key). They then take
-    /// turns by the cost of their calls, so one of them cannot fill the line ahead of all others.
+    /// If you call on behalf of several clients, identify them with [`for_key`](crate::Policy::for_key). They then take
+    /// turns by the cost of their calls, so one of them cannot fill the queue ahead of all others.
     ///
     /// An attempt keeps its permit of the bulkhead while it waits, so give the bulkhead a queue.
     ///
@@ -76,7 +76,7 @@ impl PolicyBuilder {
     /// | if the server accepts some of these, and asks again | the rate halves, down to an eighth, and then doubles every 10 s |
     ///
     /// The retry of the refused call needs no [retry budget](crate::Retry::budget), because the pause prevents a storm.
-    #[doc(alias("throttle", "pace", "quota"))]
+    #[doc(alias("throttle", "pace", "quota", "client-side throttling"))]
     pub fn rate_limit<Kind>(mut self, limit: impl IntoRateLimit<Kind>) -> Self {
         self.rate_limit = Some(limit.into_source());
         self
@@ -94,7 +94,7 @@ impl PolicyBuilder {
     /// Limits how long an attempt waits for the [rate limit](Self::rate_limit). With zero, it never waits.
     ///
     /// By default, only the timeout limits the wait, which suits batches. Set it if users wait for the calls. Otherwise,
-    /// an overload makes the line so long that callers who cancel early get no turn.
+    /// an overload makes the queue so long that callers who cancel early get no turn.
     pub fn rate_limit_max_wait(mut self, max_wait: Duration) -> Self {
         self.rate_limit_max_wait = Some(max_wait);
         self

@@ -39,7 +39,7 @@ impl Pause {
 
     /// Handles the refusal of an attempt that was sent at `sent`. Returns whether it begins a new pause.
     pub(super) fn begin(&mut self, sent: Nanos, now: Nanos, retry_after: Duration) -> bool {
-        // All attempts that were on their way belong to the same pause.
+        // All attempts that were in flight belong to the same pause.
         let is_new = sent >= self.end;
         if is_new {
             let factor = if self.has_success && self.spaces_attempts(now) { 2.0 } else { 1.0 };
@@ -68,6 +68,7 @@ impl Pause {
             // The clock was set back.
             *self = Self::default();
         }
+
         if !self.spaces_attempts(now) {
             return Duration::ZERO;
         }

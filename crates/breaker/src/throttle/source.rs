@@ -97,6 +97,7 @@ mod text {
                     "cannot write rate_limit: expected limits, got a limiter",
                 ));
             };
+
             match plan.limits() {
                 [limit] => limit.serialize(serializer),
                 limits => limits.serialize(serializer),

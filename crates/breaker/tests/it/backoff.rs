@@ -1,4 +1,4 @@
-//! Delays, and their text.
+//! Delays, and their string form.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -38,6 +38,7 @@ fn delays_and_open_times_vary_at_the_cap_and_never_exceed_it() {
         breaker.try_acquire().unwrap_err().retry_after().unwrap()
     };
     let delays: HashSet<_> = (0..1_000).map(|_| backoff.delay(20)).collect();
+
     for times in [delays, (0..1_000).map(open_time).collect()] {
         assert!(times.len() > 990);
         assert!(times.iter().all(|time| (5 * SECOND..=10 * SECOND).contains(time)));

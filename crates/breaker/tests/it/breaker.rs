@@ -27,7 +27,7 @@ fn an_outage_opens_the_breaker_at_any_rate_of_calls() {
     }
 }
 
-/// One closed HTTP/2 connection fails all its calls at the same time.
+/// One closed HTTP/2 connection fails all its calls together.
 #[test]
 fn a_burst_of_failures_does_not_open_the_breaker() {
     let (breaker, clock) = build(CircuitBreaker::builder());
@@ -67,13 +67,13 @@ fn an_impatient_client_does_not_harm_a_quiet_service() {
 #[test]
 fn a_process_that_starts_during_a_hang_notices_it_although_callers_wait_only_briefly() {
     let (breaker, clock) = build(CircuitBreaker::builder());
-    let wait_in_vain = || {
+    let cancel_after_waiting = || {
         let permit = breaker.try_acquire();
         clock.advance(100 * MS);
         permit.is_ok()
     };
 
-    let calls = (0..100).take_while(|_| wait_in_vain()).count();
+    let calls = (0..100).take_while(|_| cancel_after_waiting()).count();
     assert!(calls <= 30, "{calls}");
 }
 

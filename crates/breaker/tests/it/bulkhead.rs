@@ -34,21 +34,24 @@ fn is_served<T>(result: &Poll<Result<T, BulkheadError>>) -> bool {
 }
 
 #[test]
-fn calls_beyond_the_limit_are_refused() {
+fn calls_beyond_the_limit_are_rejected() {
     let events = Events::default();
     let pool = build(Bulkhead::builder(2).observer(events.observer()));
-    let (first, second) = (pool.try_acquire().expect("free"), pool.try_acquire().expect("free"));
+    let first = pool.try_acquire().expect("free");
+    let second = pool.try_acquire().expect("free");
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
     assert_eq!(events.take(), [BreakerEvent::BulkheadRefused(BulkheadError::Full)]);
+
     drop(first);
     let third = pool.try_acquire().expect("free again");
     assert_eq!(pool.available(), 0);
+
     drop((second, third));
     assert_eq!(pool.available(), 2);
 }
 
 #[test]
-fn a_limit_of_zero_refuses_all_calls() {
+fn a_limit_of_zero_rejects_all_calls() {
     let pool = queue(0, 10);
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
     assert_eq!(pool.acquire().unwrap_err(), BulkheadError::Full);
@@ -58,6 +61,7 @@ fn a_limit_of_zero_refuses_all_calls() {
 fn a_thread_waits_no_longer_than_it_may() {
     let pool = build(Bulkhead::builder(1).queue(1).max_wait(15 * MS));
     let running = pool.try_acquire().expect("free");
+
     let start = Instant::now();
     assert_eq!(pool.acquire().unwrap_err(), BulkheadError::TimedOut);
     assert!(start.elapsed() >= 15 * MS);
@@ -68,7 +72,9 @@ fn a_thread_waits_no_longer_than_it_may() {
 #[tokio::test(start_paused = true)]
 async fn a_future_waits_no_longer_than_it_may_and_the_queue_is_bounded() {
     let pool = Bulkhead::builder(1).queue(1).max_wait(35 * MS).build();
-    let (_running, start) = (pool.try_acquire().expect("free"), tokio::time::Instant::now());
+
+    let _running = pool.try_acquire().expect("free");
+    let start = tokio::time::Instant::now();
     let (first, second) = tokio::join!(biased; pool.acquire_async(), pool.acquire_async());
     assert_eq!(
         (first.unwrap_err(), second.unwrap_err()),
@@ -83,10 +89,13 @@ fn a_lower_limit_ends_no_running_call() {
     let first = pool.try_acquire().expect("free");
     pool.set_limit(2);
     let second = pool.try_acquire().expect("one more");
+
     pool.set_limit(1);
     assert_eq!(pool.available(), 0);
+
     drop(first);
     assert!(pool.try_acquire().is_err());
+
     drop(second);
     assert!(pool.try_acquire().is_ok());
 }
@@ -95,6 +104,7 @@ fn a_lower_limit_ends_no_running_call() {
 fn a_waiting_thread_gets_the_next_free_permit() {
     let pool = queue(2, 2);
     let permits = [pool.try_acquire().expect("free"), pool.try_acquire().expect("free")];
+
     thread::scope(|scope| {
         let waiting = scope.spawn(|| pool.acquire().is_ok());
         while pool.waiting() == 0 {
@@ -103,6 +113,7 @@ fn a_waiting_thread_gets_the_next_free_permit() {
         drop(permits);
         assert!(waiting.join().expect("no panic"));
     });
+
     assert!(pool.try_acquire().is_ok());
 }
 
@@ -113,9 +124,11 @@ fn waiting_calls_are_served_in_order() {
     let mut first = pin!(pool.acquire_async());
     let mut second = pin!(pool.acquire_async());
     assert!(poll(first.as_mut()).is_pending() && poll(second.as_mut()).is_pending());
+
     drop(running);
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full, "reserved for the first");
     assert!(poll(second.as_mut()).is_pending());
+
     let served = poll(first.as_mut());
     assert!(is_served(&served));
     drop(served);
@@ -127,41 +140,47 @@ fn a_future_that_is_dropped_leaves_the_queue() {
     let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
     let mut behind = pin!(pool.acquire_async());
+
     {
         let mut first = pin!(pool.acquire_async());
         assert!(poll(first.as_mut()).is_pending());
         assert!(poll(behind.as_mut()).is_pending());
         drop(running);
     }
+
     assert!(is_served(&poll(behind.as_mut())));
     assert_eq!((pool.available(), pool.waiting()), (1, 0));
 }
 
-/// A permit was handed to the first waiting future, whether it was polled or not.
+/// Regression: a permit was handed to the first waiting future, whether it was polled or not.
 #[test]
 fn a_future_that_is_not_polled_blocks_no_other_call() {
     let clock = ManualClock::new();
     let pool = Bulkhead::builder(1).queue(4).clock(&clock).build();
     let running = pool.try_acquire().expect("free");
+
     let mut unpolled = pin!(pool.acquire_async());
     assert!(poll(unpolled.as_mut()).is_pending());
     let mut behind = pin!(pool.acquire_async());
     assert!(poll(behind.as_mut()).is_pending());
+
     drop(running);
     clock.advance(10 * MS);
     let served = poll(behind.as_mut());
     assert!(is_served(&served));
     drop(served);
+
     assert!(pool.try_acquire().is_ok(), "others need not wait again");
     assert!(is_served(&poll(unpolled.as_mut())));
 }
 
 #[test]
-fn a_waiting_call_is_refused_if_the_limit_falls_to_zero() {
+fn a_waiting_call_is_rejected_if_the_limit_falls_to_zero() {
     let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
     let mut waiting = pin!(pool.acquire_async());
     assert!(poll(waiting.as_mut()).is_pending());
+
     pool.set_limit(0);
     let refused = poll(waiting.as_mut()).map(|result| result.map(drop));
     assert_eq!(refused, Poll::Ready(Err(BulkheadError::Full)));
@@ -175,11 +194,12 @@ fn a_panic_ends_the_permit() {
         let _permit = pool.try_acquire().expect("free");
         panic!("in the call");
     };
+
     assert!(catch_unwind(AssertUnwindSafe(work)).is_err());
     assert_eq!(pool.available(), 1);
 }
 
-/// Acquires a permit in a random way, and often gives up.
+/// Acquires a permit in a random way, and often cancels.
 fn work(pool: &Bulkhead, running: &AtomicU32, most: &AtomicU32, random: &mut Random) {
     let run = || {
         let now = running.fetch_add(1, Ordering::SeqCst) + 1;
@@ -221,27 +241,34 @@ fn work(pool: &Bulkhead, running: &AtomicU32, most: &AtomicU32, random: &mut Ran
 fn threads_never_exceed_the_limit_and_lose_no_permit() {
     for (threads, limit) in [(2, 1), (8, 3), (32, 16)] {
         let pool = queue(limit, 64);
-        let (running, most) = (AtomicU32::new(0), AtomicU32::new(0));
+        let running = AtomicU32::new(0);
+        let most = AtomicU32::new(0);
+
         thread::scope(|scope| {
             for seed in 0..threads {
-                let (pool, running, most) = (&pool, &running, &most);
+                let pool = &pool;
+                let running = &running;
+                let most = &most;
                 scope.spawn(move || {
                     let mut random = Random::seeded(seed);
                     (0..sized(1_000, 100_000)).for_each(|_| work(pool, running, most, &mut random));
                 });
             }
         });
+
         let most = most.into_inner();
         assert!(most <= limit, "{most} at once with a limit of {limit}");
         assert_eq!((pool.available(), pool.waiting()), (limit, 0), "{threads} threads");
     }
 }
 
-/// No thread gives up, so this never ends if a wake-up is lost.
+/// No thread cancels, so this never ends if a wake-up is lost.
 #[test]
 fn threads_lose_no_wake_up() {
     let pool = queue(1, 64);
-    let (served, rounds) = (AtomicU64::new(0), sized(3_000, 100_000) as u64);
+    let served = AtomicU64::new(0);
+    let rounds = sized(3_000, 100_000) as u64;
+
     thread::scope(|scope| {
         for pool in [pool.clone(), pool.clone(), pool.for_key("ann"), pool.for_key("bob")] {
             let served = &served;
@@ -253,6 +280,7 @@ fn threads_lose_no_wake_up() {
             });
         }
     });
+
     assert_eq!(served.into_inner(), 4 * rounds);
 }
 
@@ -271,15 +299,18 @@ fn wakers_may_own_their_futures() {
 
     let pool = queue(1, 4);
     let running = pool.try_acquire().expect("free");
+
     let task = Arc::new(Task::default());
     let own = pool.clone();
     *task.0.lock().expect("no panic") = Some(Box::pin(async move {
         drop(own.acquire_async().await);
     }));
+
     let waker = Waker::from(Arc::clone(&task));
     let mut future = task.0.lock().expect("no panic").take().expect("set above");
     assert!(future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     *task.0.lock().expect("no panic") = Some(future);
+
     // Now only the waker in the queue owns the task.
     drop((waker, task));
     drop(running);
@@ -369,6 +400,7 @@ fn serve_all(mut calls: Vec<(char, Waiting)>) -> String {
             result.is_pending()
         });
     }
+
     assert!(calls.is_empty());
     served
 }

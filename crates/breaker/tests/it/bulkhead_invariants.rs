@@ -88,7 +88,7 @@ struct World {
     bulkhead: Bulkhead,
     calls: Vec<Call>,
     permits: Vec<(Client, BulkheadPermit)>,
-    /// Whether a future was ever left without polls, so that a permit may be reserved for it.
+    /// Whether a future was ever left unpolled, so that a permit may be reserved for it.
     has_neglected_a_call: bool,
 }
 
@@ -203,6 +203,7 @@ impl World {
                 }
             }
         }
+
         if let Some(client) = self.eligible_call() {
             panic!("{client:?} waits beside a free permit");
         }

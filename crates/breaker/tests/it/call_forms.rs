@@ -64,7 +64,7 @@ async fn a_mutable_client_is_retried_with_borrowed_arguments() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_loop_takes_a_classifier_and_starts_anew_after_its_end() {
+async fn a_retry_loop_takes_a_classifier_and_starts_a_new_call_after_its_end() {
     let task = tokio::spawn(async {
         let path = String::from("/");
         let mut client = Client::default();

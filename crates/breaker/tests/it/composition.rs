@@ -41,6 +41,7 @@ async fn buffered_calls_do_not_block_the_body_of_the_loop() {
         let pages = iter(0..50).map(|_| work(&pool)).buffer_unordered(10);
         let mut pages = pin!(pages);
         let mut fetched = 0;
+
         progresses(async {
             while pages.next().await.is_some() {
                 work(&pool).await;
@@ -48,11 +49,12 @@ async fn buffered_calls_do_not_block_the_body_of_the_loop() {
             }
         })
         .await;
+
         assert_eq!((fetched, pool.available()), (50, limit));
     }
 }
 
-/// Each waiting call started a timer every 10 ms.
+/// Regression: each waiting call started a timer every 10 ms.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_cause_little_work() {
     static TIMERS: AtomicU32 = AtomicU32::new(0);
@@ -60,13 +62,16 @@ async fn waiting_calls_cause_little_work() {
         TIMERS.fetch_add(u32::from(time < Duration::MAX), Ordering::Relaxed);
         sleep(time)
     };
+
     let pool = Bulkhead::builder(1)
         .queue(1_000)
         .clock(Clock::new(|| Clock::system().now(), counted))
         .build();
     let _running = acquire(&pool).await;
+
     let mut waiting: FuturesUnordered<_> = (0..1_000).map(|_| pool.acquire_async()).collect();
     assert!(timeout(1_000 * MS, waiting.next()).await.is_err(), "the permit is in use");
+
     let timers = TIMERS.load(Ordering::Relaxed);
     assert!(timers <= 3_000, "{timers} timers for 1,000 calls in a second");
 }
@@ -76,17 +81,19 @@ async fn the_other_branch_of_a_select_does_not_wait_for_a_held_future() {
     let pool = pool(1);
     let running = acquire(&pool).await;
     let mut held = pin!(work(&pool));
+
     tokio::select! {
         () = &mut held => unreachable!("the permit is in use"),
         () = sleep(MS) => {}
     }
+
     drop(running);
     // `held` is the first call in the queue, and nobody polls it.
     progresses(work(&pool)).await;
     progresses(held).await;
 }
 
-/// Held futures were woken one after the other, with a longer pause the more of them waited: 100
+/// Regression: held futures were woken one after the other, with a longer pause the more of them waited: 100
 /// delayed another call by 100 seconds.
 #[tokio::test(start_paused = true)]
 async fn many_held_futures_delay_another_only_a_little() {
@@ -95,6 +102,7 @@ async fn many_held_futures_delay_another_only_a_little() {
     let mut held: FuturesUnordered<_> = (0..100).map(|_| work(&pool)).collect();
     assert!(timeout(MS, held.next()).await.is_err(), "the permit is in use");
     drop(running);
+
     let start = Instant::now();
     drop(acquire(&pool).await);
     assert!(start.elapsed() <= 100 * MS, "{:?}", start.elapsed());
@@ -110,6 +118,7 @@ async fn held_futures_cause_little_work() {
     drop(running);
     work(&pool).await;
     sleep(1_000 * MS).await;
+
     let polls = AtomicU32::new(0);
     let calls = (0..50).map(|_| {
         let mut call = Box::pin(work(&pool));
@@ -119,18 +128,20 @@ async fn held_futures_cause_little_work() {
             call.as_mut().poll(context)
         })
     });
+
     let calls: FuturesUnordered<_> = calls.collect();
     assert_eq!(calls.count().await, 50);
     let polls = polls.load(Ordering::Relaxed);
     assert!(polls <= 200, "{polls} polls for 50 calls");
 }
 
-/// Calls that waited for the bulkhead still reached the callee after its breaker had opened.
+/// Regression: calls that waited for the bulkhead still reached the callee after its breaker had opened.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_notice_that_the_breaker_opened() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
     let policy = Policy::builder().breaker(breaker);
     let policy = policy.bulkhead(Bulkhead::builder(1).queue(9)).build().expect("valid");
+
     let made = AtomicU32::new(0);
     let call = || {
         policy.call_async(|_| async {
@@ -139,6 +150,7 @@ async fn waiting_calls_notice_that_the_breaker_opened() {
             Err::<(), _>("down")
         })
     };
+
     let _ = tokio::join!(call(), call(), call(), call());
     assert_eq!(made.load(Ordering::Relaxed), 1);
 }
@@ -147,6 +159,7 @@ async fn waiting_calls_notice_that_the_breaker_opened() {
 async fn joined_calls_and_rarely_polled_calls_all_end() {
     let pool = pool(2);
     progresses(async { tokio::join!(work(&pool), work(&pool), work(&pool), work(&pool)) }).await;
+
     let mut rare: FuturesUnordered<_> = (0..20).map(|_| work(&pool)).collect();
     progresses(async {
         while rare.next().await.is_some() {
@@ -161,6 +174,7 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
         }
     })
     .await;
+
     assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }
 
@@ -176,8 +190,10 @@ async fn policies_can_be_dropped_at_any_time() {
         .build()
         .expect("valid");
     let running = Arc::new(AtomicU32::new(0));
+
     let calls = (0..sized(300, 20_000)).map(|seed| {
-        let (policy, running) = (policy.clone(), Arc::clone(&running));
+        let policy = policy.clone();
+        let running = Arc::clone(&running);
         tokio::spawn(async move {
             let mut random = Random::seeded(seed as u64);
             let patience = MS * random.below(40);
@@ -191,9 +207,11 @@ async fn policies_can_be_dropped_at_any_time() {
             let _ = timeout(patience, call).await;
         })
     });
+
     for call in calls.collect::<Vec<_>>() {
         progresses(call).await.expect("no panic");
     }
+
     policy.breaker().expect("set above").reset();
     let call = || policy.call_async(|_| timeout(2 * MS, sleep(MS)));
     let start = Instant::now();
@@ -220,6 +238,7 @@ fn threads_and_tasks_share_a_bulkhead() {
         .expect("a runtime");
     let pool = pool(2);
     let rounds = sized(200, 20_000);
+
     std::thread::scope(|scope| {
         for _ in 0..3 {
             scope.spawn(|| {
@@ -228,6 +247,7 @@ fn threads_and_tasks_share_a_bulkhead() {
                 }
             });
         }
+
         let tasks = (0..3).map(|_| {
             let pool = pool.clone();
             runtime.spawn(async move {
@@ -241,5 +261,6 @@ fn threads_and_tasks_share_a_bulkhead() {
             runtime.block_on(task).expect("no panic");
         }
     });
+
     assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }

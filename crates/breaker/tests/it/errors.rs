@@ -1,4 +1,4 @@
-//! What errors tell: their chains of causes, and when to come back.
+//! What errors report: their chains of causes, and when to retry.
 
 use std::error::Error;
 use std::future::pending;
@@ -61,6 +61,7 @@ async fn the_chain_of_each_error_names_each_cause_once() {
             &["invalid timeout 0s: expected more than 0s"],
         ),
     ];
+
     for (error, expected) in cases {
         assert_eq!(chain(&*error), expected);
     }

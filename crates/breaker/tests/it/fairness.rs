@@ -125,7 +125,7 @@ fn whole_millis(time: Duration) -> Duration {
     Duration::from_millis((time + MS / 2).as_millis() as u64)
 }
 
-/// Returns the latency of a call that was answered.
+/// Returns the latency of a call that succeeded.
 async fn call(
     bulkhead: Bulkhead,
     workers: Arc<Semaphore>,
@@ -143,7 +143,7 @@ async fn call(
     Some(start.elapsed())
 }
 
-/// Returns a scene with 8 workers, whose usual calls take 10 ms.
+/// Returns a scenario with 8 workers, whose usual calls take 10 ms.
 fn database(seconds: u32, groups: &[Group]) -> Scene {
     let bulkhead = Bulkhead::builder(16).queue(500).max_wait(500 * MS);
     Scene { bulkhead, workers: 8, seconds: seconds * sized(1, 10) as u32, groups: groups.to_vec() }
@@ -189,7 +189,8 @@ fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
     assert_answers(&database(4, &[good(1, 0.9)]), 0.97);
 }
 
-/// Nothing tells these keys from those of new clients, so they do harm. But they must not starve the known keys.
+/// Nothing distinguishes these keys from those of new clients, so they do harm. But they must not starve the known
+/// keys.
 #[test]
 fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
     let scene = Scene {

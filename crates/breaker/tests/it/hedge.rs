@@ -1,4 +1,4 @@
-//! Second attempts beside slow ones.
+//! Hedged requests.
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};

@@ -20,6 +20,7 @@ fn a_panic_in_an_observer_does_not_affect_the_call() {
         .observer(|_| panic!("in the observer"))
         .build()
         .unwrap();
+
     assert!(
         catch_unwind(AssertUnwindSafe(|| breaker
             .try_acquire()
@@ -37,12 +38,13 @@ fn an_observer_may_change_the_state() {
         .consecutive_failures(1)
         .observer(move |_| own.get().unwrap().reset());
     let breaker = observed.get_or_init(|| options.build().unwrap());
+
     breaker.try_acquire().unwrap().failure();
     assert_eq!(breaker.state(), BreakerState::Closed);
 }
 
 #[test]
-fn the_observers_of_a_policy_hear_its_parts_beside_their_own() {
+fn the_observers_of_a_policy_and_of_its_part_all_get_the_event() {
     let heard: [Events; 3] = Default::default();
     let breaker = CircuitBreaker::builder().observer(heard[0].observer());
     let policy = Policy::builder()
@@ -50,6 +52,7 @@ fn the_observers_of_a_policy_hear_its_parts_beside_their_own() {
         .breaker(breaker)
         .observer(heard[2].observer());
     let policy = policy.build().unwrap();
+
     policy.breaker().unwrap().isolate();
     assert_eq!(heard.map(|events| events.take().len()), [1; 3]);
 }
@@ -63,10 +66,12 @@ async fn cause_events(observer: impl Fn(&BreakerEvent) + Send + Sync + 'static) 
         .breaker(CircuitBreaker::builder().consecutive_failures(3).open_for(10 * SECOND))
         .bulkhead(Bulkhead::builder(2));
     let policy = policy.observer(observer).build().unwrap();
+
     let hedged = policy.call_async(|attempt| async move {
         if attempt.is_hedge { Ok::<_, ()>(()) } else { pending().await }
     });
     assert!(hedged.await.is_ok());
+
     let hang = || {
         policy.call_async(|attempt| async move {
             if attempt.number > 1 { Err::<(), _>(()) } else { pending().await }
@@ -184,6 +189,7 @@ mod with_metrics {
     fn events_are_counted() {
         let memory = Memory::default();
         metrics::with_local_recorder(&memory, || cause_events(observe::metrics("shop")));
+
         assert_eq!(
             memory.lines("_total"),
             [
@@ -295,6 +301,7 @@ mod with_tracing {
         tracing::subscriber::with_default(lines.clone(), || {
             two_hosts(voussoir_breaker::observe::tracing_by_name("hosts"));
         });
+
         assert_eq!(
             lines.0.lock().expect("no panic")[0],
             r#"WARN breaker="hosts" name="down" from="closed" to="open""#
@@ -307,6 +314,7 @@ mod with_tracing {
         tracing::subscriber::with_default(lines.clone(), || {
             cause_events(voussoir_breaker::observe::tracing("shop"));
         });
+
         assert_eq!(
             *lines.0.lock().expect("no panic"),
             [

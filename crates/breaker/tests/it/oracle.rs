@@ -43,12 +43,14 @@ impl Options {
             .half_open_calls(self.half_open_calls as u32)
             .window(WINDOW * tick)
             .open_for(Backoff::exponential(2 * tick).cap(8 * tick));
+
         if let Some(limit) = self.consecutive_failures {
             builder = builder.consecutive_failures(limit as u32);
         }
         if let Some(percent) = self.failure_percent {
             builder = builder.failure_rate(percent as f64 / 100.0);
         }
+
         builder.clock(clock).build().unwrap()
     }
 }
@@ -135,6 +137,7 @@ impl Model {
             self.silence.success(now);
             self.overdue_streak = 0;
         }
+
         if !self.counting.contains(&id) {
             return;
         }

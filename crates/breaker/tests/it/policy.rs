@@ -21,9 +21,10 @@ fn with_all_parts() -> (Policy, CircuitBreaker, ManualClock) {
 }
 
 #[test]
-fn the_call_that_opens_the_breaker_reports_the_real_error_at_once() {
+fn the_call_that_opens_the_breaker_reports_the_real_error_immediately() {
     let (policy, _, clock) = with_all_parts();
     let fail = || policy.call(|_| Err::<(), _>("certificate expired")).unwrap_err().to_string();
+
     assert_eq!(fail(), "certificate expired (attempt 2, circuit breaker open)");
     assert_eq!(fail(), "circuit breaker open; retry after 10s");
     assert_eq!(clock.now().as_duration(), SECOND);
@@ -62,6 +63,7 @@ fn no_permit_is_held_between_attempts() {
 #[test]
 fn permanent_errors_and_refusals_do_not_count_for_the_breaker() {
     let (policy, breaker, _) = with_all_parts();
+
     for class in [ErrorClass::Permanent, ErrorClass::Refused { retry_after: None }] {
         assert!(policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).is_err());
     }
@@ -81,7 +83,8 @@ fn a_panic_is_one_failure_and_ends_the_permit() {
 
 #[test]
 fn an_invalid_part_is_an_error_of_the_policy() {
-    let (policy, breaker) = (Policy::builder, CircuitBreaker::builder);
+    let policy = Policy::builder;
+    let breaker = CircuitBreaker::builder;
     for (options, option) in [
         (policy().timeout(Duration::ZERO), "timeout"),
         (policy().attempt_timeout(Duration::ZERO), "attempt_timeout"),
@@ -116,10 +119,12 @@ fn a_file_gives_the_same_options_as_the_methods() {
         .hedge(Hedge::new(SECOND))
         .breaker(CircuitBreaker::builder().open_for(SECOND))
         .bulkhead(Bulkhead::builder(4).max_wait(SECOND));
+
     let read = |text: &str| toml::from_str::<voussoir_breaker::PolicyBuilder>(text);
     assert_eq!(options, read(text).unwrap());
     assert_eq!(options, read(&toml::to_string(&options).unwrap()).unwrap());
     assert_eq!(options, serde_json::from_value(serde_json::json!(options)).unwrap());
+
     for option in ["timeout", "budget", "delay", "open_for", "max_wait"] {
         assert!(read(&text.replace(option, "typo")).is_err(), "{option}");
     }

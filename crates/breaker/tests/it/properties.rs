@@ -60,6 +60,7 @@ proptest! {
     ) {
         let (breaker, clock) = build(options);
         trip(&breaker, &clock);
+
         let mut hanging = Vec::new();
         for (calls, outcome) in outage {
             for _ in 0..calls {

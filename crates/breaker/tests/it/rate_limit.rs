@@ -57,7 +57,7 @@ struct Batch {
     took: Duration,
 }
 
-/// Sends 1,000 concurrent calls to a server that answers the excess with `Retry-After: 1`.
+/// Sends 1,000 concurrent calls to a server that rejects excess calls with `Retry-After: 1`.
 async fn batch(client_limit: &str, server_limit: &str, latency: Duration) -> Batch {
     let events = Events::default();
     let policy = limited(client_limit)
@@ -152,11 +152,12 @@ fn threads_wait_and_pause_like_tasks() {
         };
         assert_eq!(policy.call_with(work, |()| ASKS_FOR_A_SECOND, |_, _| {}), Ok(()));
     }
+
     assert_eq!(times, [0, 100, 1_100, 1_200]);
 }
 
 #[test]
-fn threads_and_tasks_share_one_line_in_real_time() {
+fn threads_and_tasks_share_one_queue_in_real_time() {
     let policy = limited("500/s burst 1").no_timeout().build().unwrap();
     let start = std::time::Instant::now();
 
@@ -256,7 +257,7 @@ async fn an_overload_rejects_the_excess_and_never_counts_against_the_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_that_are_canceled_or_rejected_in_line_do_not_open_the_breaker() {
+async fn calls_that_are_canceled_or_rejected_in_the_queue_do_not_open_the_breaker() {
     let policy = limited("1/min").no_timeout().breaker(CircuitBreaker::builder()).build().unwrap();
     let start = Instant::now();
     sent_at(&policy, start).await.unwrap();
@@ -439,7 +440,7 @@ async fn a_flood_of_one_key_delays_another_key_by_a_few_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn futures_that_nobody_polls_do_not_block_the_line() {
+async fn futures_that_nobody_polls_do_not_block_the_queue() {
     let policy = limited("10/s burst 1").build().unwrap();
     let start = Instant::now();
 
@@ -512,7 +513,7 @@ fn remote(text: &str, round_trip: Duration) -> (Policy, Arc<AtomicU32>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_line_costs_few_polls_and_one_request_per_call() {
+async fn a_long_queue_costs_few_polls_and_one_request_per_call() {
     let (policy, requests) = remote("50/s burst 1", MS);
     let start = Instant::now();
     let polls = Arc::new(AtomicU32::new(0));
@@ -611,7 +612,7 @@ struct Step {
     cost: u32,
     /// The milliseconds after which the caller cancels.
     patience: Option<u32>,
-    /// The milliseconds for which the server asks.
+    /// The milliseconds that the server asks the client to wait.
     refusal: Option<u32>,
 }
 

@@ -26,8 +26,10 @@ fn fail(policy: &Policy) -> bool {
 fn names_beyond_the_limit_share_nothing_and_later_replace_idle_ones() {
     let (hosts, clock) = registry(2);
     drop([hosts.get("a"), hosts.get("b")]);
+
     clock.advance(59 * SECOND);
     assert_eq!(["c", "d", "c"].map(|name| fail(&hosts.get(name))), [true; 3]);
+
     clock.advance(SECOND);
     assert_eq!(["c", "d", "c"].map(|name| fail(&hosts.get(name))), [true, true, false]);
 }
@@ -37,16 +39,18 @@ fn a_flood_of_names_drops_no_open_breaker_and_no_policy_in_use() {
     let (hosts, clock) = registry(10);
     let in_use = hosts.get("in use");
     fail(&hosts.get("open"));
+
     for name in 0..1_000 {
         clock.advance(SECOND);
         hosts.get(&name.to_string());
     }
+
     fail(&in_use);
     assert_eq!(["open", "in use"].map(|name| fail(&hosts.get(name))), [false; 2]);
 }
 
 #[test]
-fn threads_that_ask_at_once_get_the_same_policy() {
+fn threads_that_ask_concurrently_get_the_same_policy() {
     let (hosts, _) = registry(500);
     let get_all = || (0..500).map(|name| hosts.get(&name.to_string())).collect::<Vec<_>>();
     let policies = thread::scope(|scope| {

@@ -16,6 +16,7 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
     let careful = Retry::new(Backoff::exponential(SECOND));
     let idempotent = careful.clone().idempotent();
     let asks = |time| Refused { retry_after: Some(time) };
+
     for (retry, class, expected) in [
         (&careful, Transient, (1, NotIdempotent, 0)),
         (&careful, TimedOut, (1, NotIdempotent, 0)),
@@ -29,8 +30,9 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
         (&idempotent, Permanent, (1, StopReason::Permanent, 0)),
         (&idempotent.clone().max_attempts(u32::MAX), Transient, (5, Deadline, 15)),
     ] {
-        let (options, clock, start) =
-            (Policy::builder().retry(retry.clone()), ManualClock::new(), Instant::now());
+        let options = Policy::builder().retry(retry.clone());
+        let clock = ManualClock::new();
+        let start = Instant::now();
         let policy = options.clone().clock(&clock).build().unwrap();
         let error = policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).unwrap_err();
         assert_eq!(
@@ -68,6 +70,7 @@ async fn a_task_can_log_each_error_with_its_delay() {
             _ => Ok(()),
         }
     };
+
     let task = tokio::spawn(async move {
         let mut log = Vec::new();
         let call = policy.call_async_with(
@@ -77,6 +80,7 @@ async fn a_task_can_log_each_error_with_its_delay() {
         );
         call.await.map(|()| log)
     });
+
     assert_eq!(task.await.unwrap().unwrap(), ["reset 1ms", "deadline exceeded 2ms"]);
 }
 

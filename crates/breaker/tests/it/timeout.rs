@@ -50,6 +50,7 @@ async fn the_timeout_counts_if_an_attempt_had_half_of_it() {
             sleep(waited * MS).await;
             Ok::<_, ()>(())
         });
+
         let _ = tokio::join!(biased; blocker, hang(&policy));
         assert_eq!(breaker.stats().failures, failures, "after {waited} ms in the queue");
     }
@@ -63,10 +64,10 @@ async fn a_queue_does_not_hide_a_hang() {
         sleep(number * 10 * MS).await;
         hang(&policy).await
     };
+
     let causes = join_all((0..800).map(call)).await;
-    let waited_in_vain =
-        causes.iter().filter(|cause| matches!(cause, AttemptError::TimedOut(_))).count();
-    assert!(waited_in_vain <= 14, "{waited_in_vain}");
+    let timeouts = causes.iter().filter(|cause| matches!(cause, AttemptError::TimedOut(_))).count();
+    assert!(timeouts <= 14, "{timeouts}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,8 +84,9 @@ async fn deadlines_of_callers_do_not_hide_a_hang() {
 async fn short_deadlines_do_not_count_whoever_notices_them() {
     let (policy, breaker) = with_breaker(Policy::builder());
     let hurried = || policy.until(Deadline::within(50 * MS));
+
     for _ in 0..50 {
-        // Without any success, the breaker would take these calls for a hang.
+        // Without any success, the breaker would mistake these calls for a hang.
         breaker.try_acquire().unwrap().success();
         hang(&hurried()).await;
         let _ = hurried()
@@ -96,18 +98,20 @@ async fn short_deadlines_do_not_count_whoever_notices_them() {
         };
         assert!(hurried().call_async(obedient).await.is_err());
     }
+
     assert_eq!((breaker.stats().calls, breaker.stats().failures), (50, 0));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_busy_process_looks_again_and_blames_nobody() {
     let (policy, breaker) = with_breaker(Policy::builder().attempt_timeout(50 * MS));
-    // The connection needs another turn after the stall to deliver the answer.
+    // The connection needs another turn after the stall to deliver the response.
     let answered = policy.call_async(|_| async {
         sleep(MS).await;
         tokio::task::yield_now().await;
         Ok::<_, ()>(())
     });
+
     let (answer, _, ()) = tokio::join!(biased; answered, hang(&policy), advance(75 * MS));
     assert_eq!((answer, breaker.stats().failures), (Ok(()), 0));
 }
@@ -129,6 +133,7 @@ fn work_before_the_first_wait_counts_for_the_timeout() {
         clock.advance(80 * MS);
         pending::<Result<(), ()>>().await
     }));
+
     assert!(call.as_mut().now_or_never().is_none());
     clock.advance(19 * MS);
     assert!(call.as_mut().now_or_never().is_none());
