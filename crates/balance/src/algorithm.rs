@@ -5,7 +5,7 @@ use voussoir_core::ConfigError;
 
 /// How a balancer chooses among the available backends.
 ///
-/// The [crate page](crate#which-algorithm) helps you to choose. In text and configuration files, the
+/// The [crate page](crate#which-algorithm) helps you to choose. In strings and configuration files, the
 /// names are in snake case:
 ///
 /// ```
@@ -20,28 +20,32 @@ use voussoir_core::ConfigError;
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", try_from = "String"))]
 #[non_exhaustive]
 pub enum Algorithm {
-    /// One backend after the other, each as often as its weight says. O(1) with equal weights, otherwise O(n).
+    /// Weighted round robin: the backends take turns in proportion to their weights. O(1) with equal weights, otherwise
+    /// O(n).
     ///
     /// This is the smooth order of nginx, which spreads the turns of a heavy backend: the weights
     /// `{a: 5, b: 1, c: 1}` give `aabacaa`. Each balancer begins at a random turn.
     #[default]
     RoundRobin,
-    /// Any backend, with a probability in proportion to its weight. O(log n).
+    /// A random backend, with a probability in proportion to its weight. O(log n).
     Random,
-    /// The backend with the lowest load in relation to its weight. Equal backends take turns by weight. O(n).
+    /// The backend with the lowest load relative to its weight. Equal backends take turns by weight. O(n).
     ///
     /// The load is the number of calls that wait for their response. Open [streams](crate::Pick::responded) only break
     /// ties. Recent failures count as load, so that a backend that fails immediately does not look idle.
     LeastConnections,
-    /// The less loaded of two backends that are drawn at random by weight. O(log n).
+    /// Power of two choices (P2C): the less loaded of two backends that are drawn at random by weight. O(log n).
     ///
     /// Source: Mitzenmacher, "The power of two choices in randomized load balancing", 2001.
+    #[doc(alias = "p2c")]
     PowerOfTwo,
-    /// The faster of two backends that are drawn at random by weight. O(log n).
+    /// The backend with the lower latency, of two that are drawn at random by weight. O(log n).
     ///
-    /// Compares the peak EWMA of the response time × (calls in flight + 1), as Finagle does: a slow response
-    /// raises the mean at once, and the mean recovers with a time constant of 10 s. Calls in flight count in
-    /// relation to the weight. The first call to a new backend is a test: until it ends, the others are preferred.
+    /// Compares the peak EWMA (exponentially weighted moving average) of the latency × (calls in flight + 1), as
+    /// Finagle does: a slow response raises the mean immediately, and the mean recovers with a time constant of 10 s.
+    /// Calls in flight count relative to the weight. The first call to a new backend is a test: until it ends, the
+    /// others are preferred.
+    #[doc(alias = "least_response_time", alias = "latency")]
     PeakEwma,
 }
 
@@ -84,7 +88,7 @@ impl TryFrom<String> for Algorithm {
     }
 }
 
-/// Leads from the names of other load balancers to ours.
+/// Suggests our name for an algorithm of another load balancer.
 fn expected_instead_of(name: &str) -> String {
     match name {
         "weighted_round_robin" | "weighted_random" | "weighted_least_connections" => {

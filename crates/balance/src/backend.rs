@@ -15,11 +15,12 @@ use crate::health::Health;
 /// assert_eq!((backend.id(), *backend.value(), backend.weight()), ("a", "10.0.0.1:80", 3));
 /// ```
 ///
-/// With the feature `serde`, you can read it from a file. The fields are `id`, `value`, and
+/// With the feature `serde`, you can read it from a configuration file. The fields are `id`, `value`, and
 /// optionally `weight`, `priority`, and `zone`.
 #[derive(Clone, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[doc(alias = "upstream", alias = "endpoint")]
 pub struct Backend<T> {
     id: Arc<str>,
     /// Shared, so that the balancer can change the weight while calls use the value.
@@ -43,8 +44,8 @@ impl<T> Backend<T> {
         Self { id: id.into(), value: Arc::new(value), weight: 1, priority: 0, zone: None }
     }
 
-    /// Sets the share of calls in relation to the other backends. A backend with weight 0 gets no new
-    /// calls, whatever the algorithm.
+    /// Sets the share of calls relative to the other backends. A backend with weight 0 gets no new
+    /// calls, regardless of the algorithm.
     #[must_use]
     pub fn with_weight(self, weight: u32) -> Self {
         Self { weight, ..self }
@@ -131,13 +132,13 @@ pub struct BackendStatus {
     pub draining: bool,
     /// Whether the backend is [ejected](crate::EjectionPolicy), and so gets only probes.
     pub ejected: bool,
-    /// Whether the backend gets calls, all things considered. Probes do not count.
+    /// Whether the backend currently gets calls. Probes do not count.
     pub available: bool,
     /// The number of calls in flight.
     pub in_flight: u64,
     /// The number of calls since the backend was added.
     pub calls: u64,
-    /// The mean response time, if the algorithm measures it and a call has ended.
+    /// The mean latency, if the algorithm measures it and a call has ended.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
     pub response_time: Option<Duration>,
 }

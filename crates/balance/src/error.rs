@@ -3,7 +3,7 @@ use std::time::Duration;
 use thiserror::Error;
 use voussoir_core::internal::RetryHint;
 
-/// The error of a pick if no backend can take the call.
+/// The error that a pick returns if no backend can take the call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "no backend available: {backends} backends, of which {unhealthy} unhealthy, {ejected} ejected, \
@@ -12,7 +12,7 @@ use voussoir_core::internal::RetryHint;
 )]
 #[non_exhaustive]
 pub struct NoBackend {
-    /// The number of all backends.
+    /// The total number of backends.
     pub backends: usize,
     /// The number of backends that are unhealthy.
     pub unhealthy: usize,

@@ -17,7 +17,7 @@ pub enum BalancerEvent {
         /// The new health.
         health: Health,
     },
-    /// A backend was ejected because its calls failed while those of another one succeeded.
+    /// Outlier detection ejected a backend, because its calls failed while those of another one succeeded.
     Ejected {
         /// The id of the backend.
         id: Arc<str>,
@@ -29,7 +29,7 @@ pub enum BalancerEvent {
         /// The id of the backend.
         id: Arc<str>,
     },
-    /// The balancer began or stopped to ignore health, see
+    /// The balancer entered or left panic mode, in which it ignores health. See
     /// [`panic_below`](crate::BalancerBuilder::panic_below).
     PanicChanged {
         /// Whether health is ignored now.

@@ -23,7 +23,7 @@ impl fmt::Display for Health {
     }
 }
 
-/// How many consecutive health checks change the health of a backend.
+/// How many consecutive active health checks change the health of a backend.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -70,10 +70,12 @@ impl HealthState {
             Outcome::Failure | Outcome::TimedOut => (Health::Unhealthy, policy.unhealthy_after),
             _ => return None,
         };
+
         self.streak = if found == self.current { 0 } else { self.streak + 1 };
         if self.streak < needed {
             return None;
         }
+
         *self = Self { current: found, streak: 0 };
         Some(found)
     }

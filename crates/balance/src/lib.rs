@@ -1,5 +1,5 @@
-//! Load balancing: picks a backend for each call, follows the health of the backends, and drains them
-//! without losing calls.
+//! Load balancing with health checks and outlier detection: picks a backend for each call, avoids those that fail, and
+//! drains backends without losing calls.
 //!
 //! ```
 //! # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
@@ -31,19 +31,18 @@
 //!
 //! | Your calls | Use | Why |
 //! |---|---|---|
-//! | differ in duration, or the backends differ in speed | [`LeastConnections`](Algorithm::LeastConnections) | a slow backend finishes fewer calls, so it gets fewer |
+//! | differ in latency, or the backends differ in speed | [`LeastConnections`](Algorithm::LeastConnections) | a slow backend finishes fewer calls, so it gets fewer |
 //! | go to hundreds of backends, or come from many balancers | [`PowerOfTwo`](Algorithm::PowerOfTwo) | almost as even, without looking at every backend, and independent balancers do not all choose the same one |
-//! | meet backends that are slow at times | [`PeakEwma`](Algorithm::PeakEwma) | notices a slow response before calls pile up |
+//! | go to backends with latency spikes | [`PeakEwma`](Algorithm::PeakEwma) | tracks latency, so it notices a slow response before calls pile up |
 //! | all take about the same time | [`RoundRobin`](Algorithm::RoundRobin) | the shares are exact |
 //! | come from many short-lived processes | [`Random`](Algorithm::Random) | works without any shared state |
 //! | of one client or key should reach the same backend | [`Balancer::pick_ordered`] with a hash ring | caches stay warm |
 //!
-//! The picture shows the time that 1 in 1,000 calls takes if one of ten backends is ten times as slow as
-//! the others:
+//! The chart shows the tail latency (the 99.9th percentile) if one of ten backends is ten times as slow as the others:
 //!
 #![doc = include_str!("../docs/slow-server.svg")]
 //!
-//! If you know an algorithm from another load balancer, here is its form:
+//! If you know an algorithm from another load balancer, here is how to write it:
 //!
 //! | Usual name | Write |
 //! |---|---|
@@ -61,24 +60,24 @@
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | retry a failed call at another backend | [`Balancer::pick_if`] |
-//! | keep a client at one backend (sticky sessions) | [`Balancer::pick_sticky`] |
+//! | retry a failed call on another backend | [`Balancer::pick_if`] |
+//! | keep a client on one backend (sticky sessions) | [`Balancer::pick_sticky`] |
 //! | add, change, or remove a backend | [`Balancer::insert`], [`Balancer::remove`] |
 //! | change a weight, for example for a canary | [`Balancer::set_weight`] |
-//! | report a health check | [`Balancer::report`] |
-//! | stop using a backend that fails or hangs | nothing: [outlier detection](EjectionPolicy) is on by default |
-//! | stop a backend without losing calls | [`Balancer::drain`] |
-//! | prefer backends in the same zone | [`BalancerBuilder::zone`], [`Backend::with_zone`] |
-//! | have standby backends | [`Backend::with_priority`] |
-//! | warm up new backends | [`BalancerBuilder::slow_start`] |
+//! | report the result of an active health check | [`Balancer::report`] |
+//! | stop using a backend that fails or hangs | nothing: [outlier detection](EjectionPolicy) (passive health checks) is on by default |
+//! | stop a backend without losing calls (connection draining) | [`Balancer::drain`] |
+//! | prefer backends in the same zone (zone-aware routing) | [`BalancerBuilder::zone`], [`Backend::with_zone`] |
+//! | fail over to standby backends | [`Backend::with_priority`] |
+//! | warm up new backends (slow start) | [`BalancerBuilder::slow_start`] |
 //! | log or count changes | [`BalancerBuilder::observer`], and the module `observe` |
-//! | read the options from a file | [`BalancerBuilder`] |
+//! | read the options from a configuration file | [`BalancerBuilder`] |
 //!
 //! # What it does not do
 //!
 //! * **Open connections or send health checks.** You do that and report the results.
-//! * **Queue calls.** If there is no backend, [`NoBackend`] says why. To limit the calls in flight, use
-//!   `voussoir::breaker::Bulkhead`.
+//! * **Queue calls.** If there is no backend, [`NoBackend`] says why. To limit the calls in flight, and for load
+//!   shedding or backpressure, use `voussoir::breaker::Bulkhead`.
 //! * **Coordinate several processes.** Each balancer only knows its own calls.
 //!
 //! # Limits
@@ -102,12 +101,12 @@
 //! | [`max_share`](EjectionPolicy::max_share) | 1 | a backend is only ejected while another one does better, so one always stays |
 //! | [`slow_start`](BalancerBuilder::slow_start), [`load_bound`](BalancerBuilder::load_bound) | off | the right values depend on your traffic |
 //!
-//! If no backend is healthy, all of them get calls. The checks are then often wrong, and trying is better than
-//! refusing every call.
+//! If no backend is healthy, the balancer fails open: all of them get calls. The checks are then often wrong, and
+//! trying is better than rejecting every call.
 //!
 //! # Features
 //!
-//! `serde` reads options from files. `tracing` and `metrics` add the observers of the module `observe`.
+//! `serde` reads options from configuration files. `tracing` and `metrics` add the observers of the module `observe`.
 
 // As a module of `voussoir`, this page would have a dead link "All Items".
 #![doc = "\n<style>#all-types { display: none }</style>"]

@@ -10,7 +10,7 @@ use crate::health::Health;
 /// Returns an observer that logs events with the target `voussoir::balance`.
 ///
 /// All events have the field `balancer` with the given name. The ids of backends are in the field
-/// `backend`. Unhealthy backends, ejections, and panic mode are warnings, the others are infos.
+/// `backend`. Unhealthy backends, ejections, and panic mode are logged at `WARN`, and the other events at `INFO`.
 ///
 /// ```
 /// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
@@ -27,6 +27,7 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
 
     const TARGET: &str = "voussoir::balance";
     let name = name.into();
+
     move |event| {
         let balancer = name.as_str();
         match event {
@@ -81,6 +82,7 @@ pub fn metrics(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
     describe_counter!("balance_ejections_total", "Ejections of backends whose calls failed.");
     describe_counter!("balance_returns_total", "Ejections of backends that ended.");
     describe_gauge!("balance_panic", "1 while health is ignored, otherwise 0.");
+
     let name = name.into();
     move |event| {
         let balancer = name.clone();

@@ -42,7 +42,7 @@ pub(crate) struct OutlierState {
     pub(crate) score: f64,
     /// The end of the last call that counted.
     pub(crate) last_call: Nanos,
-    /// Whether the backend seems to be down, whatever its peers do. One client's bad requests do not cause this.
+    /// Whether the backend seems to be down, regardless of its peers. One client's bad requests do not cause this.
     pub(crate) is_silent: bool,
     silence: Silence,
     /// The fallback of the last failed call whose caller chose the backend.
@@ -76,7 +76,7 @@ impl OutlierState {
     }
 
     pub(crate) fn count_success(&mut self, policy: &EjectionPolicy, now: Nanos) {
-        // With many calls in flight, a backend would otherwise leave and return with each of them.
+        // With many calls in flight, a backend would otherwise be ejected and return with each of them.
         let is_repeated = self.ejection.is_some_and(|ejection| ejection.is_repeated);
         if is_repeated && self.was_ejected_within(policy.first_wait(), now) {
             return;

@@ -1,4 +1,4 @@
-//! Lets calls leave the caller's zone while that zone looks overloaded.
+//! Lets calls spill over from the caller's zone while that zone looks overloaded.
 //!
 //! The balancer does not know the capacity of a zone. So it moves calls out when local calls fail, and slowly brings
 //! them back.
@@ -13,7 +13,7 @@ use voussoir_core::Nanos;
 /// matter, and the five failures that eject a backend reach the highest level.
 const STEP: f64 = 0.04;
 
-/// The level needs this time to fall from 1 to 0. It must be longer than the time in which an overload shows.
+/// The level needs this time to fall from 1 to 0. It must be longer than the time in which an overload becomes visible.
 const FADE_TIME: Duration = Duration::from_secs(60);
 
 /// It also needs this many calls, so that a quiet service does not forget between two of them.

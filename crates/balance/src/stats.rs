@@ -64,7 +64,7 @@ impl CallStats {
 
     /// Counts a new call, and returns `false` if the backend has been closed.
     ///
-    /// Counting before looking guarantees that nobody sees a closed backend without calls in flight
+    /// Counting before checking guarantees that nobody sees a closed backend without calls in flight
     /// and then a new call: either this sees `closed`, or the other thread sees the call.
     #[inline]
     pub(crate) fn begin_call(&self) -> bool {

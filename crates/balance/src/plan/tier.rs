@@ -44,6 +44,7 @@ impl<T> Tier<T> {
         if self.ejected.is_empty() {
             return None;
         }
+
         let mut random = Random::from_entropy();
         if random.below(CALLS_PER_PROBE) > 0 {
             return None;

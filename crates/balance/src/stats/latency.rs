@@ -1,4 +1,4 @@
-//! The response time that `PeakEwma` expects of a backend.
+//! The latency that `PeakEwma` expects of a backend.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,17 +9,17 @@ use voussoir_core::{Nanos, Outcome};
 /// Finagle.
 const DECAY: f64 = 10.0;
 
-/// The assumed seconds of a backend whose first call is in flight. It is longer than any real time, so that a single
-/// call tests a new backend.
+/// The assumed latency, in seconds, of a backend whose first call is in flight. It is longer than any real time, so
+/// that a single call tests a new backend.
 const UNTESTED: f64 = 1e20;
 
-/// The assumed seconds of a backend whose first call failed or was refused.
+/// The assumed latency, in seconds, of a backend whose first call failed or was refused.
 const NEVER_SUCCEEDED: f64 = 1.0;
 
-/// The mean response time of a backend, exponentially weighted by time.
+/// The mean latency of a backend, exponentially weighted by time.
 ///
 /// Only one thread at a time calls `record`; any number of threads read. A reader can see a new
-/// mean with the old time stamp, which makes it slightly too small for an instant.
+/// mean with the old timestamp, which makes it slightly too small for an instant.
 pub(crate) struct Latency {
     /// Seconds, as the bits of an `f64`. Not a number before the first sample.
     mean: AtomicU64,
@@ -54,11 +54,11 @@ impl Latency {
             (Outcome::Success, _) => time,
             // The backend has answered other calls in the meantime, so this request was slow, not the backend.
             (Outcome::TimedOut | Outcome::Abandoned, _) if was_overtaken => return,
-            // The answer would have taken at least this long.
+            // The response would have taken at least this long.
             (Outcome::TimedOut | Outcome::Abandoned, _) if time > last.unwrap_or(0.0) * kept => {
                 time
             }
-            // Stop the decay. Otherwise, a backend that fails at once would soon seem to be the fastest.
+            // Stop the decay. Otherwise, a backend that fails immediately would soon seem to be the fastest.
             (Outcome::Failure, _) => last.unwrap_or(NEVER_SUCCEEDED).max(time),
             (Outcome::Refused, _) => last.unwrap_or(NEVER_SUCCEEDED),
             _ => return,
@@ -70,10 +70,8 @@ impl Latency {
     }
 
     pub(crate) fn get(&self, now: Nanos) -> Option<Duration> {
-        Some(
-            Duration::try_from_secs_f64(self.last_mean()? * self.kept(now))
-                .unwrap_or(Duration::MAX),
-        )
+        let seconds = self.last_mean()? * self.kept(now);
+        Some(Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX))
     }
 
     /// Returns the expected cost of one more call.

@@ -84,7 +84,8 @@ impl Events {
 
 /// Returns a round robin over `count` backends on a manual clock, and its events.
 pub(crate) fn observed(count: usize) -> (BalancerBuilder<usize>, ManualClock, Events) {
-    let (clock, events) = (ManualClock::new(), Events::default());
+    let clock = ManualClock::new();
+    let events = Events::default();
     let builder = builder(Algorithm::RoundRobin, count);
     (builder.clock(&clock).observer(events.observer()), clock, events)
 }

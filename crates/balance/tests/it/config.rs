@@ -1,4 +1,4 @@
-//! Options: their ranges, and their form in files.
+//! Options: their ranges, and their form in configuration files.
 
 use std::time::Duration;
 
@@ -12,8 +12,10 @@ fn options_out_of_range_are_errors() {
         builder.build().expect_err("out of range").option().to_owned()
     };
     let builder = || Balancer::builder(Algorithm::RoundRobin);
+
     assert_eq!(option(builder().panic_below(1.5)), "panic_below");
     assert_eq!(option(builder().load_bound(0.99)), "load_bound");
+
     let default = EjectionPolicy::default();
     for (policy, expected) in [
         (default.failures(0), "failures"),
@@ -23,6 +25,7 @@ fn options_out_of_range_are_errors() {
     ] {
         assert_eq!(option(builder().ejection(policy)), expected);
     }
+
     let health = HealthPolicy::default().healthy_after(0);
     assert_eq!(option(builder().health(health)), "healthy_after");
     let backends = weighted(&[1, 1]).chain(weighted(&[1]));
@@ -36,6 +39,7 @@ fn algorithms_have_names() {
         #[cfg(feature = "serde")]
         assert_eq!(serde_json::to_value(algorithm).expect("writable"), algorithm.to_string());
     }
+
     let error = "best".parse::<Algorithm>().expect_err("unknown name").to_string();
     assert!(
         Algorithm::ALL.iter().all(|algorithm| error.contains(&algorithm.to_string())),

@@ -12,7 +12,8 @@ use crate::common::{available, builder, check, eject, observed, pick_at, scaled}
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Makes one call after the other, each as long as `time`, and returns how many failed. `is_broken` gets the index of the backend.
+/// Makes sequential calls that each take `time`, and returns how many failed. `is_broken` gets the index of the
+/// backend.
 fn traffic(
     balancer: &Balancer<usize>,
     clock: &ManualClock,
@@ -88,6 +89,7 @@ fn calls_in_flight_end_a_repeated_ejection_only_after_its_base_duration() {
     let (builder, clock, events) = observed(2);
     let balancer = builder.build().expect("valid");
     let mut late: Vec<_> = (0..50).map(|_| pick_at(&balancer, "0")).collect();
+
     eject(&balancer, "0");
     late.pop().expect("a call").success();
     assert_eq!(available(&balancer), "01", "a burst of failures may have been a mistake");
@@ -178,6 +180,7 @@ fn an_unhealthy_backend_does_not_use_up_the_share() {
     let balancer = observed(3).0.ejection(policy).build().expect("valid");
     eject(&balancer, "0");
     check(&balancer, "0", "FFF");
+
     eject(&balancer, "1");
     assert_eq!(available(&balancer), "2");
 }
@@ -205,6 +208,7 @@ fn a_small_share_allows_one_ejection_and_draining_backends_do_not_use_it_up() {
     let balancer = observed(3).0.ejection(policy).build().expect("valid");
     eject(&balancer, "0");
     balancer.drain("0").expect("known id");
+
     eject(&balancer, "1");
     assert_eq!(available(&balancer), "2");
 }
@@ -224,8 +228,10 @@ fn calls_to_a_removed_backend_do_not_eject_its_successor() {
     let (builder, _, events) = observed(2);
     let balancer = builder.build().expect("valid");
     let late: Vec<_> = (0..9).map(|_| pick_at(&balancer, "0")).collect();
+
     balancer.remove("0").expect("known id");
     balancer.insert(Backend::new("0", 0));
+
     late.into_iter().for_each(Pick::failure);
     assert_eq!((available(&balancer).as_str(), events.take().len()), ("10", 0));
 }

@@ -23,6 +23,7 @@ fn only_consecutive_checks_change_the_health() {
         check(&balancer, "0", checks);
         assert_eq!(available(&balancer), expected, "after {checks}");
     }
+
     for outcome in [Outcome::Refused, Outcome::Ignored, Outcome::TimedOut] {
         assert_eq!(available(&balancer), "01", "before {outcome:?}");
         balancer.report("0", outcome).expect("known id");
@@ -61,8 +62,10 @@ fn health_is_ignored_below_the_panic_threshold() {
     check(&balancer, "0", "FFF");
     check(&balancer, "1", "FFF");
     assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("23", false));
+
     check(&balancer, "2", "FFF");
     assert_eq!((available(&balancer).as_str(), !balancer.is_healthy()), ("0123", true));
+
     balancer.drain("2").expect("known id");
     balancer.drain("0").expect("known id");
     assert_eq!(available(&balancer), "3", "draining backends do not count");
@@ -74,12 +77,15 @@ fn health_is_ignored_below_the_panic_threshold() {
 fn a_draining_backend_gets_no_calls_and_becomes_idle() {
     let balancer = builder(Algorithm::RoundRobin, 2).build().expect("valid");
     let call = pick_at(&balancer, "0");
+
     balancer.drain("0").expect("known id");
     check(&balancer, "0", "FFFSS");
     assert_eq!(picked(&balancer, 3), "111");
     assert!(!crate::common::is_idle(&balancer, "0"));
+
     call.success();
     assert!(crate::common::is_idle(&balancer, "0"));
+
     balancer.undrain("0").expect("known id");
     assert_eq!(available(&balancer), "01");
 }
@@ -107,6 +113,7 @@ fn a_backend_with_weight_0_gets_no_calls() {
         let balancer = builder(algorithm, 3).build().expect("valid");
         balancer.insert(Backend::new("1", 1).with_weight(0));
         assert!(!picked(&balancer, 30).contains('1'), "{algorithm}");
+
         balancer.insert(Backend::new("1", 1).with_weight(u32::MAX));
         let held: Vec<_> = (0..60).map(|_| balancer.pick().expect("a backend")).collect();
         assert!(held.iter().any(|pick| pick.id() == "1"), "{algorithm}");

@@ -64,11 +64,13 @@ mod metrics_adapter {
         metrics::with_local_recorder(&recorder, || {
             super::cause_events(voussoir_balance::observe::metrics("shop"));
         });
+
         let values = recorder.0.into_inner().expect("not poisoned");
         let lines: Vec<_> = values
             .iter()
             .map(|(key, value)| format!("{key} {}", value.load(Ordering::Relaxed)))
             .collect();
+
         assert_eq!(
             lines,
             [
@@ -132,6 +134,7 @@ mod tracing_adapter {
         tracing::subscriber::with_default(lines.clone(), || {
             super::cause_events(voussoir_balance::observe::tracing("shop"));
         });
+
         assert_eq!(
             *lines.0.lock().expect("not poisoned"),
             [

@@ -93,11 +93,13 @@ proptest! {
         let peer = |id: String, weight: u32| Peer { id, weight: weight.into(), current: 0, up: true };
         let mut peers: Vec<_> =
             (0..).zip(&weights).map(|(index, weight)| peer(index.to_string(), *weight)).collect();
+
         // A balancer begins at the first turn if a backend has had a call before the last change.
         for peer in &peers {
             balancer.pick_ordered([&peer.id]).expect("available").success();
         }
         balancer.undrain("0").expect("known id");
+
         for (number, step) in (weights.len()..).zip(steps) {
             let weights_up: Vec<_> = peers.iter().filter(|peer| peer.up).map(|peer| peer.weight).collect();
             let can_lose_one = weights_up.len() > 1;
@@ -133,7 +135,6 @@ proptest! {
         }
     }
 
-
     #[test]
     fn least_connections_picks_the_least_loaded_accepted_backend(
         weights in prop::collection::vec(1..6_u32, 1..8),
@@ -142,11 +143,13 @@ proptest! {
         let builder = Balancer::builder(Algorithm::LeastConnections).backends(weighted(&weights));
         let balancer = builder.build().expect("valid");
         let mut held: Vec<Pick<usize>> = Vec::new();
+
         for (which, accepted, ends) in steps {
             if ends && !held.is_empty() {
                 held.swap_remove(which % held.len()).success();
                 continue;
             }
+
             let load = |index: usize| {
                 let calls = held.iter().filter(|pick| *pick.value() == index).count();
                 calls as f64 / f64::from(weights[index])
@@ -154,6 +157,7 @@ proptest! {
             let is_accepted = |index: usize| accepted >> index & 1 == 1;
             let least = (0..weights.len()).filter(|index| is_accepted(*index)).map(load);
             let least = least.min_by(f64::total_cmp);
+
             match balancer.pick_if(|backend| is_accepted(*backend.value())) {
                 Err(error) => prop_assert!(least.is_none() && error.excluded == weights.len()),
                 Ok(pick) => {
@@ -179,10 +183,12 @@ proptest! {
         for index in (0..weights.len()).filter(|index| contains(drained, *index)) {
             balancer.drain(&index.to_string()).expect("known id");
         }
+
         let is_allowed = |index: usize| {
             !contains(drained, index) && !contains(excluded, index) && weights[index] > 0
         };
         let accepts = |backend: &Backend<usize>| !contains(excluded, *backend.value());
+
         let mut held = Vec::new();
         for _ in 0..picks {
             let pick = balancer.pick_if(accepts);
@@ -192,6 +198,7 @@ proptest! {
                 held.push(pick);
             }
         }
+
         let in_flight: u64 = balancer.backends().iter().map(|backend| backend.in_flight).sum();
         prop_assert_eq!(in_flight, held.len() as u64);
         drop(held);
@@ -206,7 +213,9 @@ proptest! {
     ) {
         let policy = HealthPolicy::default().unhealthy_after(unhealthy_after).healthy_after(healthy_after);
         let balancer = builder(Algorithm::RoundRobin, 1).health(policy).build().expect("valid");
-        let (mut healthy, mut contradictions) = (true, 0);
+        let mut healthy = true;
+        let mut contradictions = 0;
+
         for success in checks {
             balancer.report("0", outcome(success)).expect("known id");
             contradictions = if success == healthy { 0 } else { contradictions + 1 };
@@ -290,11 +299,13 @@ proptest! {
         let balancer = builder.backends(weighted(&weights)).build().expect("valid");
         let total: u32 = weights.iter().sum();
         let mut held: Vec<Pick<usize>> = Vec::new();
+
         for (key, ends) in steps {
             if ends && !held.is_empty() {
                 held.swap_remove(key % held.len()).success();
                 continue;
             }
+
             let mut candidates: Vec<_> = (0..weights.len()).collect();
             candidates.rotate_left(key % weights.len());
             let has_room = |index: &usize| {
@@ -303,6 +314,7 @@ proptest! {
                 calls < (bound * (held.len() + 1) as f64 * share - 1e-9).ceil()
             };
             let expected = candidates.iter().copied().find(has_room);
+
             let pick = balancer.pick_ordered(candidates.iter().map(ToString::to_string));
             let pick = pick.expect("all are available");
             prop_assert_eq!(Some(*pick.value()), expected);

@@ -44,14 +44,19 @@ fn the_first_calls_of_new_balancers_follow_the_weights() {
 fn round_robin_keeps_its_order_when_backends_change() {
     let balancer = letters(Algorithm::RoundRobin, &["a", "b", "c", "d"]);
     assert_eq!(picked(&balancer, 6), "abcdab");
+
     balancer.remove("a").expect("known id");
     assert_eq!(picked(&balancer, 4), "cdbc");
+
     balancer.insert(Backend::new("e", ()));
     assert_eq!(picked(&balancer, 5), "debcd");
+
     check(&balancer, "e", "FFF");
     assert_eq!(picked(&balancer, 4), "bcdb");
+
     check(&balancer, "e", "SS");
     assert_eq!(picked(&balancer, 4), "cdeb");
+
     balancer.remove("c").expect("known id");
     assert_eq!(picked(&balancer, 3), "deb");
 }
@@ -70,9 +75,11 @@ fn round_robin_gives_the_turn_of_an_excluded_backend_to_the_next() {
 fn least_connections_picks_the_least_loaded_and_equal_ones_in_turn() {
     let balancer = letters(Algorithm::LeastConnections, &["a", "b", "c"]);
     assert_eq!(picked(&balancer, 4), "abca");
+
     let held: Vec<_> = (0..3).map(|_| balancer.pick().expect("a backend")).collect();
     assert_eq!(held.iter().map(Pick::id).collect::<String>(), "bca");
     let [b, c, a] = held.try_into().expect("three picks");
+
     c.success();
     assert_eq!(picked(&balancer, 3), "ccc");
     b.success();
@@ -87,6 +94,7 @@ fn the_error_says_why_there_is_no_backend() {
     check(&balancer, "a", "FFF");
     balancer.drain("b").expect("known id");
     check(&balancer, "b", "FFF");
+
     let error = balancer
         .pick_if(|other| !["c", "d"].contains(&other.id()))
         .expect_err("no backend is left");
@@ -129,6 +137,7 @@ fn unknown_ids_are_errors() {
 fn a_pick_outlives_the_removal_of_its_backend() {
     let balancer = letters(Algorithm::RoundRobin, &["a"]);
     let pick = balancer.pick().expect("a is available");
+
     balancer.remove("a").expect("known id");
     balancer.insert(Backend::new("a", ()));
     assert_eq!((pick.id(), balancer.backends()[0].in_flight), ("a", 0));
@@ -140,8 +149,10 @@ fn a_backend_replaces_the_one_with_its_id() {
     let backends = [Backend::new("a", 1), Backend::new("b", 2)];
     let balancer = Balancer::builder(Algorithm::RoundRobin).backends(backends).build().unwrap();
     let running = balancer.pick_if(|backend| backend.id() == "a").unwrap();
+
     balancer.insert(Backend::new("a", 3));
     balancer.insert(Backend::new("c", 4));
+
     let values: Vec<_> = (0..3).map(|_| *balancer.pick().unwrap().value()).collect();
     assert!([2, 3, 4].iter().all(|value| values.contains(value)), "{values:?}");
     assert_eq!(*running.value(), 1);

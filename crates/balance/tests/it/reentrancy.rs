@@ -1,4 +1,4 @@
-//! Code of the user that the balancer calls may use the balancer: no lock is held.
+//! User code that the balancer calls may use the balancer: no lock is held.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -11,8 +11,11 @@ use crate::common::{Events, available, check, eject, observed, pick_at, picked, 
 #[test]
 fn an_observer_may_use_the_balancer() {
     let (builder, clock, _) = observed(3);
-    let (cell, events) = (Arc::new(OnceLock::<Balancer<usize>>::new()), Events::default());
-    let (inside, seen) = (Arc::clone(&cell), events.clone());
+    let cell = Arc::new(OnceLock::<Balancer<usize>>::new());
+    let events = Events::default();
+    let inside = Arc::clone(&cell);
+    let seen = events.clone();
+
     let observer = move |event: &BalancerEvent| {
         let balancer = inside.get().expect("set after the build");
         balancer.undrain("2").expect("known id");
@@ -67,6 +70,7 @@ fn an_accepts_closure_may_use_the_balancer_and_panic() {
     for algorithm in Algorithm::ALL {
         let builder = Balancer::builder(algorithm).backends(weighted(&[1_000_003, 999_983, 7]));
         let balancer = builder.build().expect("valid");
+
         let pick = balancer.pick_if(|backend| {
             let inner =
                 balancer.pick_if(|other| other.id() != backend.id()).expect("another backend");
@@ -76,6 +80,7 @@ fn an_accepts_closure_may_use_the_balancer_and_panic() {
         });
         assert_eq!(pick.expect("1 is accepted").id(), "1", "{algorithm}");
         assert!(!picked(&balancer, 20).contains('2'), "{algorithm}");
+
         let panics = AssertUnwindSafe(|| drop(balancer.pick_if(|_| panic!("in the closure"))));
         assert!(catch_unwind(panics).is_err() && balancer.pick().is_ok(), "{algorithm}");
     }
@@ -103,6 +108,7 @@ fn the_destructor_of_a_value_may_use_the_balancer() {
         .build()
         .expect("valid");
     *used.lock().expect("not poisoned") = Some(balancer.clone());
+
     let pick = pick_at(&balancer, "goes");
     balancer.set_weight("goes", 3).expect("known id");
     balancer.remove("goes").expect("known id");
@@ -136,6 +142,7 @@ fn a_panic_in_the_destructor_of_a_value_harms_nothing() {
         .backend(Backend::new("b", None))
         .build()
         .expect("valid");
+
     assert!(catch_unwind(AssertUnwindSafe(|| balancer.remove("a"))).is_err());
     assert_eq!(picked(&balancer, 2), "bb");
     balancer.insert(Backend::new("a", None));

@@ -55,12 +55,14 @@ fn all_algorithms_honor_weights_idle_and_busy() {
                 .clock(&clock)
                 .build()
                 .expect("valid");
+
             for _ in 0..10_000 / in_flight {
                 let picks: Vec<_> =
                     (0..in_flight).map(|_| balancer.pick().expect("a backend")).collect();
                 clock.advance(Duration::from_millis(10));
                 picks.into_iter().for_each(Pick::success);
             }
+
             for backend in balancer.backends() {
                 assert!(
                     backend.calls.abs_diff(1_000 * u64::from(backend.weight)) <= 300,
@@ -75,8 +77,10 @@ fn all_algorithms_honor_weights_idle_and_busy() {
 fn power_of_two_never_picks_the_most_loaded_backend() {
     let balancer = builder(Algorithm::PowerOfTwo, 4).build().expect("valid");
     let held: Vec<_> = (0..40).map(|_| balancer.pick_ordered(["2"]).expect("available")).collect();
+
     (0..10_000).for_each(|_| balancer.pick().expect("a backend").success());
     assert_eq!(balancer.backends()[2].calls, 40);
+
     held.into_iter().for_each(Pick::success);
     (0..10_000).for_each(|_| balancer.pick().expect("a backend").success());
     assert!(balancer.backends()[2].calls > 2_000);
@@ -113,12 +117,14 @@ fn timed(durations: &[u64], calls: u64) -> Vec<u64> {
     let backends = backends.map(|(index, duration)| Backend::new(index.to_string(), *duration));
     let builder = Balancer::builder(Algorithm::PeakEwma).clock(&clock).backends(backends);
     let balancer = builder.build().expect("valid");
+
     for _ in 0..calls {
         let pick = balancer.pick().expect("a backend");
         let duration = *pick.value();
         clock.advance(Duration::from_micros(duration));
         if duration == 1 { pick.failure() } else { pick.success() }
     }
+
     balancer.backends().iter().map(|backend| backend.calls).collect()
 }
 
@@ -136,9 +142,9 @@ fn a_slow_backend_gets_few_calls_but_is_tried_again() {
     assert!((1..1_000).contains(&counts[1]), "{counts:?}");
 }
 
-/// ingress-nginx#9882: a backend that fails at once looks like the fastest.
+/// ingress-nginx#9882: a backend that fails immediately looks like the fastest.
 #[test]
-fn a_backend_that_fails_at_once_attracts_no_calls() {
+fn a_backend_that_fails_immediately_attracts_no_calls() {
     let counts = timed(&[5_000, 1, 5_000], 10_000);
     assert!(counts[1] <= 2, "{counts:?}");
 }
@@ -152,11 +158,13 @@ fn a_single_call_tests_a_new_backend() {
     let call = balancer.pick().expect("old");
     clock.advance(Duration::from_millis(5));
     call.success();
+
     balancer.insert(Backend::new("new", ()));
     let first = balancer.pick().expect("new");
     assert_eq!(first.id(), "new");
     let held: Vec<Pick<()>> = (0..20).map(|_| balancer.pick().expect("old")).collect();
     assert!(held.iter().all(|pick| pick.id() == "old"));
+
     clock.advance(Duration::from_millis(5));
     first.success();
     assert_eq!(balancer.pick().expect("new").id(), "new");
@@ -168,17 +176,20 @@ fn slow_start_raises_the_share_of_a_new_backend() {
     let balancer =
         builder(Algorithm::RoundRobin, 1).clock(&clock).slow_start(Duration::from_secs(10));
     let balancer = balancer.build().expect("valid");
+
     let assert_share = |expected: f64| {
         let new = picked(&balancer, 420).matches("new").count();
         let share = new as f64 / (420 - new) as f64;
         assert!((share - expected).abs() < 0.005, "{share}, expected {expected}");
     };
+
     balancer.insert(Backend::new("new", 1));
     assert_share(0.1);
     clock.advance(Duration::from_secs(5));
     assert_share(0.5);
     clock.advance(Duration::from_secs(5));
     assert_share(1.0);
+
     // After it recovers, it starts slowly again.
     check(&balancer, "new", "FFFSS");
     assert_share(0.1);

@@ -59,18 +59,19 @@ fn every_call_is_counted_once_while_everything_changes() {
         let policy = EjectionPolicy::default().failures(2);
         let builder = Balancer::builder(algorithm).ejection(policy).clock(&clock);
         let balancer = builder.backends(counting(5)).build().expect("valid");
+
         while_changing(
             || make_calls(&balancer),
             || {
                 for round in 0..scaled(300) as u32 {
                     clock.advance(Duration::from_millis(700));
                     balancer.insert(Backend::new("new", AtomicU64::new(0)));
-                    if round.is_multiple_of(2) {
+                    let change = if round.is_multiple_of(2) {
                         balancer.drain("4")
                     } else {
                         balancer.undrain("4")
-                    }
-                    .expect("known id");
+                    };
+                    change.expect("known id");
                     let check = if round % 6 < 3 { Outcome::Failure } else { Outcome::Success };
                     balancer.report("3", check).expect("known id");
                     balancer.set_weight("2", round % 5 + 1).expect("known id");
@@ -78,6 +79,7 @@ fn every_call_is_counted_once_while_everything_changes() {
                 }
             },
         );
+
         clock.advance(Duration::from_secs(3_600));
         for backend in balancer.backends() {
             assert_eq!(backend.in_flight, 0, "{algorithm}");
@@ -96,6 +98,7 @@ fn threads_share_one_round() {
             .expect("valid");
         let rounds = scaled(2_500);
         let calls = rounds * shares.iter().sum::<u64>();
+
         thread::scope(|scope| {
             for _ in 0..THREADS {
                 scope.spawn(|| {
@@ -103,6 +106,7 @@ fn threads_share_one_round() {
                 });
             }
         });
+
         let calls: Vec<_> = balancer.backends().iter().map(|backend| backend.calls).collect();
         assert_eq!(calls, shares.map(|share| share * rounds * THREADS as u64));
     }
@@ -137,6 +141,7 @@ fn a_drained_idle_backend_gets_no_more_calls() {
     for algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 3).build().expect("valid");
         let stopped = AtomicBool::new(false);
+
         while_changing(
             || {
                 let pick = balancer.pick().expect("two backends stay");
@@ -160,7 +165,8 @@ fn a_drained_idle_backend_gets_no_more_calls() {
 
 #[test]
 fn each_change_of_health_is_one_event() {
-    let (unhealthy, healthy) = (AtomicU64::new(0), AtomicU64::new(0));
+    let unhealthy = AtomicU64::new(0);
+    let healthy = AtomicU64::new(0);
     let counts: &'static [AtomicU64; 2] = Box::leak(Box::new([unhealthy, healthy]));
     let observer = |event: &BalancerEvent| {
         if let BalancerEvent::HealthChanged { health, .. } = event {
@@ -169,6 +175,7 @@ fn each_change_of_health_is_one_event() {
     };
     let balancer = builder(Algorithm::RoundRobin, 1).observer(observer).build();
     let balancer = balancer.expect("valid");
+
     thread::scope(|scope| {
         for thread in 0..THREADS {
             let outcome = if thread % 2 == 0 { Outcome::Success } else { Outcome::Failure };
@@ -178,6 +185,7 @@ fn each_change_of_health_is_one_event() {
             });
         }
     });
+
     let [unhealthy, healthy] = counts.each_ref().map(|count| count.load(Ordering::Relaxed));
     let is_unhealthy = balancer.backends()[0].health == Health::Unhealthy;
     assert_eq!(unhealthy, healthy + u64::from(is_unhealthy));
@@ -189,6 +197,7 @@ fn threads_never_eject_more_than_the_maximal_share() {
     let policy = EjectionPolicy::default().failures(1).max_share(0.3);
     let balancer = builder(Algorithm::Random, 10).ejection(policy).build().expect("valid");
     let ejected = || balancer.backends().iter().filter(|backend| backend.ejected).count();
+
     thread::scope(|scope| {
         for _ in 0..THREADS {
             scope.spawn(|| {

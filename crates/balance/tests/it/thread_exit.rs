@@ -1,4 +1,4 @@
-//! Destructors of thread-locals may pick (robustness review, B16).
+//! Destructors of thread-locals may pick.
 
 use std::process::Command;
 use std::sync::LazyLock;
@@ -45,6 +45,7 @@ fn a_pick_in_the_destructor_of_a_thread_local_does_not_abort() {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         return;
     }
+
     for _ in 0..3 {
         let thread = thread::spawn(|| {
             // Destructors run in an unspecified order: cover both.
@@ -58,6 +59,7 @@ fn a_pick_in_the_destructor_of_a_thread_local_does_not_abort() {
         });
         thread.join().expect("no panic");
     }
+
     let calls = |balancer: &Balancer<usize>| -> u64 {
         balancer.backends().iter().map(|backend| backend.calls).sum()
     };
