@@ -13,7 +13,7 @@ use crate::ActorId;
 /// therefore never covers a new write.
 ///
 /// A write claims that its replica has seen all earlier writes of this actor to the key. So a replica
-/// that loses values while it runs, for example with its disk, needs a new actor.
+/// that loses values while it runs, for example because its disk fails, needs a new actor.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }

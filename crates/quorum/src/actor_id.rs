@@ -15,13 +15,14 @@ use crate::ConfigError;
 /// The clock of a key grows by 9 to 18 bytes for each id that writes the key. It shrinks only with
 /// [`VectorClock::forget`](crate::VectorClock::forget), or when the key's tombstone is removed.
 ///
-/// As text, and so in JSON, an id is hexadecimal, because JavaScript rounds numbers above 2^53.
+/// As a string, and so in JSON, an id is hexadecimal, because JavaScript rounds numbers above 2^53.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
 /// use voussoir::quorum::ActorId;
 ///
-/// let (before, after_restart) = (ActorId::random(), ActorId::random());
+/// let before = ActorId::random();
+/// let after_restart = ActorId::random();
 /// assert_ne!(before, after_restart);
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,7 +64,7 @@ impl fmt::Display for ActorId {
     }
 }
 
-/// Reads the text that `to_string` returns, and no other.
+/// Parses only the strings that `to_string` returns.
 impl FromStr for ActorId {
     type Err = ConfigError;
 

@@ -3,7 +3,7 @@ use std::cmp::Ordering;
 use crate::{Actor, ActorId, CounterOverflow, Dot, VectorClock, Version, WriteContext};
 pub use error::{DeleteError, PutError};
 
-/// The siblings of a key: all values that no later write has replaced.
+/// A dotted version vector set: the siblings of a key, which are all values that no later write has replaced.
 ///
 /// A client reads the [`values`](Self::values) and their [`context`](Self::context), and sends the
 /// context with its next write. The server [trims](Self::trim) that context, and the write replaces the
@@ -12,8 +12,8 @@ pub use error::{DeleteError, PutError};
 ///
 /// To store siblings on several replicas, see [the crate's page](crate#how-do-i-write-siblings).
 ///
-/// This is a dotted version vector set (Preguiça, Baquero, Almeida, Fonte and Gonçalves, "Efficient
-/// causality tracking in distributed storage systems with dotted version vectors", 2012). If two clients
+/// The data structure is from Preguiça, Baquero, Almeida, Fonte and Gonçalves, "Efficient
+/// causality tracking in distributed storage systems with dotted version vectors", 2012. If two clients
 /// write in turn without reading each other's values, 101 writes leave 2 siblings; with plain version
 /// vectors they leave 101.
 ///
@@ -39,6 +39,7 @@ pub use error::{DeleteError, PutError};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[doc(alias = "siblings", alias = "dotted version vector")]
 pub struct DvvSet<V, A = ActorId> {
     /// All writes that the set has seen, including those of the siblings.
     context: VectorClock<A>,
@@ -66,12 +67,13 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     ) -> Option<Self> {
         let mut siblings: Vec<_> = siblings.into_iter().collect();
         siblings.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+
         let distinct = siblings.is_sorted_by(|(one, _), (other, _)| one < other);
         let seen = siblings.iter().all(|(dot, _)| dot.counter > 0 && context.contains(dot));
         (distinct && seen).then_some(Self { context, siblings })
     }
 
-    /// Cuts the context that a client has sent down to the writes that this set has seen.
+    /// Trims a client's context down to the writes that this set has seen.
     ///
     /// With several replicas, this set must be the merge of a read quorum, because one replica may have
     /// missed what the client has read. [`QueryOp::trim`](crate::QueryOp::trim) does this.
@@ -175,6 +177,7 @@ impl<V, A: Ord + Clone> DvvSet<V, A> {
     /// [`Stamp`](crate::Stamp).
     ///
     /// If keys are equal, the sibling with the greatest dot wins, so that all replicas keep the same one.
+    #[doc(alias = "last write wins", alias = "lww")]
     pub fn keep_latest_by_key<K: Ord>(&mut self, key: impl Fn(&V) -> K) {
         let latest = self.siblings.drain(..).max_by_key(|(_, value)| key(value));
         self.siblings.extend(latest);

@@ -4,14 +4,14 @@ use std::time::Duration;
 use thiserror::Error;
 use voussoir_core::Nanos;
 
-/// Writes that wait for replicas that are down, in the order in which they were made.
+/// Hinted handoff: stores writes for replicas that are down, in the order in which they were made.
 ///
 /// To hand the hints over, send the [`pending`](Self::pending) ones and then
-/// [`acknowledge`](Self::acknowledge) them. If a crash comes in between, some hints are sent twice. That is
+/// [`acknowledge`](Self::acknowledge) them. If the process crashes in between, some hints are sent twice. That is
 /// harmless for versioned values.
 ///
 /// A hint that is older than the [`window`](Self::window) is never delivered, because it could bring back a
-/// value whose tombstone has been removed. Call [`expire`](Self::expire) from time to time to free its memory.
+/// value whose tombstone has been removed. Call [`expire`](Self::expire) periodically to free its memory.
 /// Take all times from one clock that is never set back.
 ///
 /// The store is in memory. If an acknowledged hint must survive a crash, write it to disk **before** you
@@ -30,6 +30,7 @@ use voussoir_core::Nanos;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias = "hinted handoff")]
 pub struct HintStore<N, T> {
     max_bytes: usize,
     max_bytes_per_target: usize,
@@ -39,7 +40,7 @@ pub struct HintStore<N, T> {
     next_id: u64,
 }
 
-/// A [`HintStore`] has no room for a hint. The hint **must not count** as an acknowledgement.
+/// A [`HintStore`] has no capacity for a hint. The hint **must not count** as an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("hint store full: {used} bytes used, {needed} more needed, at most {max} allowed")]
 #[non_exhaustive]
@@ -93,7 +94,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         }
     }
 
-    /// Sets the maximum memory of all hints. The default is 1 GiB. With 0, the store refuses every hint.
+    /// Sets the maximum memory of all hints. The default is 1 GiB. With 0, the store rejects every hint.
     #[must_use]
     pub fn max_bytes(self, max_bytes: usize) -> Self {
         Self { max_bytes, ..self }
@@ -136,6 +137,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         let hint = Hint { id: self.next_id, since: now, bytes: needed, content: hint };
         self.next_id += 1;
         self.bytes += needed;
+
         let empty = || Target { hints: VecDeque::new(), bytes: 0 };
         let target = self.targets.entry(target).or_insert_with(empty);
         target.bytes += needed;
@@ -195,6 +197,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
 
     fn remove_while(&mut self, name: &N, remove: impl Fn(&Hint<T>) -> bool) -> usize {
         let Some(target) = self.targets.get_mut(name) else { return 0 };
+
         let mut removed = 0;
         while target.hints.front().is_some_and(&remove)
             && let Some(hint) = target.hints.pop_front()
@@ -203,6 +206,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
             self.bytes -= hint.bytes;
             removed += 1;
         }
+
         if target.hints.is_empty() {
             self.targets.remove(name);
         }

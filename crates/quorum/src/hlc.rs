@@ -7,24 +7,25 @@ use voussoir_core::{Clock, duration};
 
 use crate::{ConfigError, HlcTime};
 
-/// A hybrid logical clock: its readings always increase, stay close to the wall clock, and are later than
-/// every remote reading it has observed.
+/// A hybrid logical clock (HLC): its timestamps always increase, stay close to the wall clock, and are later than
+/// every remote timestamp it has observed.
 ///
-/// [`tick`](Self::tick) returns a reading, and [`observe`](Self::observe) returns one that is later than a
-/// given time. **[`check`](Self::check) the time of everything that you receive before you store it.**
+/// [`tick`](Self::tick) returns a timestamp, and [`observe`](Self::observe) returns one that is later than a
+/// given time. **[`check`](Self::check) the timestamp of everything that you receive before you store it.**
 /// Otherwise, one wrong clock makes values that no other node can overwrite.
 ///
-/// Use one clock per process. Clones share their readings. To continue after a restart, `observe` the newest
+/// Use one clock per process. Clones share their timestamps. To continue after a restart, `observe` the newest
 /// stored time.
 ///
-/// Each reading is the current millisecond of the wall clock, or the last reading plus one if that is
+/// Each timestamp is the current millisecond of the wall clock, or the last timestamp plus one if that is
 /// later (Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical physical clocks", 2014).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
 /// use voussoir::quorum::{Hlc, HlcTime};
 ///
-/// let (ours, theirs) = (Hlc::builder().build()?, Hlc::builder().build()?);
+/// let ours = Hlc::builder().build()?;
+/// let theirs = Hlc::builder().build()?;
 /// let sent = theirs.tick()?;
 /// assert!(ours.observe(sent)? > sent);
 ///
@@ -33,6 +34,7 @@ use crate::{ConfigError, HlcTime};
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
+#[doc(alias = "hybrid logical clock")]
 pub struct Hlc(Arc<Shared>);
 
 #[derive(Debug)]
@@ -48,17 +50,17 @@ impl Hlc {
         HlcBuilder::default()
     }
 
-    /// Returns a reading for a local event or a message to be sent.
+    /// Returns a timestamp for a local event or a message to be sent.
     ///
     /// # Errors
     ///
     /// Returns [`HlcError::ClockBehind`] if the wall clock was set back too far, and
-    /// [`HlcError::Exhausted`] if there is no reading left before `max_drift`.
+    /// [`HlcError::Exhausted`] if there is no timestamp left before `max_drift`.
     pub fn tick(&self) -> Result<HlcTime, HlcError> {
         self.observe(HlcTime::ZERO)
     }
 
-    /// Returns a reading that is later than `remote`.
+    /// Returns a timestamp that is later than `remote`.
     ///
     /// # Errors
     ///
@@ -68,6 +70,7 @@ impl Hlc {
         // A thread that read the wall clock before the lock could report that it was set back.
         let wall = self.wall();
         self.check_against(wall, remote)?;
+
         if let Some(by) = self.too_far_ahead(wall, *last) {
             return Err(HlcError::ClockBehind { by });
         }
@@ -85,7 +88,7 @@ impl Hlc {
     ///
     /// # Errors
     ///
-    /// Returns [`HlcError::DriftExceeded`] if every later reading would be more than
+    /// Returns [`HlcError::DriftExceeded`] if every later timestamp would be more than
     /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. Reject the data that came with it.
     pub fn check(&self, remote: HlcTime) -> Result<(), HlcError> {
         self.check_against(self.wall(), remote)
@@ -107,7 +110,7 @@ impl Hlc {
     }
 }
 
-/// The options of a [`Hlc`].
+/// The options of an [`Hlc`].
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -126,7 +129,7 @@ impl Default for HlcBuilder {
 }
 
 impl HlcBuilder {
-    /// Sets how far a reading may be ahead of the wall clock.
+    /// Sets how far a timestamp may be ahead of the wall clock.
     ///
     /// The default is 500 ms, ten times the usual error of NTP over the internet.
     pub fn max_drift(self, max_drift: Duration) -> Self {
@@ -152,32 +155,32 @@ impl HlcBuilder {
     }
 }
 
-/// A hybrid logical clock has no reading to return.
+/// A hybrid logical clock has no timestamp to return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HlcError {
-    /// A remote reading is too far ahead of the wall clock. Reject the data that came with it, too.
+    /// A remote timestamp is too far ahead of the wall clock. Reject the data that came with it, too.
     #[error(
         "remote time {remote} is {} ahead of the wall clock: expected at most {}",
         duration::text(*ahead),
         duration::text(*max)
     )]
     DriftExceeded {
-        /// The remote reading.
+        /// The remote timestamp.
         remote: HlcTime,
-        /// How far the first reading after it would be ahead.
+        /// How far the first timestamp after it would be ahead.
         ahead: Duration,
         /// How far it may be ahead.
         max: Duration,
     },
-    /// The wall clock was set back by more than `max_drift`, so other nodes would reject the next reading.
+    /// The wall clock was set back by more than `max_drift`, so other nodes would reject the next timestamp.
     /// Wait for the wall clock, or build a new clock and take a new [`ActorId`](crate::ActorId).
     #[error("wall clock is {} behind the last reading: wait, or restart", duration::text(*by))]
     ClockBehind {
-        /// The difference between the wall clock and the last reading.
+        /// The difference between the wall clock and the last timestamp.
         by: Duration,
     },
-    /// The clock has followed a remote clock up to `max_drift`, and has used all readings of that
+    /// The clock has followed a remote clock up to `max_drift`, and has used all timestamps of that
     /// millisecond. Retry after 1 ms.
     #[error("no readings left within max_drift of the wall clock: retry in 1ms")]
     Exhausted,

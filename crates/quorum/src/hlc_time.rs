@@ -5,7 +5,7 @@ use voussoir_core::Nanos;
 
 use crate::{ActorId, ConfigError};
 
-/// A reading of a hybrid logical clock: milliseconds since 1970 and a counter, in one sortable word.
+/// A timestamp from a hybrid logical clock: milliseconds since 1970 and a counter, in one sortable word.
 ///
 /// ```text
 /// 63                                             16 15            0
@@ -14,7 +14,7 @@ use crate::{ActorId, ConfigError};
 /// └────────────────────────────────────────────────┴───────────────┘
 /// ```
 ///
-/// The counter separates the readings of one millisecond. After 65,535 it carries into the milliseconds,
+/// The counter separates the timestamps of one millisecond. After 65,535 it carries into the milliseconds,
 /// which last until the year 10889.
 ///
 /// ```
@@ -98,7 +98,7 @@ impl FromStr for HlcTime {
         let parsed = text.split_once('.').and_then(|(millis, counter)| {
             Self::new(millis.parse().ok()?, counter.parse().ok()?).ok()
         });
-        // Only one text stands for each time: no leading zeros or signs.
+        // Each time has only one string form: no leading zeros or signs.
         parsed.filter(|time| format!("{time}") == text).ok_or_else(|| {
             let expected = "milliseconds, a full stop, and a counter, such as 1735689600000.7";
             ConfigError::new("hybrid time", text, expected)

@@ -83,10 +83,12 @@ impl ConsistencyLevel {
         if zones.is_empty() {
             return Err(ConfigError::new("replicas", 0, "1 to 64"));
         }
+
         let groups = ReplicaSet::group_by_name(zones.iter().copied())?;
         let all = ReplicaSet::first(zones.len() as u8);
         let local =
             groups.iter().find(|(zone, _)| *zone == local).map_or(ReplicaSet::EMPTY, |zone| zone.1);
+
         let (need, of) = match self {
             Self::Any | Self::One => (1, all),
             Self::Two => (2, all),
@@ -99,6 +101,7 @@ impl ConsistencyLevel {
                 return QuorumRule::all_of(groups.iter().map(|zone| QuorumRule::majority(zone.1)));
             }
         };
+
         if need > of.len() {
             let expected = format!("a level that {} replicas can meet", of.len());
             return Err(ConfigError::new("level", self, expected));

@@ -1,5 +1,5 @@
-//! Replication without lost writes: quorums, siblings, hybrid clocks, hinted handoff, and anti-entropy, as
-//! state machines without I/O.
+//! Leaderless (Dynamo-style) replication without lost writes: quorums, read repair, siblings, hybrid logical clocks,
+//! hinted handoff, and anti-entropy, as state machines without I/O (sans-I/O).
 //!
 //! ```
 //! # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
@@ -29,43 +29,45 @@
 //! | You want | Use | Guarantee | Memory |
 //! |---|---|---|---|
 //! | to keep every acknowledged write, even concurrent ones | [`DvvSet`] | conflicting values become siblings, which the next reader merges | 96 bytes + 16 per sibling |
-//! | only the last write | [`DvvSet::keep_latest_by_key`] with a [`Stamp`] | the latest timestamp wins, and **other writes are lost** | a [`DvvSet`] + 16 bytes |
+//! | only the last write (last write wins) | [`DvvSet::keep_latest_by_key`] with a [`Stamp`] | the latest timestamp wins, and **other writes are lost** | a [`DvvSet`] + 16 bytes |
 //! | a value that behaves as if there were one copy | [`QueryOp`], then [`WriteOp`]; [`ReadMode::Linearizable`] | linearizable reads and writes | 256 bytes per operation |
-//! | reads that never go back in time | [`ReadMode::Monotonic`] | no read returns an older version than the one before | 256 bytes per operation |
-//! | to write while most replicas are down | [`Hints::Count`] | the write is kept, but reads can miss it for a while | the hints |
+//! | reads that never go back in time (monotonic reads) | [`ReadMode::Monotonic`] | no read returns an older version than the one before | 256 bytes per operation |
+//! | to write while most replicas are down (a sloppy quorum) | [`Hints::Count`] | the write is kept, but reads can miss it for a while | the hints |
 //!
 //! # Common tasks
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | choose how many replicas must answer | [`Quorum::nrw`], [`ConsistencyLevel`], or a [`QuorumRule`] for zones, votes, and grids |
+//! | choose how many replicas must respond | [`Quorum::nrw`], [`ConsistencyLevel`], or a [`QuorumRule`] for zones, votes, and grids |
 //! | run operations in an async runtime | [`WriteOp::run`], [`ReadOp::run`], [`QueryOp::run`] |
 //! | add and remove nodes without missing writes | [`View`] and [`ReplicaPlan`] |
-//! | know whether one version has seen another | `<` and `partial_cmp` of [`VectorClock`] |
+//! | know whether one version has seen another (happens-before) | `<` and `partial_cmp` of [`VectorClock`] |
 //! | accept the context that a client sends with a write | [`QueryOp::trim`], which returns a [`WriteContext`] |
-//! | keep writes for a replica that is down | [`HintStore`] |
-//! | find the keys in which two replicas differ | [`MerkleTree`] |
-//! | remove tombstones, the marks of deleted keys | [`TombstoneGc`] |
+//! | update stale replicas during a read (read repair) | [`ReadMode::RepairAsync`] |
+//! | keep writes for a replica that is down (hinted handoff) | [`HintStore`] |
+//! | find the keys in which two replicas differ (anti-entropy) | [`MerkleTree`] |
+//! | garbage-collect tombstones, the markers of deleted keys | [`TombstoneGc`] |
 //!
 //! # Rules for a store
 //!
 //! | Rule | Otherwise |
 //! |---|---|
-//! | [Check the time](Hlc::check) of everything that you receive. | One wrong clock blocks writes on all nodes. |
+//! | [Check the timestamp](Hlc::check) of everything that you receive. | One wrong clock blocks writes on all nodes. |
 //! | Take a [new actor](Actor::random) at every start. | After a restored backup, replicas differ forever. |
-//! | Send the [version of the view](View::version) with each request. | A node that was cut off asks the wrong replicas. |
+//! | Send the [version of the view](View::version) with each request. | A node that was partitioned asks the wrong replicas. |
 //! | Remove tombstones only with a [sweep of all nodes](TombstoneGc). | Deleted keys come back after a long partition, or tombstones never go away. |
 //! | Compare siblings by their [`version_bytes`](DvvSet::version_bytes) in a Merkle tree. | Anti-entropy misses deletions. |
 //!
-//! In the repository, `examples/quorum.rs` shows the first four rules, and `examples/systems/kv` is a whole store with quorums,
-//! siblings, hints, and hash trees.
+//! In the repository, `examples/quorum.rs` shows the first four rules, and `examples/systems/kv` is a complete store
+//! with quorums, siblings, hints, and Merkle trees.
 //!
 #![doc = include_str!("../docs/siblings.md")]
 //!
 //! # What does R + W > N guarantee?
 //!
-//! N is the number of replicas. R of them must answer a read, and W must acknowledge a write. If R + W > N, a
-//! read sees every write that was acknowledged before the read began. Otherwise, it can miss recent writes.
+//! N is the number of replicas. R of them must respond to a read, and W must acknowledge a write. If R + W > N, a
+//! read sees every write that was acknowledged before the read began. Otherwise, it can miss recent writes, and return
+//! a stale value.
 //!
 //! Even with R + W > N, two reads during a write can return the new value and then the old one. A write that
 //! timed out is [indeterminate](WriteOutcome::Indeterminate): it can still show up later. [`ReadMode`] lists
@@ -82,7 +84,7 @@
 //! # Limits
 //!
 //! An operation has up to 64 replicas, including joining ones and up to 16 fallbacks for hints. Rules whose
-//! parts share replicas have up to 20. A [`VectorClock`] has any number of actors, also as text.
+//! parts share replicas have up to 20. A [`VectorClock`] has any number of actors, even in its string form.
 //!
 //! # Defaults
 //!
@@ -90,7 +92,7 @@
 //! |---|---|---|
 //! | [`Quorum::builder`] | more than half | the smallest quorums in which reads and writes see all writes |
 //! | [`Hints`] | off | reads see everything that was acknowledged |
-//! | [`HlcBuilder::max_drift`] | 500 ms | ten times the usual error of NTP; a clock further ahead is broken |
+//! | [`HlcBuilder::max_drift`] | 500 ms | ten times the usual error of NTP; a clock farther ahead is broken |
 //! | [`HintStore::window`], [`TombstoneGc`] | 3 h, 10 days | as in Cassandra; hints must expire before tombstones |
 
 // As a module of `voussoir`, this page would have a dead link "All Items".

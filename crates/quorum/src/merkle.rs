@@ -12,7 +12,7 @@ const CHILDREN: usize = 16;
 /// The number of bits that select a child.
 const BITS: u32 = 4;
 
-/// A hash tree that finds the keys in which two replicas differ, without sending all keys.
+/// A Merkle tree (hash tree) for anti-entropy: finds the keys in which two replicas differ, without sending all keys.
 ///
 /// The tree covers the positions of the hash ring. Each node has 16 children, and each leaf covers an equal
 /// part of the ring, so that the ranges of the tree match those of ownership. Updates take constant time and
@@ -23,7 +23,7 @@ const BITS: u32 = 4;
 /// in one transaction; otherwise, the tree no longer matches the data after a crash.
 ///
 /// Each leaf is the sum of the 128-bit SipHash-1-3 hashes of its keys (Aumasson and Bernstein, 2012). Keep
-/// `secret` from clients: with it, they could create keys whose hashes cancel out.
+/// `secret` hidden from clients: with it, they could create keys whose hashes cancel out.
 ///
 /// Memory: 17 bytes per leaf, which is 1.1 MiB at depth 4.
 ///
@@ -32,7 +32,8 @@ const BITS: u32 = 4;
 /// use voussoir::quorum::MerkleTree;
 ///
 /// let secret = *b"shared by nodes!";
-/// let (mut a, mut b) = (MerkleTree::new(4, secret)?, MerkleTree::new(4, secret)?);
+/// let mut a = MerkleTree::new(4, secret)?;
+/// let mut b = MerkleTree::new(4, secret)?;
 /// for key in 0..1_000_u64 {
 ///     let hash = a.hash(&key.to_le_bytes(), b"version 1");
 ///     let position = key.wrapping_mul(0x9E37_79B9_7F4A_7C15); // of the key on the ring
@@ -48,6 +49,7 @@ const BITS: u32 = 4;
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
+#[doc(alias = "anti-entropy")]
 pub struct MerkleTree {
     /// Level by level, starting with the root. Level `l` begins at (16^l − 1) / 15.
     sums: Vec<u128>,
@@ -110,6 +112,7 @@ impl MerkleTree {
         {
             return None;
         }
+
         let start = level_start(node.level + 1) + node.index as usize * CHILDREN;
         self.sums.get(start..)?.first_chunk()
     }

@@ -1,4 +1,4 @@
-//! The coordinators of reads and writes: state machines that are told what happened and return what to do
+//! The coordinators of reads and writes: state machines that receive events and return what to do
 //! next. They contain no sockets, timers, or values.
 
 mod newest;

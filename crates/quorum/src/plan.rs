@@ -7,12 +7,12 @@ use crate::{
     WriteOp,
 };
 
-/// The nodes behind the replica numbers of an operation: first the replicas, then the joining ones, then the
-/// fallbacks for hints.
+/// The preference list of an operation, which maps replica numbers to nodes: first the replicas, then the joining ones,
+/// then the fallbacks for hints.
 ///
 /// Use one plan for a whole operation. Operations see each other's writes if their views differ by one state of
 /// a node. A node may therefore go from joining to up only when it has received all data, all nodes know that it
-/// is joining, and the operations with older plans are over. A node that was cut off can be further behind, so
+/// is joining, and the operations with older plans are over. A node that was partitioned can be further behind, so
 /// send the [version of the view](View::version) with each request.
 ///
 /// ```
@@ -34,6 +34,7 @@ use crate::{
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "preference list")]
 pub struct ReplicaPlan<N> {
     nodes: Vec<N>,
     replicas: u8,
@@ -79,14 +80,18 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
         n: u8,
         fallbacks: u8,
     ) -> Result<Self, ReplicaPlanError> {
-        let (mut replicas, mut joining, mut others) = (Vec::new(), Vec::new(), Vec::new());
+        let mut replicas = Vec::new();
+        let mut joining = Vec::new();
+        let mut others = Vec::new();
         // The number of nodes found that are neither joining nor leaving.
         let mut stable = 0;
+
         for node in preference {
             let Some(state) = view.state(node) else { continue };
             if [&replicas, &joining, &others].into_iter().any(|nodes| nodes.contains(node)) {
                 continue;
             }
+
             let can_be_replica = state != MemberState::Gone && stable < n;
             stable += u8::from(can_be_replica && state == MemberState::Up);
             let serves = matches!(state, MemberState::Up | MemberState::Leaving);
@@ -98,6 +103,7 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
                 others.push(node.clone());
             }
         }
+
         if replicas.len() < usize::from(n) {
             return Err(ReplicaPlanError::TooFewMembers { found: replicas.len() as u8, needed: n });
         }
@@ -105,6 +111,7 @@ impl<N: Ord + Clone> ReplicaPlan<N> {
         if found > usize::from(ReplicaSet::MAX_LEN) {
             return Err(ReplicaPlanError::TooManyReplicas { found });
         }
+
         let joining_count = joining.len() as u8;
         let mut nodes = [replicas, joining, others].concat();
         nodes.truncate(usize::from(ReplicaSet::MAX_LEN));

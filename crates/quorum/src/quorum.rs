@@ -2,7 +2,7 @@ use std::fmt;
 
 use crate::{ConfigError, QuorumRule, ReplicaSet};
 
-/// How many replicas must answer a read and acknowledge a write.
+/// How many replicas must respond to a read and acknowledge a write.
 ///
 /// Cheap to clone into each operation.
 ///
@@ -60,7 +60,7 @@ impl Quorum {
         Self::builder(n).read(read).write(write).build()
     }
 
-    /// Starts building a quorum of `n` replicas. By default, reads and writes need more than half of them.
+    /// Creates a builder for a quorum of `n` replicas. By default, reads and writes need more than half of them.
     pub const fn builder(n: u8) -> QuorumBuilder {
         QuorumBuilder {
             replicas: n,
@@ -134,19 +134,23 @@ impl QuorumBuilder {
         if n == 0 || n > ReplicaSet::MAX_LEN {
             return Err(ConfigError::new("replicas", n, "1 to 64"));
         }
+
         check_rule("read", &read, n)?;
         check_rule("write", &write, n)?;
+
         let reads_see_writes = read.intersects(&write)?;
         if !reads_see_writes && !reads_may_miss_writes {
             let expected = "a rule that intersects every write, or call `reads_may_miss_writes`";
             let (Some(r), Some(w)) = (read.count(), write.count()) else {
                 return Err(ConfigError::new("read", read, expected));
             };
+
             let min = n.saturating_sub(w) + 1;
             let expected =
                 format!("{min} to {n} if writes need {w}, or call `reads_may_miss_writes`");
             return Err(ConfigError::new("read", r, expected));
         }
+
         Ok(Quorum { replicas: n, read, write, reads_see_writes })
     }
 }
@@ -158,6 +162,7 @@ fn check_rule(option: &'static str, rule: &QuorumRule, n: u8) -> Result<(), Conf
     if known && rule.is_met(all) && !rule.is_met(ReplicaSet::EMPTY) {
         return Ok(());
     }
+
     if let Some(need) = rule.count() {
         return Err(ConfigError::new(option, need, format!("1 to {n}")));
     }

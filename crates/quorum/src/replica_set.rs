@@ -41,12 +41,12 @@ impl ReplicaSet {
         if replica < Self::MAX_LEN { Self(1 << replica) } else { Self(0) }
     }
 
-    /// Creates a set from a bit mask, in which bit `i` stands for replica `i`.
+    /// Creates a set from a bit mask, in which bit `i` represents replica `i`.
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
     }
 
-    /// Returns the set as a bit mask, in which bit `i` stands for replica `i`.
+    /// Returns the set as a bit mask, in which bit `i` represents replica `i`.
     pub const fn to_bits(self) -> u64 {
         self.0
     }
@@ -105,6 +105,7 @@ impl ReplicaSet {
             if index >= usize::from(Self::MAX_LEN) {
                 return Err(ConfigError::new("replicas", "more than 64", "at most 64"));
             }
+
             let replica = Self::one(index as u8);
             match groups.iter_mut().find(|(known, _)| known.as_ref() == name.as_ref()) {
                 Some((_, group)) => *group = *group | replica,

@@ -93,6 +93,7 @@ impl QuorumRule {
         if parts.is_empty() {
             return Err(ConfigError::new("parts", 0, "at least 1 rule"));
         }
+
         let sum = parts.iter().fold(0_u32, |sum, (weight, _)| sum.saturating_add(*weight));
         if sum > Self::MAX_WEIGHT {
             return Err(ConfigError::new("weights", sum, "a sum of at most 65535"));
@@ -101,6 +102,7 @@ impl QuorumRule {
             let expected = format!("1 to {sum}, the sum of the weights");
             return Err(ConfigError::new("need", need, expected));
         }
+
         let tree = Threshold { need, parts };
         let replicas = tree.replicas().len();
         if replicas > Self::MAX_SHARED && !tree.has_disjoint_parts() {
@@ -110,6 +112,7 @@ impl QuorumRule {
                 "at most 20 if rules share replicas",
             ));
         }
+
         Ok(Self(Form::Tree(Arc::new(tree))))
     }
 
@@ -137,7 +140,7 @@ impl QuorumRule {
         }
     }
 
-    /// Returns the need and the parts. A count has no parts.
+    /// Returns the threshold and the parts. A count has no parts.
     #[cfg(feature = "serde")]
     pub(crate) fn parts(&self) -> (u32, &[(u32, Self)]) {
         match &self.0 {
@@ -148,13 +151,14 @@ impl QuorumRule {
 
     /// Returns the rule for writes while `joining` replicas are being added.
     ///
-    /// Joining replicas count, and each raises the need by one. Otherwise, a write could be acknowledged by
+    /// Joining replicas count, and each raises the threshold by one. Otherwise, a write could be acknowledged by
     /// joining replicas that the current readers do not ask.
     pub(crate) fn with_joining(&self, joining: ReplicaSet) -> Self {
         let joining = joining - self.replicas();
         if joining.is_empty() {
             return self.clone();
         }
+
         match &self.0 {
             Form::Count { of, need } => {
                 Self::at_least(need.saturating_add(joining.len() as u8), *of | joining)
@@ -192,6 +196,7 @@ impl fmt::Display for QuorumRule {
             Form::Count { of, need } => return write!(f, "{need} of {of}"),
             Form::Tree(tree) => tree,
         };
+
         let plain = tree.parts.iter().all(|(weight, _)| *weight == 1);
         match tree.need {
             1 if plain => f.write_str("any of (")?,
@@ -199,6 +204,7 @@ impl fmt::Display for QuorumRule {
             need if plain => write!(f, "{need} of (")?,
             need => write!(f, "{need} votes of (")?,
         }
+
         for (index, (weight, part)) in tree.parts.iter().enumerate() {
             let comma = if index == 0 { "" } else { ", " };
             if plain {

@@ -1,4 +1,4 @@
-//! Serialization as text in human-readable formats and as numbers or bytes in binary ones. Deserialization
+//! Serialization as strings in human-readable formats and as numbers or bytes in binary ones. Deserialization
 //! checks everything that the constructors check.
 
 use std::fmt::Display;

@@ -9,20 +9,20 @@ use crate::ConfigError;
 pub use status::TombstoneStatus;
 pub use sweep::{SweepRound, TombstoneSweep};
 
-/// Garbage collection of tombstones, the marks of deleted keys.
+/// Garbage collection of tombstones, the markers of deleted keys.
 ///
 /// If a tombstone is removed too early, a replica that was down during the deletion returns with the old
 /// value, and **the deleted key comes back**. If each replica removes it by its own age, anti-entropy
 /// copies it back from the others, and it stays forever. So one node runs a [`sweep`](Self::sweep) for all:
 ///
-/// 1. It asks every node about the tombstone. Each one must have had nothing else for the key during the
+/// 1. It asks every node about the tombstone. Each one must have had no other version of the key during the
 ///    grace period, so that no hint, message, or recent backup has the old value.
-/// 2. It tells every node to remove the tombstone, and repeats this until none has had it.
+/// 2. It tells every node to remove the tombstone, and repeats this until no node reports it.
 ///
-/// While a node is down or cut off, the others keep their tombstones, however long that takes. A sweep that
+/// While a node is down or partitioned, the others keep their tombstones, however long that takes. A sweep that
 /// is interrupted does no harm. But if the tombstone is then copied back, it stays for another grace period.
 ///
-/// A node that has lost its data must not answer before it has copied the data of the others. Never
+/// A node that has lost its data must not respond before it has copied the data of the others. Never
 /// restore a backup that is older than the grace period.
 ///
 /// ```
@@ -83,7 +83,7 @@ impl TombstoneGc {
         self.grace
     }
 
-    /// Starts to remove a batch of tombstones. `T` is whatever names one in your messages, usually the key
+    /// Starts removing a batch of tombstones. `T` is whatever identifies one in your messages, usually the key
     /// and its [`DvvSet`](crate::DvvSet).
     ///
     /// `nodes` are all nodes that can have these keys, **including this one**, those that are down, and

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 use crate::{ActorId, CounterOverflow, Dot};
 
-/// A version vector: how many writes of each actor a version has seen.
+/// A vector clock (version vector): how many writes of each actor a version has seen.
 ///
 /// `a < b` means that `b` has seen all writes of `a`, and more. If `partial_cmp` returns `None`, the versions are
 /// concurrent: each has seen a write that the other has not.
@@ -34,6 +34,7 @@ use crate::{ActorId, CounterOverflow, Dot};
 /// # Ok::<(), voussoir::quorum::CounterOverflow>(())
 /// ```
 #[derive(PartialEq, Eq, Hash)]
+#[doc(alias = "version vector", alias = "vector clock")]
 pub struct VectorClock<A = ActorId> {
     /// Sorted by actor. Every actor occurs once, and every counter is at least 1.
     dots: SmallVec<[Dot<A>; 4]>,
@@ -167,7 +168,7 @@ impl<A: Ord + Clone> VectorClock<A> {
 
 impl<A: Clone> Clone for VectorClock<A> {
     fn clone(&self) -> Self {
-        // Cloning through a `Vec` copies large clocks at once instead of entry by entry.
+        // Cloning through a `Vec` copies large clocks in bulk instead of entry by entry.
         let dots = if self.dots.spilled() { self.dots.to_vec().into() } else { self.dots.clone() };
         Self { dots }
     }
@@ -194,7 +195,7 @@ impl<A: Ord + Clone> PartialOrd for VectorClock<A> {
 /// Creates a clock that has seen all these dots and the earlier writes of their actors.
 impl<A: Ord + Clone> FromIterator<Dot<A>> for VectorClock<A> {
     fn from_iter<I: IntoIterator<Item = Dot<A>>>(dots: I) -> Self {
-        // Inserting the dots one by one would take quadratic time, and clients choose their number.
+        // Inserting the dots one by one would take quadratic time, and clients choose how many there are.
         let mut dots: SmallVec<[Dot<A>; 4]> =
             dots.into_iter().filter(|dot| dot.counter > 0).collect();
         dots.sort_by(|a, b| a.actor.cmp(&b.actor).then(b.counter.cmp(&a.counter)));

@@ -9,8 +9,8 @@ pub trait Version: Clone + PartialOrd {
     /// Turns this version into the oldest one that has seen everything both versions have seen.
     ///
     /// The result must not depend on the order of merges, or on how often a version is merged: `join` is
-    /// commutative, associative, and idempotent. It must also agree with the order: `a <= b` holds exactly
-    /// if the join of `a` and `b` is `b`. Otherwise, a read can drop what only the smaller version knows.
+    /// commutative, associative, and idempotent. It must also agree with the order: `a <= b` holds if and
+    /// only if the join of `a` and `b` is `b`. Otherwise, a read can drop what only the smaller version knows.
     fn join(&mut self, other: &Self);
 }
 

@@ -66,7 +66,7 @@ impl<N: Ord + Clone> View<N> {
 
     /// Creates a view with the latest state of each node.
     pub(crate) fn from_members(mut members: Vec<Member<N>>) -> Self {
-        // Inserting the members one by one would take quadratic time, and other nodes choose their number.
+        // Inserting the members one by one would take quadratic time, and other nodes choose how many there are.
         members.sort_by(|one, other| {
             let latest_first = (other.incarnation, other.state).cmp(&(one.incarnation, one.state));
             one.node.cmp(&other.node).then(latest_first)
@@ -94,7 +94,7 @@ impl<N: Ord + Clone> View<N> {
         true
     }
 
-    /// Takes over everything that is later in `other` and returns whether the view changed.
+    /// Adopts everything that is later in `other` and returns whether the view changed.
     pub fn merge(&mut self, other: &Self) -> bool {
         let merged = Self::from_members([&*self.members, &*other.members].concat());
         let changed = merged != *self;
@@ -104,12 +104,12 @@ impl<N: Ord + Clone> View<N> {
 
     /// Returns a hash of all members and their states, to send with each request.
     ///
-    /// A coordinator with an old view asks the wrong replicas: its reads miss writes, and other reads miss its
-    /// writes. So a replica refuses a request with another version than its own. Both nodes then
+    /// A coordinator with a stale view asks the wrong replicas: its reads miss writes, and other reads miss its
+    /// writes. So a replica rejects a request whose version differs from its own. Both nodes then
     /// [merge](Self::merge) each other's views, and the coordinator makes a new plan.
     ///
     /// Versions have no order, because each of two views can know a change that the other lacks. They depend on
-    /// the text of the nodes, and not on the platform. The call takes O(members), so keep the result.
+    /// the `Display` output of the nodes, and not on the platform. The call takes O(members), so keep the result.
     pub fn version(&self) -> u64
     where
         N: fmt::Display,
@@ -117,7 +117,7 @@ impl<N: Ord + Clone> View<N> {
         let mut hasher = SipHasher13::new();
         for Member { node, incarnation, state } in &self.members {
             hasher.write(node.to_string().as_bytes());
-            // No text contains the byte 0xFF.
+            // No UTF-8 string contains the byte 0xFF.
             hasher.write(&[0xFF, *state as u8]);
             hasher.write(&incarnation.to_le_bytes());
         }

@@ -7,7 +7,7 @@ use thiserror::Error;
 
 const CHECKSUM_LEN: usize = 4;
 
-/// Bytes or text that are not a valid clock or sibling set.
+/// The input is not a valid clock or sibling set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -36,7 +36,7 @@ pub enum DecodeError {
         /// The rule that the content breaks.
         expected: &'static str,
     },
-    /// The text is not base64url without padding.
+    /// The string is not base64url without padding.
     #[error("invalid base64url at character {at}")]
     Base64 {
         /// The offset of the invalid character.
@@ -44,7 +44,7 @@ pub enum DecodeError {
     },
 }
 
-/// Hashes `bytes` to find accidental changes. It does not protect against forgery.
+/// Hashes `bytes` to detect accidental corruption. It does not protect against forgery.
 ///
 /// A multilinear hash over little-endian words. The last word holds the remaining 0 to 7 bytes and is
 /// padded with zeros. The multipliers are the odd multiples of 2^64 divided by the golden ratio, so that
@@ -54,6 +54,7 @@ fn checksum(bytes: &[u8]) -> u32 {
 
     let (words, rest) = bytes.as_chunks();
     let last = rest.iter().rfold(0, |word, byte| word << 8 | u64::from(*byte));
+
     let mut multiplier = MULTIPLIER;
     let mut sum = bytes.len() as u64;
     for word in words.iter().map(|word| u64::from_le_bytes(*word)).chain([last]) {
@@ -113,6 +114,7 @@ impl<'a> Reader<'a> {
         let truncated = DecodeError::Truncated { len: bytes.len() };
         let (body, sum) = bytes.split_last_chunk::<CHECKSUM_LEN>().ok_or(truncated)?;
         let (&found, rest) = body.split_first().ok_or(truncated)?;
+
         if found != kind {
             return Err(DecodeError::Kind { found, expected: kind });
         }
@@ -185,6 +187,7 @@ mod tests {
                 writer.varint(value);
                 writer.varint(0);
                 let bytes = writer.finish();
+
                 let mut reader = Reader::new(&bytes, 7).expect("valid");
                 assert_eq!((reader.varint(), reader.varint()), (Ok(value), Ok(0)));
                 assert_eq!(reader.finish(), Ok(()));

@@ -3,7 +3,7 @@ use crate::{ActorId, VectorClock};
 /// The writes that a [`put`](crate::DvvSet::put) or a [`delete`](crate::DvvSet::delete) replaces: a
 /// causal context that the replicas have confirmed.
 ///
-/// Clients hold their context as a [`VectorClock`], which can be forged or out of date. A clock with a
+/// Clients hold their context as a [`VectorClock`], which can be forged or stale. A clock with a
 /// counter that is too high would cover writes that are yet to come, and the replicas would drop them.
 /// So a write does not accept a clock:
 ///
@@ -41,7 +41,7 @@ impl<A: Ord + Clone> WriteContext<A> {
         Self { clock, is_trimmed: false }
     }
 
-    /// Cuts the clock of a client down to the writes that the replicas know.
+    /// Trims the clock of a client to the writes that the replicas know.
     pub(crate) fn trimmed(client: &VectorClock<A>, known: &VectorClock<A>) -> Self {
         let clock = known.common(client);
         let is_trimmed = clock != *client;

@@ -8,7 +8,7 @@ const VERSION_KIND: u8 = 0x22;
 /// The minimum size of a sibling: one byte each for the actor, the counter, and the length of the value.
 const MIN_SIBLING: usize = 3;
 
-/// Bytes, for sets whose values are bytes.
+/// The binary encoding, for sets whose values are bytes.
 ///
 /// ```text
 /// 0x21  context  count  (actor: index in the context   counter   length   value) × count  checksum
@@ -36,6 +36,7 @@ impl<V: AsRef<[u8]> + From<Vec<u8>>, A: Ord + Copy + Into<u64> + From<u64>> DvvS
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(bytes, KIND)?;
         let context = read_clock::<A>(&mut reader)?;
+
         let mut siblings: Vec<(Dot<A>, V)> = Vec::new();
         for _ in 0..reader.count(MIN_SIBLING)? {
             let unseen = reader.invalid("a dot that the context has seen");
@@ -43,15 +44,18 @@ impl<V: AsRef<[u8]> + From<Vec<u8>>, A: Ord + Copy + Into<u64> + From<u64>> DvvS
             let index = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
             let actor = context.iter().nth(index).ok_or(unseen)?.actor;
             let dot = Dot { actor, counter: reader.varint()? };
+
             if dot.counter == 0 || !context.contains(&dot) {
                 return Err(unseen);
             }
             if siblings.last().is_some_and(|(last, _)| *last >= dot) {
                 return Err(order);
             }
+
             let len = reader.varint()?;
             siblings.push((dot, V::from(reader.slice(len)?.to_vec())));
         }
+
         reader.finish()?;
         Ok(Self { context, siblings })
     }

@@ -15,7 +15,8 @@ use crate::ConfigError;
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
 /// use voussoir::quorum::{MerkleExchange, MerkleTree};
 ///
-/// let (mut here, there) = (MerkleTree::new(4, [7; 16])?, MerkleTree::new(4, [7; 16])?);
+/// let mut here = MerkleTree::new(4, [7; 16])?;
+/// let there = MerkleTree::new(4, [7; 16])?;
 /// here.update(42, None, Some(here.hash(b"x", b"1")));
 ///
 /// let mut exchange = MerkleExchange::new(&here, there.root());
@@ -57,8 +58,10 @@ impl MerkleExchange {
         if self.question() != Some(node) {
             return;
         }
+
         self.open.pop_front();
         let Some(ours) = here.children(node) else { return };
+
         let differing = (0..CHILDREN).filter(|&at| ours[at] != there[at]).map(|at| node.child(at));
         if node.level + 1 == here.depth {
             differing.for_each(|leaf| self.add(leaf.range()));
@@ -102,6 +105,7 @@ impl MerkleTree {
         if self.secret != other.secret {
             return Err(ConfigError::new("secret", "different", "the secret of the other tree"));
         }
+
         let mut exchange = MerkleExchange::new(self, other.root());
         Ok(iter::from_fn(move || {
             loop {

@@ -9,11 +9,11 @@ pub enum QueryStep {
     Wait,
     /// Ask these replicas for the version of the key.
     Send(ReplicaSet),
-    /// Enough replicas have answered. Write with a version later than [`newest`](QueryOp::newest).
+    /// Enough replicas have responded. Write with a version later than [`newest`](QueryOp::newest).
     Write,
-    /// Too few replicas can answer.
+    /// Too few replicas can respond.
     Unavailable {
-        /// The replicas that answered.
+        /// The replicas that responded.
         answered: ReplicaSet,
     },
 }
@@ -84,6 +84,7 @@ impl<S: Version> QueryOp<S> {
         if self.done || !self.sent.is_empty() {
             return QueryStep::Wait;
         }
+
         self.sent = self.rule.replicas() & up;
         match self.decide() {
             QueryStep::Wait => QueryStep::Send(self.sent),
@@ -96,6 +97,7 @@ impl<S: Version> QueryOp<S> {
         if self.done || !self.sent.contains(replica) || !self.answered.insert(replica) {
             return QueryStep::Wait;
         }
+
         self.failed.remove(replica);
         match (&mut self.newest, version) {
             (Some(newest), Some(version)) => newest.join(version),
@@ -105,7 +107,7 @@ impl<S: Version> QueryOp<S> {
         self.decide()
     }
 
-    /// Reports that a replica does not answer.
+    /// Reports that a replica does not respond.
     pub fn on_fail(&mut self, replica: u8) -> QueryStep {
         if self.sent.contains(replica) && !self.answered.contains(replica) {
             self.failed.insert(replica);
@@ -128,6 +130,7 @@ impl<S: Version> QueryOp<S> {
         if self.done {
             return QueryStep::Wait;
         }
+
         if self.rule.is_met(self.answered) {
             self.done = true;
             return QueryStep::Write;
@@ -142,7 +145,7 @@ impl<S: Version> QueryOp<S> {
 
 /// A query for the [contexts](crate::DvvSet::context) of a key's siblings.
 impl<A: Ord + Clone> QueryOp<VectorClock<A>> {
-    /// Cuts the context that a client has sent down to the writes that the replicas have reported. Call it
+    /// Trims a client's context down to the writes that the replicas have reported. Call it
     /// after [`QueryStep::Write`]. [The crate's page](crate#how-do-i-write-siblings) shows the whole write.
     pub fn trim(&self, client: &VectorClock<A>) -> WriteContext<A> {
         WriteContext::trimmed(client, self.newest().unwrap_or(&VectorClock::new()))

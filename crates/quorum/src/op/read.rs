@@ -3,7 +3,7 @@ use super::read_step::{ReadMode, ReadOutcome, ReadStep};
 use crate::{ConfigError, Quorum, QuorumRule, ReplicaSet, Version};
 
 /// Coordinates one read: decides which replicas to ask, when the result is certain, and which replicas to
-/// repair.
+/// repair (read repair).
 ///
 /// Call [`start`](Self::start), carry out the [`ReadStep`] it returns, and report what happens with the
 /// `on_…` functions, which return the next step.
@@ -32,6 +32,7 @@ use crate::{ConfigError, Quorum, QuorumRule, ReplicaSet, Version};
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a read does nothing until you call `start` or `run`"]
+#[doc(alias = "read repair")]
 pub struct ReadOp<S> {
     /// The replies that the read needs, including those of joining replicas.
     rule: QuorumRule,
@@ -73,6 +74,7 @@ impl<S: Version> ReadOp<S> {
             let expected = "a quorum whose reads see writes (R + W > N), or a weaker mode";
             return Err(ConfigError::new("mode", "linearizable", expected));
         }
+
         let empty = ReplicaSet::EMPTY;
         Ok(Self {
             rule: quorum.read_rule().clone(),
@@ -112,11 +114,13 @@ impl<S: Version> ReadOp<S> {
         if self.phase != Phase::New {
             return ReadStep::Wait;
         }
+
         self.phase = Phase::Asking;
         let to = self.rule.replicas() & up;
         if !self.rule.is_met(to) {
             return self.too_few();
         }
+
         self.sent = to;
         ReadStep::Send(to)
     }
@@ -126,6 +130,7 @@ impl<S: Version> ReadOp<S> {
         if !self.sent.contains(replica) || !self.answered.insert(replica) {
             return ReadStep::Wait;
         }
+
         match self.phase {
             Phase::New => ReadStep::Wait,
             Phase::Asking => {
@@ -150,16 +155,18 @@ impl<S: Version> ReadOp<S> {
         }
     }
 
-    /// Reports that a replica does not answer, or that it has not stored what was written back.
+    /// Reports that a replica does not respond, or that it has not stored what was written back.
     pub fn on_fail(&mut self, replica: u8) -> ReadStep {
         let awaited = match self.phase {
             Phase::Asking => self.sent - self.answered,
             Phase::WritingBack => self.written_back - self.newest.holders,
             Phase::New | Phase::Done => ReplicaSet::EMPTY,
         };
+
         if !awaited.contains(replica) || !self.failed.insert(replica) {
             return ReadStep::Wait;
         }
+
         match self.phase {
             Phase::Asking if self.rule.is_met(self.sent - self.failed) => ReadStep::Wait,
             Phase::Asking => self.too_few(),
@@ -172,12 +179,13 @@ impl<S: Version> ReadOp<S> {
         if self.phase != Phase::WritingBack || !self.written_back.contains(replica) {
             return ReadStep::Wait;
         }
+
         self.newest.holders.insert(replica);
         self.failed.remove(replica);
         self.check_write_back()
     }
 
-    /// Ends the read when the caller stops waiting. Returns the outcome, unless there was one before.
+    /// Ends the read when the caller stops waiting. Returns the outcome, unless it was already returned.
     pub fn on_deadline(&mut self) -> ReadStep {
         match self.phase {
             Phase::Done => ReadStep::Wait,
@@ -219,7 +227,7 @@ impl<S: Version> ReadOp<S> {
         self.latest().version.as_ref()
     }
 
-    /// Returns the replicas that have answered.
+    /// Returns the replicas that have responded.
     pub const fn answered(&self) -> ReplicaSet {
         self.answered
     }
@@ -252,6 +260,7 @@ impl<S: Version> ReadOp<S> {
         if self.newest.version.is_none() {
             return self.finish(ReadOutcome::Absent);
         }
+
         match self.mode {
             ReadMode::Fast | ReadMode::RepairAsync => self.found(),
             ReadMode::Monotonic | ReadMode::Linearizable if self.is_safe(self.newest.holders) => {

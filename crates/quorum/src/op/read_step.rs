@@ -20,10 +20,10 @@ use crate::ReplicaSet;
 pub enum ReadMode {
     /// Returns the newest version among the first replies and repairs nothing.
     Fast,
-    /// Like `Fast`, but also tells the caller which replicas to repair.
+    /// Like `Fast`, but also tells the caller which stale replicas to repair (asynchronous read repair).
     RepairAsync,
     /// Returns a version only when no later read can miss it. If too few replicas have that version, the
-    /// read first writes it back. Reads can still miss a write if R + W ≤ N.
+    /// read first writes it back (blocking read repair). Reads can still miss a write if R + W ≤ N.
     ///
     /// The version must be on N − R + 1 replicas. So with R = 1, **a read needs all replicas**. Use
     /// `RepairAsync` to read from any one.
@@ -68,11 +68,11 @@ pub enum ReadOutcome {
         /// The replicas that are behind. Repair them, unless the mode is [`ReadMode::Fast`].
         behind: ReplicaSet,
     },
-    /// Enough replicas answered, and none of them has the key.
+    /// Enough replicas responded, and none of them has the key.
     Absent,
-    /// Too few replicas answered.
+    /// Too few replicas responded.
     TooFew {
-        /// The replicas that answered.
+        /// The replicas that responded.
         answered: ReplicaSet,
         /// The replicas that failed.
         failed: ReplicaSet,

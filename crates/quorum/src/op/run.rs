@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{ReplicaSet, Version};
 
-/// The answer of a replica to a request of a read or a query.
+/// The response of a replica to a request of a read or a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ReadReply<S> {
@@ -15,11 +15,11 @@ pub enum ReadReply<S> {
     Found(Option<S>),
     /// The replica has stored the version that was sent to it.
     Stored,
-    /// The replica does not answer.
+    /// The replica does not respond.
     Failed,
 }
 
-/// The answer of a replica to a write.
+/// The response of a replica to a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum WriteReply {
@@ -27,18 +27,18 @@ pub enum WriteReply {
     Stored,
     /// The replica has not stored the value and never will.
     Refused,
-    /// The replica does not answer. It may have stored the value.
+    /// The replica does not respond. It may have stored the value.
     Failed,
 }
 
 impl WriteOp {
     /// Runs the write in an async runtime, instead of reporting each event.
     ///
-    /// `send` sends the value to a replica and returns the answer. Its second argument is the replica for
+    /// `send` sends the value to a replica and returns the response. Its second argument is the replica for
     /// which a fallback stores a [hint](Self::hint_target). Each future must end, so use a timeout.
     ///
     /// `done` receives the outcome as soon as it is certain. The returned future continues until all replicas
-    /// have answered. Run it in a task of its own, so that slow replicas get the value, too. Then store hints
+    /// have responded. Run it in a task of its own, so that slow replicas get the value, too. Then store hints
     /// for the [missing](Self::missing) ones.
     ///
     /// ```
@@ -59,8 +59,10 @@ impl WriteOp {
         mut send: impl FnMut(u8, Option<u8>) -> F,
         done: impl FnOnce(WriteOutcome),
     ) {
-        let (mut done, mut replies) = (Some(done), InFlight::new());
+        let mut done = Some(done);
+        let mut replies = InFlight::new();
         let mut step = self.start(up);
+
         loop {
             match step {
                 WriteStep::Wait => {}
@@ -69,6 +71,7 @@ impl WriteOp {
                 }
                 WriteStep::Done(outcome) => done.take().into_iter().for_each(|done| done(outcome)),
             }
+
             let Some((replica, reply)) = replies.next().await else { return };
             step = match reply {
                 WriteReply::Stored => self.on_ack(replica),
@@ -82,11 +85,11 @@ impl WriteOp {
 impl<S: Version> ReadOp<S> {
     /// Runs the read in an async runtime, instead of reporting each event.
     ///
-    /// `send` asks a replica for its value and returns the answer. If its second argument is a version, it asks
+    /// `send` asks a replica for its value and returns the response. If its second argument is a version, it asks
     /// the replica to store that version instead. Each future must end, so use a timeout.
     ///
     /// `done` receives the outcome and the [newest](Self::newest) version as soon as they are certain. The
-    /// returned future continues until all replicas have answered and those that are behind are repaired,
+    /// returned future continues until all replicas have responded and those that are behind are repaired,
     /// unless the mode is [`ReadMode::Fast`]. Run it in a task of its own.
     pub async fn run<F: Future<Output = ReadReply<S>>>(
         &mut self,
@@ -94,10 +97,12 @@ impl<S: Version> ReadOp<S> {
         mut send: impl FnMut(u8, Option<&S>) -> F,
         done: impl FnOnce(ReadOutcome, Option<&S>),
     ) {
-        let (mut done, mut replies) = (Some(done), InFlight::new());
+        let mut done = Some(done);
+        let mut replies = InFlight::new();
         let mut step = self.start(up);
         // The replicas that were sent the newest version.
         let mut repaired = ReplicaSet::EMPTY;
+
         loop {
             let repair = match step {
                 ReadStep::Wait => ReplicaSet::EMPTY,
@@ -116,6 +121,7 @@ impl<S: Version> ReadOp<S> {
                     }
                 }
             };
+
             if let Some(version) = self.repair_version() {
                 repair.iter().for_each(|to| replies.push(to, send(to, Some(version))));
                 repaired = repaired | repair;
@@ -140,7 +146,7 @@ impl<S: Version> QueryOp<S> {
     /// Runs the query in an async runtime, instead of reporting each event. Returns [`QueryStep::Write`] or
     /// [`QueryStep::Unavailable`].
     ///
-    /// `send` asks a replica for its version and returns the answer. Each future must end, so use a timeout.
+    /// `send` asks a replica for its version and returns the response. Each future must end, so use a timeout.
     pub async fn run<F: Future<Output = ReadReply<S>>>(
         &mut self,
         up: ReplicaSet,
@@ -154,6 +160,7 @@ impl<S: Version> QueryOp<S> {
                 QueryStep::Send(to) => to.iter().for_each(|to| replies.push(to, send(to))),
                 QueryStep::Write | QueryStep::Unavailable { .. } => return step,
             }
+
             step = match replies.next().await {
                 Some((replica, ReadReply::Found(version))) => {
                     self.on_version(replica, version.as_ref())
@@ -165,7 +172,7 @@ impl<S: Version> QueryOp<S> {
     }
 }
 
-/// The requests that replicas have not answered yet.
+/// The requests that replicas have not responded to yet.
 struct InFlight<F>(Vec<(u8, Pin<Box<F>>)>);
 
 impl<F: Future> InFlight<F> {
@@ -177,11 +184,12 @@ impl<F: Future> InFlight<F> {
         self.0.push((replica, Box::pin(reply)));
     }
 
-    /// Waits for the next answer. Returns `None` if all have arrived.
+    /// Waits for the next response. Returns `None` if all have arrived.
     async fn next(&mut self) -> Option<(u8, F::Output)> {
         if self.0.is_empty() {
             return None;
         }
+
         // There are only a few replicas, so polling all of them is cheap.
         poll_fn(|context| {
             for (index, (replica, reply)) in self.0.iter_mut().enumerate() {

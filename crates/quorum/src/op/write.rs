@@ -8,8 +8,8 @@ const MAX_FALLBACKS: usize = 16;
 /// outcome is.
 ///
 /// Call [`start`](Self::start), carry out the [`WriteStep`] it returns, and report what happens with the
-/// `on_…` functions, which return the next step. The value goes to all replicas at once, and the quorum says
-/// how many must acknowledge it. To write siblings, see [the crate's page](crate#how-do-i-write-siblings).
+/// `on_…` functions, which return the next step. The value goes to all replicas concurrently (fan-out), and the quorum
+/// says how many must acknowledge it. To write siblings, see [the crate's page](crate#how-do-i-write-siblings).
 ///
 /// In the preference list, the replicas come first, then the [joining](Self::joining) replicas, then the
 /// fallbacks for [hints](Self::hints).
@@ -109,19 +109,23 @@ impl WriteOp {
         if self.phase != Phase::New {
             return WriteStep::Wait;
         }
+
         self.phase = Phase::Waiting;
         let replicas = ReplicaSet::first(self.first_fallback);
         let end = self.first_fallback.saturating_add(self.max_fallbacks);
         self.spare = (ReplicaSet::first(end) - replicas) & up;
         self.sent = replicas & up;
+
         for down in (replicas - up).iter() {
             self.use_fallback(down);
         }
+
         // Decide before anything is sent, so that a write that cannot succeed leaves no trace.
         if !self.rule.is_met(self.reachable()) {
             self.sent = ReplicaSet::EMPTY;
             return self.finish(WriteOutcome::NotStored { up, refused: ReplicaSet::EMPTY });
         }
+
         WriteStep::Send(self.sent)
     }
 
@@ -132,9 +136,11 @@ impl WriteOp {
         if !self.sent.contains(replica) || !self.acked.insert(replica) {
             return WriteStep::Wait;
         }
+
         if let Some(target) = self.hint_target(replica) {
             self.hinted.insert(target);
         }
+
         self.failed.remove(replica);
         self.refused.remove(replica);
         self.decide()
@@ -148,14 +154,14 @@ impl WriteOp {
         self.on_failure(replica, true)
     }
 
-    /// Reports that a replica does not answer. It may have stored the value.
+    /// Reports that a replica does not respond. It may have stored the value.
     ///
     /// Returns [`WriteStep::Send`] if a fallback takes over, even after the outcome.
     pub fn on_fail(&mut self, replica: u8) -> WriteStep {
         self.on_failure(replica, false)
     }
 
-    /// Ends the write when the caller stops waiting. Returns the outcome, unless there was one before.
+    /// Ends the write when the caller stops waiting. Returns the outcome, unless it was already returned.
     pub fn on_deadline(&mut self) -> WriteStep {
         if self.phase == Phase::Done {
             return WriteStep::Wait;
@@ -177,7 +183,7 @@ impl WriteOp {
         self.acked
     }
 
-    /// Returns the replicas that have neither acknowledged the write nor a hint at a fallback. The
+    /// Returns the replicas that have not acknowledged the write, and have no hint at a fallback. The
     /// coordinator can store hints for them itself, or leave them to anti-entropy.
     pub fn missing(&self) -> ReplicaSet {
         ReplicaSet::first(self.first_fallback) - self.acked - self.hinted
@@ -193,11 +199,13 @@ impl WriteOp {
         if !self.sent.contains(replica) || answered.contains(replica) {
             return WriteStep::Wait;
         }
+
         if refused {
-            self.refused.insert(replica)
+            self.refused.insert(replica);
         } else {
-            self.failed.insert(replica)
-        };
+            self.failed.insert(replica);
+        }
+
         let target = self.hint_target(replica).unwrap_or(replica);
         match self.use_fallback(target) {
             Some(fallback) => WriteStep::Send(ReplicaSet::one(fallback)),
@@ -214,7 +222,7 @@ impl WriteOp {
         Some(fallback)
     }
 
-    /// Returns the replicas that count towards the rule if `acked` have acknowledged the write.
+    /// Returns the replicas that count toward the rule if `acked` have acknowledged the write.
     fn counted(&self, acked: ReplicaSet) -> ReplicaSet {
         if self.hints == Hints::Count { acked | self.hint_targets(acked) } else { acked }
     }
@@ -224,7 +232,7 @@ impl WriteOp {
         fallbacks.iter().filter_map(|fallback| self.hint_target(fallback)).collect()
     }
 
-    /// Returns the replicas that can still come to count.
+    /// Returns the replicas that can still count toward the rule.
     fn reachable(&self) -> ReplicaSet {
         self.counted(self.sent - self.refused - self.failed)
     }
@@ -233,6 +241,7 @@ impl WriteOp {
         if self.phase != Phase::Waiting {
             return WriteStep::Wait;
         }
+
         if self.rule.is_met(self.counted(self.acked)) {
             let outcome = WriteOutcome::Committed { acked: self.acked, hinted: self.hinted };
             return self.finish(outcome);
@@ -246,7 +255,9 @@ impl WriteOp {
 
     /// Returns the outcome of a write that too few replicas have acknowledged.
     fn uncommitted(&self) -> WriteOutcome {
-        let (acked, hinted, refused) = (self.acked, self.hinted, self.refused);
+        let acked = self.acked;
+        let hinted = self.hinted;
+        let refused = self.refused;
         if self.sent == refused {
             return WriteOutcome::NotStored { up: self.sent, refused };
         }

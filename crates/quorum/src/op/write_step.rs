@@ -49,7 +49,7 @@ pub enum WriteOutcome {
     },
 }
 
-/// Whether other nodes store hints for replicas that are down.
+/// Whether other nodes store hints for replicas that are down (hinted handoff).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -62,6 +62,7 @@ pub enum Hints {
     Keep,
     /// A stored hint counts as the acknowledgement of its replica (a *sloppy quorum*). Writes succeed as long
     /// as enough nodes are up, but **reads can miss acknowledged writes** until the hints are handed over.
+    #[doc(alias = "sloppy quorum")]
     Count,
 }
 

@@ -42,7 +42,7 @@ impl QuorumRule {
         let mut next = Some(0_u64);
         std::iter::from_fn(move || {
             let set = next?;
-            // Adding 1 with the bits outside `all` set carries to the next subset of `all`.
+            // Set the bits outside `all`, so that adding 1 carries to the next subset of `all`.
             let following = (set | !all).wrapping_add(1) & all;
             next = (following != 0).then_some(following);
             Some(ReplicaSet::from_bits(set))
@@ -56,6 +56,7 @@ fn at_least(need: u32, parts: impl Iterator<Item = (u32, f64)>) -> f64 {
     let need = need as usize;
     let mut probability = vec![0.0; need + 1];
     probability[0] = 1.0;
+
     for (weight, up) in parts {
         for reached in (0..=need).rev() {
             let here = probability[reached];

@@ -12,6 +12,7 @@ impl QuorumRule {
         if let Some(disjoint) = self.has_disjoint_quorum(other) {
             return Ok(!disjoint);
         }
+
         let all = self.replicas() | other.replicas();
         if all.len() > Self::MAX_SHARED {
             let expected = "at most 20 if the read and write rules have different structures";
@@ -25,7 +26,8 @@ impl QuorumRule {
     fn has_disjoint_quorum(&self, other: &Self) -> Option<bool> {
         match (&self.0, &other.0) {
             (Form::Count { of, need }, Form::Count { of: other_of, need: other_need }) => {
-                let (need, other_need) = (u32::from(*need), u32::from(*other_need));
+                let need = u32::from(*need);
+                let other_need = u32::from(*other_need);
                 Some(counts_have_disjoint_quorum(*of, need, *other_of, other_need))
             }
             (Form::Tree(ours), Form::Tree(theirs))
@@ -47,6 +49,7 @@ fn counts_have_disjoint_quorum(
     if need > of.len() || other_need > other_of.len() {
         return false;
     }
+
     // Each rule first takes the replicas that the other does not count.
     let shared = need.saturating_sub((of - other_of).len());
     let other_shared = other_need.saturating_sub((other_of - of).len());
@@ -60,18 +63,22 @@ impl Threshold {
         if self.parts.len() != other.parts.len() {
             return None;
         }
+
         let need = self.need as usize;
         // other_weight[w] is the highest weight left for the other quorum if ours has weight w.
         let mut other_weight = vec![None; need + 1];
         other_weight[0] = Some(0);
+
         for ((weight, part), (other_part_weight, other_part)) in self.parts.iter().zip(&other.parts)
         {
             if part.replicas() != other_part.replicas() {
                 return None;
             }
+
             let splits = part.has_disjoint_quorum(other_part)?;
             let ours = part.is_met(part.replicas()).then_some(*weight as usize);
             let theirs = other_part.is_met(other_part.replicas()).then_some(*other_part_weight);
+
             let mut next = other_weight.clone();
             for (reached, left) in other_weight.iter().enumerate() {
                 let Some(left) = *left else { continue };
@@ -88,6 +95,7 @@ impl Threshold {
             }
             other_weight = next;
         }
+
         Some(other_weight[need].is_some_and(|left| left >= other.need))
     }
 }

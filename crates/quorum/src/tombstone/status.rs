@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-/// The answer of a node to a [`TombstoneSweep`](crate::TombstoneSweep): what it has for the key of a tombstone.
+/// The response of a node to a [`TombstoneSweep`](crate::TombstoneSweep): what it has for the key of a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]

@@ -3,13 +3,13 @@ use std::time::Duration;
 
 use super::TombstoneStatus;
 
-/// How often a removal is sent. After that, a node is probably down, and a later sweep continues.
+/// How many times a removal is sent. After that, a node is probably down, and a later sweep continues.
 const MAX_REMOVALS: u8 = 8;
 
 /// Coordinates the removal of a batch of tombstones from all nodes. [`TombstoneGc`](crate::TombstoneGc) has an example.
 ///
 /// For each [`next_round`](Self::next_round), send the round and the [`tombstones`](Self::tombstones) to
-/// all nodes, and report their answers with [`on_reply`](Self::on_reply). Give each request a timeout.
+/// all nodes, and report their responses with [`on_reply`](Self::on_reply). Give each request a timeout.
 /// A sweep has at most 9 rounds, and usually 3.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a sweep removes nothing unless its rounds are carried out"]
@@ -19,12 +19,12 @@ pub struct TombstoneSweep<N, T> {
     tombstones: Vec<T>,
     /// For each tombstone, whether it takes part in the next round.
     continues: Vec<bool>,
-    /// The nodes that have not answered in this round.
+    /// The nodes that have not responded in this round.
     silent: BTreeSet<N>,
     phase: Phase,
 }
 
-/// The request that a [`TombstoneSweep`] sends to all nodes. A node answers both with a [`TombstoneStatus`]
+/// The request that a [`TombstoneSweep`] sends to all nodes. A node responds to both kinds with a [`TombstoneStatus`]
 /// for each tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
@@ -49,7 +49,7 @@ impl SweepRound {
 enum Phase {
     New,
     Asking,
-    /// Sending the removal for this time, counted from 1.
+    /// Sending the removal. The number counts the attempts, from 1.
     Removing(u8),
     Done,
 }
@@ -81,8 +81,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
         &self.tombstones
     }
 
-    /// Reports the answer of a node in the current round: one status for each of the
-    /// [`tombstones`](Self::tombstones), in their order. An answer of another length is ignored.
+    /// Reports the response of a node in the current round: one status for each of the
+    /// [`tombstones`](Self::tombstones), in their order. A response of a different length is ignored.
     pub fn on_reply(&mut self, node: &N, statuses: &[TombstoneStatus]) {
         if statuses.len() != self.tombstones.len() || !self.silent.remove(node) {
             return;
@@ -98,8 +98,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
         }
     }
 
-    /// Iterates over the nodes that have not answered in the last round. Log them after the sweep, because
-    /// no tombstone is removed until they answer.
+    /// Iterates over the nodes that have not responded in the last round. Log them after the sweep, because
+    /// no tombstone is removed until they respond.
     pub fn silent(&self) -> impl ExactSizeIterator<Item = &N> {
         self.silent.iter()
     }
@@ -114,7 +114,7 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
             Phase::Asking | Phase::Removing(_) | Phase::Done => return Phase::Done,
         };
 
-        // A node that has not answered may still have any of them.
+        // A node that has not responded may still have any of them.
         if all_answered {
             let mut continues = self.continues.iter();
             self.tombstones.retain(|_| continues.next() == Some(&true));

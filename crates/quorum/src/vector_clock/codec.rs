@@ -12,19 +12,19 @@ const KIND: u8 = 0x11;
 /// The size of an entry: 8 bytes for the actor and 1 to 10 bytes for the counter.
 const MIN_ENTRY: usize = 9;
 
-/// Bytes and text, for clocks whose actors are [`ActorId`](crate::ActorId)s or `u64`s.
+/// The binary and string encodings, for clocks whose actors are [`ActorId`](crate::ActorId)s or `u64`s.
 ///
 /// ```text
 /// 0x11  count  (actor: 8 bytes, little endian   counter: varint) × count  checksum: 4 bytes
 /// ```
 ///
-/// Replicas store and send clocks as bytes. Clients hold them as text, for example in a header or a
-/// cookie. `to_string` and `parse` convert them: the text is the bytes in base64url without padding. For
+/// Replicas store and send clocks as bytes. Clients hold them as strings, for example in a header or a
+/// cookie. `to_string` and `parse` convert them: the string is the bytes in base64url without padding. For
 /// three replicas, it has 44 characters as long as the counters are below 128.
 ///
-/// The checksum finds accidental changes, not forgeries. So never [`merge`](Self::merge) the clock of a
+/// The checksum detects accidental corruption, not forgeries. So never [`merge`](Self::merge) the clock of a
 /// client: trim it to a [`WriteContext`](crate::WriteContext). A clock can have any
-/// number of actors, so also limit the length of the text that you accept.
+/// number of actors, so also limit the length of the strings that you accept.
 ///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
@@ -75,7 +75,7 @@ impl<A: Ord + Copy + Into<u64> + From<u64>> FromStr for VectorClock<A> {
     }
 }
 
-/// Formats the clock as text that [`parse`](str::parse) accepts.
+/// Formats the clock as a string that [`parse`](str::parse) accepts.
 impl<A: Ord + Copy + Into<u64> + From<u64>> fmt::Display for VectorClock<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text: String = BASE64_URL_SAFE_NO_PAD.encode(self.to_bytes());
@@ -97,17 +97,20 @@ pub(crate) fn read_clock<A: Ord + Copy + From<u64>>(
     let count = reader.count(MIN_ENTRY)?;
     let mut clock = VectorClock::new();
     clock.dots.reserve_exact(count);
+
     for _ in 0..count {
         let order = reader.invalid("actors in ascending order");
         let actor = A::from(reader.word()?);
         if clock.dots.last().is_some_and(|last| last.actor >= actor) {
             return Err(order);
         }
+
         let zero = reader.invalid("a counter of at least 1");
         let counter = reader.varint()?;
         if counter == 0 {
             return Err(zero);
         }
+
         clock.dots.push(Dot { actor, counter });
     }
     Ok(clock)

@@ -39,16 +39,19 @@ fn naive_compare(one: &Naive, other: &Naive) -> Option<Ordering> {
 proptest! {
     #[test]
     fn clocks_compare_and_merge_like_maps(one in naive(), other in naive()) {
-        let (a, b) = (clock(&one), clock(&other));
+        let a = clock(&one);
+        let b = clock(&other);
         prop_assert_eq!(naive_of(&a), one.clone());
         prop_assert_eq!(a.partial_cmp(&b), naive_compare(&one, &other));
         prop_assert_eq!(b.partial_cmp(&a), naive_compare(&other, &one));
         prop_assert_eq!(a.partial_cmp(&b) == Some(Ordering::Equal), a == b);
+
         let mut merged = a.clone();
         merged.merge(&b);
         let common = a.common(&b);
         for actor in 0..7 {
-            let (ours, theirs) = (get(&one, actor), get(&other, actor));
+            let ours = get(&one, actor);
+            let theirs = get(&other, actor);
             prop_assert_eq!(merged.get(&actor), ours.max(theirs));
             prop_assert_eq!(common.get(&actor), ours.min(theirs));
         }
@@ -63,8 +66,10 @@ proptest! {
         *model.entry(actor).or_default() += 1;
         prop_assert_eq!(dot, Dot::new(actor, model[&actor]));
         prop_assert_eq!(naive_of(&counted), model.clone());
+
         prop_assert!(counted.contains(&dot));
         prop_assert!(!counted.contains(&Dot::new(actor, dot.counter + 1)));
+
         prop_assert_eq!(counted.forget(&actor), Some(dot));
         model.remove(&actor);
         prop_assert_eq!(naive_of(&counted), model);
@@ -80,6 +85,7 @@ proptest! {
         for extra in 100..105 {
             heap.forget(&extra);
         }
+
         let inline = clock(&model);
         prop_assert_eq!(&heap, &inline);
         prop_assert_eq!(heap.partial_cmp(&inline), Some(Ordering::Equal));
@@ -99,7 +105,7 @@ fn a_counter_never_wraps() {
     assert_eq!(error, PutError::Overflow(CounterOverflow));
 }
 
-/// `iter` and `collect` used different items, and every call needed a `&String`.
+/// Regression: `iter` and `collect` used different items, and every call needed a `&String`.
 #[test]
 fn clocks_of_text_actors_need_no_string_and_are_collected_from_their_items() {
     let mut clock = VectorClock::<String>::new();

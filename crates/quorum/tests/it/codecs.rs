@@ -71,6 +71,7 @@ proptest! {
             let context = if read { set.write_context() } else { WriteContext::new() };
             set.put(&context, &Actor::from_id(actor), value).unwrap();
         }
+
         prop_assert_eq!(DvvSet::from_bytes(&set.to_bytes()), Ok(set));
     }
 
@@ -90,6 +91,7 @@ fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
 
     let mut bytes = vec![kind];
     bytes.extend(body);
+
     let mut padded = bytes.clone();
     padded.resize(bytes.len() / 8 * 8 + 8, 0);
     let mut sum = bytes.len() as u64;
@@ -98,6 +100,7 @@ fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
         let product = u128::from(word ^ MULTIPLIER) * u128::from(MULTIPLIER.wrapping_mul(odd));
         sum = sum.wrapping_add(product as u64 ^ (product >> 64) as u64);
     }
+
     let sum = (sum ^ (sum >> 32)).wrapping_mul(MULTIPLIER);
     bytes.extend(((sum >> 32) as u32).to_le_bytes());
     bytes
@@ -121,6 +124,7 @@ fn invalid_content_is_rejected_even_with_a_valid_checksum() {
     let entry = |actor: u8, counter: &[u8]| [&[actor, 0, 0, 0, 0, 0, 0, 0], counter].concat();
     let rejected = |body: &[u8]| Clock::from_bytes(&sealed(0x11, body)).unwrap_err();
     let two = |one: Vec<u8>, other: Vec<u8>| [vec![2], one, other].concat();
+
     for body in [
         two(entry(9, &[1]), entry(7, &[1])),
         two(entry(7, &[1]), entry(7, &[2])),
@@ -132,11 +136,13 @@ fn invalid_content_is_rejected_even_with_a_valid_checksum() {
         assert!(matches!(rejected(&body), DecodeError::Content { .. }), "{body:?}");
     }
     assert!(matches!(rejected(&[0, 0]), DecodeError::Content { at: 2, .. }));
+
     // A forged count of 2^63 actors does not cause an allocation.
     let huge = [0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F];
     assert_eq!(rejected(&huge), DecodeError::Truncated { len: 10 });
     assert!(matches!(rejected(&[1, 7]), DecodeError::Truncated { .. }));
     assert!(matches!(Clock::from_bytes(&[]), Err(DecodeError::Truncated { len: 0 })));
+
     let dvv = DvvSet::<Vec<u8>, u64>::new().to_bytes();
     assert_eq!(Clock::from_bytes(&dvv), Err(DecodeError::Kind { found: 0x21, expected: 0x11 }));
 }
@@ -148,12 +154,14 @@ fn siblings_that_the_context_has_not_seen_are_rejected() {
         let body = [&clock[..], siblings].concat();
         DvvSet::<Vec<u8>, u64>::from_bytes(&sealed(0x21, &body))
     };
+
     assert!(with(&[1, 0, 2, 1, b'x']).is_ok());
     for siblings in [&[1, 0, 3, 1, b'x'][..], &[1, 0, 0, 1, b'x'], &[1, 1, 1, 1, b'x']] {
         assert!(matches!(with(siblings), Err(DecodeError::Content { .. })), "{siblings:?}");
     }
     let twice = [2, 0, 1, 0, 0, 1, 0];
     assert!(matches!(with(&twice), Err(DecodeError::Content { .. })));
+
     // A forged length of 2^63 does not cause an allocation.
     let huge = [1, 0, 1, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0xFF, 0x7F];
     assert!(matches!(with(&huge), Err(DecodeError::Truncated { .. })));
@@ -173,12 +181,14 @@ fn text_that_is_not_a_clock_in_base64url_is_rejected() {
 fn bytes_have_no_limit_of_actors() {
     let clock: Clock = (0..300).map(|actor| Dot::new(actor, u64::MAX - actor)).collect();
     assert_eq!(Clock::from_bytes(&clock.to_bytes()), Ok(clock.clone()));
+
     let mut set = DvvSet::from_parts(clock, []).unwrap();
     let actor = Actor::from_id(1_000);
     for value in 0..1_000_u16 {
         let value = value.to_le_bytes().to_vec();
         set.put_with_limit(usize::MAX, &WriteContext::new(), &actor, value).unwrap();
     }
+
     assert_eq!(DvvSet::from_bytes(&set.to_bytes()), Ok(set));
 }
 
@@ -199,9 +209,11 @@ fn times_and_levels_are_parsed_strictly() {
     {
         assert!(text.parse::<HlcTime>().is_err(), "{text}");
     }
+
     for text in ["", "+1", "01", "C0FFEE", "x", "10000000000000000"] {
         assert!(text.parse::<ActorId>().is_err(), "{text}");
     }
+
     assert_eq!("local_quorum".parse(), Ok(ConsistencyLevel::LocalQuorum));
     assert!("QUORUMS".parse::<ConsistencyLevel>().is_err());
 }

@@ -37,7 +37,9 @@ fn the_outcome_of_a_write_depends_only_on_the_set_of_acknowledgements() {
                         WriteStep::Send(ReplicaSet::first(quorum.replicas()))
                     );
                     let mut outcome = None;
-                    let (mut acked, mut failed) = (0, 0);
+                    let mut acked = 0;
+                    let mut failed = 0;
+
                     for &replica in order {
                         let step = if acks.contains(replica) {
                             acked += 1;
@@ -56,6 +58,7 @@ fn the_outcome_of_a_write_depends_only_on_the_set_of_acknowledgements() {
                             WriteStep::Send(_) => panic!("there are no fallbacks"),
                         }
                     }
+
                     let committed = matches!(outcome, Some(WriteOutcome::Committed { .. }));
                     assert_eq!(
                         committed,
@@ -107,6 +110,7 @@ fn a_write_is_not_stored_only_if_all_replicas_refused_it() {
     let _ = write.start(ReplicaSet::first(1));
     let step = write.on_refused(0);
     assert!(matches!(step, WriteStep::Done(WriteOutcome::NotStored { .. })));
+
     let mut write = WriteOp::new(&Quorum::builder(1).build().unwrap());
     let _ = write.start(ReplicaSet::first(1));
     assert!(matches!(write.on_deadline(), WriteStep::Done(WriteOutcome::Indeterminate { .. })));
@@ -122,9 +126,11 @@ fn fallbacks_replace_replicas_that_are_down_or_fail_and_count_only_on_request() 
         assert_eq!(write.hint_target(3), Some(2));
         assert_eq!(write.hint_target(4), None);
         assert_eq!(write.on_ack(0), WriteStep::Wait);
+
         // Replica 1 fails, too: 4 stores a hint for it.
         assert_eq!(write.on_fail(1), WriteStep::Send(ReplicaSet::one(4)));
         assert_eq!(write.hint_target(4), Some(1));
+
         // There is no fallback left for 3.
         let step = write.on_fail(3);
         let over = matches!(step, WriteStep::Done(WriteOutcome::Indeterminate { .. }));
@@ -146,7 +152,7 @@ fn joining_replicas_raise_the_need_of_a_write() {
     assert!(matches!(write.on_ack(1), WriteStep::Done(_)));
 }
 
-/// An event that a read may be told about.
+/// An event that may be reported to a read.
 #[derive(Clone, Copy, Debug)]
 enum Event {
     Reply(u8, u8),
@@ -196,10 +202,13 @@ proptest! {
         events in prop::collection::vec(event(), 0..40),
     ) {
         let mut read = ReadOp::new(&quorum, mode).unwrap().joining(joining);
-        let (mut asked, mut heard, mut backed) = (ReplicaSet::EMPTY, ReplicaSet::EMPTY, ReplicaSet::EMPTY);
+        let mut asked = ReplicaSet::EMPTY;
+        let mut heard = ReplicaSet::EMPTY;
+        let mut backed = ReplicaSet::EMPTY;
         let mut told: std::collections::BTreeMap<u8, Option<VectorClock<u64>>> =
             std::collections::BTreeMap::default();
         let mut outcomes = 0;
+
         for event in events {
             let step = match event {
                 Event::Start(bits) => read.start(ReplicaSet::from_bits(u64::from(bits))),
@@ -227,6 +236,7 @@ proptest! {
                 }
                 Event::Deadline => read.on_deadline(),
             };
+
             match step {
                 ReadStep::Send(data) => {
                     prop_assert!(!data.is_empty());
@@ -279,7 +289,10 @@ proptest! {
     ) {
         let mut write = WriteOp::new(&quorum).joining(joining).hints(hints, fallbacks);
         let primaries = ReplicaSet::first(quorum.replicas() + joining);
-        let (mut sent, mut stored, mut outcomes) = (ReplicaSet::EMPTY, ReplicaSet::EMPTY, 0);
+        let mut sent = ReplicaSet::EMPTY;
+        let mut stored = ReplicaSet::EMPTY;
+        let mut outcomes = 0;
+
         for (replica, what) in events {
             let step = match what {
                 0 => write.start(ReplicaSet::from_bits((u64::from(replica) * 0x1B) | 0b1011)),
@@ -292,6 +305,7 @@ proptest! {
                 _ if replica == 0 => write.on_deadline(),
                 _ => WriteStep::Wait,
             };
+
             match step {
                 WriteStep::Send(to) => {
                     prop_assert!((to & sent).is_empty() && !to.is_empty());
@@ -307,7 +321,7 @@ proptest! {
                         _ => stored & primaries,
                     };
                     let committed = matches!(outcome, WriteOutcome::Committed { .. });
-                    prop_assert_eq!(committed, write.rule().is_met(counts) );
+                    prop_assert_eq!(committed, write.rule().is_met(counts));
                     if matches!(outcome, WriteOutcome::NotStored { .. }) {
                         prop_assert!(stored.is_empty());
                     }
@@ -462,6 +476,7 @@ proptest! {
         // Replica numbers, and 0 for the value or 1 for a write-back.
         let mut asked: Vec<(u8, u8)> = Vec::new();
         let mut step = read.start(up);
+
         for turn in 0.. {
             match step {
                 ReadStep::Done(ReadOutcome::Found { holders, .. }) => {
@@ -478,6 +493,7 @@ proptest! {
                 ReadStep::WriteBack(to) => asked.extend(to.iter().map(|replica| (replica, 1))),
                 ReadStep::Repair(_) => unreachable!("not before the outcome"),
             }
+
             prop_assert!(!asked.is_empty(), "the read waits for no replica: {read:?}");
             let (which, well, _) = fates[turn % fates.len()];
             let (replica, what) = asked.swap_remove(usize::from(which) % asked.len());
@@ -513,12 +529,14 @@ proptest! {
         let mut write = WriteOp::new(&quorum).hints(hints, 3).joining(joining);
         let mut asked: Vec<u8> = Vec::new();
         let mut step = write.start(ReplicaSet::from_bits(u64::from(up)));
+
         for turn in 0.. {
             match step {
                 WriteStep::Done(_) => break,
                 WriteStep::Wait => {}
                 WriteStep::Send(to) => asked.extend(to.iter()),
             }
+
             prop_assert!(!asked.is_empty(), "the write waits for no replica: {write:?}");
             let (which, well, _) = fates[turn % fates.len()];
             let replica = asked.swap_remove(usize::from(which) % asked.len());

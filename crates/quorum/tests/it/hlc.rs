@@ -42,6 +42,7 @@ proptest! {
             wall.set(Nanos::from_millis(now));
             let remote = HlcTime::new(remote.unwrap_or(0), 0).unwrap();
             prop_assert_eq!(clock.check(remote).is_ok(), remote.millis() <= now + 500);
+
             // Also shows that earlier errors have left the clock unchanged.
             let millis = now.max(last.millis()).max(remote.millis());
             let reading = clock.observe(remote);
@@ -60,15 +61,18 @@ fn the_counter_of_a_busy_millisecond_carries_and_never_wraps() {
     let readings: Vec<_> = (0..70_000).map(|_| clock.tick().unwrap()).collect();
     assert!(readings.is_sorted_by(|one, other| one < other));
     assert_eq!(readings.last().unwrap().millis(), 6);
+
     wall.set(Nanos::MAX);
     assert!(clock.tick().unwrap() < clock.tick().unwrap());
 }
 
 #[test]
 fn a_wall_clock_that_was_a_year_ahead_spreads_no_reading_after_its_repair() {
-    let (now, year) = (Nanos::from_secs(1_000), Duration::from_secs(365 * 24 * 3600));
+    let now = Nanos::from_secs(1_000);
+    let year = Duration::from_secs(365 * 24 * 3600);
     let (broken, wall) = clock_at(now.saturating_add(year));
     let stored = broken.tick().unwrap();
+
     wall.set(now);
     assert_eq!(broken.tick(), Err(HlcError::ClockBehind { by: year }));
 
@@ -96,12 +100,13 @@ fn threads_never_share_a_reading() {
         let threads: Vec<_> = (0..4).map(|_| scope.spawn(work)).collect();
         threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect()
     });
+
     all.sort_unstable();
     all.dedup();
     assert_eq!(all.len(), 80_000);
 }
 
-/// Only text and bits could create a time.
+/// Regression: only strings and bits could create a time.
 #[test]
 fn a_time_is_created_from_milliseconds_and_a_counter() {
     let time = HlcTime::new(1_735_689_600_000, 7).unwrap();

@@ -20,13 +20,16 @@ fn a_leaving_replica_still_counts_and_its_successor_is_joining() {
     }
     view.set("b", 1, MemberState::Leaving);
     let plan = ReplicaPlan::new(&view, &["a", "b", "c", "d", "e"], 3, 5).unwrap();
+
     assert_eq!(plan.nodes(), ["a", "b", "c", "d", "e"]);
     assert_eq!((plan.replicas(), joining(&plan)), (3, 1), "d succeeds b, and e can store hints");
     assert_eq!(plan.up(|node| *node != "c"), [0, 1, 3, 4].into());
     assert!(plan.nodes_of([1, 3, 9].into()).eq([&plan[1], &"d"]));
+
     assert!(ReplicaPlan::new(&view, &["a"], 3, 0).is_err());
     let repeated = ReplicaPlan::new(&view, &["a", "a", "c", "c", "d"], 3, 5).unwrap();
     assert_eq!(repeated.nodes(), ["a", "c", "d"]);
+
     assert!(!view.set("b", 1, MemberState::Up), "an incarnation never returns to an earlier state");
     assert!(view.set("b", 2, MemberState::Joining));
 }
@@ -39,11 +42,14 @@ fn a_plan_never_has_more_replicas_than_an_operation() {
         let state = if node < 60 { MemberState::Up } else { MemberState::Joining };
         view.set(node, 1, state);
     }
+
     let joining_first: Vec<u8> = (60..70).chain(0..60).collect();
     let error = ReplicaPlan::new(&view, &joining_first, 60, 0).unwrap_err();
     assert_eq!(error, ReplicaPlanError::TooManyReplicas { found: 70 });
+
     let error = ReplicaPlan::new(&view, &nodes, 65, 0).unwrap_err();
     assert_eq!(error, ReplicaPlanError::TooFewMembers { found: 60, needed: 65 });
+
     let plan = ReplicaPlan::new(&view, &nodes, 50, 255).unwrap();
     assert_eq!((plan.nodes().len(), joining(&plan)), (60, 0));
     let quorum = Quorum::majority(50).unwrap();
@@ -65,6 +71,7 @@ fn reads_see_writes_of_coordinators_whose_view_is_one_state_ahead_or_behind() {
         view
     };
     let quorum = Quorum::majority(3).unwrap();
+
     let check = |ring: [&'static str; 4], writer: &View<_>, reader: &View<_>| {
         let [writer, reader] =
             [writer, reader].map(|view| ReplicaPlan::new(view, &ring, 3, 0).unwrap());
@@ -75,6 +82,7 @@ fn reads_see_writes_of_coordinators_whose_view_is_one_state_ahead_or_behind() {
             if !acked.iter().any(|replica| committed(write.on_ack(replica))) {
                 continue;
             }
+
             let has = |node| {
                 acked.iter().any(|index| writer.nodes().get(usize::from(index)) == Some(node))
             };
@@ -96,6 +104,7 @@ fn reads_see_writes_of_coordinators_whose_view_is_one_state_ahead_or_behind() {
             }
         }
     };
+
     let d_replaces_c = (["a", "d", "b", "c"], [view(Up, Gone), view(Up, Joining), view(Up, Up)]);
     let c_leaves = (["a", "b", "c", "d"], [view(Up, Up), view(Leaving, Up), view(Gone, Up)]);
     for (ring, states) in [d_replaces_c, c_leaves] {
@@ -118,7 +127,9 @@ fn no_node_becomes_a_replica_unless_it_was_in_the_plan_before() {
         for node in ring {
             view.set(node, 1, state(node));
         }
+
         let Ok(before) = ReplicaPlan::new(&view, &ring, 3, 0) else { continue };
+
         for node in ring {
             let mut view = view.clone();
             view.set(node, 1, if state(node) == Leaving { Gone } else { Up });

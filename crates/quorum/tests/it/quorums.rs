@@ -132,6 +132,7 @@ fn counts_are_accepted_if_r_plus_w_is_more_than_n() {
             }
         }
     }
+
     let valid = [0, 1, 64, 65].map(|n| Quorum::majority(n).is_ok());
     assert_eq!(valid, [false, true, true, false]);
 }
@@ -143,14 +144,18 @@ fn quorum_systems_are_as_large_as_published() {
         assert_eq!((rule.replicas().len(), smallest(&rule)), (replicas, Some(size)));
         assert_eq!(rule.intersects(&rule), Ok(true));
     }
+
     let large = hierarchical(3, 0);
     assert_eq!(large.intersects(&large), Ok(true));
+
     let grid = grid(3, 4);
     assert_eq!((smallest(grid.read_rule()), smallest(grid.write_rule())), (Some(4), Some(3)));
     assert!(grid.reads_see_writes());
+
     let votes = weighted(&[2, 1, 1], 2, 3).unwrap();
     assert!(votes.read_rule().is_met([0].into()) && !votes.write_rule().is_met([1, 2].into()));
     assert!(weighted(&[2, 1, 1], 2, 2).is_err());
+
     let availability = Quorum::majority(5).unwrap().write_rule().availability(0.99);
     assert!((availability - 0.999_990_149_4).abs() < 1e-10);
 }
@@ -188,6 +193,7 @@ fn levels_need_as_many_replicas_as_in_cassandra() {
         ConsistencyLevel::LocalQuorum,
         ConsistencyLevel::EachQuorum,
     ];
+
     assert_eq!(sizes.map(size), [1, 2, 3, 5, 8, 1, 3, 5].map(Some));
     let each = ConsistencyLevel::EachQuorum.write_rule(&zones, "b").unwrap();
     assert!(!each.is_met([2, 3, 4, 5, 6, 7].into()), "a majority of all, but not in zone a");
@@ -201,7 +207,7 @@ fn levels_need_as_many_replicas_as_in_cassandra() {
     assert!(ConsistencyLevel::Quorum.read_rule(&[], "a").is_err());
 }
 
-/// `ANY` was accepted for reads and meant `ONE`.
+/// Regression: `ANY` was accepted for reads and meant `ONE`.
 #[test]
 fn the_level_any_is_only_for_writes() {
     let zones = ["a", "a", "a"];

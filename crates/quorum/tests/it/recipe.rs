@@ -70,7 +70,7 @@ struct Cluster<'a> {
     now: Nanos,
     replicas: [Replica; 3],
     up: ReplicaSet,
-    /// Sets that are on their way to a replica.
+    /// Sets that are in flight, each with its destination.
     in_flight: Vec<(u8, Set)>,
     is_calm: bool,
     /// How many operations are interrupted by the current one.
@@ -323,7 +323,7 @@ impl<'a> Cluster<'a> {
         let mut waiting: Vec<_> = to.iter().collect();
         let mut is_committed = false;
         while let Some(replica) = self.take_any(&mut waiting) {
-            // The client has its answer before the slowest replica has the set.
+            // The client has its response before the slowest replica has the set.
             if is_committed && !self.is_calm && self.random.below(2) == 0 {
                 self.in_flight.push((replica, set.clone()));
                 break;
@@ -412,7 +412,7 @@ impl<'a> Cluster<'a> {
         replica.hints = HintStore::new();
     }
 
-    /// Lets time pass. No message is on its way for longer than an hour.
+    /// Lets time pass. No message is in flight for longer than an hour.
     fn wait(&mut self, hours: u64) {
         self.deliver_late_message();
         self.in_flight.clear();

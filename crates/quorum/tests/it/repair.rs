@@ -30,6 +30,7 @@ proptest! {
                 theirs.remove(&keys[index.index(keys.len())]);
             }
         }
+
         let tree = |contents: &BTreeMap<u64, u8>| {
             let mut tree = MerkleTree::new(depth, [7; 16]).unwrap();
             for (key, version) in contents {
@@ -38,7 +39,9 @@ proptest! {
             }
             tree
         };
-        let (a, b) = (tree(&ours), tree(&theirs));
+        let a = tree(&ours);
+        let b = tree(&theirs);
+
         let shift = 64 - 4 * u32::from(depth);
         let differing: BTreeSet<u64> = ours
             .iter()
@@ -46,6 +49,7 @@ proptest! {
             .filter(|(key, _)| ours.get(key) != theirs.get(key))
             .map(|(key, _)| key >> shift)
             .collect();
+
         let ranges: Vec<_> = a.diff(&b).unwrap().collect();
         let leaves = ranges.iter().flat_map(|range| (range.start() >> shift)..=(range.end() >> shift));
         prop_assert_eq!(leaves.collect::<BTreeSet<u64>>(), differing);
@@ -81,9 +85,11 @@ proptest! {
         actions in prop::collection::vec((0..3_u8, 0..40_usize, 0..4_u8), 0..60),
     ) {
         let overhead = overhead();
-        let (max_bytes, max_bytes_per_target) = (10 * (20 + overhead), 5 * (20 + overhead));
+        let max_bytes = 10 * (20 + overhead);
+        let max_bytes_per_target = 5 * (20 + overhead);
         let mut hints = HintStore::new().max_bytes(max_bytes).max_bytes_per_target(max_bytes_per_target);
         let mut model: BTreeMap<u8, Vec<usize>> = BTreeMap::new();
+
         for (target, bytes, action) in actions {
             let size = |hints: &Vec<usize>| hints.iter().map(|bytes| bytes + overhead).sum::<usize>();
             let used: usize = model.values().map(size).sum();
@@ -104,6 +110,7 @@ proptest! {
                 prop_assert_eq!(hints.acknowledge(&target, through), at + 1);
                 waiting.drain(..=at);
             }
+
             let pending: Vec<_> = hints.pending(Nanos::ZERO, &target).map(|(_, bytes)| *bytes).collect();
             prop_assert_eq!(&pending, &model[&target]);
             prop_assert_eq!(hints.memory_bytes(), model.values().map(size).sum::<usize>());
@@ -117,10 +124,12 @@ fn hints_expire_before_tombstones() {
     let mut hints = HintStore::new();
     hints.push(hour(0), "a", (), 1).unwrap();
     hints.push(hour(2), "a", (), 1).unwrap();
+
     assert_eq!(hints.expire(hour(3)), 0);
     assert_eq!(hints.expire(hour(4)), 1);
     assert_eq!(hints.forget(&"a"), 1);
     assert!(hints.is_empty() && hints.memory_bytes() == 0);
+
     assert!(
         TombstoneGc::new(Duration::from_secs(3 * 3600), Duration::from_secs(3 * 3600)).is_err()
     );
@@ -213,6 +222,7 @@ fn an_exchange_takes_one_round_trip_per_level() {
     let mut there = here.clone();
     let leaves = (0..4096_u64).step_by(3).map(|leaf| leaf << 52);
     leaves.clone().for_each(|position| there.update(position, None, Some(1)));
+
     let mut exchange = voussoir_quorum::MerkleExchange::new(&here, there.root());
     for _ in 0..3 {
         for node in exchange.questions().collect::<Vec<_>>() {

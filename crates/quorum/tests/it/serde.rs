@@ -40,8 +40,10 @@ fn stored_data_is_read_back() {
     same(&set);
     same(set.context());
     same(&(0..100).map(|actor| Dot::new(actor, 1)).collect::<VectorClock<u64>>());
+
     let stamp = Stamp::new(HlcTime::from_bits(7), *actor.id());
     assert!(same(&stamp).contains("\"0.7\""));
+
     let mut view = View::new();
     view.set("a".to_owned(), 1, MemberState::Joining);
     same(&view);
@@ -55,6 +57,7 @@ fn invalid_data_is_rejected() {
             r#"{{"replicas":3,"read":{{"need":{read},"of":[0,1,2]}},"write":{{"need":2,"of":[0,1,2]}}}}"#
         )
     };
+
     assert!(quorum(&of(2)) && !quorum(&of(1)) && !quorum(&of(4)));
     for rule in [
         r#"{"need":1}"#,
@@ -64,6 +67,7 @@ fn invalid_data_is_rejected() {
     ] {
         assert!(serde_json::from_str::<QuorumRule>(rule).is_err(), "{rule}");
     }
+
     let set = format!(
         r#"{{"context":"{}","siblings":[[{{"actor":"1","counter":1}},1]]}}"#,
         VectorClock::<u64>::new()

@@ -27,6 +27,7 @@ impl History {
         let mut values = self.values.clone();
         values.retain(|dot, _| keep(dot, other));
         values.extend(other.values.iter().filter(|(dot, _)| keep(dot, self)));
+
         self.values = values;
         self.seen.extend(&other.seen);
     }
@@ -58,6 +59,7 @@ proptest! {
         let actors = [0, 1, 2].map(Actor::from_id);
         let mut histories: [History; 3] = Default::default();
         let mut contexts: [Context; 3] = Default::default();
+
         for (value, act) in (0..).zip(acts) {
             match act {
                 Act::Read(client, replica) => {
@@ -82,11 +84,13 @@ proptest! {
                     history.seen.extend(&contexts[client].1);
                 }
                 Act::Sync(from, to) => {
-                    let (set, history) = (sets[from].clone(), histories[from].clone());
+                    let set = sets[from].clone();
+                    let history = histories[from].clone();
                     sets[to].sync(&set);
                     histories[to].sync(&history);
                 }
             }
+
             for (set, history) in sets.iter().zip(&histories) {
                 let values: BTreeMap<_, _> = set
                     .siblings()
@@ -104,8 +108,10 @@ proptest! {
 #[test]
 fn writes_of_two_clients_leave_two_siblings_instead_of_one_per_write() {
     // With a plain version vector, a write replaces either all values or none.
-    let (mut clock, mut values) = (Clock::new(), Vec::new());
+    let mut clock = Clock::new();
+    let mut values = Vec::new();
     let mut contexts = [Clock::new(), Clock::new()];
+
     for write in 0..101_usize {
         let context = &contexts[write % 2];
         if *context >= clock {
@@ -121,6 +127,7 @@ fn writes_of_two_clients_leave_two_siblings_instead_of_one_per_write() {
     let mut key = DvvSet::<usize, u64>::new();
     let mut contexts = [Clock::new(), Clock::new()];
     let mut max = 0;
+
     for write in 0..101_usize {
         key.put(&key.trim(&contexts[write % 2]), &actor, write).unwrap();
         contexts[write % 2] = key.context().clone();
@@ -137,8 +144,10 @@ fn a_client_that_never_reads_gets_an_error_at_the_limit() {
     for value in 0..100 {
         key.put(&WriteContext::new(), &actor, value).unwrap();
     }
+
     let error = key.put(&WriteContext::new(), &actor, 100).unwrap_err();
     assert_eq!(error, PutError::TooManySiblings { max: 100 });
+
     key.put(&key.write_context(), &actor, 101).unwrap();
     assert_eq!(key.len(), 1);
 }
@@ -149,9 +158,11 @@ fn a_replica_that_lost_data_cannot_write_until_it_has_a_new_id() {
     let mut key = DvvSet::new();
     key.put(&WriteContext::new(), &actor, "old").unwrap();
     let context = key.write_context();
+
     let mut wiped = DvvSet::new();
     let error = wiped.put(&context, &Actor::from_id(*actor.id()), "new").unwrap_err();
     assert_eq!(error, PutError::UnknownContext { seen: 1, known: 0 });
+
     let renewed = Actor::random();
     wiped.put(&context, &renewed, "new").unwrap();
     key.sync(&wiped);
@@ -171,6 +182,7 @@ fn no_write_is_lost_if_the_same_backup_is_restored_several_times() {
         }
         other.len()
     };
+
     assert_eq!(values_with(Actor::random), 3);
     assert_eq!(
         values_with(|| Actor::from_id(ActorId::from_bits(7))),
@@ -228,12 +240,13 @@ fn a_forged_context_leaves_no_trace_and_deletes_nothing() {
     assert!(key.context().iter().eq(&[Dot::new(1, 1), Dot::new(2, 1)]));
 }
 
-/// A known state could only be reached by replaying its writes.
+/// Regression: a known state could only be reached by replaying its writes.
 #[test]
 fn a_set_is_created_from_a_clock_and_siblings() {
     let mut original = DvvSet::<&str, u64>::new();
     original.put(&WriteContext::new(), &Actor::from_id(2), "a").unwrap();
     original.put(&WriteContext::new(), &Actor::from_id(1), "b").unwrap();
+
     let context = original.context().clone();
     let mut siblings: Vec<_> = original.siblings().map(|(dot, value)| (*dot, *value)).collect();
     siblings.reverse();

@@ -137,6 +137,7 @@ impl Cluster {
             up: true,
         };
         let nodes = (0..NODES).map(|node| (node, ManualClock::new())).map(node).collect();
+
         Self {
             random,
             now: 1_000_000,
@@ -177,7 +178,7 @@ impl Cluster {
         }
     }
 
-    /// Returns the nodes that the coordinator takes to be up. It is wrong about one in ten.
+    /// Returns the nodes that the coordinator believes to be up. It is wrong about one in ten.
     fn up(&mut self, from: usize) -> ReplicaSet {
         let mut up = ReplicaSet::EMPTY;
         for place in 0..NODES {
@@ -202,11 +203,15 @@ impl Cluster {
         if !self.nodes[node].up {
             return;
         }
-        let (operation, value) = (self.next, self.next as u32);
+
+        let operation = self.next;
+        let value = self.next as u32;
         self.next += 1;
         let quorum = quorum();
         let up = self.up(node);
-        let (begun, deadline) = (self.now, self.now + 300);
+        let begun = self.now;
+        let deadline = self.now + 300;
+
         let kind = self.random.below(4);
         let running = match kind {
             0 | 1 => Running::Put(WriteOp::new(&quorum).hints(Hints::Count, 2), value),
@@ -217,12 +222,14 @@ impl Cluster {
                 Running::Get(ReadOp::new(&quorum, mode).expect("it overlaps"), BTreeMap::new())
             }
         };
+
         self.operations.insert(operation, Operation { node, running, begun, deadline });
         let mut current = self.operations.remove(&operation).expect("just put in");
         match &mut current.running {
             Running::Put(write, value) => {
                 let step = write.start(up | ReplicaSet::one(node as u8));
                 let WriteStep::Send(to) = step else { return };
+
                 // The coordinator is a replica. It stores the value before it sends it.
                 let client = self.random.below(3) as usize;
                 if self.random.below(3) == 0 {
@@ -231,6 +238,7 @@ impl Cluster {
                     context.merge(&self.nodes[from].siblings.write_context());
                     values.extend(self.nodes[from].siblings.values());
                 }
+
                 // The client sends the context it last read, or none.
                 let blind = self.random.below(2) == 0;
                 let blank = <(WriteContext, Vec<u32>)>::default();
@@ -240,6 +248,7 @@ impl Cluster {
                     assert_eq!(self.flaw, Flaw::SameActor, "a replica knows its own writes");
                     return;
                 }
+
                 self.replaced.extend(values);
                 let set = self.nodes[node].siblings.clone();
                 let hinted: Vec<_> = to.iter().map(|place| write.hint_target(place)).collect();
@@ -275,10 +284,12 @@ impl Cluster {
         if !self.nodes[to].up || self.cut[from] != self.cut[to] {
             return;
         }
+
         self.note(operation as u64 * 64 + from as u64 * 8 + to as u64);
         if reply {
             return self.answer(operation, from as u8, body);
         }
+
         let node = &mut self.nodes[to];
         let body = match body {
             Body::Put(set) => {
@@ -357,6 +368,7 @@ impl Cluster {
             }
             _ => {}
         }
+
         self.operations.insert(operation, current);
     }
 
@@ -423,6 +435,7 @@ impl Cluster {
                 {
                     continue;
                 }
+
                 let pending: Vec<_> = self.nodes[from]
                     .hints
                     .pending(Nanos::ZERO, &to)
@@ -431,6 +444,7 @@ impl Cluster {
                 for (_, set) in &pending {
                     self.nodes[to].siblings.sync(set);
                 }
+
                 // If the node crashes before it removes the hints, it sends them again.
                 if let Some((last, _)) = pending.last()
                     && self.random.below(4) > 0
@@ -448,6 +462,7 @@ impl Cluster {
             .filter(|(_, operation)| operation.deadline <= self.now)
             .map(|(id, _)| *id)
             .collect();
+
         for id in over {
             let mut operation = self.operations.remove(&id).expect("just seen");
             match &mut operation.running {
@@ -478,6 +493,7 @@ impl Cluster {
             if self.now.is_multiple_of(200) {
                 self.hand_over();
             }
+
             while let Some(entry) = self.network.first_entry() {
                 if entry.key().0 > self.now {
                     break;
@@ -485,6 +501,7 @@ impl Cluster {
                 let message = entry.remove();
                 self.deliver(message);
             }
+
             self.deadlines();
             self.now += 1;
         }
@@ -496,9 +513,11 @@ impl Cluster {
         self.nodes.iter_mut().for_each(|node| node.up = true);
         self.network.clear();
         self.operations.clear();
+
         for _ in 0..20 {
             self.hand_over();
         }
+
         for _ in 0..2 {
             for (one, other) in [(0, 1), (1, 2), (2, 0)] {
                 let set = self.nodes[one].siblings.clone();
@@ -541,6 +560,7 @@ impl Cluster {
         for write in writes.clone() {
             clusters.insert(write.value, (end(write), write.begun));
         }
+
         for read in self.seen.values().filter(|seen| !seen.write) {
             let begun = match self.seen.values().find(|seen| seen.write && seen.value == read.value)
             {
@@ -551,9 +571,11 @@ impl Cluster {
             if end(read) < begun {
                 return false;
             }
+
             let zone = clusters.get_mut(&read.value).expect("written");
             *zone = (zone.0.min(end(read)), zone.1.max(read.begun));
         }
+
         // A write that has not ended and was never read may not have taken effect.
         let read: std::collections::BTreeSet<_> =
             self.seen.values().filter(|seen| !seen.write).map(|seen| seen.value).collect();
@@ -562,10 +584,12 @@ impl Cluster {
                 clusters.remove(&write.value);
             }
         }
+
         let zones: Vec<_> = clusters.into_values().collect();
         zones.iter().enumerate().all(|(at, &(first, last))| {
             zones[..at].iter().all(|&(other_first, other_last)| {
-                let (forward, other_forward) = (first < last, other_first < other_last);
+                let forward = first < last;
+                let other_forward = other_first < other_last;
                 let overlap = first < other_last && other_first < last;
                 // Neither may two forward zones overlap, nor may one contain a backward zone.
                 !(forward && other_forward && overlap)
@@ -586,6 +610,7 @@ fn no_acknowledged_write_is_lost_and_all_replicas_agree_in_the_end() {
     for seed in 0..seeds() {
         let mut cluster = Cluster::new(seed, Flaw::None);
         cluster.live();
+
         assert!(cluster.has_converged(), "seed {seed}");
         assert_eq!(cluster.lost(), None, "seed {seed}");
         assert!(cluster.is_linearizable(), "seed {seed}");
@@ -593,6 +618,7 @@ fn no_acknowledged_write_is_lost_and_all_replicas_agree_in_the_end() {
             *sum += count;
         }
     }
+
     eprintln!("committed, set, read: {outcomes:?}");
     assert!(outcomes.iter().all(|&count| u64::from(count) > 5 * seeds()), "{outcomes:?}");
 }

@@ -89,6 +89,7 @@ impl Model for World {
             Ack::AfterStored => state.stored,
             Ack::BeforeStored => state.received,
         };
+
         if state.received && !state.stored && state.deliveries == 0 {
             actions.push(Action::Store);
         }

@@ -61,7 +61,7 @@ pub(crate) enum Disk {
     Lost,
 }
 
-/// Whether writers know that replica 3 is about to rereplica replica 0.
+/// Whether writers know that replica 3 is about to replace replica 0.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Joining {
     Nobody,
@@ -172,7 +172,7 @@ pub(crate) struct State {
     network: BTreeSet<Message>,
     history: LinearizabilityTester<usize, Register<u8>>,
     crashes: u8,
-    /// Replica 3 has rereplicad replica 0.
+    /// Replica 3 has replaced replica 0.
     switched: bool,
 }
 
@@ -304,6 +304,7 @@ impl State {
             Body::Hint(..) => Some(Body::Stored),
             Body::Tell(_) | Body::Stored | Body::BackStored => return self.answer(world, message),
         };
+
         let current = self.clients[client].operation == message.operation;
         let running = &self.clients[client].running;
         let waits = !matches!(running, Running::Idle | Running::Stuck);
@@ -317,6 +318,7 @@ impl State {
         if self.clients[client].operation != operation {
             return;
         }
+
         match (self.clients[client].running.clone(), body) {
             (Running::Query(mut query, value), Body::Tell(version)) => {
                 let step =
@@ -344,6 +346,7 @@ impl State {
         let step = script.steps[self.clients[client].next];
         self.clients[client].next += 1;
         self.clients[client].operation += 1;
+
         match step {
             Step::Read => {
                 self.history.on_invoke(client, RegisterOp::Read).expect("idle");
