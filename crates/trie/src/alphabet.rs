@@ -45,7 +45,7 @@ pub(crate) fn fingerprint(fold: Fold, alphabet: &str) -> u64 {
 mod tests {
     use super::*;
 
-    /// Two folds stand for two versions of the data, which differ in the treatment of `é` alone.
+    /// Two folds represent two versions of the data, which differ in the treatment of `é` alone.
     #[test]
     fn only_a_change_to_a_character_of_the_alphabet_changes_the_fingerprint() {
         let differs =

@@ -1,9 +1,9 @@
 //! The strings below some places of a trie, best first, found one at a time.
 //!
 //! The first [`TOP`] strings of a single place are ready. All others come from a heap of cursors. A
-//! cursor stands on the child of a node, with the best code below it, or on a string of a bucket.
+//! cursor points to the child of a node, with the best code below it, or to a string of a bucket.
 //! The search takes the best cursor, puts its next sibling into the heap, and opens the child it
-//! stood on. The order is that of the answers: highest weight first, then lowest rank. A node
+//! pointed to. The order is that of the results: highest weight first, then lowest rank. A node
 //! counts as its first rank.
 
 use std::cmp::Reverse;
@@ -14,7 +14,7 @@ use smallvec::SmallVec;
 use crate::strings::Ranks;
 use crate::tree::{Place, TOP, Tree};
 
-/// Cursors compare by what they stand on.
+/// Cursors compare by what they point to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Cursor {
     code: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Best<'a> {
     heap: BinaryHeap<Cursor>,
     /// Ranges of ranks to leave out, in order.
     without: Vec<Ranks>,
-    /// An upper bound for the remaining steps. A sound trie of n strings has fewer than 2n nodes
+    /// An upper bound for the remaining steps. An intact trie of n strings has fewer than 2n nodes
     /// and children, but the order of a damaged one may name the same child again and again.
     steps: u64,
     /// An upper bound for the remaining strings.
@@ -82,6 +82,7 @@ impl<'a> Best<'a> {
         if self.without.is_empty() {
             return false;
         }
+
         let after = self.without.partition_point(|run| run.first <= ranks.first);
         after.checked_sub(1).is_some_and(|at| self.without[at].covers(ranks))
     }
@@ -116,6 +117,7 @@ impl<'a> Best<'a> {
         loop {
             self.steps = self.steps.checked_sub(1)?;
             let Cursor { code, rank: Reverse(rank), place, position } = cursor;
+
             let Some(node) = place.node else {
                 self.heap.extend(self.next_of_bucket(place, Some(&cursor)));
                 if !self.is_left_out(Ranks { first: rank, end: rank.saturating_add(1) }) {
@@ -125,6 +127,7 @@ impl<'a> Best<'a> {
                 cursor = self.heap.pop()?;
                 continue;
             };
+
             let opened = self.tree.node(node).and_then(|node| {
                 if let Some((child, code)) = node.ordered(usize::from(position) + 1) {
                     let rank = Reverse(node.first_rank(child, place.ranks));
@@ -134,6 +137,7 @@ impl<'a> Best<'a> {
                 let child = node.child(child, place.ranks)?;
                 if self.is_left_out(child.place.ranks) { None } else { self.open(child.place) }
             });
+
             // The opened cursor is usually the best and need not go through the heap.
             cursor = match opened {
                 Some(opened) if self.heap.peek().is_none_or(|top| opened >= *top) => opened,

@@ -27,11 +27,13 @@ impl<'a, W: Weight> Boosted<'a, W> {
     ) -> Self {
         let mut percents = BTreeMap::new();
         percents.extend(boosts.iter().map(|&(text, percent)| (fold.fold(text), percent)));
+
         let mut hits = Vec::new();
         for (key, &percent) in &percents {
             let boost = |hit: Hit<'a, W>| Hit { weight: hit.weight.times_percent(percent), ..hit };
             hits.extend(find(key).into_iter().map(boost));
         }
+
         // Unlike `sort_by`, this cannot panic if a damaged index makes the order inconsistent.
         let errors = |hit: &Hit<'_, W>| if hit.by_distance { hit.distance } else { 0 };
         hits.sort_by_cached_key(|hit| (Reverse(errors(hit)), hit.weight, Reverse(hit.stored())));

@@ -80,30 +80,11 @@ struct Item {
     payload: u64,
 }
 
-impl<W: Weight> Index<Vec<u8>, W> {
-    /// Builds an index of strings in any order. If a string occurs twice, the greatest weight
-    /// counts.
-    ///
-    /// # Errors
-    ///
-    /// Returns the errors of [`IndexBuilder::add`] and [`IndexBuilder::build`].
-    pub fn build<T: AsRef<str>>(
-        strings: impl IntoIterator<Item = (T, W)>,
-    ) -> Result<Self, BuildError> {
-        let mut builder = Self::builder();
-        for (text, weight) in strings {
-            builder.add(text.as_ref(), weight)?;
-        }
-        builder.build()
-    }
-
-    /// Returns a builder with options.
-    pub fn builder() -> IndexBuilder<W> {
-        IndexBuilder { draft: Draft::default(), weights: PhantomData }
-    }
-}
-
 impl<W: Weight> IndexBuilder<W> {
+    pub(crate) fn new() -> Self {
+        Self { draft: Draft::default(), weights: PhantomData }
+    }
+
     /// Sets which differences between strings to ignore; [`Fold::NONE`] by default. Call it before
     /// adding strings, or [`build`](Self::build) fails.
     pub fn fold(mut self, fold: Fold) -> Self {
@@ -135,7 +116,7 @@ impl<W: Weight> IndexBuilder<W> {
         self.add_with_payload(text, weight, 0)
     }
 
-    /// Adds a string with a number that its hits carry, such as the id of a row.
+    /// Adds a string with a payload: a number that its hits carry, such as the id of a row.
     ///
     /// Each string takes as many bits for it as the greatest payload needs, and none if all
     /// payloads are 0.
@@ -161,7 +142,7 @@ impl<W: Weight> IndexBuilder<W> {
 
     /// Builds the index.
     ///
-    /// The same strings give the same bytes, whatever the order of additions, unless [`Duplicates`]
+    /// The same strings give the same bytes, regardless of the order of additions, unless [`Duplicates`]
     /// depends on it.
     ///
     /// Complexity: O(bytes), and O(strings × log strings) if they were not in order.
@@ -218,6 +199,7 @@ impl Draft {
         let count = order.len() as u32;
         let mut sections =
             write::index(count, string, |rank| item(rank).weight, |rank| item(rank).payload)?;
+
         if terms {
             terms::write(string, fold, &mut sections)?;
         }
@@ -253,6 +235,7 @@ fn resolve(
             kept += 1;
             continue;
         }
+
         let Item { weight, payload, .. } = items[order[at] as usize];
         let stays = &mut items[order[kept - 1] as usize];
         (stays.weight, stays.payload) = match duplicates {
@@ -266,6 +249,7 @@ fn resolve(
             }
         };
     }
+
     order.truncate(kept);
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Reads and writes integers in byte slices. Reads beyond the end return 0: a damaged index may
 //! give wrong numbers, but it never causes a panic.
 
-/// Returns the integer of `width` bytes (0 to 8) at `at`, least byte first.
+/// Returns the integer of `width` bytes (0 to 8) at `at`, little-endian.
 #[inline]
 pub(crate) fn uint(bytes: &[u8], at: usize, width: usize) -> u64 {
     if let Some(word) = bytes.get(at..).and_then(<[u8]>::first_chunk::<8>) {
@@ -75,8 +75,10 @@ impl<'a> Packed<'a> {
         if width == 0 {
             return bytes;
         }
+
         bytes.reserve_exact(Self::len_for(values.size_hint().0 as u64, width) as usize);
-        let (mut word, mut filled) = (0_u128, 0);
+        let mut word = 0_u128;
+        let mut filled = 0;
         for value in values {
             word |= u128::from(value & low_bits(width)) << filled;
             filled += width;
@@ -86,6 +88,7 @@ impl<'a> Packed<'a> {
                 filled -= 8;
             }
         }
+
         if filled > 0 {
             bytes.push(word as u8);
         }
@@ -119,7 +122,7 @@ pub(crate) fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// Returns the length of the common beginning of `a` and `b`.
+/// Returns the length of the common prefix of `a` and `b`.
 #[inline]
 pub(crate) fn common(a: &[u8], b: &[u8]) -> usize {
     a.iter().zip(b).take_while(|(a, b)| a == b).count()
@@ -153,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_varints_and_refuses_endless_ones() {
+    fn reads_varints_and_rejects_unterminated_ones() {
         for value in [0, 1, 127, 128, 300, u64::MAX] {
             let mut bytes = Vec::new();
             put_varint(&mut bytes, value);

@@ -15,21 +15,21 @@ use crate::strings::Ranks;
 use crate::view::View;
 use crate::weight::Weight;
 
-/// An iterator over the strings that begin with a query, best first.
+/// An iterator over the completions of a query: the strings that begin with it, best first.
 ///
 /// Each hit is found when it is requested, and the iterator ends only after the last one. See
 /// [Order](crate#order) for the exact order.
 ///
-/// Complexity: O(length of the query) to start. The first ten hits without errors take constant
+/// Complexity: O(length of the query) to start. The first ten hits without typos take constant
 /// time each, further ones about O(log strings).
 pub struct Completions<'a, W = u64> {
     view: View<'a>,
     query: &'a str,
     key: Cow<'a, str>,
     fuzzy: Fuzzy,
-    /// How many errors the query may have.
+    /// How many typos the query may have.
     edits: u8,
-    /// How many errors the current hits have. Sorted by weight, they have at most this many.
+    /// How many typos the current hits have. Sorted by weight, they have at most this many.
     stage: u8,
     started: bool,
     base: Best<'a>,
@@ -49,6 +49,7 @@ impl<'a, W: Weight> Completions<'a, W> {
         } else {
             Cow::Owned(view.fold.fold(query))
         };
+
         let completions = Self {
             view,
             query,
@@ -67,7 +68,7 @@ impl<'a, W: Weight> Completions<'a, W> {
         completions.fuzzy(fuzzy)
     }
 
-    /// Tolerates typing errors. Call it before taking any hits; later calls have no effect.
+    /// Tolerates typos (fuzzy matching). Call it before taking any hits; later calls have no effect.
     #[inline]
     #[must_use]
     pub fn fuzzy(mut self, fuzzy: Fuzzy) -> Self {
@@ -85,7 +86,7 @@ impl<'a, W: Weight> Completions<'a, W> {
     /// strings with the same [key](Hit::key). If a key occurs twice, the last percentage counts. Counts are
     /// rounded down. For [decayed](crate::Decay) weights, the score is multiplied.
     ///
-    /// Complexity: one lookup per boost, whatever the weights are.
+    /// Complexity: one lookup per boost, regardless of the weights.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -106,11 +107,12 @@ impl<'a, W: Weight> Completions<'a, W> {
         Boosted::new(self.view.fold, boosts, find).merge(self)
     }
 
-    /// Returns the errors with which a key matches the query, or `None` if they are too many.
+    /// Returns the number of typos with which a key matches the query, or `None` if there are too many.
     fn distance_of(&self, key: &str) -> Option<u8> {
         if self.edits == 0 {
             return key.starts_with(&*self.key).then_some(0);
         }
+
         let osa = Osa::new(&self.key, self.edits, self.fuzzy.right_letters())?;
         let mut walk = Walk::new(&osa, self.edits);
         key.bytes().for_each(|byte| walk.feed(&osa, byte, false));
@@ -125,6 +127,7 @@ impl<'a, W: Weight> Completions<'a, W> {
             self.find_roots();
             return;
         }
+
         let key = self.key.as_bytes();
         if let Some(place) = self.view.tree.locate(key) {
             self.base = Best::below(self.view.tree, place);
@@ -221,6 +224,7 @@ impl<'a, W: Weight> Iterator for Completions<'a, W> {
         if !self.started {
             self.start();
         }
+
         loop {
             let next = self.next_of_stage();
             if next.is_some() || self.stage >= self.edits {

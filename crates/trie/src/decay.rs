@@ -5,10 +5,10 @@ use voussoir_core::{ConfigError, Nanos};
 
 use crate::weight::{Arithmetic, Weight};
 
-/// Exponential decay: weights for scores that fade over time, without ever updating them.
+/// Exponential decay: weights for scores that fall over time, without ever updating them.
 ///
 /// The score of a string is the sum of the amounts of its events, each halved for every half-life
-/// since the event. All scores fade at the same rate, so their order changes only with new events.
+/// since the event. All scores decay at the same rate, so their order changes only with new events.
 /// A [`DecayedWeight`] is the logarithm of a score at a fixed time (Cormode, Shkapenyuk, Srivastava
 /// and Xu, "Forward decay", 2009).
 ///
@@ -39,6 +39,7 @@ use crate::weight::{Arithmetic, Weight};
 /// `libm`'s and the same on every platform. After 10,000 half-lives, scores whose ratio is closer
 /// to 1 than 10^-9 may compare as equal or in the wrong order. No time overflows.
 #[derive(Clone, Copy, Debug, PartialEq)]
+#[doc(alias = "trending")]
 pub struct Decay {
     half_life: f64,
 }
@@ -87,7 +88,7 @@ impl Decay {
     }
 }
 
-/// The weight of a score that fades, computed by a [`Decay`]. Weights sort like their scores.
+/// The weight of a score that decays, computed by a [`Decay`]. Weights sort like their scores.
 ///
 /// All weights of an index must have the same half-life. Name the type where the compiler cannot infer
 /// it, as in `Suggester<Vec<u8>, DecayedWeight>`. A count and a decayed weight do not mix:

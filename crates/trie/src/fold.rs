@@ -1,6 +1,6 @@
 use folder::Folder;
 
-/// Which differences between strings to ignore: case, accents, width, and more.
+/// The options of case folding and Unicode normalization, which ignore differences in case, accents, width, and more.
 ///
 /// An index matches and sorts strings by their folded key, and shows them as they were added. It
 /// folds queries the same way. For text that users type, use [`Fold::ALL`].
@@ -21,7 +21,12 @@ use folder::Folder;
 /// ```
 ///
 #[doc = include_str!("../docs/fold.md")]
-#[doc(alias = "normalization", alias = "ascii_folding", alias = "unaccent")]
+#[doc(
+    alias = "normalization",
+    alias = "ascii_folding",
+    alias = "unaccent",
+    alias = "case_insensitive"
+)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]

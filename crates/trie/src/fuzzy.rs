@@ -1,11 +1,11 @@
 use crate::osa::LONGEST_QUERY;
 
-/// How many typing errors a completion tolerates, depending on the length of the query.
+/// Typo tolerance (fuzzy matching): how many typos a completion tolerates, depending on the length of the query.
 ///
-/// An error is a missing, extra, or wrong character, or two neighboring characters swapped (optimal
-/// string alignment: no character is part of two errors). Characters are Unicode scalar values of
-/// the folded key. A query may be an unfinished string, so its errors are counted against the best
-/// matching beginning of each string.
+/// A typo is a missing, extra, or wrong character, or two adjacent characters that are swapped. The number of typos is
+/// an edit distance: optimal string alignment, a variant of Damerau-Levenshtein in which no character is part of two
+/// typos. Characters are Unicode scalar values of the folded key. A query may be an unfinished string, so its typos are
+/// counted against the best matching prefix of each string.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -17,22 +17,22 @@ use crate::osa::LONGEST_QUERY;
 /// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 ///
-/// Errors are counted from the start of the string: `keybord` does not find `wireless keyboard`.
-/// Unless the index [folds](crate::Fold) case, a wrong upper-case letter is an error too: `Red
-/// chair` finds `red chair` with one error.
+/// Typos are counted from the start of the string: `keybord` does not find `wireless keyboard`. Unless the index
+/// [folds](crate::Fold) case, a letter in the wrong case is a typo too: `Red chair` finds `red chair` with one typo.
 ///
-/// Strings with fewer errors come first, whatever their weight, and are searched first. If a query
-/// has enough matches without errors, tolerance costs nothing. See [`by_weight`](Self::by_weight)
+/// Strings with fewer typos come first, regardless of their weight, and are searched first. If a query
+/// has enough matches without typos, tolerance costs nothing. See [`by_weight`](Self::by_weight)
 /// for another order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[doc(alias = "typo", alias = "typo tolerance", alias = "edit distance", alias = "levenshtein")]
 pub struct Fuzzy {
-    /// The length from which one error is tolerated.
+    /// The length from which one typo is tolerated.
     one_from: u8,
-    /// The length from which two errors are tolerated.
+    /// The length from which two typos are tolerated.
     two_from: u8,
-    /// How many characters at the beginning must be right.
+    /// How many characters at the beginning must be correct.
     first_letters: u8,
     by_weight: bool,
 }
@@ -40,19 +40,19 @@ pub struct Fuzzy {
 const NEVER: u8 = u8::MAX;
 
 impl Fuzzy {
-    /// Tolerates no errors.
+    /// Tolerates no typos.
     pub const OFF: Self =
         Self { one_from: NEVER, two_from: NEVER, first_letters: 0, by_weight: false };
 
-    /// Tolerates one error from 4 characters and two from 8.
+    /// Tolerates one typo in queries of 4 or more characters, and two in queries of 8 or more.
     ///
     /// Shorter queries are similar to too many strings. Of 4,310 misspellings that editors of
-    /// Wikipedia correct, one error explains 86%, and two explain 98%.
+    /// Wikipedia correct, one typo explains 86%, and two explain 98%.
     pub const fn auto() -> Self {
         Self::from_lengths(4, 8)
     }
 
-    /// Tolerates `edits` errors at any length, at most 2.
+    /// Tolerates `edits` typos at any length, at most 2.
     pub const fn edits(edits: u8) -> Self {
         match edits {
             0 => Self::OFF,
@@ -61,12 +61,12 @@ impl Fuzzy {
         }
     }
 
-    /// Tolerates one error from `one` characters and two from `two`.
+    /// Tolerates one typo from `one` characters and two from `two`.
     const fn from_lengths(one: u8, two: u8) -> Self {
         Self { one_from: one, two_from: two, ..Self::OFF }
     }
 
-    /// Requires that the first `characters` are right; 0 by default.
+    /// Requires that the first `characters` are correct; 0 by default.
     ///
     /// With 1, a search takes about a third of the time, and misses the 2% of misspellings that
     /// start with a wrong letter.
@@ -76,15 +76,15 @@ impl Fuzzy {
         self
     }
 
-    /// Sorts the hits by weight alone, whatever their number of errors.
+    /// Sorts the hits by weight alone, regardless of their number of typos.
     #[must_use]
     pub const fn by_weight(mut self) -> Self {
         self.by_weight = true;
         self
     }
 
-    /// Returns how many errors are tolerated in a query of `characters`. Queries of more than 63
-    /// characters were not typed, and must match exactly.
+    /// Returns how many typos are tolerated in a query of `characters`. Queries of more than 63
+    /// characters were probably not typed, and must match exactly.
     pub(crate) const fn edits_for(self, characters: usize) -> u8 {
         if characters > LONGEST_QUERY {
             0

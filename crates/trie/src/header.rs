@@ -64,14 +64,18 @@ impl Header {
         if version != VERSION {
             return Err(OpenError::Version { found: version, expected: VERSION });
         }
+
         let head = bytes.get(..LEN).ok_or(OpenError::Header)?;
         if u64_at(head, CHECKSUM_AT) != xxh3_64(&head[..CHECKSUM_AT]) {
             return Err(OpenError::Header);
         }
-        let (expected, found) = (u64_at(head, 32), bytes.len() as u64);
+
+        let expected = u64_at(head, 32);
+        let found = bytes.len() as u64;
         if expected != found {
             return Err(OpenError::Length { expected, found });
         }
+
         let mut sections = [const { 0..0 }; SECTIONS];
         for (at, section) in sections.iter_mut().enumerate() {
             let start = u64_at(head, SECTIONS_AT + 16 * at);
@@ -79,11 +83,14 @@ impl Header {
             let end = end.filter(|&end| end <= found).ok_or(OpenError::Header)?;
             *section = start as usize..end as usize;
         }
+
         let count = u32::try_from(u64_at(head, 16)).map_err(|_| OpenError::Header)?;
-        let (code_width, payload_width) = (u32_at(head, 24), u32_at(head, 28));
+        let code_width = u32_at(head, 24);
+        let payload_width = u32_at(head, 28);
         if count == u32::MAX || code_width > 64 || payload_width > 64 {
             return Err(OpenError::Header);
         }
+
         let fold = Fold::from_bits(head[12]);
         let is_decayed = head[13] > 0;
         Ok(Self { count, fold, is_decayed, code_width, payload_width, sections })
@@ -96,7 +103,7 @@ impl Header {
             return Ok(());
         }
 
-        // A damaged alphabet has another fingerprint too.
+        // A damaged alphabet has a different fingerprint too.
         Self::verify(bytes)?;
         Err(OpenError::UnicodeData)
     }
@@ -140,12 +147,14 @@ impl Sections {
         let mut bytes = Vec::with_capacity(len);
         bytes.resize(LEN, 0);
         for (at, section) in self.bytes.into_iter().enumerate() {
-            let (start, len) = (bytes.len() as u64, section.len() as u64);
+            let start = bytes.len() as u64;
+            let len = section.len() as u64;
             let at = SECTIONS_AT + 16 * at;
             bytes[at..at + 8].copy_from_slice(&start.to_le_bytes());
             bytes[at + 8..at + 16].copy_from_slice(&len.to_le_bytes());
             bytes.extend_from_slice(&section);
         }
+
         let body = xxh3_64(&bytes[LEN..]);
         bytes[..8].copy_from_slice(MAGIC);
         bytes[8..12].copy_from_slice(&VERSION.to_le_bytes());
@@ -157,6 +166,7 @@ impl Sections {
         bytes[32..40].copy_from_slice(&(len as u64).to_le_bytes());
         bytes[40..48].copy_from_slice(&body.to_le_bytes());
         bytes[FINGERPRINT_AT..CHECKSUM_AT].copy_from_slice(&fingerprint.to_le_bytes());
+
         let head = xxh3_64(&bytes[..CHECKSUM_AT]);
         bytes[CHECKSUM_AT..LEN].copy_from_slice(&head.to_le_bytes());
         bytes

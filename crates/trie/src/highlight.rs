@@ -65,11 +65,12 @@ pub(crate) fn prefix(fold: Fold, display: &str, query: &str, distance: u8) -> Ve
     let clusters = Clusters::new(fold, display);
     let key = clusters.characters();
     let query: Vec<char> = fold.fold(query).chars().collect();
+
     if distance == 0 {
         let len = query.len().min(key.len());
         return clusters.spans(&vec![true; len]);
     }
-    clusters.spans(&typed_right(&query, &key, distance))
+    clusters.spans(&typed_correctly(&query, &key, distance))
 }
 
 /// Returns the parts of `display` that a search for the words of `query` matched.
@@ -96,17 +97,18 @@ pub(crate) fn words(fold: Fold, display: &str, query: &str) -> Vec<Range<usize>>
     clusters.spans(&marked)
 }
 
-/// Marks the characters at the beginning of `key` that were typed right.
+/// Marks the characters at the beginning of `key` that were typed correctly.
 ///
-/// Among the alignments with the fewest errors it uses the one with the longest beginning: `cat`
+/// Among the alignments with the fewest errors it uses the one with the longest prefix: `cat`
 /// marks `ca` and `t` of `cart`, not only `ca`.
-fn typed_right(query: &[char], key: &[char], distance: u8) -> Vec<bool> {
+fn typed_correctly(query: &[char], key: &[char], distance: u8) -> Vec<bool> {
     let key = &key[..key.len().min(query.len() + usize::from(distance))];
     let width = key.len() + 1;
     let mut table = vec![0_usize; (query.len() + 1) * width];
     let swapped = |i: usize, j: usize| {
         i > 1 && j > 1 && query[i - 1] == key[j - 2] && query[i - 2] == key[j - 1]
     };
+
     for i in 0..=query.len() {
         for j in 0..=key.len() {
             table[i * width + j] = if i == 0 || j == 0 {
@@ -122,10 +124,12 @@ fn typed_right(query: &[char], key: &[char], distance: u8) -> Vec<bool> {
             };
         }
     }
+
     let at = |i: usize, j: usize| table[i * width + j];
     let mut i = query.len();
     let mut j = (0..=key.len()).rev().min_by_key(|&j| at(i, j)).unwrap_or(0);
     let mut marked = vec![false; j];
+
     while i > 0 && j > 0 {
         if query[i - 1] == key[j - 1] && at(i, j) == at(i - 1, j - 1) {
             marked[j - 1] = true;

@@ -10,14 +10,14 @@ use crate::strings::Strings;
 use crate::tree::Tree;
 use crate::weight::Weight;
 
-/// A string that was found. Its text is copied only on request.
+/// A string that a query found. Its text is copied only on request.
 #[derive(Clone, Copy)]
 pub struct Hit<'a, W = u64> {
     pub(crate) source: Source<'a>,
     pub(crate) fold: Fold,
     pub(crate) weight: W,
     pub(crate) distance: u8,
-    /// Whether hits with fewer errors come first, whatever their weight.
+    /// Whether hits with fewer typos come first, regardless of their weight.
     pub(crate) by_distance: bool,
     pub(crate) query: Query<'a>,
 }
@@ -45,7 +45,7 @@ pub(crate) enum Query<'a> {
 }
 
 impl<'a, W: Weight> Hit<'a, W> {
-    /// Creates a hit without errors. `weight` is the stored number.
+    /// Creates a hit without typos. `weight` is the stored number.
     pub(crate) fn new(source: Source<'a>, fold: Fold, weight: u64, query: Query<'a>) -> Self {
         Self { source, fold, weight: W::decode(weight), distance: 0, by_distance: false, query }
     }
@@ -72,7 +72,7 @@ impl<'a, W: Weight> Hit<'a, W> {
         self.weight
     }
 
-    /// Returns the number that was added with the string, or 0.
+    /// Returns the payload that was added with the string, or 0.
     pub fn payload(&self) -> u64 {
         match self.source {
             Source::Index { payload, .. } => payload,
@@ -80,15 +80,15 @@ impl<'a, W: Weight> Hit<'a, W> {
         }
     }
 
-    /// Returns the number of typing errors in the query, compared with the beginning of the string.
+    /// Returns the edit distance: the number of typos in the query, compared with the prefix of the string.
     pub fn distance(&self) -> u8 {
         self.distance
     }
 
-    /// Returns the ranges of [`display`](Self::display) that match the query, in bytes.
+    /// Returns the ranges of [`display`](Self::display) that match the query, in bytes, for highlighting.
     ///
-    /// The ranges are in order and contain whole grapheme clusters, ready for bold text. If the
-    /// query has typing errors, they contain the characters that were typed right.
+    /// The ranges are in order and contain whole grapheme clusters. If the query has typos, they contain the characters
+    /// that were typed correctly.
     ///
     /// Complexity: O(length of the string × length of the query).
     ///
@@ -104,6 +104,7 @@ impl<'a, W: Weight> Hit<'a, W> {
     /// assert_eq!(&hit.display()[..4], "Übe");
     /// # Ok::<(), voussoir::trie::BuildError>(())
     /// ```
+    #[doc(alias = "highlight")]
     pub fn spans(&self) -> Vec<Range<usize>> {
         match self.query {
             Query::None => Vec::new(),

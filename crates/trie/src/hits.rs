@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use crate::hit::Hit;
 use crate::weight::Weight;
 
-/// An adaptor for hits from any source. It is lazy and exact.
+/// An iterator adapter for hits from any source. It is lazy and exact.
 ///
 /// To hide strings, use [`Iterator::filter`].
 ///

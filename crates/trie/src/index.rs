@@ -1,9 +1,10 @@
 use std::fmt;
 use std::marker::PhantomData;
 
+use crate::builder::IndexBuilder;
 use crate::completions::Completions;
 use crate::decay::DecayedWeight;
-use crate::error::OpenError;
+use crate::error::{BuildError, OpenError};
 use crate::fold::Fold;
 use crate::fuzzy::Fuzzy;
 use crate::header::{Header, Sections};
@@ -15,11 +16,11 @@ use crate::tree::Tree;
 use crate::view::View;
 use crate::weight::Weight;
 
-/// An immutable set of strings with weights in one piece of bytes, about 9 bytes per string.
+/// An immutable autocomplete index: a trie of weighted strings in one byte buffer, about 9 bytes per string.
 ///
 /// `B` holds the bytes: a `Vec<u8>`, a `&'static [u8]`, or your memory map. `W` is the type of the
 /// [weights](Weight). [`from_bytes`](Self::from_bytes) does not read the strings; [`verify`](Self::verify) reads
-/// everything. A damaged index that was not verified may give wrong answers, but it never panics,
+/// everything. A damaged index that was not verified may give wrong results, but it never panics,
 /// loops forever, or reads out of bounds.
 ///
 /// ```
@@ -32,6 +33,7 @@ use crate::weight::Weight;
 /// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 #[derive(Clone)]
+#[doc(alias = "autocomplete", alias = "typeahead", alias = "trie")]
 pub struct Index<B = Vec<u8>, W = u64> {
     bytes: B,
     header: Header,
@@ -39,6 +41,26 @@ pub struct Index<B = Vec<u8>, W = u64> {
 }
 
 impl<W: Weight> Index<Vec<u8>, W> {
+    /// Builds an index of strings in any order. If a string occurs twice, the greatest weight counts.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`IndexBuilder::add`] and [`IndexBuilder::build`].
+    pub fn build<T: AsRef<str>>(
+        strings: impl IntoIterator<Item = (T, W)>,
+    ) -> Result<Self, BuildError> {
+        let mut builder = Self::builder();
+        for (text, weight) in strings {
+            builder.add(text.as_ref(), weight)?;
+        }
+        builder.build()
+    }
+
+    /// Creates a builder, which has the options of an index.
+    pub fn builder() -> IndexBuilder<W> {
+        IndexBuilder::new()
+    }
+
     pub(crate) fn from_sections(sections: Sections, fold: Fold) -> Self {
         let bytes = sections.join(fold, W::IS_DECAYED);
         let header = Header::open(&bytes).expect("the header was just written");
@@ -65,7 +87,7 @@ impl<B: AsRef<[u8]>> Index<B> {
     ///
     /// # Errors
     ///
-    /// Returns an [`OpenError`] if the bytes are not an index of this format or not all of one, if other
+    /// Returns an [`OpenError`] if the bytes are not an index of this format or are incomplete, if different
     /// Unicode data would hide some of its strings, or if it has
     /// [decayed weights](Index::from_decayed_bytes).
     pub fn from_bytes(bytes: B) -> Result<Self, OpenError> {
@@ -85,8 +107,9 @@ impl<B: AsRef<[u8]>> Index<B, DecayedWeight> {
 }
 
 impl<B: AsRef<[u8]>, W: Weight> Index<B, W> {
-    /// Returns the strings that begin with `query`, best first.
+    /// Completes a prefix: returns the strings that begin with `query`, best first.
     #[inline]
+    #[doc(alias = "autocomplete", alias = "prefix search")]
     pub fn complete<'a>(&'a self, query: &'a str) -> Completions<'a, W> {
         let view = View { tree: self.tree(), fold: self.fold(), over: None };
         Completions::new(view, query, Fuzzy::OFF)
@@ -123,7 +146,7 @@ impl<B: AsRef<[u8]>, W: Weight> Index<B, W> {
         Some(self.hit(rank))
     }
 
-    /// Checks all bytes against a 64-bit checksum. Reads some gigabytes per second.
+    /// Checks all bytes against a 64-bit checksum. Reads several gigabytes per second.
     ///
     /// # Errors
     ///

@@ -1,5 +1,5 @@
-//! Search suggestions: the best strings that begin with what a user has typed, from millions of
-//! strings in a few microseconds.
+//! Autocomplete with typo tolerance: the best strings that begin with what a user has typed, from millions of strings
+//! in a few microseconds.
 //!
 //! ```
 //! # mod voussoir { pub use voussoir_trie as trie; }
@@ -30,42 +30,42 @@
 //! | You have | Use | Guarantee | Memory per string |
 //! |---|---|---|---|
 //! | strings that never change | [`Index`] | can be written to a file and opened without reading it | about 9 bytes |
-//! | many strings, some of which change | [`Suggester`] | readers see every change at once and never wait | the same, and about 40 bytes per changed string |
+//! | many strings, some of which change | [`Suggester`] | readers see every change immediately and never wait | the same, and about 40 bytes per changed string |
 //!
 //! # Common tasks
 //!
 //! | You want to | Use |
 //! |---|---|
-//! | find strings by their beginning | [`Index::complete`] |
+//! | find strings by their prefix (autocomplete, typeahead) | [`Index::complete`] |
 //! | find strings by words in any order | [`IndexBuilder::terms`] and [`Index::search`] |
-//! | tolerate typing errors | [`Completions::fuzzy`] |
-//! | ignore case, accents, variant letters, and typographic punctuation; complete Korean after each key | [`IndexBuilder::fold`] with [`Fold::ALL`] |
-//! | show the matched part in bold | [`Hit::spans`] |
+//! | tolerate typos (fuzzy matching) | [`Completions::fuzzy`] |
+//! | ignore case, accents, variant letters, and typographic punctuation; complete Korean after each keystroke | [`IndexBuilder::fold`] with [`Fold::ALL`] |
+//! | highlight the matched part | [`Hit::spans`] |
 //! | count clicks | [`Suggester::increase`] |
 //! | prefer what is popular now | weights from a [`Decay`] |
-//! | prefer what this user has chosen before | [`Completions::boost`] |
+//! | prefer what this user has chosen before (personalization) | [`Completions::boost`] |
 //! | hide strings | [`Iterator::filter`] |
 //! | show only one spelling of a string | [`Hits::dedup`] |
 //! | replace the index while it is in use, and keep the changes made during the build | [`Suggester::checkpoint`] and [`Suggester::swap`] |
 //!
 //! # Order
 //!
-//! Hits with fewer typing errors come first, then those with the greater weight, then those whose
+//! Hits with fewer typos come first, then those with the greater weight, then those whose
 //! key comes first in byte order. Strings with the same key differ only in what [`Fold`] ignores:
 //! the one that equals the key comes first, then the others in byte order. The order never depends
 //! on how an index was built, so pages do not overlap, and shards agree.
 //!
 //! # What it does not do
 //!
-//! * **Find typing errors in the second word.** [`complete`](Index::complete) tolerates errors, but
+//! * **Find typos in the second word.** [`complete`](Index::complete) tolerates typos, but
 //!   compares from the start of the string. [`search`](Index::search) finds words anywhere, but
-//!   tolerates no errors. Neither finds `wireless keyboard` by `keybord`.
-//! * **Ignore case by default.** Without [`Fold`], `Red` finds `red chair` only with one error.
-//! * **Find the middle of words**, or transliterate: `zh` does not find `Ж`.
+//!   tolerates no typos. Neither finds `wireless keyboard` by `keybord`.
+//! * **Ignore case by default.** Without [`Fold`], `Red` finds `red chair` only with one typo.
+//! * **Match the middle of words** (infix search), or transliterate: `zh` does not find `Ж`.
 //! * **Rank by relevance.** The order is that of the weights you provide.
 //! * **Read files.** Pass the bytes or your memory map to [`Index::from_bytes`].
 //!
-//! The mean time for the ten best of 1.9 million words, by the length of the prefix:
+//! The mean latency for the ten best of 1.9 million words, by the length of the prefix:
 //!
 #![doc = include_str!("../docs/latency.svg")]
 //!
@@ -73,11 +73,11 @@
 //!
 //! | Limit | Value |
 //! |---|---|
-//! | length of a string and of its key | [`MAX_LEN`], 4,096 bytes; longer ones are refused |
+//! | length of a string and of its key | [`MAX_LEN`], 4,096 bytes; longer ones are rejected |
 //! | strings in an index | 2^32 - 2, and 4 GiB of text after compression |
-//! | typing errors | 2, in queries of at most 63 characters; longer queries must match exactly |
+//! | typos | 2, in queries of at most 63 characters; longer queries must match exactly |
 //! | a stored index | must be built again if the format or the [folding of its characters](Fold#stored-indexes) has changed; opening it then fails |
-//! | damaged index that was not [verified](Index::verify) | wrong answers, but no panic and no endless loop |
+//! | damaged index that was not [verified](Index::verify) | wrong results, but no panic and no infinite loop |
 //!
 //! # Memory
 //!
@@ -100,7 +100,7 @@
 //! | [`IndexBuilder::fold`] | [`Fold::NONE`] | strings are stored as you add them |
 //! | [`IndexBuilder::duplicates`] | [`Duplicates::Max`] | the result does not depend on the order of additions |
 //! | [`IndexBuilder::terms`] | off | they double the size of the index |
-//! | [`Completions::fuzzy`] | [`Fuzzy::OFF`] | hits with errors surprise users of exact identifiers |
+//! | [`Completions::fuzzy`] | [`Fuzzy::OFF`] | hits with typos surprise users of exact identifiers |
 // As a module of `voussoir`, this page would have a dead link "All Items".
 #![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]

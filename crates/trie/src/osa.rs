@@ -1,4 +1,4 @@
-//! Counts typing errors between a query and every beginning of a text, one character at a time.
+//! Counts typos (the edit distance) between a query and every prefix of a string, one character at a time.
 //!
 //! A non-deterministic automaton for optimal string alignment. Its states are pairs (characters of
 //! the query used, errors made), stored as one word per number of errors: bit `i` of `errors[e]` is
@@ -35,12 +35,14 @@ impl Osa {
         if query.len() > LONGEST_QUERY {
             return None;
         }
+
         let mut ascii = [0; 128];
         for (at, &c) in query.iter().enumerate() {
             if let Some(places) = ascii.get_mut(c as usize) {
                 *places |= 1 << at;
             }
         }
+
         let may_err = u64::MAX.checked_shl(first_letters.into()).unwrap_or(0);
         Some(Self { query, ascii, edits: edits.min(2), may_err })
     }
@@ -73,6 +75,7 @@ impl Osa {
         let places = self.places(c);
         let mut to = State { errors: [0; 3], swapped: [0; 2] };
         to.errors[0] = (from.errors[0] & places) << 1;
+
         for e in 0..usize::from(self.edits) {
             let may_err = from.errors[e] & self.may_err;
             to.errors[e + 1] = (from.errors[e + 1] & places) << 1
@@ -81,6 +84,7 @@ impl Osa {
                 | (from.swapped[e] & places) << 2;
             to.swapped[e] = may_err & places >> 1;
         }
+
         self.skip(&mut to.errors);
         self.cut(&mut to);
         to
@@ -125,10 +129,12 @@ impl Osa {
         if state.errors[..last].iter().any(|&states| states > 0) {
             return false;
         }
+
         let mut states = state.errors[last];
         if last > 0 {
             states |= state.swapped[last - 1];
         }
+
         while states > 0 {
             if let Some(&c) = self.query.get(states.trailing_zeros() as usize)
                 && !into.contains(&c)
@@ -148,7 +154,7 @@ mod tests {
 
     use super::*;
 
-    /// Computes the distance with the textbook's table.
+    /// Computes the distance with the textbook dynamic program.
     fn osa(a: &[char], b: &[char]) -> usize {
         let mut table = vec![vec![0; b.len() + 1]; a.len() + 1];
         for i in 0..=a.len() {
@@ -204,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_only_queries_that_are_too_long() {
+    fn rejects_only_queries_that_are_too_long() {
         let longest: String = "a".repeat(LONGEST_QUERY);
         let osa = Osa::new(&longest, 1, 0).unwrap();
         let state = longest.chars().fold(osa.start(), |state, c| osa.step(&state, c));

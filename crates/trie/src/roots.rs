@@ -1,4 +1,4 @@
-//! Finds the places of a trie below which every string matches a query with typing errors.
+//! Finds the places of a trie below which every string matches a query with typos.
 //!
 //! The automaton walks the trie. Where the query is used up, everything below matches with the
 //! errors made so far, and the walk continues only while strings below may match with fewer. When
@@ -19,7 +19,7 @@ pub(crate) struct Root {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Walk {
     state: State,
-    /// The fewest errors with which a beginning of the text matches; more than allowed if none
+    /// The fewest errors with which a prefix of the text matches; more than allowed if none
     /// does.
     pub(crate) best: u8,
     /// The bits of an unfinished character, and the number of its missing bytes.
@@ -56,7 +56,7 @@ impl Walk {
             }
         } else {
             if self.missing > 0 {
-                // Only a damaged index breaks off a character. Count it as one, so that no walk
+                // Only a damaged index truncates a character. Count it as one, so that no walk
                 // gets longer than the errors allow.
                 self.step(osa, char::REPLACEMENT_CHARACTER);
             }
@@ -85,6 +85,7 @@ pub(crate) fn find(tree: Tree<'_>, osa: &Osa, edits: u8, separated: bool) -> Vec
         characters: Vec::new(),
         walks: Vec::new(),
     };
+
     let walk = Walk::new(osa, edits);
     let place = Place { ranks: tree.all(), node: Some(0) };
     if place.ranks.len() > 0 {
@@ -119,6 +120,7 @@ impl Search<'_, '_> {
                 break;
             }
         }
+
         if walk.best < before {
             self.roots.push(Root { place, distance: walk.best });
         }
@@ -130,6 +132,7 @@ impl Search<'_, '_> {
     fn children(&mut self, node: &Node<'_>, ranks: Ranks, depth: usize, walk: &Walk) {
         let is_limited =
             walk.missing == 0 && self.osa.only_characters(&walk.state, &mut self.characters);
+
         let mut labels = [0; 4];
         // More characters than this are rare, and then every child is visited.
         if is_limited && self.characters.len() <= labels.len() {
@@ -138,6 +141,7 @@ impl Search<'_, '_> {
                 *label = c.encode_utf8(&mut [0; 4]).as_bytes()[0];
             }
             labels[..count].sort_unstable();
+
             let mut last = None;
             for &label in &labels[..count] {
                 let child = node.find(label);
@@ -156,6 +160,7 @@ impl Search<'_, '_> {
     fn child(&mut self, child: Option<Child>, depth: usize, walk: &Walk) {
         let Some(Child { label, place }) = child else { return };
         let Some(node) = place.node else { return self.bucket(place.ranks, depth, walk) };
+
         let mut next = *walk;
         next.feed(self.osa, label, self.separated);
         if next.best < walk.best {
@@ -173,6 +178,7 @@ impl Search<'_, '_> {
         // The walk after each byte of the current string.
         walks.clear();
         walks.push(*walk);
+
         for (rank, (shared, rest)) in
             (ranks.first..ranks.end).zip(tree.strings.entries(ranks.first))
         {
@@ -180,6 +186,7 @@ impl Search<'_, '_> {
             // block is whole.
             let skipped = depth.saturating_sub(shared);
             let shared = shared.saturating_sub(depth);
+
             // If the walk ended within the shared bytes, this string ends it at the same byte.
             walks.truncate(shared + 1);
             let mut last = walks[walks.len() - 1];
@@ -192,6 +199,7 @@ impl Search<'_, '_> {
                     }
                 }
             }
+
             if last.best < walk.best {
                 push_string(roots, ranks, rank, last.best);
             }

@@ -31,8 +31,8 @@ pub struct Search<'a, W = u64> {
     over: Vec<Hit<'a, W>>,
 }
 
-/// How to search the index. Words are known by their rank, strings by their position in the order
-/// of answers.
+/// How to search the index. Words are identified by their rank, strings by their position in the order
+/// of results.
 enum Plan<'a> {
     Nothing,
     All(std::ops::Range<u32>),
@@ -70,16 +70,19 @@ impl<'a, W: Weight> Search<'a, W> {
     pub fn boost(self, boosts: &[(&str, u32)]) -> impl Iterator<Item = Hit<'a, W>> + use<'a, W> {
         let folded = self.view.fold.fold(self.query);
         let wanted = QueryWords::new(self.query, &folded);
+
         let find = |key: &str| {
             if !wanted.as_ref().is_some_and(|wanted| wanted.are_in(key)) {
                 return Vec::new();
             }
+
             let mut forms = self.view.forms::<W>(key, Query::Words(self.query));
             // An index without terms has no hits.
             forms
                 .retain(|hit| self.terms.is_some() || matches!(hit.source, Source::Overlay { .. }));
             forms
         };
+
         Boosted::new(self.view.fold, boosts, find).merge(self)
     }
 
@@ -107,11 +110,13 @@ fn plan<'a>(view: &View<'a>, terms: Terms<'a>, wanted: &QueryWords<'_>) -> Optio
         Some(last) => Some(terms.words.locate(last.as_bytes())?),
         None => None,
     };
+
     let mut words = Vec::new();
     for word in &wanted.complete {
         let word = terms.words.rank_of(word.as_bytes())?;
         words.push((word, terms.strings_with(word)));
     }
+
     let rarest = (0..words.len()).min_by_key(|&at| words[at].1.left);
     Some(match (rarest, range) {
         (None, None) => Plan::All(0..view.tree.strings.count),
@@ -134,7 +139,7 @@ fn plan<'a>(view: &View<'a>, terms: Terms<'a>, wanted: &QueryWords<'_>) -> Optio
 }
 
 impl<'a> Plan<'a> {
-    /// Returns the next position in the order of answers.
+    /// Returns the next position in the order of results.
     fn next(&mut self, terms: &Terms<'a>) -> Option<u64> {
         match self {
             Self::Nothing => None,
@@ -161,6 +166,7 @@ impl<'a> Plan<'a> {
                         continue;
                     }
                 }
+
                 let Reverse((position, list)) = heads.pop()?;
                 heads.extend(lists[list].next().map(|position| Reverse((position, list))));
                 if done.is_none_or(|done| done < position) {
@@ -180,6 +186,7 @@ fn scan<'a, W: Weight>(
 ) -> Vec<Hit<'a, W>> {
     let mut found = Vec::new();
     let Some(over) = view.over else { return found };
+
     let mut entries = Entries::of(over.root);
     while let Some((leaf, at)) = entries.next_place() {
         let Some(weight) = leaf.entry(at).live_weight() else { continue };
@@ -190,6 +197,7 @@ fn scan<'a, W: Weight>(
             found.push(Hit::new(source, view.fold, weight, Query::Words(query)));
         }
     }
+
     found.sort_by(|a, b| b.order(a));
     found
 }

@@ -14,6 +14,7 @@ pub(crate) fn stored(fold: Fold, text: &str) -> Result<Cow<'_, [u8]>, BuildError
     if fold == Fold::NONE {
         return check_len(text).map(|()| text.as_bytes().into());
     }
+
     let mut stored = Vec::new();
     append(fold, text, &mut String::new(), &mut stored)?;
     Ok(stored.into())
@@ -31,6 +32,7 @@ pub(crate) fn append(
         to.extend(text.as_bytes());
         return Ok(());
     }
+
     fold.fold_into(text, folded);
     check_len(folded)?;
     to.extend(folded.as_bytes());
@@ -57,7 +59,7 @@ pub(crate) fn split(fold: Fold, stored: &[u8]) -> (&[u8], &[u8]) {
     (stored, stored)
 }
 
-/// Converts stored bytes to text. They are valid UTF-8 unless the index is damaged.
+/// Converts stored bytes to a string. They are valid UTF-8 unless the index is damaged.
 #[inline]
 pub(crate) fn text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes)

@@ -1,6 +1,6 @@
 //! The strings of an index in byte order, front-coded in blocks.
 //!
-//! A string is known by its *rank*, its position in this order. It is stored as the number of bytes
+//! A string is identified by its *rank*, its position in this order. It is stored as the number of bytes
 //! it shares with the string before it, followed by the rest. The first string of each block of
 //! [`BLOCK`] is stored whole, so reading a string decodes at most one block.
 //!
@@ -95,18 +95,23 @@ impl<'a> Strings<'a> {
     /// Returns the string of `rank`.
     #[inline]
     pub(crate) fn get(&self, rank: u32) -> Vec<u8> {
-        let (mut entries, mut left) = (self.block_of(rank), rank % BLOCK + 1);
+        let mut entries = self.block_of(rank);
+        let mut left = rank % BLOCK + 1;
+
         // Most entries are short. Copying 16 bytes of each, whatever its length, is one instruction.
-        let (mut short, mut len) = ([0; 32], 0);
+        let mut short = [0; 32];
+        let mut len = 0;
         while left > 0
             && let Some([head, rest @ ..]) = entries.bytes.first_chunk::<17>()
             && head >> 4 < LONG
             && head & 15 < LONG
         {
-            let (shared, added) = (usize::from(head >> 4), usize::from(head & 15));
+            let shared = usize::from(head >> 4);
+            let added = usize::from(head & 15);
             short[shared..][..16].copy_from_slice(rest);
             (entries.bytes, len, left) = (&entries.bytes[1 + added..], shared + added, left - 1);
         }
+
         let mut string = short.to_vec();
         string.truncate(len);
         for (shared, rest) in entries.take(left as usize) {
@@ -122,6 +127,7 @@ impl<'a> Strings<'a> {
         let mut first = None;
         // How many bytes of `prefix` the previous string begins with.
         let mut matched = 0;
+
         let start = ranks.first / BLOCK * BLOCK;
         for (rank, (shared, rest)) in (start..ranks.end).zip(self.block_of(start)) {
             let shared = if rank % BLOCK == 0 { 0 } else { shared };
@@ -129,6 +135,7 @@ impl<'a> Strings<'a> {
             if shared <= matched {
                 matched = shared + common(rest, &prefix[shared..]);
             }
+
             match (matched == prefix.len(), first) {
                 (true, None) => first = Some(rank),
                 (false, Some(first)) => return Some(Ranks { first, end: rank }),
@@ -215,11 +222,13 @@ pub(crate) fn write<'k>(
         let string = string(rank);
         let mut shared = common(previous, string);
         to.shared.push(shared as u16);
+
         if rank % BLOCK == 0 {
             let at = u32::try_from(to.bytes.len()).map_err(|_| BuildError::TooLarge)?;
             to.blocks.extend(at.to_le_bytes());
             shared = 0;
         }
+
         let rest = &string[shared..];
         let long = usize::from(LONG);
         to.bytes.push((shared.min(long) << 4 | rest.len().min(long)) as u8);

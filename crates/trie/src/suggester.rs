@@ -17,10 +17,10 @@ use checkpoint::Journals;
 pub use reader::SuggesterReader;
 use state::State;
 
-/// An index that stays available while its strings change and while it is replaced. Clones share
+/// A mutable autocomplete index, which stays available while its strings change and while it is replaced. Clones share
 /// their strings.
 ///
-/// Changes go to an overlay, which is merged into every answer. Readers take a
+/// Changes go to an overlay, which is merged into every result. Readers take a
 /// [`reader`](Self::reader) and never wait; writers wait for each other. When the overlay has grown
 /// to a few percent of the index, [`compact`](Self::compact) builds one index from both, and
 /// [`swap`](Self::swap) puts it in place. Changes made in the meantime are kept.
@@ -46,6 +46,7 @@ use state::State;
 ///
 /// `B` holds the bytes of the [`Index`], and `W` is the type of its [weights](Weight). A change takes
 /// O(length + log changes) and copies about 4 kB.
+#[doc(alias = "autocomplete", alias = "typeahead")]
 pub struct Suggester<B = Vec<u8>, W = u64> {
     shared: Arc<Shared<B, W>>,
     fold: Fold,
@@ -67,14 +68,14 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         Self { shared: Arc::new(Shared { state, journals }), fold, fuzzy: Fuzzy::OFF }
     }
 
-    /// Sets how many typing errors completions tolerate; none by default. Earlier clones keep their setting.
+    /// Sets how many typos completions tolerate; none by default. Earlier clones keep their setting.
     #[must_use]
     pub fn fuzzy(mut self, fuzzy: Fuzzy) -> Self {
         self.fuzzy = fuzzy;
         self
     }
 
-    /// Returns a consistent view of the current strings. It includes every change that returned
+    /// Returns a consistent snapshot of the current strings. It includes every change that returned
     /// before this call.
     ///
     /// Takes constant time and never waits.
@@ -92,7 +93,7 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         self.change(text, Change::SetWeight(weight)).map(drop)
     }
 
-    /// Adds a string with a number that its hits carry, or changes both its weight and the number.
+    /// Adds a string with a payload that its hits carry, or changes both its weight and its payload.
     ///
     /// # Errors
     ///
@@ -197,7 +198,7 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         }
     }
 
-    /// Shows a change to later readers and to all checkpoints. Returns the old and the new value.
+    /// Publishes a change to later readers and to all checkpoints. Returns the old and the new value.
     fn publish(
         &self,
         journals: &mut Journals<W>,

@@ -2,7 +2,7 @@
 //!
 //! The distinct words form an index of their own, in which the weight of a word is that of its best
 //! string and the payload is the position of its posting list. Strings are numbered by their
-//! position in the order of answers, so every posting list is sorted by it. Forward lists contain
+//! position in the order of results, so every posting list is sorted by it. Forward lists contain
 //! the words of each string (Gog, Pibiri and Venturini, "Efficient and effective query
 //! auto-completion", 2020).
 
@@ -26,6 +26,7 @@ pub(crate) fn write<'k>(
     let codes = Packed::new(sections.get(Section::Codes), sections.code_width);
     let mut ranking: Vec<u32> = (0..count).collect();
     ranking.sort_by_key(|&rank| (Reverse(codes.get(rank)), rank));
+
     let mut pairs: Vec<(&[u8], u32)> = Vec::new();
     for (position, &rank) in ranking.iter().enumerate() {
         let (key, _) = stored::split(fold, string(rank));
@@ -54,7 +55,8 @@ pub(crate) fn write<'k>(
     )?;
 
     of_string.sort_unstable();
-    let (mut offsets, mut forward) = (Vec::with_capacity(4 * count as usize), Vec::new());
+    let mut offsets = Vec::with_capacity(4 * count as usize);
+    let mut forward = Vec::new();
     let mut rest = &of_string[..];
     for position in 0..count {
         let offset = u32::try_from(forward.len()).map_err(|_| BuildError::TooLarge)?;
@@ -64,6 +66,7 @@ pub(crate) fn write<'k>(
         put_list(&mut forward, own.iter().map(|&(_, id)| id));
         rest = others;
     }
+
     let ranking = Packed::write(ranking.into_iter().map(u64::from), bit_width(count.into()));
     sections.set(Section::Words, words.join(Fold::NONE, false));
     sections.set(Section::Postings, postings);
@@ -73,7 +76,7 @@ pub(crate) fn write<'k>(
     Ok(())
 }
 
-/// Writes the length of a list and the differences between its rising numbers.
+/// Writes the length of a list and the differences between its increasing numbers.
 fn put_list(to: &mut Vec<u8>, list: impl ExactSizeIterator<Item = u32>) {
     put_varint(to, list.len() as u64);
     let mut previous = 0;
@@ -88,7 +91,7 @@ fn put_list(to: &mut Vec<u8>, list: impl ExactSizeIterator<Item = u32>) {
 pub(crate) struct Terms<'a> {
     /// The distinct words.
     pub(crate) words: Tree<'a>,
-    /// The rank of each string, in the order of answers.
+    /// The rank of each string, in the order of results.
     pub(crate) ranking: Packed<'a>,
     postings: &'a [u8],
     offsets: &'a [u8],
@@ -112,12 +115,12 @@ impl<'a> Terms<'a> {
         })
     }
 
-    /// Returns the strings that contain a word, by their position in the order of answers.
+    /// Returns the strings that contain a word, by their position in the order of results.
     pub(crate) fn strings_with(&self, word: u32) -> List<'a> {
         List::new(self.postings, self.words.payloads.get(word))
     }
 
-    /// Returns the words of the string at a position in the order of answers.
+    /// Returns the words of the string at a position in the order of results.
     #[inline]
     pub(crate) fn words_of(&self, position: u64) -> List<'a> {
         let offset = u32_at(self.offsets, (position as usize).saturating_mul(4));
@@ -125,7 +128,7 @@ impl<'a> Terms<'a> {
     }
 }
 
-/// An iterator over a list of rising numbers.
+/// An iterator over a list of increasing numbers.
 #[derive(Clone, Debug)]
 pub(crate) struct List<'a> {
     bytes: &'a [u8],

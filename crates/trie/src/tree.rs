@@ -3,9 +3,9 @@
 //! Each prefix that more than [`BUCKET`] strings share is a node. Strings below a node that do not
 //! share such a longer prefix form buckets: ranges of at most [`BUCKET`] ranks. A node knows its
 //! ten best strings, so most completions are ready when the query's node is found. For longer
-//! answers it also knows the best weight below each child and the order of its children by weight.
+//! results it also knows the best weight below each child and the order of its children by weight.
 //!
-//! A node is known by the place of its record, whose parts are:
+//! A node is identified by the offset of its record, whose parts are:
 //!
 //! | bytes | content |
 //! |---|---|
@@ -16,7 +16,7 @@
 //! | children | for each child its first byte |
 //! | children / 8 | for each child a bit: whether it is a node |
 //! | ranks | for each child its first rank, relative to the node's |
-//! | 4 × nodes | for each child that is a node the place of its record |
+//! | 4 × nodes | for each child that is a node the offset of its record |
 //! | children | the children's positions in order of weight |
 //! | codes | for each child its best code |
 //! | ranks | the best strings, at most [`TOP`], relative to the node's first rank |
@@ -31,7 +31,7 @@ use crate::header::{Header, Section};
 use crate::strings::{Ranks, Strings};
 
 /// The maximum number of strings in a bucket. With 1.9 million words, 32 saves 0.75 bytes per string,
-/// and searches with typing errors take 13% to 27% more time.
+/// and searches with typos take 13% to 27% more time.
 pub(crate) const BUCKET: u32 = 16;
 
 /// How many of its best strings a node knows.
@@ -87,7 +87,7 @@ impl Node<'_> {
         self.labels.iter().filter(|&&label| label <= byte).count().checked_sub(1)
     }
 
-    /// Returns the parts of the record after the places of child nodes.
+    /// Returns the parts of the record after the offsets of child nodes.
     #[inline]
     fn after_nodes(&self) -> &[u8] {
         let nodes = self.kinds.iter().map(|kinds| kinds.count_ones() as usize).sum::<usize>();
@@ -117,7 +117,9 @@ impl Node<'_> {
         let end =
             if child + 1 < self.children() { self.first_rank(child + 1, ranks) } else { ranks.end };
         let inside = Ranks { first, end };
-        let (kinds, bit) = (*self.kinds.get(child / 8)?, child % 8);
+
+        let kinds = *self.kinds.get(child / 8)?;
+        let bit = child % 8;
         let is_node = kinds >> bit & 1 == 1;
         let node = is_node.then(|| {
             let before =
@@ -125,6 +127,7 @@ impl Node<'_> {
                     + (kinds & ((1 << bit) - 1)).count_ones();
             u32_at(self.ranks, self.children() * self.rank_width + 4 * before as usize)
         });
+
         let is_sound = first < end
             && if is_node { inside.len() < ranks.len() } else { inside.len() <= BUCKET };
         is_sound.then_some(Child { label, place: Place { ranks: inside, node } })
@@ -162,7 +165,9 @@ impl<'a> Tree<'a> {
         let (common, rest) = rest.split_at_checked(common)?;
         let (labels, rest) = rest.split_at_checked(children)?;
         let (kinds, ranks) = rest.split_at_checked(children.div_ceil(8))?;
-        let (rank_width, code_width) = (usize::from(widths & 15), usize::from(widths >> 4));
+
+        let rank_width = usize::from(widths & 15);
+        let code_width = usize::from(widths >> 4);
         let is_sound = rank_width <= 4 && code_width <= 8;
         is_sound.then_some(Node { rank_width, code_width, common, labels, kinds, ranks })
     }
@@ -173,7 +178,7 @@ impl<'a> Tree<'a> {
         self.weight(self.codes.get(rank))
     }
 
-    /// Returns the weight that `code` stands for.
+    /// Returns the weight that `code` represents.
     #[inline]
     pub(crate) fn weight(&self, code: u64) -> u64 {
         if self.weights.is_empty() {
@@ -186,10 +191,13 @@ impl<'a> Tree<'a> {
     /// Finds the strings that begin with `prefix`.
     #[inline]
     pub(crate) fn locate(&self, prefix: &[u8]) -> Option<Place> {
-        let (mut index, mut ranks, mut depth) = (0, self.all(), 0);
+        let mut index = 0;
+        let mut ranks = self.all();
+        let mut depth = 0;
         if ranks.len() == 0 {
             return None;
         }
+
         loop {
             let node = self.node(index)?;
             let rest = &prefix[depth..];
@@ -200,6 +208,7 @@ impl<'a> Tree<'a> {
             if same < node.common.len() {
                 return None;
             }
+
             depth += same;
             let next = prefix[depth];
             let Child { label, place } = node.child(node.find(next)?, ranks)?;
@@ -242,6 +251,7 @@ impl<'a> Tree<'a> {
             }
             None => (ranks.first..ranks.end).for_each(|rank| top.add(self.codes.get(rank), rank)),
         }
+
         // In one loop, so that the CPU waits for memory once instead of once per string.
         for (code, rank) in &mut top.0 {
             *code = self.weight(*code);

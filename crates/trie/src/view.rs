@@ -28,6 +28,7 @@ impl<'a> View<'a> {
                 forms.push(hit);
             }
         }
+
         let Some(Over { root, .. }) = over else { return forms };
         for (leaf, at) in (root.rank(key.as_bytes(), false)..).map_while(|rank| root.at(rank)) {
             let hit = Hit::new(Source::Overlay { leaf, at }, fold, leaf.entry(at).weight, query);

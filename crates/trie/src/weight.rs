@@ -1,7 +1,7 @@
 use std::fmt::Debug;
 
 /// The type of the weights of an index: `u64` for counts, or
-/// [`DecayedWeight`](crate::DecayedWeight) for scores that fade.
+/// [`DecayedWeight`](crate::DecayedWeight) for scores that decay.
 ///
 /// The compiler infers it from the weights that you add. Sums and boosts use the arithmetic of the
 /// type, and an index cannot contain both types. You cannot implement this trait.

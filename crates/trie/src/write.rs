@@ -21,14 +21,16 @@ pub(crate) fn index<'k>(
 ) -> Result<Sections, BuildError> {
     let mut to = Sections::default();
     to.count = count;
-    let (codes, weights) = encode(count, weight);
+    let ((codes, code_width), weights) = encode(count, weight);
     to.set(Section::Weights, weights);
-    to.code_width = codes.1;
+    to.code_width = code_width;
+
     to.payload_width = bit_width((0..count).map(&payload).max().unwrap_or(0));
     to.set(Section::Payloads, Packed::write((0..count).map(payload), to.payload_width));
+
     let strings = strings::write(count, &string)?;
-    to.set(Section::Nodes, nodes(string, &strings.shared, Packed::new(&codes.0, codes.1))?);
-    to.set(Section::Codes, codes.0);
+    to.set(Section::Nodes, nodes(string, &strings.shared, Packed::new(&codes, code_width))?);
+    to.set(Section::Codes, codes);
     to.set(Section::Blocks, strings.blocks);
     to.set(Section::Strings, strings.bytes);
     Ok(to)
@@ -42,12 +44,14 @@ fn encode(count: u32, weight: impl Fn(u32) -> u64) -> ((Vec<u8>, u32), Vec<u8>) 
     let mut table: Vec<u64> = (0..count).map(&weight).collect();
     table.sort_unstable();
     table.dedup();
+
     let plain = bit_width(table.last().copied().unwrap_or(0));
     let short = bit_width(table.len().saturating_sub(1) as u64);
     let len = |width| Packed::len_for(count.into(), width);
     if len(short) + 8 * table.len() as u64 >= len(plain) {
         return ((Packed::write((0..count).map(weight), plain), plain), Vec::new());
     }
+
     let code = |rank| table.partition_point(|&other| other < weight(rank)) as u64;
     let codes = Packed::write((0..count).map(code), short);
     ((codes, short), table.iter().flat_map(|weight| weight.to_le_bytes()).collect())
@@ -57,7 +61,7 @@ fn encode(count: u32, weight: impl Fn(u32) -> u64) -> ((Vec<u8>, u32), Vec<u8>) 
 struct Run {
     ranks: Range<usize>,
     depth: usize,
-    /// Where the parent's record stores the place of this node's record.
+    /// Where the parent's record stores the offset of this node's record.
     link: Option<usize>,
 }
 
@@ -79,14 +83,19 @@ fn nodes<'k>(
     if shared.is_empty() {
         return Ok(to);
     }
+
     let mut runs = Vec::from([Run { ranks: 0..shared.len(), depth: 0, link: None }]);
     let mut next = 0;
     let mut edges: Vec<Edge> = Vec::new();
     while let Some(Run { ranks, depth: from, link }) = runs.get(next) {
         next += 1;
-        let (Range { start: first, end }, from, link) = (ranks.clone(), *from, *link);
-        let (low, high) = (string(first as u32), string(end as u32 - 1));
+        let Range { start: first, end } = ranks.clone();
+        let from = *from;
+        let link = *link;
+        let low = string(first as u32);
+        let high = string(end as u32 - 1);
         let depth = from + common(&low[from..], &high[from..]);
+
         edges.clear();
         let mut at = first;
         while at < end {
@@ -103,6 +112,7 @@ fn nodes<'k>(
             }
             at = stop;
         }
+
         let mut top = Top::default();
         for at in 0..edges.len() {
             let stop = edges.get(at + 1).map_or(end, |edge| edge.first);
@@ -112,10 +122,12 @@ fn nodes<'k>(
                 top.add(code, rank as u32);
             }
         }
+
         let at = u32::try_from(to.len()).map_err(|_| BuildError::TooLarge)?;
         if let Some(link) = link {
             to[link..link + 4].copy_from_slice(&at.to_le_bytes());
         }
+
         let mut link = node(&mut to, &low[from..depth], &edges, &top, first..end);
         for (at, edge) in edges.iter().enumerate().filter(|(_, edge)| edge.is_node) {
             let stop = edges.get(at + 1).map_or(end, |edge| edge.first);
@@ -123,22 +135,26 @@ fn nodes<'k>(
             link += 4;
         }
     }
+
     // Integers are read as whole words.
     to.extend([0; 8]);
     Ok(to)
 }
 
-/// Writes the record of a node, and returns where to write the places of its child nodes.
+/// Writes the record of a node, and returns where to write the offsets of its child nodes.
 fn node(to: &mut Vec<u8>, common: &[u8], edges: &[Edge], top: &Top, ranks: Range<usize>) -> usize {
     let best = edges.iter().map(|edge| edge.best).max().unwrap_or(0);
-    let (rank_width, code_width) = (byte_width(ranks.len() as u64 - 1), byte_width(best));
+    let rank_width = byte_width(ranks.len() as u64 - 1);
+    let code_width = byte_width(best);
     let put_rank = |to: &mut Vec<u8>, rank: usize| {
         to.extend(&((rank - ranks.start) as u64).to_le_bytes()[..rank_width]);
     };
+
     to.push((edges.len() - 1) as u8);
     to.push((code_width << 4 | rank_width) as u8);
     to.extend((common.len() as u16).to_le_bytes());
     to.extend(common);
+
     to.extend(edges.iter().map(|edge| edge.label));
     to.extend(edges.chunks(8).map(|edges| {
         edges.iter().enumerate().fold(0, |bits, (i, edge)| bits | u8::from(edge.is_node) << i)
@@ -146,14 +162,17 @@ fn node(to: &mut Vec<u8>, common: &[u8], edges: &[Edge], top: &Top, ranks: Range
     for edge in edges {
         put_rank(to, edge.first);
     }
+
     let links = to.len();
     to.resize(links + 4 * edges.iter().filter(|edge| edge.is_node).count(), 0);
+
     let mut order: Vec<u8> = (0..edges.len()).map(|child| child as u8).collect();
     order.sort_by(|&a, &b| edges[usize::from(b)].best.cmp(&edges[usize::from(a)].best));
     to.extend(order);
     for edge in edges {
         to.extend(&edge.best.to_le_bytes()[..code_width]);
     }
+
     for &(_, rank) in &top.0 {
         put_rank(to, rank as usize);
     }

@@ -1,6 +1,6 @@
 //! Writes Korean as the keys that are pressed for it on the standard keyboard (two-set layout).
 //!
-//! While somebody types 과자, the text is ㄱ, 고, 과, 괒, and 과자. Unicode's decomposition does not make
+//! While a user types 과자, the text is ㄱ, 고, 과, 괒, and 과자. Unicode's decomposition does not make
 //! these prefixes of each other: it has different letters for a consonant at the start of a syllable, at
 //! its end, and alone, and one letter for some pairs of keys.
 

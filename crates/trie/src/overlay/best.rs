@@ -91,6 +91,7 @@ impl<'a> Iterator for BestEntries<'a> {
             let Cursor { weight, rank, at, node, first, clip } = top;
             let at = usize::from(at);
             self.heap.extend(cursor(node, first, clip, Some((weight, rank))));
+
             let opened = match node {
                 Node::Leaf(_) if self.is_left_out(rank) => None,
                 Node::Leaf(leaf) => return Some(Found { leaf, at, rank }),
@@ -98,6 +99,7 @@ impl<'a> Iterator for BestEntries<'a> {
                     .child(first, at)
                     .and_then(|(child, first)| cursor(child, first, clip, None)),
             };
+
             // The opened cursor is usually the best and need not go through the heap.
             top = match opened {
                 Some(opened) if self.heap.peek().is_none_or(|best| opened >= *best) => opened,

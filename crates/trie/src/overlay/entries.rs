@@ -22,6 +22,7 @@ impl<'a> Entries<'a> {
                 self.leaf = Some((leaf, at + 1));
                 return Some((leaf, at));
             }
+
             match self.nodes.pop()? {
                 Node::Leaf(leaf) => self.leaf = Some((leaf, 0)),
                 Node::Inner(inner) => {

@@ -1,7 +1,7 @@
 use smallvec::SmallVec;
 
-/// The maximum number of children of an inner node. Changing a shared node increments the counter
-/// of each child, and the counters lie far apart, so fewer children and another level cost less.
+/// The maximum number of children of an inner node. Changing a shared node increments the reference count
+/// of each child, and the counts are far apart in memory, so fewer children and another level cost less.
 pub(crate) const FAN: usize = 8;
 
 /// The border between two neighbors: greater than all keys of the first, and at most the first key
@@ -63,7 +63,8 @@ impl<N: Clone> Inner<N> {
     /// Returns the last child for whose border `before` is true. It is true for all children up to
     /// that one.
     pub(crate) fn partition(&self, before: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut low, mut high) = (1, self.children.len());
+        let mut low = 1;
+        let mut high = self.children.len();
         while low < high {
             let middle = usize::midpoint(low, high);
             if before(self.border(middle)) { low = middle + 1 } else { high = middle }
@@ -92,7 +93,9 @@ impl<N: Clone> Inner<N> {
     /// Splits off the children from `middle`, and returns them with the border before them.
     pub(crate) fn split(&mut self, middle: usize) -> (Border, Self) {
         let border = Border::from_slice(self.border(middle));
-        let (start, end) = (self.start(middle), self.children[middle].end);
+        let start = self.start(middle);
+        let end = self.children[middle].end;
+
         let mut upper = Self {
             bytes: Border::from_slice(&self.bytes[end.into()..]),
             children: self.children.drain(middle..).collect(),
@@ -100,6 +103,7 @@ impl<N: Clone> Inner<N> {
         for child in &mut upper.children {
             child.end -= end;
         }
+
         self.bytes.truncate(start);
         self.bytes.shrink_to_fit();
         (border, upper)

@@ -1,7 +1,7 @@
 use super::entry::Entry;
 
 /// The maximum number of entries in a leaf. Changing a shared leaf copies about 2 kB. With 32
-/// entries it would copy half as much and increment twice as many counters of neighbors.
+/// entries it would copy half as much and increment twice as many reference counts of neighbors.
 pub(crate) const LEAF: usize = 64;
 
 /// The size from which a leaf is split even if it has few entries, so that changes of long keys do
@@ -11,12 +11,12 @@ const FULL: usize = 1 << 14;
 /// How many extra bytes a leaf reserves when its keys outgrow it.
 const ROOM: usize = 32;
 
-/// Neighboring keys in one piece, with an entry for each.
+/// Adjacent keys in one buffer, with an entry for each.
 #[derive(Debug)]
 pub(crate) struct Leaf {
     entries: Vec<Entry>,
     bytes: Vec<u8>,
-    /// Where each key ends in `bytes`. Apart from the entries, so that a search does not load them.
+    /// Where each key ends in `bytes`. Separate from the entries, so that a search does not load them.
     ends: [u16; LEAF],
 }
 
@@ -27,13 +27,14 @@ impl Default for Leaf {
 }
 
 impl Clone for Leaf {
-    /// Leaves room for one more entry, because a leaf is copied to change it.
+    /// Reserves capacity for one more entry, because a leaf is copied to change it.
     fn clone(&self) -> Self {
         let mut copy = Self {
             entries: Vec::with_capacity((self.entries.len() + 1).min(LEAF)),
             bytes: Vec::with_capacity(self.bytes.len() + ROOM),
             ends: self.ends,
         };
+
         copy.entries.extend_from_slice(&self.entries);
         copy.bytes.extend_from_slice(&self.bytes);
         copy
@@ -71,7 +72,8 @@ impl Leaf {
 
     /// Returns the number of keys for which `before` is true. They come before all others.
     pub(crate) fn partition(&self, before: impl Fn(&[u8]) -> bool) -> usize {
-        let (mut low, mut high) = (0, self.len());
+        let mut low = 0;
+        let mut high = self.len();
         while low < high {
             let middle = usize::midpoint(low, high);
             if before(self.key(middle)) { low = middle + 1 } else { high = middle }
@@ -97,8 +99,10 @@ impl Leaf {
         if self.entries.capacity() == self.len() {
             self.entries.reserve_exact(4.min(LEAF - self.len()));
         }
+
         self.bytes.extend_from_slice(key);
         self.bytes[start..].rotate_right(key.len());
+
         let len = self.len();
         self.ends.copy_within(at..len, at + 1);
         self.ends[at] = start as u16;
@@ -116,9 +120,11 @@ impl Leaf {
             bytes: self.bytes[start..].to_vec(),
             ends: [0; LEAF],
         };
+
         for (to, from) in upper.ends.iter_mut().zip(&self.ends[middle..self.entries.len()]) {
             *to = from - start as u16;
         }
+
         self.entries.truncate(middle);
         self.bytes.truncate(start);
         self.entries.shrink_to_fit();

@@ -72,7 +72,9 @@ impl Node {
     /// Returns the path to a key, and its entry.
     pub(crate) fn find(&self, key: &[u8]) -> (Path, Option<Entry>) {
         let mut path = Path { steps: [0; DEEPEST], at: Err(0) };
-        let (mut node, mut depth) = (self, 0);
+        let mut node = self;
+        let mut depth = 0;
+
         loop {
             match node {
                 Self::Leaf(leaf) => {
@@ -126,10 +128,12 @@ impl Node {
                 let is_last = is_last && at + 1 == inner.children().len();
                 let child = inner.child_mut(at);
                 let split = child.node.put_below(path, depth + 1, is_last, key, entry, was);
+
                 if let Some((border, upper)) = split {
                     child.refresh();
                     return insert_child(inner, at + 1, is_last, &border, upper);
                 }
+
                 child.count += u32::from(was.is_none());
                 let now = entry.live_weight();
                 if now >= child.best() {
@@ -144,7 +148,7 @@ impl Node {
 
     /// Returns the ranks of the keys that begin with `prefix`.
     pub(crate) fn ranks(&self, prefix: &[u8]) -> Ranks {
-        // Some processors are slow to compare empty slices, which may point nowhere.
+        // Some CPUs are slow to compare empty slices, which may point nowhere.
         if prefix.is_empty() {
             return Ranks { first: 0, end: self.count() };
         }
@@ -154,7 +158,9 @@ impl Node {
     /// Returns how many keys are less than `key`, including those that begin with it if `past`.
     pub(crate) fn rank(&self, key: &[u8], past: bool) -> u32 {
         let before = |other: &[u8]| other < key || (past && other.starts_with(key));
-        let (mut node, mut rank) = (self, 0);
+        let mut node = self;
+        let mut rank = 0;
+
         loop {
             match node {
                 Self::Leaf(leaf) => return rank + leaf.partition(before) as u32,
@@ -170,7 +176,8 @@ impl Node {
 
     /// Returns the leaf that contains a rank, and the position there.
     pub(crate) fn at(&self, rank: u32) -> Option<(&Leaf, usize)> {
-        let (mut node, mut rank) = (self, rank);
+        let mut node = self;
+        let mut rank = rank;
         loop {
             match node {
                 Self::Leaf(leaf) => {
@@ -178,30 +185,28 @@ impl Node {
                     return (at < leaf.len()).then_some((leaf, at));
                 }
                 Self::Inner(inner) => {
-                    node = &inner
-                        .children()
-                        .iter()
-                        .find(|child| {
-                            let is_in = rank < child.count;
-                            if !is_in {
-                                rank -= child.count;
-                            }
-                            is_in
-                        })?
-                        .node;
+                    let child = inner.children().iter().find(|child| {
+                        let is_in = rank < child.count;
+                        if !is_in {
+                            rank -= child.count;
+                        }
+                        is_in
+                    })?;
+                    node = &child.node;
                 }
             }
         }
     }
 
     fn into_child(self) -> Child<Self> {
-        let (count, best) = (self.count(), self.best());
+        let count = self.count();
+        let best = self.best();
         Child::new(self, count, best)
     }
 
     /// Returns the memory of this node and those below it, in bytes.
     pub(crate) fn memory_bytes(&self) -> usize {
-        // An `Arc` adds two counters.
+        // An `Arc` adds two reference counts.
         let counters = 2 * size_of::<usize>();
         match self {
             Self::Leaf(leaf) => size_of::<Leaf>() + counters + leaf.memory_bytes(),
@@ -223,11 +228,14 @@ impl Node {
     ) -> Option<(u64, u32, usize)> {
         let mut best: Option<(u64, u32, usize)> = None;
         let mut consider = |weight: u64, rank: u32, at: usize| {
-            let later = after.is_none_or(|(w, r)| weight < w || (weight == w && rank > r));
+            let later = after.is_none_or(|(last_weight, last_rank)| {
+                weight < last_weight || (weight == last_weight && rank > last_rank)
+            });
             if later && best.is_none_or(|(most, ..)| weight > most) {
                 best = Some((weight, rank, at));
             }
         };
+
         match self {
             Self::Leaf(leaf) => {
                 let low = clip.first.saturating_sub(first) as usize;
@@ -281,7 +289,9 @@ fn split(leaf: &mut Leaf, at: usize, is_last: bool, key: &[u8], entry: Entry) ->
     } else {
         upper.insert(at - middle, key, entry);
     }
-    let (last, first) = (leaf.key(leaf.len() - 1), upper.key(0));
+
+    let last = leaf.key(leaf.len() - 1);
+    let first = upper.key(0);
     let border = Border::from_slice(&first[..=common(last, first)]);
     (border, Node::Leaf(Arc::new(upper)))
 }
@@ -298,12 +308,14 @@ fn insert_child(
         inner.insert(at, border, node.into_child());
         return None;
     }
+
     if is_last {
         // The new child starts its own node, so that keys added in order fill their nodes.
         let mut upper = Inner::default();
         upper.insert(0, b"", node.into_child());
         return Some((Border::from_slice(border), Node::Inner(Arc::new(upper))));
     }
+
     let middle = FAN / 2;
     let (above, mut upper) = inner.split(middle);
     if at <= middle {

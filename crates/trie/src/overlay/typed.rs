@@ -1,4 +1,4 @@
-//! Finds the strings of an overlay that match a query with typing errors.
+//! Finds the strings of an overlay that match a query with typos.
 
 use super::node::Node;
 use crate::bytes::common;
@@ -9,20 +9,23 @@ use crate::strings::Ranks;
 /// Returns ranges in which every string matches, with the number of errors: in order, outer before
 /// inner.
 ///
-/// Strings with a common beginning share its walk. If the walk ends there, all of them are skipped.
+/// Strings with a common prefix share its walk. If the walk ends there, all of them are skipped.
 pub(crate) fn find(root: &Node, osa: &Osa, edits: u8, separated: bool) -> Vec<(Ranks, u8)> {
     let mut runs = Vec::new();
-    let (mut walks, mut before) = (Vec::new(), Vec::new());
+    let mut walks = Vec::new();
+    let mut before = Vec::new();
     let start = Walk::new(osa, edits);
     if start.best <= edits {
         runs.push((Ranks { first: 0, end: root.count() }, start.best));
     }
     walks.push(start);
+
     let mut rank = 0;
     while let Some((leaf, at)) = root.at(rank) {
         let key = leaf.key(at);
         walks.truncate(common(&before, key) + 1);
         let mut last = walks[walks.len() - 1];
+
         while last.alive && walks.len() <= key.len() {
             let best = last.best;
             let len = walks.len();
@@ -32,11 +35,13 @@ pub(crate) fn find(root: &Node, osa: &Osa, edits: u8, separated: bool) -> Vec<(R
                 runs.push((root.ranks(&key[..len]), last.best));
             }
         }
+
         if last.alive {
             rank += 1;
         } else {
             rank = root.rank(&key[..walks.len() - 1], true).max(rank + 1);
         }
+
         before.clear();
         before.extend_from_slice(&key[..key.len().min(walks.len() - 1)]);
     }

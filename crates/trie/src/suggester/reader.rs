@@ -15,7 +15,7 @@ use crate::strings::Cursor;
 use crate::view::View;
 use crate::weight::Weight;
 
-/// A consistent view of the strings of a [`Suggester`](crate::Suggester). It does not see later
+/// A consistent snapshot of the strings of a [`Suggester`](crate::Suggester). It does not see later
 /// changes.
 ///
 /// Cloning takes constant time.
@@ -43,7 +43,8 @@ impl<B: AsRef<[u8]>, W: Weight> SuggesterReader<B, W> {
 
     /// Finds a string exactly as it was added.
     pub fn get(&self, text: &str) -> Option<Hit<'_, W>> {
-        let (index, overlay) = (self.index(), &self.state.overlay);
+        let index = self.index();
+        let overlay = &self.state.overlay;
         let key = stored(index.fold(), text).ok()?;
         match overlay.root.get(&key) {
             Some((leaf, at)) => leaf.entry(at).is_live().then(|| overlay.hit(leaf, at)),
@@ -71,7 +72,7 @@ impl<B: AsRef<[u8]>, W: Weight> SuggesterReader<B, W> {
         self.len() == 0
     }
 
-    /// Returns the memory of index and changes, in bytes.
+    /// Returns the memory usage of the index and its changes, in bytes.
     ///
     /// Complexity: O(changes).
     pub fn memory_bytes(&self) -> usize {
@@ -89,6 +90,7 @@ impl<B: AsRef<[u8]>, W: Weight> SuggesterReader<B, W> {
                 builder.add_stored(stored, entry.weight, entry.payload);
             }
         };
+
         let mut strings = Cursor::new(tree.strings);
         let mut changed = self.state.overlay.entries().peekable();
         while let Some((rank, stored)) = strings.next() {
@@ -101,6 +103,7 @@ impl<B: AsRef<[u8]>, W: Weight> SuggesterReader<B, W> {
                 add((stored, &Entry::new(tree.weight_of(rank), tree.payloads.get(rank), None)));
             }
         }
+
         changed.for_each(add);
         builder.build()
     }

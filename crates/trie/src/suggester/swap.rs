@@ -25,7 +25,7 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         Ok((reader.compact()?, checkpoint))
     }
 
-    /// Starts to record changes, so that they survive the [`swap`](Self::swap) to an index from elsewhere.
+    /// Starts recording changes, so that they survive the [`swap`](Self::swap) to an index from elsewhere.
     ///
     /// Call it at the moment when you take the snapshot of your data. An [increase](Self::increase) that
     /// follows the checkpoint and is also in the snapshot counts twice.

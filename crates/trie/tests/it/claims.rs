@@ -38,18 +38,18 @@ fn later_readers_do_not_see_deleted_strings() {
     assert_eq!(keys(suggest.reader().complete("")), ["a"]);
 }
 
-/// Redis `FT.SUGGET` #378: swapped neighbors are one error; #8: also if they are emoji.
+/// Redis `FT.SUGGET` #378: swapped neighbors are one typo; #8: even if they are emoji.
 #[test]
-fn errors_are_counted_in_characters() {
+fn typos_are_counted_in_characters() {
     let index = Index::build([("harvard", 1), ("🦀🐍 zoo", 2)]).unwrap();
     assert_eq!(keys(index.complete("ahrv").fuzzy(Fuzzy::edits(1))), ["harvard"]);
     assert_eq!(keys(index.complete("🐍🦀").fuzzy(Fuzzy::edits(1))), ["🦀🐍 zoo"]);
     assert_eq!(keys(index.complete("🐙🐍").fuzzy(Fuzzy::edits(1))), ["🦀🐍 zoo"]);
 }
 
-/// `ab` matches `abc` with one error, but more of the string may match without any.
+/// `ab` matches `abc` with one typo, but more of the string may match without any.
 #[test]
-fn errors_are_counted_against_the_best_beginning() {
+fn typos_are_counted_against_the_best_prefix() {
     let index = Index::build([("abc", 1), ("abd", 9)]).unwrap();
     let hits: Vec<_> = index
         .complete("abc")
@@ -70,16 +70,18 @@ fn sorting_by_weight_finds_the_neighbor_of_a_node() {
 
 /// `weighted_trie` 0.2.0 drops words over 100 bytes silently; typesense #540 loses short ones.
 #[test]
-fn strings_that_are_too_long_are_refused() {
+fn strings_that_are_too_long_are_rejected() {
     let longest = "é".repeat(MAX_LEN / 2);
     let mut builder = Index::builder();
     builder.add(&longest, 1).unwrap();
+
     let refused = builder.add(&format!("{longest}x"), 1);
     assert_eq!(refused, Err(BuildError::TooLong { len: MAX_LEN + 1 }));
     assert_eq!(
         refused.unwrap_err().to_string(),
         "string of 4097 bytes is too long: expected at most 4096"
     );
+
     let index = builder.build().unwrap();
     assert_eq!(index.len(), 1);
     assert_eq!(index.complete("éé").next().unwrap().key(), longest);
@@ -102,6 +104,7 @@ fn an_empty_index_has_no_hits() {
     assert!(index.is_empty() && index.complete("").next().is_none());
     assert!(index.search("a").next().is_none() && index.get("").is_none());
     index.verify().unwrap();
+
     let suggest = Suggester::new(index);
     suggest.upsert("", 1).unwrap();
     assert_eq!(keys(suggest.reader().complete("")), [""]);
@@ -118,6 +121,7 @@ fn duplicates_follow_the_option() {
             .build()
             .map(|index| (index.get("a").unwrap().weight(), index.get("a").unwrap().payload()))
     };
+
     assert_eq!(build(Duplicates::Max), Ok((9, 1)));
     assert_eq!(build(Duplicates::Sum), Ok((14, 7)));
     assert_eq!(build(Duplicates::First), Ok((2, 7)));
@@ -126,7 +130,7 @@ fn duplicates_follow_the_option() {
 }
 
 #[test]
-fn a_fold_that_changes_after_an_addition_is_refused() {
+fn a_fold_that_changes_after_an_addition_is_rejected() {
     let mut builder = Index::builder().fold(Fold::ALL).fold(Fold::CASE);
     builder.add("Paris", 1).unwrap();
     assert_eq!(builder.clone().fold(Fold::CASE).build().unwrap().count("par"), 1);
@@ -143,14 +147,17 @@ fn decayed_weights_sort_like_scores_at_any_time() {
     let suggest = Suggester::new(Index::builder().build().unwrap());
     let mut numbers = numbers();
     let mut next = |below: u64| numbers.next().unwrap() % below;
+
     for _ in 0..if std::env::var_os("VOUSSOIR_LONG").is_some() { 100_000 } else { 5_000 } {
-        let (string, weight) = (next(300) as usize, 1.0 + next(1000) as f64);
+        let string = next(300) as usize;
+        let weight = 1.0 + next(1000) as f64;
         // In any order, over 100 half-lives.
         let at = Nanos::from_secs(1_000_000 + next(60_000));
         events[string].push((weight, at));
         let text = format!("{string:03}");
         suggest.increase(&text, decay.weight(at, weight)).unwrap();
     }
+
     let reader = suggest.reader();
     for now in [1_060_000, 1_100_000, 1_400_000] {
         let score = |string: usize| -> f64 {
@@ -160,20 +167,21 @@ fn decayed_weights_sort_like_scores_at_any_time() {
             };
             events[string].iter().map(of).sum()
         };
+
         let shown: Vec<f64> =
             reader.complete("").map(|hit| score(hit.key().parse().unwrap())).collect();
         assert!(shown.len() > 250);
         for pair in shown.windows(2) {
             assert!(pair[0] >= pair[1] * (1.0 - 1e-9), "{pair:?}");
         }
+
         for hit in reader.complete("") {
-            let (found, expected) = (
-                decay.score(Nanos::from_secs(now), hit.weight()),
-                score(hit.key().parse().unwrap()),
-            );
+            let found = decay.score(Nanos::from_secs(now), hit.weight());
+            let expected = score(hit.key().parse().unwrap());
             assert!((found / expected - 1.0).abs() < 1e-6, "{found} {expected}");
         }
     }
+
     assert!(Decay::half_life(Duration::ZERO).is_err());
     assert_eq!(decay.weight(Nanos::ZERO, 0.0), DecayedWeight::ZERO);
     assert_eq!(decay.add(Nanos::MAX, None, f64::NAN), DecayedWeight::ZERO);
@@ -185,6 +193,7 @@ fn decay_keeps_its_order_with_extreme_arguments() {
     let nanos = [Nanos::ZERO, Nanos::from_secs(1), Nanos::MAX];
     let weights = [f64::MIN_POSITIVE * f64::EPSILON, 1e-300, 1.0, f64::MAX, f64::INFINITY];
     let plain = [0, 1, 5, 1 << 40, u64::MAX - 1, u64::MAX].map(DecayedWeight::from_bits);
+
     for half_life in [Duration::from_nanos(1), Duration::from_secs(3600), Duration::MAX] {
         let decay = Decay::half_life(half_life).unwrap();
         let mut seen = Vec::from(plain);
@@ -194,6 +203,7 @@ fn decay_keeps_its_order_with_extreme_arguments() {
             assert_eq!(decay.weight(at, -1.0), DecayedWeight::ZERO);
             seen.extend(of_time);
         }
+
         for &old in &seen {
             for at in nanos {
                 assert!(!decay.score(at, old).is_nan());
@@ -215,15 +225,17 @@ fn spans_are_the_parts_that_were_typed() {
         builder.add(text, 1).unwrap();
     }
     let index = builder.build().unwrap();
+
     let spans = |query: &str| index.complete(query).fuzzy(Fuzzy::edits(1)).next().unwrap().spans();
     assert_eq!(spans("ubergross"), [0.."Übergröß".len()]);
     // The accent belongs to the letter.
     assert_eq!(spans("cafe"), [0.."cafe\u{301}".len()]);
     assert_eq!(spans("recieve"), [0..7]);
     assert_eq!(spans("rexeive"), [0..2, 3..7]);
-    // Among the beginnings with the fewest errors, the longest counts.
+    // Among the prefixes with the fewest typos, the longest counts.
     assert_eq!(spans("reeive"), [0..2, 3..7]);
     assert_eq!(spans(""), [0..0; 0]);
+
     let found = index.search("city ne").next().unwrap();
     assert_eq!(found.spans(), [0..2, 9..13]);
 }
@@ -242,9 +254,11 @@ fn options_are_read_with_serde() {
     let fold: Fold = serde_json::from_str(r#"{"case": true}"#).unwrap();
     assert_eq!(fold, Fold::CASE);
     assert!(serde_json::from_str::<Fold>(r#"{"cases": true}"#).is_err());
+
     let fuzzy: Fuzzy = serde_json::from_str(r#"{"one_from": 4, "two_from": 8}"#).unwrap();
     assert_eq!(fuzzy, Fuzzy::auto());
     let text = serde_json::to_string(&Fuzzy::edits(1)).unwrap();
     assert_eq!(serde_json::from_str::<Fuzzy>(&text).unwrap(), Fuzzy::edits(1));
+
     assert_eq!(serde_json::to_string(&Duplicates::Sum).unwrap(), r#""sum""#);
 }

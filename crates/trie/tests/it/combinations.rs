@@ -215,6 +215,7 @@ impl<'c, S: Score> Run<'c, S> {
                 Step::Swap(build) => run.swap(build.index(run.builds.len())),
             }
         }
+
         run.check_queries();
     }
 

@@ -1,5 +1,5 @@
 //! `verify` finds every damaged byte, and damage that is not found never causes a panic or an
-//! endless loop.
+//! infinite loop.
 
 use crate::brute::{cases, fold, strings};
 use proptest::prelude::*;
@@ -30,7 +30,7 @@ fn sections(bytes: &[u8]) -> std::ops::Range<usize> {
     256..u64::from_le_bytes(*bytes[224..].first_chunk().unwrap()) as usize
 }
 
-/// Calls every operation. The answers may be wrong, but there are never more hits than strings.
+/// Calls every operation. The results may be wrong, but there are never more hits than strings.
 fn ask(index: &Index<&[u8]>) {
     let most = index.len().min(5_000);
     for query in ["", "a", "ab", "é", "日", "abcab", "\u{0}"] {
@@ -47,9 +47,11 @@ fn ask(index: &Index<&[u8]>) {
         index.complete(query).boost(&boosts).take(100).for_each(drop);
         let _ = (index.get(query), index.count(query));
     }
+
     for hit in index.iter().take(200) {
         let _ = hit.key();
     }
+
     let suggest = Suggester::new(index.clone());
     let checkpoint = suggest.checkpoint();
     suggest.upsert("ab", 7).unwrap();
@@ -58,6 +60,7 @@ fn ask(index: &Index<&[u8]>) {
     for hit in reader.complete("").take(200) {
         let _ = hit.display();
     }
+
     if index.len() < 2000 {
         let _ = suggest.compact().map(|(index, _)| index.verify());
     }
@@ -78,9 +81,11 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] = *byte;
         }
+
         let changed = bytes != index.as_bytes();
         let found = Index::from_bytes(&bytes[..]).and_then(|index| index.verify());
         prop_assert_eq!(found.is_err(), changed);
+
         seal(&mut bytes);
         if let Ok(index) = Index::from_bytes(&bytes[..]) {
             ask(&index);
@@ -98,11 +103,12 @@ proptest! {
                 *byte = noise[at % noise.len()];
             }
         }
+
         ask(&Index::from_bytes(&bytes[..]).unwrap());
     }
 
     #[test]
-    fn any_bytes_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
+    fn any_bytes_are_rejected(bytes in prop::collection::vec(any::<u8>(), 0..400)) {
         prop_assert!(Index::from_bytes(&bytes[..]).is_err());
     }
 }
@@ -168,15 +174,17 @@ fn any_width_in_the_header_is_harmless() {
 }
 
 #[test]
-fn other_bytes_are_refused_with_the_reason() {
+fn other_bytes_are_rejected_with_the_reason() {
     let index = index_of(Fold::NONE, &[("a".into(), 1, 0)]);
     let bytes = index.as_bytes();
     let expected = bytes.len() as u64;
     let cut = Index::from_bytes(&bytes[..bytes.len() - 1]).unwrap_err();
     assert_eq!(cut, OpenError::Length { expected, found: expected - 1 });
+
     let grown = [bytes, &[0]].concat();
     let grown = Index::from_bytes(&grown[..]).unwrap_err();
     assert_eq!(grown, OpenError::Length { expected, found: expected + 1 });
+
     assert_eq!(
         Index::from_bytes(&b"voussTRI"[..]).unwrap_err(),
         OpenError::Version { found: 0, expected: 5 }
@@ -185,7 +193,7 @@ fn other_bytes_are_refused_with_the_reason() {
 }
 
 #[test]
-fn an_index_of_an_older_format_is_refused() {
+fn an_index_of_an_older_format_is_rejected() {
     let mut bytes = index_of(Fold::ALL, &[("Straße".into(), 1, 0)]).as_bytes().to_vec();
     for found in 1..=4 {
         bytes[8] = found;
@@ -199,7 +207,7 @@ fn an_index_of_an_older_format_is_refused() {
 }
 
 #[test]
-fn an_index_whose_writer_folded_differently_is_refused() {
+fn an_index_whose_writer_folded_differently_is_rejected() {
     let index = index_of(Fold::ALL, &[("Straße".into(), 1, 0)]);
     let mut bytes = index.as_bytes().to_vec();
     assert!(bytes.ends_with("ß".as_bytes()));

@@ -24,9 +24,12 @@ fn a_hundred_times_the_strings_take_less_than_ten_times_as_long() {
         |reader| reader.complete("pro").boost(RECENT).take(30).count(),
         |reader| reader.search("pro").boost(RECENT).take(30).count(),
     ];
+
     for weights in [1, 40] {
-        let (few, many) = (products(300, weights), products(30_000, weights));
+        let few = products(300, weights);
+        let many = products(30_000, weights);
         assert_eq!(many.complete("").boost(RECENT).next().unwrap().key(), "product 299");
+
         for (number, query) in queries.iter().enumerate() {
             let [few, many] =
                 [&few, &many].map(|reader| shortest(|| assert_eq!(query(reader), 30)));

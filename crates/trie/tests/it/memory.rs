@@ -25,6 +25,7 @@ fn a_suggester_reports_the_memory_of_its_changes() {
         let strings = many(count);
         let suggest = Suggester::new(Index::builder().build().unwrap());
         let empty = suggest.reader().memory_bytes();
+
         let counted = measure(|| {
             for (text, weight) in &strings {
                 suggest.upsert(text, *weight).unwrap();
@@ -33,6 +34,7 @@ fn a_suggester_reports_the_memory_of_its_changes() {
                 suggest.remove(text).unwrap();
             }
         });
+
         assert_near(suggest.reader().memory_bytes() - empty, counted.bytes_current);
     }
 }
@@ -48,6 +50,7 @@ fn a_suggester_reports_its_memory() {
         }
         kept = Some(suggest);
     });
+
     assert_near(kept.unwrap().reader().memory_bytes(), counted.bytes_current);
 }
 
@@ -77,6 +80,7 @@ fn building_an_index_needs_at_most_the_documented_memory() {
             let strings = many(count);
             let text: usize = strings.iter().map(|(text, _)| text.len()).sum();
             let mut index = None;
+
             let counted = measure(|| {
                 let mut builder = Index::builder().terms(terms);
                 for (text, weight) in &strings {
@@ -84,6 +88,7 @@ fn building_an_index_needs_at_most_the_documented_memory() {
                 }
                 index = Some(builder.build().unwrap());
             });
+
             let documented = 2 * text + per_string * count + 2 * index.unwrap().memory_bytes();
             let needed = counted.bytes_max as usize;
             assert!(needed <= documented, "{needed} of {documented}, {count}, terms: {terms}");

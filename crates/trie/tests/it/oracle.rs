@@ -28,7 +28,7 @@ fn index_of(fold: Fold, strings: &Strings) -> Index {
     builder.build().unwrap()
 }
 
-/// Returns a query that is likely to find something: the beginning of a string, or `other`.
+/// Returns a query that is likely to find something: a prefix of a string, or `other`.
 fn query_of(strings: &Strings, pick: usize, cut: usize, other: &str) -> String {
     match strings.get(pick % (strings.len() + 1)) {
         Some((text, ..)) => text.chars().take(cut).collect(),
@@ -43,19 +43,23 @@ proptest! {
     fn completions_equal_brute_force(
         strings in strings(), fold in fold(), pick in any::<usize>(), cut in 0..8_usize, other in text(),
     ) {
-        let (brute, index) = (brute_of(fold, &strings), index_of(fold, &strings));
+        let brute = brute_of(fold, &strings);
+        let index = index_of(fold, &strings);
         index.verify().unwrap();
+
         let query = query_of(&strings, pick, cut, &other);
         let expected = brute.complete(&query);
         let found: Vec<_> = index.complete(&query).map(said).collect();
         prop_assert_eq!(index.count(&query), expected.len());
         prop_assert_eq!(&found, &expected);
         prop_assert_eq!(index.len(), brute.strings.len());
+
         for (text, &(weight, payload)) in &brute.strings {
             let hit = index.get(text).expect("what was added");
             prop_assert_eq!((hit.display(), hit.weight(), hit.payload()), (text.clone(), weight, payload));
         }
         prop_assert_eq!(index.get(&other).is_some(), brute.strings.contains_key(&other));
+
         let mut keys: Vec<_> = brute.strings.keys().map(|text| fold.fold(text)).collect();
         keys.sort();
         prop_assert_eq!(index.iter().map(|hit| hit.key()).collect::<Vec<_>>(), keys);
@@ -66,7 +70,8 @@ proptest! {
         strings in strings(), fold in fold(), pick in any::<usize>(), cut in 0..8_usize, other in text(),
         edits in 1..=2_u8, by_weight in any::<bool>(), first in 0..3_u8,
     ) {
-        let (brute, index) = (brute_of(fold, &strings), index_of(fold, &strings));
+        let brute = brute_of(fold, &strings);
+        let index = index_of(fold, &strings);
         let query = query_of(&strings, pick, cut, &other);
         let fuzzy = fuzzy(edits, by_weight).first_letters(first);
         let expected = brute.fuzzy(&query, edits.into(), by_weight, first.into());
@@ -79,7 +84,8 @@ proptest! {
         strings in prop::collection::vec(("[ab]{0,2}( [abc]{1,2}){0,4}[ .]?", weight(), 0..9_u64), 0..120),
         query in "[abc]{0,2}( [abc]{1,2}){0,2} ?", fold in fold(),
     ) {
-        let (brute, index) = (brute_of(fold, &strings), index_of(fold, &strings));
+        let brute = brute_of(fold, &strings);
+        let index = index_of(fold, &strings);
         let found: Vec<_> = index.search(&query).map(said).collect();
         prop_assert_eq!(found, brute.search(&query));
     }
@@ -90,7 +96,8 @@ proptest! {
         by_weight in any::<bool>(),
         boosts in prop::collection::vec((any::<usize>(), 0..500_u32), 0..6), modulus in 1..4_u64,
     ) {
-        let (brute, index) = (brute_of(Fold::NONE, &strings), index_of(Fold::NONE, &strings));
+        let brute = brute_of(Fold::NONE, &strings);
+        let index = index_of(Fold::NONE, &strings);
         let query = query_of(&strings, pick, cut, "a");
         let named = |pick: usize| query_of(&strings, pick, usize::MAX, "a");
         let factors: Vec<_> = boosts.iter().map(|&(pick, percent)| (named(pick), percent)).collect();
@@ -98,6 +105,7 @@ proptest! {
         let factor = |text: &str| {
             factors.iter().rev().find(|(other, _)| other == text).map_or(100, |&(_, percent)| percent)
         };
+
         let expected: Vec<_> = brute
             .sorted(
                 by_weight,
@@ -107,6 +115,7 @@ proptest! {
             .into_iter()
             .filter(|said| said.display != blocked && said.payload % modulus == 0)
             .collect();
+
         let boosts: Vec<_> = factors.iter().map(|(text, percent)| (&**text, *percent)).collect();
         let found: Vec<_> = index
             .complete(&query)
@@ -120,7 +129,8 @@ proptest! {
 
     #[test]
     fn dedup_keeps_the_best_form_of_each_key(strings in strings(), query in text()) {
-        let (brute, index) = (brute_of(Fold::ALL, &strings), index_of(Fold::ALL, &strings));
+        let brute = brute_of(Fold::ALL, &strings);
+        let index = index_of(Fold::ALL, &strings);
         let mut seen = Vec::new();
         let mut expected = brute.complete(&query);
         expected.retain(|said| {
@@ -128,6 +138,7 @@ proptest! {
             seen.push(said.key.clone());
             is_new
         });
+
         let found: Vec<_> = index.complete(&query).dedup().map(said).collect();
         prop_assert_eq!(found, expected);
     }
@@ -144,6 +155,7 @@ proptest! {
             }
             builder.build().unwrap()
         };
+
         let whole = build(&mut strings.iter());
         let backwards = build(&mut strings.iter().rev());
         prop_assert_eq!(backwards.as_bytes(), whole.as_bytes());
@@ -181,11 +193,13 @@ proptest! {
     ) {
         let mut brute = brute_of(fold, &strings);
         let suggest = Suggester::new(index_of(fold, &strings));
+
         // Has all strings as changes of an empty index.
         let alone = Suggester::new(index_of(fold, &[]));
         for (text, &(weight, payload)) in &brute.strings {
             alone.upsert_with_payload(text, weight, payload).unwrap();
         }
+
         let mut compacted = None;
         let mut held = Vec::new();
         for (pick, other, change) in changes {
@@ -221,11 +235,13 @@ proptest! {
                 }
             }
         }
+
         for (then, brute) in held {
             prop_assert_eq!(then.len(), brute.strings.len());
             prop_assert_eq!(then.complete("").map(said).collect::<Vec<_>>(), brute.complete(""));
             prop_assert_eq!(then.search(&query).map(said).collect::<Vec<_>>(), brute.search(&query));
         }
+
         let reader = suggest.reader();
         prop_assert_eq!(reader.len(), brute.strings.len());
         let alone = alone.reader();
@@ -234,12 +250,14 @@ proptest! {
             let hit = reader.get(text).expect("what was added");
             prop_assert_eq!((hit.display(), hit.weight(), hit.payload()), (text.clone(), weight, payload));
         }
+
         let fuzzy = fuzzy(edits, by_weight);
         let expected = brute.fuzzy(&query, edits.into(), by_weight, 0);
         prop_assert_eq!(&reader.complete(&query).fuzzy(fuzzy).map(said).collect::<Vec<_>>(), &expected);
         prop_assert_eq!(&alone.complete(&query).fuzzy(fuzzy).map(said).collect::<Vec<_>>(), &expected);
         prop_assert_eq!(reader.complete("").map(said).collect::<Vec<_>>(), brute.complete(""));
         prop_assert_eq!(reader.search(&query).map(said).collect::<Vec<_>>(), brute.search(&query));
+
         // A compacted index equals a build of all strings.
         let (index, checkpoint) = suggest.compact().unwrap();
         let mut builder = Index::builder().fold(fold).terms(true);
@@ -248,6 +266,7 @@ proptest! {
         }
         let built = builder.build().unwrap();
         prop_assert_eq!(index.as_bytes(), built.as_bytes());
+
         suggest.swap(index, checkpoint).unwrap();
         prop_assert_eq!(suggest.reader().changes(), 0);
         prop_assert_eq!(suggest.reader().complete("").map(said).collect::<Vec<_>>(), brute.complete(""));

@@ -14,12 +14,14 @@ fn forms_of_one_key_start_with_the_key_itself() {
         added.upsert(text, 7).unwrap();
     }
     let index = builder.build().unwrap();
+
     let texts = |hits: &mut dyn Iterator<Item = voussoir_trie::Hit<'_>>| -> Vec<String> {
         hits.map(|hit| hit.display()).collect()
     };
     assert_eq!(texts(&mut index.complete("PAR")), IN_ORDER);
     assert_eq!(texts(&mut index.search("PAR")), IN_ORDER);
     assert_eq!(texts(&mut added.reader().complete("PAR")), IN_ORDER);
+
     // The same order if some of them were changed.
     let suggest = Suggester::new(index);
     for text in ["paris", "Paris"] {

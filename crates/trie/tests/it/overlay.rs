@@ -14,6 +14,7 @@ fn check(reader: &SuggesterReader, map: &Map) {
     for (text, weight) in map {
         assert_eq!(reader.get(text).map(|hit| hit.weight()), Some(*weight));
     }
+
     for query in ["", "a", "b", "ab", "ba7"] {
         let found: Vec<_> = reader.complete(query).map(|hit| (hit.key(), hit.weight())).collect();
         let mut expected: Vec<_> = map
@@ -60,6 +61,7 @@ proptest! {
         let suggest = Suggester::new(Index::builder().build().unwrap());
         let mut map = Map::new();
         let mut readers = Vec::new();
+
         for run in runs {
             match run {
                 Run::Put(first, count, step) => {
@@ -78,10 +80,12 @@ proptest! {
                 Run::Read => readers.push((suggest.reader(), map.clone())),
             }
         }
+
         check(&suggest.reader(), &map);
         let built = Index::build(map).unwrap();
         let (compacted, _) = suggest.compact().unwrap();
         prop_assert_eq!(compacted.as_bytes(), built.as_bytes());
+
         for (reader, map) in &readers {
             check(reader, map);
         }

@@ -1,8 +1,8 @@
-//! Words of all scripts stay whole, and Korean completes after each key.
+//! Words of all scripts stay whole, and Korean completes after each keystroke.
 
 use voussoir_trie::{Fold, Index, Suggester, SuggesterReader};
 
-/// Returns a reader that has the text in its index, and one that has it as a change.
+/// Returns a reader that has the string in its index, and one that has it as a change.
 pub(crate) fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
     let mut builder = Index::builder().fold(fold).terms(true);
     let changed = Suggester::new(builder.clone().build().unwrap());

@@ -20,6 +20,7 @@ fn version(weight: u64) -> Index {
 fn readers_never_see_a_mixture_of_two_indexes() {
     let suggest = Suggester::new(version(0));
     let done = AtomicBool::new(false);
+
     thread::scope(|scope| {
         for _ in 0..2 {
             scope.spawn(|| {
@@ -35,6 +36,7 @@ fn readers_never_see_a_mixture_of_two_indexes() {
                 }
             });
         }
+
         for round in 1..=rounds(200, 5_000) {
             suggest.swap(version(round), suggest.checkpoint()).unwrap();
         }
@@ -46,11 +48,14 @@ fn readers_never_see_a_mixture_of_two_indexes() {
 fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
     let suggest = Suggester::new(version(1));
     let writing = rounds(2_000, 50_000);
-    let (done, begin) = (AtomicBool::new(false), Barrier::new(3));
+    let done = AtomicBool::new(false);
+    let begin = Barrier::new(3);
+
     let mine = thread::scope(|scope| {
         let writers: Vec<_> = (0..2)
             .map(|writer| {
-                let (suggest, begin) = (&suggest, &begin);
+                let suggest = &suggest;
+                let begin = &begin;
                 scope.spawn(move || {
                     begin.wait();
                     let mut mine = BTreeMap::new();
@@ -71,6 +76,7 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
                 })
             })
             .collect();
+
         let compactor = scope.spawn(|| {
             begin.wait();
             // At least once, however late this thread starts.
@@ -82,11 +88,13 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
                 }
             }
         });
+
         let mine: Vec<_> = writers.into_iter().map(|writer| writer.join().unwrap()).collect();
         done.store(true, Ordering::Relaxed);
         compactor.join().unwrap();
         mine
     });
+
     let reader = suggest.reader();
     for (text, weight) in mine.into_iter().flatten() {
         assert_eq!(reader.get(&text).map(|hit| hit.weight()), weight, "{text}");
@@ -97,6 +105,7 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
 fn increases_and_updates_of_many_threads_add_up() {
     let suggest = Suggester::new(version(0));
     let each = rounds(2_000, 50_000);
+
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -107,6 +116,7 @@ fn increases_and_updates_of_many_threads_add_up() {
             });
         }
     });
+
     let total: u64 = suggest.reader().complete("string").map(|hit| hit.weight()).sum();
     assert_eq!(total, 8 * each);
 }
@@ -115,6 +125,7 @@ fn increases_and_updates_of_many_threads_add_up() {
 fn an_update_holds_no_lock_and_runs_again_after_another_change() {
     let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
     let mut seen = Vec::new();
+
     let updated = suggest.update("a", |weight| {
         if seen.is_empty() {
             suggest.increase("a", 4).unwrap();
@@ -122,5 +133,6 @@ fn an_update_holds_no_lock_and_runs_again_after_another_change() {
         seen.extend(weight);
         weight.map(|weight| weight * 2)
     });
+
     assert_eq!((updated, seen), (Ok(Some(10)), vec![1, 5]));
 }

@@ -13,7 +13,7 @@ fn one(text: &str) -> Index {
 }
 
 #[test]
-fn an_index_that_folds_differently_is_refused() {
+fn an_index_that_folds_differently_is_rejected() {
     let suggest = Suggester::new(one("a"));
     let other = Index::builder().fold(Fold::ALL).build().unwrap();
     let refused = Err(SwapError::FoldMismatch { expected: Fold::NONE, found: Fold::ALL });
@@ -25,10 +25,12 @@ fn an_index_that_folds_differently_is_refused() {
 fn a_string_deleted_during_a_compaction_stays_deleted() {
     let suggest = Suggester::new(one("a"));
     suggest.upsert("b", 2).unwrap();
+
     let (index, checkpoint) = suggest.compact().unwrap();
     suggest.remove("b").unwrap();
     suggest.remove("a").unwrap();
     suggest.swap(index, checkpoint).unwrap();
+
     assert!(suggest.reader().is_empty());
     assert_eq!(keys(&suggest.reader()), [""; 0]);
 }
@@ -69,7 +71,7 @@ fn a_compaction_does_not_undo_a_swap() {
 }
 
 #[test]
-fn the_checkpoint_of_another_suggester_is_refused() {
+fn the_checkpoint_of_another_suggester_is_rejected() {
     let suggest = Suggester::new(one("a"));
     let _own = suggest.checkpoint();
     let foreign = Suggester::new(one("a")).checkpoint();
@@ -103,8 +105,10 @@ fn an_index_of_borrowed_bytes_can_be_compacted() {
     let index = Index::from_bytes(Cow::Borrowed(built.as_bytes())).unwrap();
     let suggest = Suggester::new(index);
     suggest.upsert("b", 2).unwrap();
+
     let (index, checkpoint) = suggest.compact().unwrap();
     suggest.swap(index, checkpoint).unwrap();
+
     let reader = suggest.reader();
     assert_eq!((keys(&reader), reader.changes()), (vec!["b".to_owned(), "a".to_owned()], 0));
 }
@@ -113,16 +117,19 @@ fn an_index_of_borrowed_bytes_can_be_compacted() {
 fn readers_do_not_see_later_swaps() {
     let suggest = Suggester::new(one("0"));
     let mut held = Vec::new();
+
     for round in 1..50_u64 {
         suggest.upsert(&round.to_string(), round + 1).unwrap();
         if round % 3 == 0 {
             suggest.remove(&(round / 2).to_string()).unwrap();
         }
+
         let reader = suggest.reader();
         held.push((keys(&reader), reader.len(), reader));
         let (index, checkpoint) = suggest.compact().unwrap();
         suggest.swap(index, checkpoint).unwrap();
     }
+
     for (then, len, reader) in &held {
         assert_eq!((keys(reader), reader.len()), (then.clone(), *len));
     }

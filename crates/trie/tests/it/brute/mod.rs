@@ -43,7 +43,7 @@ pub(crate) fn said(hit: Hit<'_>) -> Said {
     }
 }
 
-/// Computes optimal string alignment with the textbook's table.
+/// Computes optimal string alignment with the textbook dynamic program.
 pub(crate) fn osa(a: &[char], b: &[char]) -> usize {
     let mut table = vec![vec![0; b.len() + 1]; a.len() + 1];
     for i in 0..=a.len() {
@@ -63,8 +63,7 @@ pub(crate) fn osa(a: &[char], b: &[char]) -> usize {
     table[a.len()][b.len()]
 }
 
-/// Returns the least distance of `query` from a beginning of `key`. The first letters must be
-/// right.
+/// Returns the smallest distance between `query` and a prefix of `key`. The first letters must be correct.
 pub(crate) fn prefix_distance(query: &str, key: &str, first_letters: usize) -> usize {
     let query: Vec<char> = query.chars().collect();
     let key: Vec<char> = key.chars().collect();
@@ -78,7 +77,7 @@ pub(crate) fn prefix_distance(query: &str, key: &str, first_letters: usize) -> u
         .unwrap_or(usize::MAX)
 }
 
-/// Returns the words of a text. The last one is empty unless the text ends with a word.
+/// Returns the words of a string. The last one is empty unless the string ends with a word.
 fn words(text: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     for c in text.chars() {
@@ -122,7 +121,7 @@ impl Brute {
         *entry = (*entry).max((weight, payload));
     }
 
-    /// Returns the strings for which `matches` returns a distance, in the order of answers.
+    /// Returns the strings for which `matches` returns a distance, in the order of results.
     pub(crate) fn sorted(
         &self,
         by_weight: bool,
@@ -139,6 +138,7 @@ impl Brute {
                 Some(Said { display: display.clone(), key, weight, distance, payload })
             })
             .collect();
+
         // The form that equals the key comes before the others.
         found.sort_by_key(|said| {
             let group = if by_weight { 0 } else { said.distance };
@@ -173,7 +173,7 @@ impl Brute {
     }
 }
 
-/// Returns strings with common beginnings: few letters, of one to four bytes, with combining marks,
+/// Returns strings with common prefixes: few letters, of one to four bytes, with combining marks,
 /// right to left.
 pub(crate) fn text() -> impl Strategy<Value = String> {
     let letter = prop_oneof![
