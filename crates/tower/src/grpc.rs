@@ -28,10 +28,10 @@ pub(crate) mod code {
     pub(crate) const UNAUTHENTICATED: u32 = 16;
 }
 
-/// Returns whether a request is a call of gRPC.
+/// Returns whether a request is a gRPC call.
 ///
-/// The content type is not enough. A refusal of gRPC has status 200, so for a `GET`, a cache in front of the
-/// service would store an empty page for everybody.
+/// The content type is not enough. A gRPC refusal has status 200, so for a `GET`, a cache in front of the service would
+/// store an empty page for everybody.
 pub(crate) fn is_grpc(method: &Method, version: Version, headers: &HeaderMap) -> bool {
     let content_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
     method == Method::POST
@@ -56,6 +56,7 @@ pub(crate) fn write_status(
     if let Ok(message) = HeaderValue::from_str(message) {
         headers.insert(MESSAGE, message);
     }
+
     if let Some(wait) = retry_after {
         let details = BASE64.encode(encode_details(code, message, wait));
         if let Ok(details) = HeaderValue::try_from(details) {
@@ -71,10 +72,12 @@ pub(crate) fn retry_delay(headers: &HeaderMap) -> Option<Duration> {
         let find = |number| fields(any.bytes).find(|field| field.number == number);
         (find(1)?.bytes == RETRY_INFO.as_bytes()).then(|| find(2))?
     })?;
+
     let delay = fields(retry_info.bytes).find(|field| field.number == 1)?;
     let value = |number| {
         fields(delay.bytes).find(|field| field.number == number).map_or(0, |field| field.value)
     };
+
     // A negative duration, whose highest bit is set, is not valid.
     let seconds = value(1).cast_signed().try_into().ok()?;
     Some(Duration::new(seconds, value(2).try_into().ok()?))
@@ -100,6 +103,7 @@ pub(crate) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     if digits.len() > 8 || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
+
     let value: u64 = digits.parse().ok()?;
     Some(match unit {
         "H" => Duration::from_secs(value * 3600),
@@ -120,6 +124,7 @@ pub(crate) fn write_timeout(headers: &mut HeaderMap, timeout: Duration) {
         (_, millis @ ..=MAX, _) => format!("{millis}m"),
         (_, _, seconds) => format!("{}S", u128::from(seconds).min(MAX)),
     };
+
     if let Ok(value) = HeaderValue::try_from(value) {
         headers.insert(TIMEOUT, value);
     }
@@ -140,11 +145,14 @@ pub(crate) fn encode_details(code: u32, message: &str, retry_after: Duration) ->
     let mut delay = Vec::new();
     put_number(&mut delay, 1, retry_after.as_secs());
     put_number(&mut delay, 2, retry_after.subsec_nanos().into());
+
     let mut retry_info = Vec::new();
     put_bytes(&mut retry_info, 1, &delay);
+
     let mut any = Vec::new();
     put_bytes(&mut any, 1, RETRY_INFO.as_bytes());
     put_bytes(&mut any, 2, &retry_info);
+
     let mut status = Vec::new();
     put_number(&mut status, 1, code.into());
     put_bytes(&mut status, 2, message.as_bytes());
@@ -176,7 +184,7 @@ struct Field<'a> {
     number: u64,
     /// For numbers.
     value: u64,
-    /// For texts and messages.
+    /// For strings and messages.
     bytes: &'a [u8],
 }
 

@@ -1,5 +1,6 @@
-//! Layers that protect HTTP and gRPC services and their clients: rate limits, bulkheads, timeouts,
-//! response caching, idempotency keys, circuit breakers, retries, hedging, and load balancing.
+//! Tower middleware that protects HTTP and gRPC services and their clients: rate limiting, load
+//! shedding (bulkheads), timeouts, response caching with stampede protection, idempotency keys,
+//! circuit breakers, retries, hedging, and load balancing.
 //!
 //! ```
 //! use std::time::Duration;
@@ -38,7 +39,7 @@
 //! | To protect your service from | Use | Refused requests get |
 //! |---|---|---|
 //! | clients that send too many requests | [`RateLimitLayer`] | status 429 |
-//! | more requests at the same time than it can handle | [`BulkheadLayer`] | status 503 |
+//! | more concurrent requests than it can handle | [`BulkheadLayer`] (load shedding) | status 503 |
 //! | one client that takes all of its capacity | [`BulkheadLayer::by_key`] | status 503 for that client |
 //! | requests that take too long | [`TimeoutLayer`] | status 504 |
 //! | a `POST` that arrives twice | [`IdempotencyLayer`] | the first response |
@@ -46,7 +47,7 @@
 //!
 //! | To call a service that | Use |
 //! |---|---|
-//! | can fail, hang, or be slow | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
+//! | can fail, hang, or have a high tail latency | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
 //! | runs on several servers | [`Balanced`], which can [follow a DNS name](Balanced::follow_dns) |
 //!
 //! Frameworks without tower, such as actix-web, poem, salvo, and rocket, call [`RateLimitLayer::check`]. The guide of
@@ -54,12 +55,22 @@
 //!
 //! # Refused requests
 //!
-//! Server layers answer with ordinary responses, so axum needs no `HandleErrorLayer`. gRPC clients get a
-//! gRPC status instead, with `RetryInfo`. [`Refusal`] shows how to add a body of your own.
+//! Server middleware answers with ordinary responses, so axum needs no `HandleErrorLayer`. gRPC clients get a gRPC
+//! status instead, with `RetryInfo`. [`Refusal`] shows how to add a body of your own.
 //!
-//! Client layers return a [`RequestError`], whose [`cause`](RequestError::cause) you can match. It stays
-//! the same type, however many layers you stack. [`Classify`] decides which responses and errors are
-//! failures.
+//! Client middleware returns a [`RequestError`], whose [`cause`](RequestError::cause) you can match. It stays the same
+//! type, however many layers you stack. [`Classify`] decides which responses and errors are failures.
+//!
+//! # Backpressure and cancellation
+//!
+//! [`RateLimitLayer`], [`BulkheadLayer`], and [`TimeoutLayer`] are ready when their inner service is, so they pass its
+//! backpressure on. They add none of their own: a request over a limit waits in its response future, or is refused (load
+//! shedding). `CacheLayer`, [`IdempotencyLayer`], [`PolicyLayer`], and [`Balanced`] are always ready, and a request
+//! waits for the inner service only when it needs it.
+//!
+//! Dropping a response future cancels the request, which is what a server does when its client disconnects. There are two
+//! exceptions: [`IdempotencyLayer`] lets a handler that has started with a key run on, and `CacheLayer` briefly
+//! continues a fetch that other requests are waiting for.
 //!
 //! # Order
 //!
@@ -71,10 +82,9 @@
 //! * on a server with idempotency keys: … → authentication → rate limit → timeout → idempotency → bulkhead → handler
 //! * in a client: [`PolicyLayer`] → [`Balanced`] → client
 //!
-//! Browsers send no API keys when they ask for permission (`OPTIONS`), and cannot read refusals without CORS
-//! headers. So the CORS layer comes before the rate limit. The cache comes before the bulkhead, so that stored
-//! responses and collapsed requests need no permits. It reads the timeout's deadline, so it can serve a stale response
-//! in time.
+//! Browsers send no API keys in preflight requests (`OPTIONS`), and cannot read refusals without CORS headers. So the
+//! CORS layer comes before the rate limit. The cache comes before the bulkhead, so that stored responses and collapsed
+//! requests need no permits. It reads the timeout's deadline, so it can serve a stale response in time.
 //!
 //! In a `ServiceBuilder`, the response body of the next layer must implement `Default`. The body of
 //! `TraceLayer` does not, which is another reason to put it first.
@@ -85,8 +95,9 @@
 //! # What it does not do
 //!
 //! * **Share limits between processes.** For that, pass the `SharedLimiter` of `voussoir::redis` to
-//!   [`RateLimitLayer`].
-//! * **Find out the rate limit of a server.** To stay below it, give the policy of your [`PolicyLayer`] a
+//!   [`RateLimitLayer`]. Its options decide whether the limit fails open or closed while Redis is
+//!   down.
+//! * **Discover the rate limit of a server.** To stay below it, give the policy of your [`PolicyLayer`] a
 //!   [`rate_limit`](voussoir_breaker::PolicyBuilder::rate_limit).
 //! * **Tracing, compression, CORS, and body limits.** `tower-http` has layers for these.
 //!
@@ -98,7 +109,7 @@
 //! | `cache` | adds `CacheLayer` |
 //! | `hyper` | recognizes the errors of hyper 1 that prove that a request did not run, so that a `POST` can be retried |
 //! | `reqwest` | adds `ReqwestService`, and recognizes the errors of reqwest 0.13 |
-//! | `reqwest-middleware` | makes [`PolicyLayer`](PolicyLayer#reqwest) a middleware of reqwest-middleware 0.5 |
+//! | `reqwest-middleware` | makes [`PolicyLayer`](PolicyLayer#reqwest) usable as middleware for reqwest-middleware 0.5 |
 //! | `tonic` | recognizes the errors of tonic 0.14, and gives it rejections as `UNAVAILABLE` |
 //! | `serde` | reads rules from configuration files |
 //!

@@ -6,7 +6,7 @@ use http::request::Parts;
 /// A function that computes a value from the head of a request.
 pub(crate) type RequestFn<T> = Arc<dyn Fn(&Parts) -> T + Send + Sync>;
 
-/// A function that finds a text in the head of a request.
+/// A function that finds a string in the head of a request.
 pub(crate) type RequestText = Arc<dyn Fn(&Parts) -> Option<&str> + Send + Sync>;
 
 /// A function that finds or computes the name of a request's client.

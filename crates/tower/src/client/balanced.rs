@@ -47,23 +47,15 @@ use crate::response_future::ResponseFuture;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # type Body = http_body_util::Full<bytes::Bytes>;
 /// # let client = tower::service_fn(|_: Request<ReplayBody<Body>>| async { Ok::<_, std::io::Error>(http::Response::new(())) });
-/// // `client` is a `ReqwestService`, or a client of hyper. Each backend sets its address.
-/// let backends = ["10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"].map(|address| {
-///     let service = client.clone().map_request(move |mut request: Request<ReplayBody<Body>>| {
-///         let mut uri = request.uri().clone().into_parts();
-///         (uri.scheme, uri.authority) = (Some(Scheme::HTTP), Some(Authority::from_static(address)));
-///         *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
-///         request
-///     });
-///     Backend::new(address, service)
-/// });
-/// let balancer = Balancer::builder(Algorithm::LeastConnections).backends(backends).build()?;
-/// let policy = Policy::builder()
-///     .attempt_timeout(Duration::from_secs(1))
-///     .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()))
-///     .breaker(CircuitBreaker::builder())
-///     .build()?;
-/// let users = ServiceBuilder::new().layer(PolicyLayer::new(policy)).service(Balanced::new(balancer));
+/// // `client` is a `ReqwestService`, or a hyper client. Each backend sets its address. let backends = ["10.0.0.1:80",
+/// "10.0.0.2:80", "10.0.0.3:80"].map(|address| { let service = client.clone().map_request(move |mut request:
+/// Request<ReplayBody<Body>>| { let mut uri = request.uri().clone().into_parts(); (uri.scheme, uri.authority) =
+/// (Some(Scheme::HTTP), Some(Authority::from_static(address))); *request.uri_mut() =
+/// Uri::from_parts(uri).unwrap_or_default(); request }); Backend::new(address, service) }); let balancer =
+/// Balancer::builder(Algorithm::LeastConnections).backends(backends).build()?; let policy = Policy::builder()
+/// .attempt_timeout(Duration::from_secs(1))
+/// .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter())) .breaker(CircuitBreaker::builder())
+/// .build()?; let users = ServiceBuilder::new().layer(PolicyLayer::new(policy)).service(Balanced::new(balancer));
 ///
 /// let response = users.clone().oneshot(Request::get("/users/7").body(Body::default())?).await?;
 /// # Ok(())
@@ -74,8 +66,8 @@ use crate::response_future::ResponseFuture;
 ///
 /// * Each attempt of a request goes to another backend, if there is one.
 /// * After the first refusal of a request, the next attempt starts immediately. After a second one, the policy waits
-///   for `Retry-After`. A `POST` that gets status 503 or `UNAVAILABLE` is not repeated.
-/// * The circuit breaker of the policy judges the whole service. By default, it stays closed while any backend works.
+///   for `Retry-After`. A `POST` that gets status 503 or `UNAVAILABLE` is not retried.
+/// * The policy's circuit breaker covers the service as a whole. By default, it stays closed while any backend works.
 /// * A response body that [stalls](crate::PolicyLayer::body_timeout) counts against its backend.
 ///
 /// # Service discovery
@@ -87,12 +79,14 @@ use crate::response_future::ResponseFuture;
 ///
 /// Each attempt without a success does, including refusals and attempts that the caller cancels. It does not matter
 /// whose fault that was: all backends get the same kinds of requests, and the balancer compares them with each other.
-/// [`Outcome`] lists the cases. If strangers choose the requests, as in a proxy, use
+/// [`Outcome`] lists the cases. If untrusted clients choose the requests, as in a proxy, use
 /// [`map_outcomes`](Self::map_outcomes) to ignore the failures that one of them can cause.
 ///
 /// A request is in flight until its [response body](TrackedBody) has ended, but it hardly counts as load after the
-/// response headers. The balancer does not check whether a service is ready. If it is not, the request waits for it.
+/// response headers. The balancer ignores backpressure when it picks a backend: if that service is not ready, the
+/// request waits for it.
 #[derive(Clone)]
+#[doc(alias = "load balancer", alias = "LoadBalancer", alias = "outlier detection")]
 pub struct Balanced<S> {
     balancer: Balancer<S>,
     has_untried: HasUntried,
@@ -181,7 +175,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
         Self { report: Arc::new(report), ..self }
     }
 
-    /// Takes the backends from the addresses of a DNS name, such as a headless service of Kubernetes. `service` creates
+    /// Takes the backends from the addresses of a DNS name, such as a Kubernetes headless service. `service` creates
     /// the service for a new address.
     ///
     /// ```no_run
@@ -204,7 +198,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
     /// ```
     ///
     /// The method waits for the first addresses, so that the first request finds a backend. If there are none after the
-    /// [`timeout`](DnsDiscovery::timeout), it returns anyway, so that your process can start during an outage of DNS.
+    /// [`timeout`](DnsDiscovery::timeout), it returns anyway, so that your process can start during a DNS outage.
     /// Requests then fail with [`NoBackend`] until a lookup succeeds.
     ///
     /// A task looks up the name every 5 s, until the last clone of the returned service is dropped. [`DnsDiscovery`] has
@@ -217,7 +211,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
     /// | an address is missing | its backend is removed, and its running requests finish |
     /// | an error, a timeout, or no addresses | all backends stay, a warning is logged, and the next lookup follows after 1 s |
     ///
-    /// Backends that you have added yourself stay. A lookup of the system's resolver cannot be canceled, and ends on its
+    /// Backends that you have added yourself stay. A lookup by the system resolver cannot be canceled, and ends on its
     /// blocking thread.
     ///
     /// # Errors
@@ -257,6 +251,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -302,6 +297,7 @@ where
         let (parts, body) = request.into_parts();
         let attempt = parts.extensions.get().cloned();
         let attempt = attempt.unwrap_or_else(|| AttemptProgress::start(Arc::default(), false));
+
         let pick = match self.pick(&parts, &attempt.request) {
             Ok(pick) => pick,
             Err(none) => {

@@ -12,7 +12,7 @@ use voussoir_core::internal::{AttemptFacts, Ending};
 
 use crate::client::progress::AttemptProgress;
 
-/// The beginnings of the content types of streams that may be silent for any time.
+/// The prefixes of the content types of streams that may be silent for any time.
 const STREAMS: [&str; 2] = ["text/event-stream", "application/grpc"];
 
 /// If this process was stopped or busy, the task of the connection gets this time to deliver what has arrived meanwhile.
@@ -29,7 +29,7 @@ pub(crate) struct BodyTimeout {
 
 #[derive(Clone, Copy, PartialEq)]
 enum Phase {
-    /// The reader has not asked for more than it got, so the time does not run.
+    /// The reader has not asked for more than it got, so the timer is stopped.
     Served,
     Waiting,
     /// The timer has fired much too late, and now runs for [`GRACE`].
@@ -63,12 +63,12 @@ impl BodyTimeout {
         self.phase == Phase::Expired
     }
 
-    /// Stops the time, because the reader has got a frame.
+    /// Stops the timer, because the reader has received a frame.
     pub(crate) fn on_frame(&mut self) {
         self.phase = Phase::Served;
     }
 
-    /// Lets the time run, because the reader waits. When it is over, notes that in the facts of the attempt.
+    /// Runs the timer while the reader waits. When it expires, records that in the facts of the attempt.
     pub(crate) fn poll_expired(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(Duration::MAX)));
         if self.phase == Phase::Served {

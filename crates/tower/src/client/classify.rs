@@ -24,8 +24,7 @@ use crate::grpc::{self, code};
 /// use voussoir::breaker::ErrorClass;
 /// use voussoir::tower::{Classify, DefaultClassifier};
 ///
-/// /// Also repeats requests that got a 404, because new data arrives late.
-/// struct LateData;
+/// /// Also retries requests that got a 404, because new data arrives late. struct LateData;
 ///
 /// impl Classify for LateData {
 ///     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
@@ -50,7 +49,7 @@ pub trait Classify: Send + Sync + 'static {
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass;
 
     /// Returns whether a response of the class [`Refused`](ErrorClass::Refused) proves that the request did not run.
-    /// Only then is a request repeated that is not idempotent.
+    /// A request that is not idempotent is retried only with this proof.
     ///
     /// By default, each refusal does, with these exceptions:
     ///
@@ -69,14 +68,14 @@ pub trait Classify: Send + Sync + 'static {
 
     /// Returns the wait that a failed response asks for. A refusal carries its wait in its class instead.
     ///
-    /// By default, the first of these rows that a response matches counts, and within a row, the longest wait:
+    /// By default, the first row that a response matches applies. Within a row, the longest wait wins:
     ///
     /// | Header | Value |
     /// |---|---|
     /// | `retry-after-ms`, `x-ms-retry-after-ms`, `grpc-retry-pushback-ms`, `RetryInfo` of gRPC | milliseconds, or a duration |
     /// | `Retry-After` | seconds such as `2` or `2.5`, a duration such as `1m30s`, or a date |
     /// | `RateLimit` of the IETF draft | the reset of the quotas that are used up |
-    /// | `RateLimit-Reset`, or else `X-RateLimit-Reset-After`, `X-RateLimit-Reset`, or `X-Rate-Limit-Reset` | like `Retry-After`, or a Unix time in seconds or milliseconds |
+    /// | `RateLimit-Reset`, otherwise `X-RateLimit-Reset-After`, `X-RateLimit-Reset`, or `X-Rate-Limit-Reset` | like `Retry-After`, or a Unix time in seconds or milliseconds |
     ///
     /// The last two rows apply to status 429 unless the headers say that requests remain, and to status 403 if they say
     /// that none remain. Times are compared with the `Date` of the response, because clocks differ. A malformed value
@@ -109,7 +108,7 @@ pub trait Classify: Send + Sync + 'static {
 ///
 /// Errors are recognized by their types, so enable the feature of your client: `hyper` (hyper 1 with hyper-util 0.1),
 /// `reqwest` (0.13), `reqwest-middleware` (0.5), or `tonic` (0.14). Without it, or with another version of the client,
-/// such an error is `Transient`. That is the safe side: only idempotent requests are repeated.
+/// such an error is `Transient`. That is safe, because only idempotent requests are then retried.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct DefaultClassifier;
 

@@ -89,6 +89,7 @@ impl RequestError {
             FailureCause::NoBackend(none) => none.retry_after(),
             _ => None,
         };
+
         of_cause.max(self.retry_after)
     }
 
@@ -174,7 +175,7 @@ impl Error for RequestError {
     }
 }
 
-/// What is left of a failed response that was dropped for a retry, which the policy then refused.
+/// The status of a failed response that was dropped for a retry that the policy then rejected.
 #[derive(Debug, Error)]
 pub(crate) struct DiscardedResponse {
     status: StatusCode,
@@ -196,7 +197,7 @@ impl fmt::Display for DiscardedResponse {
     }
 }
 
-/// The error of a [response body](crate::TrackedBody) that broke off or stalled.
+/// The error of a [response body](crate::TrackedBody) that was interrupted or stalled.
 ///
 /// Its [`source`](Error::source) is the error of the client. After a [timeout](crate::PolicyLayer::body_timeout), it is
 /// an [`io::Error`] of the kind `TimedOut`, so that `reqwest::Error::is_timeout` recognizes it.

@@ -1,4 +1,4 @@
-//! Sorts the result of an attempt into a success or a failure, with the help of a classifier.
+//! Classifies the result of an attempt as a success or a failure.
 
 use http::{Response, StatusCode};
 use tower::BoxError;

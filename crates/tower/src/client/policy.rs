@@ -30,8 +30,8 @@ use crate::request_fn::RequestFn;
 use crate::response_future::ResponseFuture;
 use crate::service::Layered;
 
-/// Sends requests with a [`Policy`]: timeouts, retries, hedging, a circuit breaker, and a bulkhead, in
-/// the right order.
+/// Client middleware that sends requests with a [`Policy`]: timeouts, retries, hedging, a circuit breaker, and a
+/// bulkhead, in the right order.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -43,7 +43,7 @@ use crate::service::Layered;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// // Use a client of hyper, reqwest, or tonic instead.
+/// // Use a hyper, reqwest, or tonic client instead.
 /// # type Body = http_body_util::Full<bytes::Bytes>;
 /// let client = service_fn(|_: Request<ReplayBody<Body>>| async {
 ///     Ok::<_, std::io::Error>(Response::new("hello"))
@@ -65,7 +65,7 @@ use crate::service::Layered;
 /// # }
 /// ```
 ///
-/// # Which requests are repeated?
+/// # Which requests are retried?
 ///
 /// | Request | Retried | Hedged |
 /// |---|---|---|
@@ -87,17 +87,17 @@ use crate::service::Layered;
 ///
 /// Most proofs in errors need the feature of your client, as [`DefaultClassifier`] describes.
 ///
-/// Clients do not report redirects. The layer infers them from the way in which reqwest 0.13 and tower-http's
-/// `FollowRedirect` start their next request, and from a request body that was read before a connection failed. If you
-/// follow redirects in any other way, do that outside of this layer. The same applies to middleware that sends the request
-/// from another task, because it hides the redirects of the client.
+/// Clients do not report redirects. The layer infers them from how reqwest 0.13 and tower-http's `FollowRedirect` start
+/// their next request, and from a request body that was read before a connection failed. If you follow redirects in any
+/// other way, do that outside of this layer. The same applies to middleware that sends the request from another task,
+/// because it hides the redirects of the client.
 ///
 /// A retry waits for as long as the server [asks](Classify::retry_after), plus the backoff. If that would pass the
 /// `timeout` of the policy, the response is the result.
 ///
 /// A request with an `Idempotency-Key` is also retried after status 409, if that means "still running": the response says
 /// so in `Idempotency-Status`, or it asks for a wait, or an earlier attempt may have reached the server. The wait is 500 ms
-/// unless the server names one.
+/// unless the server specifies one.
 ///
 /// The layer records the body of a request while it sends it. If the body is longer than
 /// [`replay_up_to`](Self::replay_up_to), the request is sent only once. The service gets a [`ReplayBody`], and should not
@@ -105,7 +105,7 @@ use crate::service::Layered;
 ///
 /// # reqwest
 ///
-/// With the feature `reqwest-middleware`, the layer is also a middleware of that crate:
+/// With the feature `reqwest-middleware`, the layer also works as middleware for that crate:
 ///
 /// ```no_run
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -126,7 +126,7 @@ use crate::service::Layered;
 /// ```
 ///
 /// * Middleware that you add after the layer runs for each attempt.
-/// * A body in memory can be repeated whatever its size. `replay_up_to` applies to streams. But only a stream restarts
+/// * A body in memory can be replayed whatever its size. `replay_up_to` applies to streams. But only a stream restarts
 ///   the `attempt_timeout` while it is sent, so send large uploads as streams.
 /// * The errors of reqwest and of other middleware are returned as they are. A timeout or a rejection by the policy is an
 ///   `Error::Middleware`, which you can downcast to a [`RequestError`].
@@ -136,7 +136,7 @@ use crate::service::Layered;
 ///
 /// # gRPC
 ///
-/// Calls of gRPC are `POST` requests, and tonic needs its own type of body:
+/// gRPC calls are `POST` requests, and tonic needs its own body type:
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -187,11 +187,18 @@ use crate::service::Layered;
 /// [`Abandoned`](voussoir_breaker::Outcome::Abandoned). Such calls never count for a failure rate, and they only open
 /// the breaker while no other call succeeds. [`Outcome`](voussoir_breaker::Outcome) lists all cases.
 ///
-/// # Load shedding
+/// # Backpressure and load shedding
 ///
-/// The service is always ready, so tower's `LoadShed` has no effect outside it. Set a bulkhead in the
-/// policy instead. A slow upload holds its permit until the `timeout`, so give uploads a policy of their own.
+/// The service is always ready, so it passes on no backpressure, and tower's `LoadShed` has no effect outside it. To
+/// shed load, set a bulkhead in the policy instead. A slow upload holds its permit until the `timeout`, so give uploads
+/// a policy of their own.
 #[derive(Clone)]
+#[doc(
+    alias = "circuit breaker",
+    alias = "CircuitBreakerLayer",
+    alias = "RetryLayer",
+    alias = "hedging"
+)]
 pub struct PolicyLayer {
     policy_for: RequestFn<Policy>,
     options: Arc<Options>,
@@ -221,6 +228,7 @@ impl PolicyLayer {
             replay_up_to: 64 * 1024,
             timeout_header: None,
         };
+
         Self { policy_for, options: Arc::new(options) }
     }
 
@@ -241,8 +249,8 @@ impl PolicyLayer {
         self.set(|options| options.idempotent = Arc::new(idempotent))
     }
 
-    /// Sets which [idempotent](Self::idempotent) requests the policy may hedge. By default, those with a safe method, such
-    /// as `GET`. For gRPC, return `true` for the methods that only read.
+    /// Sets which [idempotent](Self::idempotent) requests the policy may hedge to cut tail latency. By default, those with
+    /// a safe method, such as `GET`. For gRPC, return `true` for the methods that only read.
     ///
     /// Hedging a write is dangerous even if the write is idempotent: the attempt that loses can arrive after your next
     /// write, and undo it. A request with an `Idempotency-Key` is never hedged.
@@ -266,7 +274,7 @@ impl PolicyLayer {
         self.set(|options| options.body_timeout = Some(timeout))
     }
 
-    /// Turns off the [`body_timeout`](Self::body_timeout), for streams of other types, such as the watches of Kubernetes.
+    /// Turns off the [`body_timeout`](Self::body_timeout), for streams of other types, such as Kubernetes watches.
     #[must_use]
     pub fn no_body_timeout(self) -> Self {
         self.set(|options| options.body_timeout = None)

@@ -22,8 +22,8 @@ const TRAILER_OVERHEAD: usize = size_of::<(HeaderName, HeaderValue)>();
 
 /// The body of a request that may be sent several times.
 ///
-/// It records the data while it sends them, up to [a limit](crate::PolicyLayer::replay_up_to). A later attempt sends
-/// the same bytes, but in other frames.
+/// It records the data while it sends it, up to [a limit](crate::PolicyLayer::replay_up_to). A later attempt sends the
+/// same bytes, but in other frames.
 pub struct ReplayBody<A> {
     recording: Option<Arc<Mutex<Recording<A>>>>,
     /// The number of this body among those of the request.
@@ -41,7 +41,7 @@ struct Recording<A> {
     data: Vec<u8>,
     trailers: Option<HeaderMap>,
     /// The number of bytes that may still be recorded. `None` if the body is longer, or broken.
-    room: Option<usize>,
+    capacity_left: Option<usize>,
     /// The number of bodies that were created.
     bodies: u32,
     /// The highest number of a body that was polled.
@@ -72,7 +72,7 @@ impl<A> Recorder<A> {
                 rest: Some(Box::pin(body)),
                 data: Vec::new(),
                 trailers: None,
-                room: Some(limit),
+                capacity_left: Some(limit),
                 bodies: 0,
                 last_polled: 0,
                 reader: None,
@@ -81,6 +81,7 @@ impl<A> Recorder<A> {
                 progress: Arc::clone(progress),
             }))
         });
+
         Self { recording }
     }
 
@@ -89,7 +90,7 @@ impl<A> Recorder<A> {
     pub(crate) fn pause_for_retry(&self) -> bool {
         self.recording.as_ref().is_none_or(|recording| {
             let mut recording = recording.lock();
-            recording.is_paused = recording.room.is_some();
+            recording.is_paused = recording.capacity_left.is_some();
             recording.is_paused
         })
     }
@@ -98,7 +99,8 @@ impl<A> Recorder<A> {
     pub(crate) fn can_hedge(&self) -> bool {
         self.recording.as_ref().is_none_or(|recording| {
             let recording = recording.lock();
-            recording.room.is_some() && (recording.rest.is_none() || recording.reader.is_none())
+            recording.capacity_left.is_some()
+                && (recording.rest.is_none() || recording.reader.is_none())
         })
     }
 
@@ -113,19 +115,22 @@ impl<A> Recorder<A> {
     /// Returns the body for an attempt.
     pub(crate) fn next_body(&self, is_hedge: bool) -> ReplayBody<A> {
         let Some(shared) = &self.recording else { return ReplayBody::default() };
+
         let mut recording = shared.lock();
         recording.bodies += 1;
         let number = recording.bodies;
-        if !is_hedge && recording.room.is_some() {
+
+        if !is_hedge && recording.capacity_left.is_some() {
             recording.reader = (number > 1).then_some(number);
             recording.progress.update_upload(|upload| upload.is_stalled = false);
             recording.resume();
         }
+
         ReplayBody { recording: Some(Arc::clone(shared)), number, ..ReplayBody::default() }
     }
 }
 
-/// There is no other attempt, so that the last one may send the rest of the body.
+/// No other attempt follows, so the last one may send the rest of the body.
 impl<A> Drop for Recorder<A> {
     fn drop(&mut self) {
         if let Some(recording) = &self.recording {
@@ -144,14 +149,15 @@ impl<A> Recording<A> {
 
     /// Copies a frame. If it does not fit, drops the whole recording.
     fn record(&mut self, frame: &Frame<Bytes>) {
-        let Some(room) = self.room else { return };
+        let Some(capacity_left) = self.capacity_left else { return };
+
         let data = frame.data_ref().map_or(&[][..], |data| data);
         let trailers = frame.trailers_ref().into_iter().flatten();
         let trailers = trailers.map(|(name, value)| name.as_str().len() + value.len());
         let size = data.len() + trailers.map(|size| size + TRAILER_OVERHEAD).sum::<usize>();
 
-        self.room = room.checked_sub(size);
-        if self.room.is_none() {
+        self.capacity_left = capacity_left.checked_sub(size);
+        if self.capacity_left.is_none() {
             self.data = Vec::new();
             self.progress.update_upload(|upload| upload.is_long = true);
             return;
@@ -159,9 +165,10 @@ impl<A> Recording<A> {
 
         if data.len() > self.data.capacity() - self.data.len() {
             // Doubles the capacity, but never beyond the limit.
-            self.data.reserve_exact(self.data.len().clamp(data.len(), room));
+            self.data.reserve_exact(self.data.len().clamp(data.len(), capacity_left));
         }
         self.data.extend_from_slice(data);
+
         if let Some(trailers) = frame.trailers_ref() {
             self.data.shrink_to_fit();
             self.trailers = Some(trailers.clone());
@@ -171,7 +178,7 @@ impl<A> Recording<A> {
     /// Returns whether this body lacks frames that another one has read or will read.
     fn is_incomplete(&self, number: u32) -> bool {
         self.reader.is_some_and(|reader| reader != number)
-            && (self.rest.is_some() || self.room.is_none())
+            && (self.rest.is_some() || self.capacity_left.is_none())
     }
 }
 
@@ -189,6 +196,7 @@ where
         if self.is_paused {
             return Poll::Pending;
         }
+
         let polled = rest.as_mut().poll_frame(context);
         let is_stalled = matches!(polled, Poll::Pending | Poll::Ready(Some(Err(_))));
         self.progress.update_upload(|upload| {
@@ -204,11 +212,12 @@ where
                 return Poll::Ready(None);
             }
             Some(Err(error)) => {
-                self.room = None;
+                self.capacity_left = None;
                 return Poll::Ready(Some(Err(error.into())));
             }
             Some(Ok(frame)) => frame,
         };
+
         if rest.is_end_stream() {
             self.rest = None;
         }
@@ -238,6 +247,7 @@ where
             this.sent += data.len();
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
+
         if let Some(trailers) = recording.trailers.as_ref().filter(|_| !this.has_sent_trailers) {
             this.has_sent_trailers = true;
             return Poll::Ready(Some(Ok(Frame::trailers(trailers.clone()))));
@@ -247,6 +257,7 @@ where
             let error = "the request was sent again before its body had been read";
             return Poll::Ready(Some(Err(error.into())));
         }
+
         recording.reader = Some(this.number);
         let frame = recording.poll_next(context);
         this.sent = recording.data.len();
@@ -270,6 +281,7 @@ where
         let unsent = recording.data.len().saturating_sub(self.sent) as u64;
         let rest =
             recording.rest.as_ref().map_or(SizeHint::with_exact(0), http_body::Body::size_hint);
+
         let mut hint = SizeHint::new();
         hint.set_lower(unsent.saturating_add(rest.lower()));
         if let Some(upper) = rest.upper().and_then(|upper| upper.checked_add(unsent)) {

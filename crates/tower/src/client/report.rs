@@ -15,15 +15,15 @@ use crate::client::failure;
 use crate::client::progress::AttemptProgress;
 
 /// A body that still runs after this time counts as a success. It is well below the second without a success after
-/// which a circuit breaker can open, and most bodies that break off early do so sooner.
+/// which a circuit breaker can open, and most bodies that fail early do so sooner.
 pub(crate) const LONG_BODY: Duration = Duration::from_millis(250);
 
-/// A caller counts as a slow reader if it has delayed the body by this time in all.
+/// A caller counts as a slow reader if it has delayed the body by this much in total.
 const SLOW_READER: Duration = Duration::from_secs(1);
 
 /// The pick of a balancer, or the permit of a circuit breaker.
 pub(crate) trait Recipient: Send + Sync {
-    /// Hears that the headers of a successful response have arrived. The outcome depends on the body.
+    /// Called when the headers of a successful response arrive. The outcome depends on the body.
     fn responded(&mut self) {}
 
     /// Returns whether a body counts as a success if it is long, although no data has arrived since.
@@ -31,7 +31,7 @@ pub(crate) trait Recipient: Send + Sync {
         true
     }
 
-    /// Gets the outcome. If a long body fails after it has counted as a success, gets a second one.
+    /// Receives the outcome. If a long body fails after it has counted as a success, receives a second one.
     fn report(&mut self, outcome: Outcome, latency: Duration);
 }
 
@@ -96,6 +96,7 @@ impl<R: Recipient + ?Sized> Report<R> {
         if self.reported.is_some() {
             return;
         }
+
         let is_long = now >= download.long_at || (!has_frame && download.poll_timer(context));
         if is_long && (has_frame || self.recipient.trusts_silent_body()) {
             self.end(Ending::Response);
@@ -126,13 +127,13 @@ impl<R: Recipient + ?Sized> Report<R> {
     }
 
     fn send(&mut self, outcome: Outcome) {
-        let is_news = match self.reported {
+        let is_new = match self.reported {
             None => true,
             // A long body has counted as a success, and can still fail.
             Some(Outcome::Success) => !matches!(outcome, Outcome::Success | Outcome::Ignored),
             Some(_) => false,
         };
-        if !is_news {
+        if !is_new {
             return;
         }
 

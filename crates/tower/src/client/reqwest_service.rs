@@ -15,7 +15,7 @@ use crate::response_future::ResponseFuture;
 /// A reqwest client as a service for the layers of this crate.
 ///
 /// Use it with [`Balanced`](crate::Balanced), or with other tower middleware. If you only need a policy, the
-/// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps the request builder of reqwest.
+/// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request builder.
 ///
 /// ```no_run
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -41,13 +41,13 @@ use crate::response_future::ResponseFuture;
 ///
 /// let request = Request::get("http://api.example/users/7").body(Body::default())?;
 /// let response = client.clone().oneshot(request).await?;
-/// // The response of reqwest has methods such as `text` and `json`.
-/// println!("{}", reqwest::Response::from(response).text().await?);
+/// // reqwest's response has methods such as `text` and `json`. println!("{}",
+/// reqwest::Response::from(response).text().await?);
 /// # Ok(())
 /// # }
 /// ```
 ///
-/// You can also use the request builder of reqwest: `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
+/// You can also use reqwest's request builder: `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
 ///
 /// reqwest gets each body as a stream. So it never retries a request itself, and it returns status 307 or 308 to a
 /// request with a body instead of following the redirect.

@@ -16,15 +16,15 @@ use crate::client::report::Report;
 pin_project! {
     /// A response body that tells a load balancer or a circuit breaker how it ends.
     ///
-    /// A body that breaks off, that [stalls](crate::PolicyLayer::body_timeout), or whose trailers report an error, is a
-    /// failure of its server. A body that ends, or that you drop, is a success.
+    /// A body that is interrupted, that [stalls](crate::PolicyLayer::body_timeout), or whose trailers report an error,
+    /// is a failure of its server. A body that ends, or that you drop, is a success.
     ///
     /// A stream must not hide that its server works, so a body that still runs 250 ms after the response headers
     /// also counts as a success. If it fails later, that counts too, and the load balancer takes the success back.
     /// A circuit breaker that waits for a success learns of it even if nobody reads the body. But after a body has
     /// stalled, the breaker needs to see data: a server whose bodies all stall must open it.
     ///
-    /// Servers cut off slow readers. If you have delayed the body by a second in all, its failure counts as
+    /// Servers cut off slow readers. If you have delayed the body by a second in total, its failure counts as
     /// [`Abandoned`](voussoir_core::Outcome::Abandoned).
     #[derive(Default)]
     pub struct TrackedBody<B> {

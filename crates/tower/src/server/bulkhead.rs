@@ -22,7 +22,8 @@ use crate::response_future::ResponseFuture;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
-/// Load shedding: limits how many requests a service handles concurrently, and answers the others with status 503.
+/// Middleware for load shedding: limits how many requests a service handles concurrently, and rejects the rest with
+/// status 503.
 ///
 /// ```
 /// use std::time::Duration;
@@ -31,11 +32,10 @@ use crate::service::Layered;
 /// use voussoir::breaker::Bulkhead;
 /// use voussoir::tower::BulkheadLayer;
 ///
-/// // 100 requests at the same time. 50 others wait for up to a second.
-/// let bulkhead = Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build();
-/// let app: Router = Router::new()
-///     .route("/report", get(|| async { "expensive" }))
-///     .layer(BulkheadLayer::new(bulkhead));
+/// // 100 concurrent requests. 50 others wait for up to a second. let bulkhead =
+/// Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build(); let app: Router =
+/// Router::new() .route("/report", get(|| async { "expensive" }))
+/// .layer(BulkheadLayer::new(bulkhead));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
@@ -43,7 +43,10 @@ use crate::service::Layered;
 ///
 /// The limit also holds for CPU-bound handlers that never await. An admitted request yields to the runtime once, so
 /// that the requests behind it reach the layer instead of waiting in the runtime's queue. So requests that arrive
-/// together count as concurrent, however short they are. Give the bulkhead a queue that takes your usual bursts.
+/// together count as concurrent, however short they are. Give the bulkhead a queue that absorbs your usual bursts.
+///
+/// The layer does not signal backpressure in `poll_ready`. A request without a permit waits in the bulkhead's queue, or is
+/// rejected.
 ///
 /// # How long a request holds its permit
 ///
@@ -59,6 +62,12 @@ use crate::service::Layered;
 /// this layer, and a [`RateLimitLayer`](crate::RateLimitLayer) in front of it.
 #[derive(Clone)]
 #[doc(alias = "ConcurrencyLimitLayer", alias = "LoadShedLayer")]
+#[doc(
+    alias = "load shedding",
+    alias = "concurrency limit",
+    alias = "backpressure",
+    alias = "semaphore"
+)]
 pub struct BulkheadLayer {
     bulkhead: Bulkhead,
     key: Option<Arc<KeyFn>>,
@@ -111,8 +120,8 @@ impl BulkheadLayer {
     ///
     /// Priorities order the requests that wait, so the bulkhead needs a queue.
     ///
-    /// Priorities go before fairness: one client that floods a path of high priority pushes all requests of lower
-    /// priorities out of the queue. So give such a path a rate limit for each client.
+    /// Priorities take precedence over fairness: one client that floods a path of high priority pushes all requests of
+    /// lower priorities out of the queue. So give such a path a rate limit for each client.
     #[must_use]
     pub fn priority(self, priority: impl Fn(&Parts) -> u8 + Send + Sync + 'static) -> Self {
         Self { priority: Some(Arc::new(priority)), ..self }
@@ -120,8 +129,8 @@ impl BulkheadLayer {
 
     /// Keeps each permit until the response body has ended or is dropped. Call this method last.
     ///
-    /// Use it if bodies do the work, as downloads and gRPC streams do. A client that reads slowly then holds its
-    /// permit for long. So use [`by_key`](Self::by_key), and a write timeout in the server.
+    /// Use it if bodies do the work, as downloads and gRPC streams do. A client that reads slowly then holds its permit
+    /// for a long time. So use [`by_key`](Self::by_key), and a write timeout in the server.
     pub fn hold_through_body(self) -> StreamingBulkheadLayer {
         StreamingBulkheadLayer(self)
     }
@@ -150,6 +159,7 @@ impl BulkheadLayer {
         if let Some(permit) = bulkhead.take() {
             return BulkheadFuture::admitted(service, request, permit, finish);
         }
+
         let future = wait_or_refuse(bulkhead.into_owned(), service, request, finish);
         BulkheadFuture::waiting(ResponseFuture::new(future))
     }
@@ -179,6 +189,7 @@ async fn wait_or_refuse<S: Service<Request<A>>, A, B: Default>(
         let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
         return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
     };
+
     BulkheadFuture::admitted(service, request, permit, finish).await
 }
 

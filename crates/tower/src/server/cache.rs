@@ -36,7 +36,7 @@ use self::stored::Grace;
 use crate::response_future::ResponseFuture;
 use crate::service::Layered;
 
-/// Caches responses as HTTP allows it (RFC 9111), and protects the service from cache stampedes.
+/// Middleware that caches HTTP responses (RFC 9111), and protects the service from cache stampedes.
 ///
 /// The service says in `Cache-Control` or `Expires` how long a response is valid. That time begins with the request,
 /// or at the response's `Date` or `Age` if they are older. Responses to `GET` are stored, and also answer `HEAD`.
@@ -57,16 +57,17 @@ use crate::service::Layered;
 ///
 /// # Request collapsing
 ///
-/// If the last response for a URL was cacheable, one request fetches the next one, and the others wait for it. This
-/// also holds after an invalidation, and for each variant (`Vary`). Waiting requests get the response from the cache,
-/// so they never see one that is private, or that was already stale when they arrived.
+/// If the last response for a URL was cacheable, one request fetches the next one, and the others wait for it (single
+/// flight, or request coalescing). This also holds after an invalidation, and for each variant (`Vary`). Waiting
+/// requests get the response from the cache, so they never see one that is private, or that was already stale when they
+/// arrived.
 ///
 /// | The request that fetches | The others |
 /// |---|---|
 /// | fails, or gets status 429 or 5xx | get a [stale response](Self::stale_if_error) if they may. Otherwise two of them try next |
-/// | gets another 4xx status than 404 or 410, which may concern only its client | two of them try next |
+/// | gets a 4xx status other than 404 or 410, which may concern only its client | two of them try next |
 /// | takes longer than the [`patience`](Self::patience) | get a stale response if they may. One more of them tries, and further ones at intervals that double up to 4 s |
-/// | loses its client | wait, because the fetch continues for a while in a task of its own. Then the one with the most time left tries |
+/// | is canceled because its client disconnects | wait, because the fetch continues for a while in a task of its own. Then the one with the most time left tries |
 /// | has a client that reads slowly | do not notice it: the layer reads the body for them |
 /// | gets any other response that cannot be stored, or whose body takes more than 1 s | all call the service |
 ///
@@ -83,7 +84,7 @@ use crate::service::Layered;
 ///   do not say how long they are valid.
 /// * Event streams, incomplete responses, and responses that are larger than a sixteenth of the cache.
 ///
-/// **All other responses with a `max-age` are shared**, also if the request has a cookie or an API key in another
+/// **All other responses with a `max-age` are shared**, even if the request has a cookie or an API key in another
 /// header. If a response depends on such a header or on the client's address, name the header in `Vary`, or send
 /// `private`.
 ///
@@ -94,12 +95,12 @@ use crate::service::Layered;
 /// * `Host`, `Forwarded`, and all `X-Forwarded-*` headers are a part of the key, except for the addresses in
 ///   `X-Forwarded-For` and `Forwarded`, which differ for each client.
 /// * The cache answers `If-None-Match` and `If-Modified-Since` with status 304. It also sends these headers to the
-///   service to find out whether an old response is still valid.
+///   service to find out whether a stale response is still valid.
 ///
 /// A successful `POST`, `PUT`, `PATCH`, or `DELETE` removes the responses for its URL, and for the URLs of the same host
 /// in its `Location` and `Content-Location`.
 ///
-/// Each requested URL takes room, also if its response is not stored. URLs that are requested once do not evict
+/// Each requested URL takes space, even if its response is not stored. URLs that are requested once do not evict
 /// popular responses, but a client that repeats many URLs can. So put a rate limit in front of the cache.
 ///
 /// # Conformance
@@ -120,10 +121,11 @@ use crate::service::Layered;
 ///
 /// # Rewritten paths
 ///
-/// Services with different paths can share a cache, also if axum's `nest` removes the prefixes of the paths and
-/// the feature `axum` is enabled. If another layer rewrites paths, each service needs its own cache.
+/// Services with different paths can share a cache, even if axum's `nest` removes the prefixes of the paths and the
+/// feature `axum` is enabled. If another layer rewrites paths, each service needs its own cache.
 #[derive(Clone, Debug)]
 #[doc(alias = "coalescing", alias = "proxy_cache_lock")]
+#[doc(alias = "stampede", alias = "single flight", alias = "thundering herd", alias = "HTTP cache")]
 pub struct CacheLayer {
     store: Arc<Store>,
     grace: Grace,
@@ -153,29 +155,29 @@ impl CacheLayer {
         }
     }
 
-    /// Serves responses for up to `grace` after their time, while one request in the background asks for a new one.
-    /// The default is 0, because only the service knows whether old data is acceptable.
+    /// Serves stale responses for up to `grace` after they expire, while one background request revalidates them. The
+    /// default is 0, because only the service knows whether stale data is acceptable.
     ///
     /// The directive `stale-while-revalidate` of a response takes precedence. Responses with `must-revalidate` or
-    /// `s-maxage` are never served after their time, and those with `max-age=0` only with the directive.
+    /// `s-maxage` are never served stale, and those with `max-age=0` only with the directive.
     ///
-    /// A request in the background ends at its [`Deadline`](voussoir_breaker::Deadline). Without one, it has 10 s, or
-    /// four times as long as the last response took if that is more.
+    /// A background request ends at its [`Deadline`](voussoir_breaker::Deadline). Without one, it has 10 s, or four
+    /// times the latency of the last response if that is more.
     #[must_use]
     pub fn stale_while_revalidate(mut self, grace: Duration) -> Self {
         self.grace.while_revalidate = grace;
         self
     }
 
-    /// Serves responses for up to `grace` after their time, if the service fails, answers with status 500, 502, 503, or
-    /// 504, or takes longer than the [`patience`](Self::patience). A slow request then continues in the background
-    /// if it is the one that fetches for the others, and is canceled otherwise. The default is 0.
+    /// Serves stale responses for up to `grace` after they expire, if the service fails, answers with status 500, 502,
+    /// 503, or 504, or takes longer than the [`patience`](Self::patience). A slow request then continues in the
+    /// background if it is the one that fetches for the others, and is canceled otherwise. The default is 0.
     ///
     /// This includes responses with `max-age=0`, which are stored only for this purpose. So a response for one user
     /// needs `private`.
     ///
     /// The directive `stale-if-error` of a response takes precedence, and responses with `must-revalidate` or
-    /// `s-maxage` are never served after their time.
+    /// `s-maxage` are never served stale.
     #[must_use]
     pub fn stale_if_error(mut self, grace: Duration) -> Self {
         self.grace.if_error = grace;
@@ -185,8 +187,8 @@ impl CacheLayer {
     /// Sets the time after which the service counts as hanging. Requests then get a
     /// [stale response](Self::stale_if_error) if they may, and one more request calls the service.
     ///
-    /// The default is twice the time that the last response for the URL took, but between 1 and 4 s. In any case, it
-    /// is at most half of the time to the request's [`Deadline`](voussoir_breaker::Deadline), which a
+    /// The default is twice the latency of the last response for the URL, but between 1 and 4 s. In any case, it is at
+    /// most half of the time to the request's [`Deadline`](voussoir_breaker::Deadline), which a
     /// [`TimeoutLayer`](crate::TimeoutLayer) in front of the cache sets. With another timeout, choose a patience below it.
     #[must_use]
     pub fn patience(self, time: Duration) -> Self {
@@ -215,7 +217,8 @@ impl CacheLayer {
     /// Charges the copies of bodies to the clients that cause them, so that one client cannot take the memory for all copies.
     ///
     /// Before a copy grows beyond 64 KiB, `charge` gets the extensions of its request and a number of further bytes. It returns a
-    /// guard, which is dropped when the copy is stored or given up. If it returns `None`, the body is sent without being stored.
+    /// guard, which is dropped when the copy is stored or discarded. If it returns `None`, the body is sent without being
+    /// stored.
     ///
     /// ```
     /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
@@ -224,7 +227,7 @@ impl CacheLayer {
     /// use tokio::sync::Semaphore;
     /// use voussoir::tower::CacheLayer;
     ///
-    /// /// The bytes that a client has left. An earlier layer adds it to each request.
+    /// /// The remaining bytes of a client. An earlier layer adds it to each request.
     /// #[derive(Clone)]
     /// struct Quota(Arc<Semaphore>);
     ///
@@ -247,10 +250,11 @@ impl CacheLayer {
         Self { clock: clock.into(), ..self }
     }
 
-    /// Removes all responses for a URL, given without its scheme and with its host in lower case, for example
-    /// `api.example/users?page=2`. In a nested router of axum, leave out the prefix.
+    /// Removes all responses for a URL, given without its scheme and with its host in lowercase, for example
+    /// `api.example/users?page=2`. In a nested axum router, leave out the prefix.
     ///
     /// Later requests also do not get the responses that the service is creating at this moment.
+    #[doc(alias = "purge")]
     pub fn invalidate(&self, url: &str) {
         self.store.invalidate(url);
     }
@@ -279,6 +283,7 @@ impl CacheLayer {
                 }
             }
         }
+
         Ok(response.map(CachedBody::from))
     }
 }
@@ -354,6 +359,7 @@ fn is_shareable<A: Body>(request: &Request<A>) -> bool {
     // The response may depend on the body, which is not a part of the key.
     let body = request.body();
     let has_body = !body.is_end_stream() && body.size_hint().exact() != Some(0);
+
     matches!(*request.method(), Method::GET | Method::HEAD) && !has_body && !is_special
 }
 

@@ -1,4 +1,4 @@
-//! Finds the client of a request, also behind proxies.
+//! Finds the client of a request, even behind proxies.
 
 mod forwarded;
 mod hop;
@@ -18,7 +18,7 @@ use self::trust::TrustedProxies;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 
-/// The way to find the client of a request behind proxies. By default, it trusts no proxy.
+/// Finds the IP address of a request's client, even behind reverse proxies. By default, it trusts no proxy.
 ///
 /// It is easy to limit the wrong address. Clients can write `X-Forwarded-For` themselves, an IPv6
 /// client owns a whole network, and an IPv4 address can arrive as IPv6.
@@ -69,6 +69,7 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
+#[doc(alias = "client IP", alias = "real IP", alias = "X-Forwarded-For")]
 pub struct ClientSource {
     trusted: TrustedProxies,
     header: ProxyHeader,
@@ -85,7 +86,7 @@ enum ProxyHeader {
 }
 
 impl ClientSource {
-    /// Creates a source that believes the entries of these proxies in `X-Forwarded-For`.
+    /// Creates a source that trusts the entries of these proxies in `X-Forwarded-For`.
     pub fn new(trusted: TrustedProxies) -> Self {
         Self { trusted, header: ProxyHeader::XForwardedFor, ipv6_prefix: 56 }
     }
@@ -148,7 +149,7 @@ impl ClientSource {
     }
 
     /// Returns the addresses that count as the same client: an IPv4 address, or the network of an IPv6 address.
-    /// Its text is the key of the client in a [`RateLimitLayer`](crate::RateLimitLayer).
+    /// Its string form is the key of the client in a [`RateLimitLayer`](crate::RateLimitLayer).
     ///
     /// IPv4 addresses inside IPv6 addresses count as IPv4: `::ffff:a.b.c.d`, NAT64, Teredo, and 6to4. Otherwise, all
     /// clients of a translator would share one limit. Behind a local translator, `64:ff9b:1::/48`, each address is a
@@ -177,6 +178,7 @@ impl ClientSource {
                 break;
             }
         }
+
         client
     }
 }
@@ -206,5 +208,6 @@ pub(crate) fn peer(request: &Parts) -> Option<IpAddr> {
             return Some(address.ip());
         }
     }
+
     request.extensions.get::<SocketAddr>().map(SocketAddr::ip)
 }

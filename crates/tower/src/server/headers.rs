@@ -30,7 +30,7 @@ const X_RATELIMIT: [HeaderName; 3] = [
     HeaderName::from_static("x-ratelimit-reset"),
 ];
 
-/// The syntax of the headers that tell clients about their limits.
+/// The syntax of the rate limit headers, which tell clients about their limits.
 ///
 /// [`RateLimitLayer`](crate::RateLimitLayer) writes them for you. Without the layer:
 ///
@@ -105,46 +105,49 @@ impl HeaderStyle {
         if let Some(wait) = retry_after {
             headers.insert(RETRY_AFTER, whole_seconds(wait).into());
         }
-        let reset = retry_after.unwrap_or(decision.reset_after());
+
+        let reset_after = retry_after.unwrap_or(decision.reset_after());
+        let reset = match self {
+            Self::XRateLimitEpoch => Clock::wall().now().saturating_add(reset_after).as_duration(),
+            _ => reset_after,
+        };
         let window = plan.limits().get(decision.limit_index()).map(Limit::refill_time);
         let window = whole_seconds(window.unwrap_or_default());
 
-        let [q, r, t, w] = &mut [Digits::new(); 4];
-        let (limit, remaining) = (q.format(decision.limit()), r.format(decision.remaining()));
-        let seconds = t.format(whole_seconds(match self {
-            Self::XRateLimitEpoch => Clock::wall().now().saturating_add(reset).as_duration(),
-            _ => reset,
-        }));
-        // A limit that allows or denies everything has no times.
-        let [t, w] =
-            if window == 0 { [["", ""]; 2] } else { [[";t=", seconds], [";w=", w.format(window)]] };
+        let [limit_digits, remaining_digits, reset_digits, window_digits] = &mut [Digits::new(); 4];
+        let limit = limit_digits.format(decision.limit());
+        let remaining = remaining_digits.format(decision.remaining());
+        let reset = reset_digits.format(whole_seconds(reset));
+
+        // A limit that allows or denies everything has no window, and omits both parameters.
+        let [reset_name, reset_value] = if window == 0 { ["", ""] } else { [";t=", reset] };
+        let [window_name, window_value] =
+            if window == 0 { ["", ""] } else { [";w=", window_digits.format(window)] };
 
         let mut insert = |name, pieces: &[&str]| {
             if let Ok(value) = HeaderValue::try_from(pieces.concat()) {
                 headers.insert(name, value);
             }
         };
+
         match self {
             Self::Draft11 => {
                 let name = escaped(plan.name());
-                insert(RATELIMIT_POLICY, &["\"", &name, "\";q=", limit, w[0], w[1]]);
-                insert(RATELIMIT, &["\"", &name, "\";r=", remaining, t[0], t[1]]);
+                insert(RATELIMIT_POLICY, &["\"", &name, "\";q=", limit, window_name, window_value]);
+                insert(RATELIMIT, &["\"", &name, "\";r=", remaining, reset_name, reset_value]);
             }
             Self::Draft07 => {
-                insert(RATELIMIT_POLICY, &[limit, w[0], w[1]]);
-                insert(
-                    RATELIMIT,
-                    &["limit=", limit, ", remaining=", remaining, ", reset=", seconds],
-                );
+                insert(RATELIMIT_POLICY, &[limit, window_name, window_value]);
+                insert(RATELIMIT, &["limit=", limit, ", remaining=", remaining, ", reset=", reset]);
             }
             Self::Draft06 => {
-                insert(RATELIMIT_POLICY, &[limit, w[0], w[1]]);
-                for (name, value) in DRAFT_06.into_iter().zip([limit, remaining, seconds]) {
+                insert(RATELIMIT_POLICY, &[limit, window_name, window_value]);
+                for (name, value) in DRAFT_06.into_iter().zip([limit, remaining, reset]) {
                     insert(name, &[value]);
                 }
             }
             Self::XRateLimit | Self::XRateLimitEpoch => {
-                for (name, value) in X_RATELIMIT.into_iter().zip([limit, remaining, seconds]) {
+                for (name, value) in X_RATELIMIT.into_iter().zip([limit, remaining, reset]) {
                     insert(name, &[value]);
                 }
             }
@@ -179,7 +182,7 @@ impl HeaderStyle {
         }
 
         if has_limit(response.headers()) {
-            // A refusal of gRPC has status 200.
+            // A gRPC refusal has status 200.
             let is_refused = response.status() == StatusCode::TOO_MANY_REQUESTS
                 || response.extensions().get::<Refusal>().is_some();
             let ours =
@@ -195,6 +198,7 @@ impl HeaderStyle {
                 response.headers_mut().remove(name);
             }
         }
+
         self.write(response.headers_mut(), plan, decision);
     }
 }
@@ -217,6 +221,7 @@ fn shown_limit(headers: &HeaderMap) -> Option<(u64, u64)> {
 
     let resets = [reset_06, x_reset].into_iter().filter_map(number);
     let reset = resets.chain(parameters(["t", "reset"])).max().unwrap_or(0);
+
     if reset < EPOCH_RESETS {
         return Some((remaining, reset));
     }

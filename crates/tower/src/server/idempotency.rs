@@ -37,11 +37,11 @@ use crate::response_future::ResponseFuture;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
-/// The first and the longest pause between two questions of a waiting repeat to the store.
+/// The first and the longest interval at which a waiting retry polls the store.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
-/// Middleware that runs a request with an `Idempotency-Key` at most once, and answers its repeats with the same
+/// Middleware that runs a request with an `Idempotency-Key` at most once, and answers its retries with the same
 /// response.
 ///
 /// ```
@@ -69,10 +69,10 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// | Request | Answer |
 /// |---|---|
 /// | the first one with its key | runs to its end, even if the client disconnects |
-/// | a repeat while the first one runs | waits for the first one; after [`max_wait`](Self::max_wait), status 409 with `Idempotency-Status: running` and `Retry-After` |
-/// | a later repeat | the same status, headers, and body, with `Idempotent-Replayed: true` and without `Set-Cookie` |
-/// | a repeat after a response that was a stream or [too large](Self::max_response) | status 409 with `Idempotency-Status: done` |
-/// | a repeat after a request that was interrupted | status 409 with `Idempotency-Status: unknown` |
+/// | a retry while the first one runs | waits for the first one; after [`max_wait`](Self::max_wait), status 409 with `Idempotency-Status: running` and `Retry-After` |
+/// | a later retry | the same status, headers, and body, with `Idempotent-Replayed: true` and without `Set-Cookie` |
+/// | a retry after a response that was a stream or [too large](Self::max_response) | status 409 with `Idempotency-Status: done` |
+/// | a retry after a request that was interrupted | status 409 with `Idempotency-Status: unknown` |
 /// | the same key with another [fingerprint](Self::fingerprint) | status 422 |
 /// | a new key if the share of the client is full | status 429, with the time until a key fits in `Retry-After` |
 /// | a new key if the whole store is full, or any key if it is down | status 503 |
@@ -83,13 +83,13 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 ///
 /// [`Refusal`] shows how to add a body to the errors, and [`stats`](Self::stats) counts the answers.
 ///
-/// The layer follows the IETF draft "The Idempotency-Key HTTP Header Field", with two differences. Repeats wait
-/// before they get status 409. Keys without quotes are valid, because many clients send them. The handler always
-/// sees the key without quotes.
+/// The layer follows the IETF draft "The Idempotency-Key HTTP Header Field", with two differences. Retries wait before
+/// they get status 409. Keys without quotes are valid, because many clients send them. The handler always sees the key
+/// without quotes.
 ///
-/// # When does a repeat run?
+/// # When does a retry run?
 ///
-/// | The first request ends with | Its repeats |
+/// | The first request ends with | Its retries |
 /// |---|---|
 /// | a final response: most statuses from 200 to 499 | get that response |
 /// | a rejection, such as status 307, 401, 415, 429, or 503 | run |
@@ -112,16 +112,17 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 ///
 /// Requests should pass compression → authentication → rate limit → timeout → this layer → bulkhead → handler.
 ///
-/// A timeout in front of the layer ends the wait of a client, but never interrupts the handler: behind the layer, the
+/// A timeout in front of the layer ends a client's wait, but never cancels the handler: behind the layer, the
 /// [`Deadline`](voussoir_breaker::Deadline) of a request with a key is that of the handler timeout. Compression behind
 /// the layer turns responses into streams.
 ///
 /// # What it does not do
 ///
-/// * **gRPC and trailers.** Repeats get no trailers, and the errors of gRPC have status 200.
+/// * **gRPC and trailers.** Retries get no trailers, and gRPC errors have status 200.
 /// * **Delay a shutdown.** Each handler runs in its own task. If its client has disconnected, the server does not
 ///   wait for it. To do so yourself, wait until [`IdempotencyStats::running`] is zero.
 #[derive(Clone)]
+#[doc(alias = "deduplication", alias = "at most once")]
 pub struct IdempotencyLayer {
     store: Arc<dyn IdempotencyStore>,
     client: Arc<KeyFn>,
@@ -172,7 +173,7 @@ impl IdempotencyLayer {
         Self { is_required: true, ..self }
     }
 
-    /// Sets after which endings of a request its next repeat runs, [`Rerun::Failed`] by default.
+    /// Sets after which outcomes of a request its next retry runs the handler again, [`Rerun::Failed`] by default.
     #[must_use]
     pub fn rerun(self, rerun: Rerun) -> Self {
         Self { rerun, ..self }
@@ -180,7 +181,7 @@ impl IdempotencyLayer {
 
     /// Sets how long the handler of a request with a key may run, 2 minutes by default.
     ///
-    /// Then the layer drops the handler, which frees its permits, and answers with status 504. The request counts as
+    /// Then the layer cancels the handler, which frees its permits, and answers with status 504. The request counts as
     /// [interrupted](Rerun), as does one that fails in the last tenth of this time. So choose a time that only a
     /// handler that hangs can reach.
     #[must_use]
@@ -188,18 +189,18 @@ impl IdempotencyLayer {
         Self { handler_timeout: timeout, ..self }
     }
 
-    /// Sets how long a repeat waits for the first request, 1 minute by default. With zero, it gets status 409
+    /// Sets how long a retry waits for the first request, 1 minute by default. With zero, it gets status 409
     /// immediately, as the IETF draft suggests.
     #[must_use]
     pub fn max_wait(self, max_wait: Duration) -> Self {
         Self { max_wait, ..self }
     }
 
-    /// Sets what a repeat must have in common with the first request, besides the method and the path.
+    /// Sets what a retry must have in common with the first request, besides the method and the path.
     ///
-    /// By default, that is the query and the body, but not the way in which a client has encoded them:
+    /// By default, that is the query and the body, but not how a client has encoded them:
     ///
-    /// | Content | May differ in a repeat |
+    /// | Content | May differ in a retry |
     /// |---|---|
     /// | JSON | the order of members, whitespace, and escapes, to a depth of 16 |
     /// | the query, and `application/x-www-form-urlencoded` | the order of fields with different names |
@@ -252,38 +253,56 @@ impl IdempotencyLayer {
         self,
         request: Request<A>,
         handler: impl FnOnce(Request<BufferedBody<A>>) -> F,
-    ) -> Result<Result<Response<BufferedBody<B>>, E>, Refusal>
+    ) -> Result<Response<BufferedBody<B>>, E>
     where
         A: Body<Data = Bytes, Error: Into<BoxError>>,
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
         F: Future<Output = Result<Response<B>, E>> + Send + 'static,
     {
-        let refuse = |reason| Refusal::new(reason, None);
         let (mut head, body) = request.into_parts();
-        let key = key::unquote(&mut head.headers);
-        let key = key.ok_or(refuse(RefusalReason::IdempotencyKeyInvalid))?;
-        let client = key::hash(&*(self.client)(&head).ok_or(refuse(RefusalReason::KeyMissing))?);
-
-        // Before the claim, so that an upload that stalls does not block its repeats.
         let mut body = BufferedBody::new(body);
-        let data = body.read(self.max_request).await.map_err(refuse)?;
-        let fingerprint = fingerprint::of(&head, data, self.content.as_deref());
-        let identity = Identity { client, key, fingerprint };
 
-        let run = match self.admit(&identity).await? {
-            Admission::Run(keep) => Run::start(self, identity, keep),
-            Admission::Replay(response) => return Ok(Ok(response)),
+        // The body is read before the claim, so that an upload that stalls does not block its retries.
+        let identity = match self.identify(&mut head, &mut body).await {
+            Ok(identity) => identity,
+            Err(reason) => return Ok(Refusal::new(reason, None).response(false)),
         };
 
-        // With the deadline of the client, the handler would give up work that may still have its effect.
+        let admission = self.admit(&identity).await;
+        let run = match admission {
+            Ok(Admission::Run(keep)) => Run::start(self, identity, keep),
+            Ok(Admission::Replay(response)) => return Ok(response),
+            Err(refusal) => return Ok(refusal.response(false)),
+        };
+
+        // With the deadline of the client, the handler would cancel work that may still have its effect.
         head.extensions.insert(run.deadline());
         let work = run.finish(handler(Request::from_parts(head, body)));
 
-        // A task continues if the client disconnects, which is when clients repeat their requests.
-        tokio::spawn(work.in_current_span()).await.map_err(|error| match error.try_into_panic() {
-            Ok(panic) => panic::resume_unwind(panic),
-            Err(_shutdown) => refuse(RefusalReason::OutcomeUnknown),
+        // A task continues if the client disconnects, which is when clients retry their requests.
+        tokio::spawn(work.in_current_span()).await.unwrap_or_else(|error| {
+            match error.try_into_panic() {
+                Ok(panic) => panic::resume_unwind(panic),
+                Err(_shutdown) => {
+                    Ok(Refusal::new(RefusalReason::OutcomeUnknown, None).response(false))
+                }
+            }
         })
+    }
+
+    /// Returns the client, the key, and the fingerprint of a request. Reads its whole body.
+    async fn identify<A: Body<Data = Bytes, Error: Into<BoxError>>>(
+        &self,
+        head: &mut Parts,
+        body: &mut BufferedBody<A>,
+    ) -> Result<Identity, RefusalReason> {
+        let key = key::unquote(&mut head.headers).ok_or(RefusalReason::IdempotencyKeyInvalid)?;
+        let client = key::hash(&*(self.client)(head).ok_or(RefusalReason::KeyMissing)?);
+
+        let data = body.read(self.max_request).await?;
+        let fingerprint = fingerprint::of(head, data, self.content.as_deref());
+
+        Ok(Identity { client, key, fingerprint })
     }
 
     /// Claims a key, and waits while another request has it.
@@ -314,10 +333,11 @@ impl IdempotencyLayer {
         }
     }
 
-    /// Asks the store until the key is not running, or until `max_wait` is over.
+    /// Polls the store until the key is not running, or until `max_wait` is over.
     async fn claim_when_idle(&self, request: ClaimRequest<'_>) -> Claim {
         let began = Instant::now();
         let mut pause = MIN_PAUSE;
+
         loop {
             let claim = self.store.claim(request).await;
             let time_left = self.max_wait.saturating_sub(began.elapsed());
@@ -351,7 +371,7 @@ where
     type Error = S::Error;
     type Future = ResponseFuture<BufferedBody<B>, S::Error>;
 
-    /// Always ready: repeats do not need the service, and must not hold it while they wait.
+    /// Always ready: retries do not need the service, and must not hold it while they wait.
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         Poll::Ready(Ok(()))
     }
@@ -364,10 +384,8 @@ where
             return ResponseFuture::new(async { Ok(response.await?.map(BufferedBody::new)) });
         }
 
-        let answer = self.layer.clone().run_once(request, |request| Oneshot::new(service, request));
-        ResponseFuture::new(async move {
-            answer.await.unwrap_or_else(|refusal| Ok(refusal.response(false)))
-        })
+        let handler = |request| Oneshot::new(service, request);
+        ResponseFuture::new(self.layer.clone().run_once(request, handler))
     }
 }
 

@@ -27,8 +27,8 @@ use crate::server::rules::{Rules, request::RuleRequest};
 use crate::server::slots::{Checked, SlotLimiter};
 use crate::service::Layered;
 
-/// Limits how often clients may send requests. Answers the others with status 429 and the time after
-/// which to retry.
+/// Middleware for rate limiting: limits how often clients may send requests, and rejects the excess with status 429 and
+/// `Retry-After`.
 ///
 /// ```
 /// use axum::{Router, routing::get};
@@ -55,14 +55,15 @@ use crate::service::Layered;
 /// | each customer by a quota of their own | [`by_key`](Self::by_key) with [`limit`](Self::limit) |
 /// | requests by method, path, or header, with rules from a file | [`by_rules`](Self::by_rules) |
 ///
-/// They take a limiter of this process, or one that counts in Redis. To change limits while the service runs, keep a
-/// clone of the limiter, and call its `reconfigure`.
+/// They take an in-process limiter, or one that counts in Redis. To change limits while the service runs, keep a clone
+/// of the limiter, and call its `reconfigure`.
 ///
 /// A request that a [`LeakyBucket`](voussoir_ratelimit::LeakyBucket) delays waits before it reaches
 /// the service. If its client disconnects meanwhile, the next request with the same key and cost gets its turn.
 ///
-/// In a framework without tower, call [`check`](Self::check) from a middleware.
+/// In a framework without tower, call [`check`](Self::check) from its middleware.
 #[derive(Clone)]
+#[doc(alias = "throttle", alias = "ThrottleLayer", alias = "GovernorLayer")]
 pub struct RateLimitLayer {
     options: Arc<Options>,
 }
@@ -111,7 +112,7 @@ impl RateLimitLayer {
         Self::with(Limits::Address(SlotLimiter::new(limiter)))
     }
 
-    /// Limits requests by a text that `key` finds in the request or computes, such as the id of an account.
+    /// Limits requests by a string that `key` finds in the request or computes, such as the id of an account.
     ///
     /// Requests without a key get status 401. Check keys before you limit by them: otherwise,
     /// clients get a new limit with every key that they invent.
@@ -145,8 +146,8 @@ impl RateLimitLayer {
 
     /// Limits requests by [`Rules`]. Rules that count by client need addresses, like [`new`](Self::new).
     ///
-    /// In a nested router of axum, rules see paths without the prefix. Add the layer to the outer router to
-    /// match whole paths.
+    /// In a nested axum router, rules see paths without the prefix. Add the layer to the outer router to match whole
+    /// paths.
     pub fn by_rules(rules: Rules) -> Self {
         Self::with(Limits::Rules(rules))
     }
@@ -215,7 +216,7 @@ impl RateLimitLayer {
 
     /// Sets how to find the address of the connection in the extensions of a request.
     ///
-    /// A server of tonic needs this:
+    /// A tonic server needs this:
     ///
     /// ```
     /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -261,8 +262,10 @@ impl RateLimitLayer {
         self.set(|options| options.headers = headers)
     }
 
-    /// Lets all requests pass, to try out a limit. The limiter still notifies its observer.
+    /// Turns on shadow mode (a dry run): lets all requests pass, so that you can try out a limit. The limiter still
+    /// notifies its observer.
     #[must_use]
+    #[doc(alias = "dry_run")]
     pub fn shadow(self) -> Self {
         self.set(|options| options.shadow = true)
     }
@@ -329,6 +332,7 @@ impl Options {
                     .check(RuleRequest::new(request, path, client, &self.attributes), cost);
             }
         };
+
         Ok(match answer {
             Answer::Now(checked) => Answer::Now(Some(checked)),
             later => Answer::later(async { Some(later.await) }),
@@ -342,6 +346,7 @@ impl Options {
         if let Some(limit) = self.limit.as_ref().and_then(|limit| limit(request)) {
             return key.with_limit(limit);
         }
+
         let plan = self.plan.as_ref().and_then(|plan| plan(request));
         plan.map_or(key, |plan| key.with_plan(plan))
     }
@@ -393,6 +398,7 @@ where
         let options = &*self.layer.options;
         let Options { headers: style, shadow, .. } = *options;
         let (parts, body) = request.into_parts();
+
         let asked = options.ask(&parts, parts.uri.path());
         let request = Request::from_parts(parts, body);
 

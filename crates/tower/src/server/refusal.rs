@@ -11,7 +11,7 @@ use crate::server::headers::whole_seconds;
 /// The answer to a request that a server layer refused.
 ///
 /// The layers answer with an empty response, and put the refusal into its extensions. To send a
-/// body, add a function that completes the response, outside of the layers:
+/// body, add a function that completes the response, outside the layers:
 ///
 /// ```
 /// use axum::response::Response;
@@ -70,7 +70,7 @@ pub enum RefusalReason {
     TooManyKeys,
     /// The body of the request is too large: status 413.
     BodyTooLarge,
-    /// The body of the request broke off: status 400.
+    /// The body of the request was interrupted: status 400.
     BodyIncomplete,
 }
 
@@ -97,7 +97,7 @@ impl RefusalReason {
         }
     }
 
-    /// Returns the header that tells a client which kind of status 409 it has got.
+    /// Returns the header that tells a client which kind of status 409 it received.
     const fn idempotency_status(self) -> Option<&'static str> {
         match self {
             Self::AlreadyDone => Some("done"),
@@ -113,7 +113,7 @@ impl Refusal {
         Self { reason, retry_after }
     }
 
-    /// Creates a refusal by a service that should have room again soon.
+    /// Creates a refusal by a service that should have capacity again soon.
     pub(crate) const fn for_a_moment(reason: RefusalReason) -> Self {
         Self::new(reason, Some(Duration::from_secs(1)))
     }
@@ -137,6 +137,7 @@ impl Refusal {
     pub(crate) fn response<B: Default>(self, is_grpc: bool) -> Response<B> {
         let mut response = Response::new(B::default());
         let (status, code) = self.reason.codes();
+
         if is_grpc {
             let message = self.to_string();
             grpc::write_status(response.headers_mut(), code, &message, self.retry_after);
@@ -147,13 +148,15 @@ impl Refusal {
                 response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("ApiKey"));
             }
         }
+
         if let Some(wait) = self.retry_after {
-            // Zero would mean at once.
+            // Zero would mean immediately.
             response.headers_mut().insert(RETRY_AFTER, whole_seconds(wait).max(1).into());
         }
         if let Some(status) = self.reason.idempotency_status() {
             response.headers_mut().insert("idempotency-status", HeaderValue::from_static(status));
         }
+
         // A refusal is meant for one request.
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response.extensions_mut().insert(self);
@@ -185,6 +188,7 @@ impl fmt::Display for Refusal {
             RefusalReason::BodyTooLarge => "body too large",
             RefusalReason::BodyIncomplete => "body incomplete",
         };
+
         write!(f, "{reason}{}", RetryHint(self.retry_after))
     }
 }

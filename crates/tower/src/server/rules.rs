@@ -29,7 +29,7 @@ use self::stats::{RuleCounters, RuleStats};
 use crate::server::refusal::RefusalReason;
 use crate::server::slots::{Checked, SlotLimiter};
 
-/// Limits for requests by method, path, header, or tenant, which you can change while the service runs.
+/// Rate limits by method, path, header, or tenant, which you can change while the service runs.
 ///
 /// ```
 /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -68,7 +68,7 @@ struct ActiveRules {
 impl Rules {
     /// Creates the limits. `limiter` returns a new limiter for the [plan](Rule::plan) of a rule: a
     /// [`RateLimiter`](voussoir_ratelimit::RateLimiter), or a `SharedLimiter` to count in Redis. The rules of a
-    /// request ask Redis one after another, even if one of them remembers a denial. They share one timeout of Redis,
+    /// request ask Redis one after another, even if one of them has cached a denial. They share one Redis timeout,
     /// after which each further rule waits for about a millisecond.
     ///
     /// # Errors
@@ -101,12 +101,12 @@ impl Rules {
 
         let mut restarted = Vec::new();
         for (index, rule) in new.set.rules().iter().enumerate() {
-            let namesake = old.set.position(rule.name());
-            if let Some(namesake) = namesake {
-                new.counters[index] = Arc::clone(&old.counters[namesake]);
+            let old_index = old.set.position(rule.name());
+            if let Some(old_index) = old_index {
+                new.counters[index] = Arc::clone(&old.counters[old_index]);
             }
 
-            match namesake.filter(|namesake| old.set.rules()[*namesake].has_same_keys(rule)) {
+            match old_index.filter(|old_index| old.set.rules()[*old_index].has_same_keys(rule)) {
                 Some(predecessor) => {
                     let kept = &old.limiters[predecessor];
                     restarted.extend(kept.limiter.reconfigure(rule.plan().into())?);
@@ -165,6 +165,7 @@ impl ActiveRules {
     async fn check(&self, keys: &[RuleAndKey], cost: u32) -> Option<Checked> {
         let mut answers = Vec::with_capacity(keys.len());
         let mut is_denied = false;
+
         for (index, key) in keys {
             let limiter = &self.limiters[*index];
             let key = Key::new(key.as_str());

@@ -17,10 +17,11 @@ use crate::response_future::ResponseFuture;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
-/// Limits how long a service may take. Answers with status 504 when the time is over.
+/// Middleware that limits how long a service may take. When the timeout expires, it cancels the request and answers
+/// with status 504.
 ///
-/// The layer stores the [`Deadline`] in the extensions of the request. A handler can pass it on to the
-/// services that it calls:
+/// The layer stores the [`Deadline`] in the extensions of the request. A handler can propagate it to the services that
+/// it calls:
 ///
 /// ```
 /// use std::time::Duration;
@@ -42,10 +43,10 @@ use crate::service::Layered;
 /// A client can shorten the time, but not extend it: with `grpc-timeout` for gRPC, and with a
 /// [header](Self::header) of your choice for HTTP.
 ///
-/// The time begins when the request arrives, so it includes uploads that the handler reads. It ends when the
-/// head of the response is ready. To limit the time of the body, use the
-/// `ResponseBodyTimeoutLayer` of `tower-http`.
+/// The time begins when the request arrives, so it includes uploads that the handler reads. It ends when the response
+/// headers are ready. To limit the time of the body, use the `ResponseBodyTimeoutLayer` of `tower-http`.
 #[derive(Clone, Debug)]
+#[doc(alias = "deadline propagation")]
 pub struct TimeoutLayer {
     timeout: Duration,
     header: Option<HeaderName>,
@@ -117,6 +118,7 @@ where
         let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
         let timeout = self.layer.timeout_for(request.headers(), is_grpc);
         let clock = self.layer.clock.clone();
+
         if request.extensions().get().is_none_or(|earlier: &Deadline| earlier.remaining() > timeout)
         {
             request.extensions_mut().insert(Deadline::on_clock(clock.clone(), timeout));
@@ -125,6 +127,7 @@ where
         let timed_out = Arc::clone(&self.layer.timed_out);
         let start = clock.now();
         let response = self.inner.call(request);
+
         ResponseFuture::new(async move {
             timeout_since(&clock, start, timeout, pin!(response)).await.unwrap_or_else(|_| {
                 timed_out.fetch_add(1, Relaxed);

@@ -1,4 +1,4 @@
-//! All server layers together, with real connections and clients that leave at any time.
+//! All server layers together, with real connections and clients that disconnect at any time.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -55,6 +55,7 @@ impl Service {
             sleep(Duration::from_millis(20)).await;
             "slow"
         };
+
         let app = Router::new()
             .route("/prices", get(price))
             .route("/slow", get(slow))
@@ -95,7 +96,7 @@ async fn download() -> Body {
     Body::from_stream(stream::iter(parts))
 }
 
-/// Switches to another protocol, like a web socket, and returns all bytes.
+/// Switches to another protocol, like a WebSocket, and returns all bytes.
 async fn echo(mut request: Request<Body>) -> Response<Body> {
     let upgrade = hyper::upgrade::on(&mut request);
     tokio::spawn(async move {
@@ -148,6 +149,7 @@ async fn each_header_is_written_once() {
         "GET /missing HTTP/1.1\r\nhost: a\r\n\r\n",
         "GET /slow HTTP/1.0\r\n\r\n",
     ];
+
     for request in requests {
         for _ in 0..2 {
             let response = ask(address, request).await;
@@ -162,6 +164,7 @@ async fn each_header_is_written_once() {
             assert_eq!(names.contains(&"ratelimit"), !request.starts_with("OPTIONS"), "{response}");
         }
     }
+
     // `HEAD` does not use the cache, but reports the same length.
     let head = ask(address, requests[2]).await;
     assert!(head.contains("content-length: 1008"), "{head}");
@@ -177,17 +180,19 @@ async fn uploads_can_wait_for_status_100() {
             "POST /upload HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
         )
     };
+
     let mut stream = TcpStream::connect(address).await.unwrap();
     assert!(talk(&mut stream, &upload(5), "\r\n\r\n").await.starts_with("http/1.1 100"));
     assert!(talk(&mut stream, "12345", "\r\n\r\n5").await.starts_with("http/1.1 200"));
     assert!(ask(address, &upload(2 << 20)).await.starts_with("http/1.1 413"));
+
     // A refused client does not send its body.
     while service.limiter.check("all").is_allowed() {}
     assert!(ask(address, &upload(5)).await.starts_with("http/1.1 429"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_leave_at_any_time_leave_nothing_behind() {
+async fn clients_that_disconnect_at_any_time_leave_nothing_behind() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let requests = [
@@ -197,12 +202,14 @@ async fn clients_that_leave_at_any_time_leave_nothing_behind() {
         "POST /upload HTTP/1.1\r\nhost: a\r\ncontent-length: 1000\r\n\r\n123",
         "POST /upload HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n3\r\n12",
     ];
+
     let clients = (0..400_usize).map(|index| async move {
         let mut stream = TcpStream::connect(address).await.unwrap();
         stream.write_all(requests[index % requests.len()].as_bytes()).await.unwrap();
         let time = Duration::from_millis(index as u64 * 7 % 40);
         let _ = timeout(time, stream.read_to_end(&mut Vec::new())).await;
     });
+
     timeout(Duration::from_secs(20), join_all(clients)).await.unwrap();
     service.becomes_idle().await;
     assert!(service.counted() <= 400);
@@ -219,8 +226,10 @@ async fn streams_of_http2_are_counted_once_and_can_be_reset() {
         let response = client.request(request);
         async { response.await.unwrap().into_body().collect().await.unwrap().to_bytes().len() }
     };
+
     let slow = join_all((0..300).map(|_| send("/slow"))).await;
     assert!(slow.iter().all(|length| *length == 4));
+
     // Requests do not wait for each other, so only a stored response keeps them from the service.
     send("/prices").await;
     let prices = join_all((0..300).map(|_| send("/prices"))).await;
@@ -250,11 +259,13 @@ async fn running_requests_survive_a_graceful_shutdown() {
         let _ = stopped.await;
     });
     let server = tokio::spawn(server.into_future());
+
     let request = "GET /slow HTTP/1.1\r\nhost: a\r\n\r\n";
     let requests: Vec<_> = (0..100).map(|_| tokio::spawn(ask(address, request))).collect();
     while service.counted() < 100 {
         sleep(Duration::from_millis(1)).await;
     }
+
     stop.send(()).unwrap();
     for response in requests {
         assert!(response.await.unwrap().starts_with("http/1.1 200"));

@@ -29,7 +29,7 @@ pub(crate) fn limit_all(
     voussoir_tower::RateLimitLayer::by_key(limiter, |_| Some("all".into()))
 }
 
-/// Returns a call of gRPC without a message.
+/// Returns a gRPC call without a message.
 pub(crate) fn grpc(content_type: &str) -> Request<Body> {
     Request::post("/")
         .version(http::Version::HTTP_2)
@@ -44,7 +44,7 @@ pub(crate) fn get(path: &str) -> Request<Body> {
 
 pub(crate) type Hello = ServiceFn<fn(Request<Body>) -> Ready<Result<Response<Body>, Infallible>>>;
 
-/// Sends a request through `layer` to a service that answers at once.
+/// Sends a request through `layer` to a service that answers immediately.
 pub(crate) async fn send<L>(layer: &L, request: Request<Body>) -> Response<Body>
 where
     L: Layer<Hello>,
@@ -54,7 +54,7 @@ where
     layer.layer(hello).oneshot(request).await.unwrap()
 }
 
-/// Returns the value of a header, or an empty text.
+/// Returns the value of a header, or an empty string.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
     headers.get(name).map_or("", |value| value.to_str().unwrap())
 }
@@ -73,7 +73,7 @@ pub(crate) async fn drop_after<F: Future>(polls: usize, future: F) -> Option<F::
     .await
 }
 
-/// Returns the output of a future that must be ready at once.
+/// Returns the output of a future that must be ready immediately.
 pub(crate) fn now<F: Future>(future: F) -> F::Output {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,

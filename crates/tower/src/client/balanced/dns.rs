@@ -13,7 +13,7 @@ use voussoir_core::{ConfigError, duration};
 
 use crate::response_future::BoxFuture;
 
-/// The longest pause after a lookup that failed.
+/// The longest delay after a failed lookup.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A DNS name whose addresses are the servers of a service. Pass it to
@@ -36,11 +36,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 ///
 /// | Option | Default | Why |
 /// |---|---|---|
-/// | [`interval`](Self::interval) | 5 s | the system's resolver does not tell the time to live, and Kubernetes and Consul use short ones |
+/// | [`interval`](Self::interval) | 5 s | the system's resolver does not report the TTL, and Kubernetes and Consul use short ones |
 /// | [`timeout`](Self::timeout) | 10 s | glibc waits 5 s for a dead name server before it asks the next one |
 /// | [`resolver`](Self::resolver) | that of the operating system | it also reads `/etc/hosts` and the search domains |
 #[derive(Clone)]
 #[must_use = "pass it to `Balanced::follow_dns`"]
+#[doc(alias = "service discovery")]
 pub struct DnsDiscovery {
     name: String,
     interval: Duration,
@@ -61,7 +62,7 @@ impl DnsDiscovery {
         }
     }
 
-    /// Sets the pause between two lookups. After a lookup that failed, it is at most 1 s.
+    /// Sets the interval between lookups. After a failed lookup, it is at most 1 s.
     pub fn interval(self, interval: Duration) -> Self {
         Self { interval, ..self }
     }
@@ -88,6 +89,7 @@ impl DnsDiscovery {
         service: impl FnMut(SocketAddr) -> S + Send + 'static,
     ) -> Result<DnsTask, ConfigError> {
         self.check()?;
+
         let mut follower =
             Follower { dns: self, balancer, service, known: BTreeSet::new(), is_failing: false };
 
@@ -123,6 +125,7 @@ impl DnsDiscovery {
                 return Err(ConfigError::new(option, duration::text(time), "more than 0"));
             }
         }
+
         Ok(())
     }
 }
@@ -194,6 +197,7 @@ impl<S, F: FnMut(SocketAddr) -> S> Follower<S, F> {
         for &address in addresses.difference(&self.known) {
             self.balancer.insert(Backend::new(address.to_string(), (self.service)(address)));
         }
+
         for address in self.known.difference(&addresses) {
             // The user may have removed it already.
             let _ = self.balancer.remove(&address.to_string());
@@ -202,6 +206,7 @@ impl<S, F: FnMut(SocketAddr) -> S> Follower<S, F> {
         if self.is_failing || addresses != self.known {
             tracing::info!(name = self.dns.name, ?addresses, "DNS name resolved");
         }
+
         self.known = addresses;
         self.is_failing = false;
     }

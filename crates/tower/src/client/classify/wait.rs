@@ -43,7 +43,7 @@ fn exact_wait(headers: &HeaderMap) -> Option<Duration> {
 
 /// Returns when the quota that refused the request is reset.
 ///
-/// Servers send these headers with every response, so they are no request to wait unless a quota is used up.
+/// Servers send these headers with every response, so they ask for a wait only if a quota is exhausted.
 fn quota_reset(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     let is_used_up = |remaining: Option<&str>| match (status, remaining.and_then(seconds)) {
         // GitHub answers with 403.

@@ -101,7 +101,8 @@ where
         }
     }
 
-    /// Sends the request, several times if the policy says so. If all attempts fail, returns the last response or error.
+    /// Sends the request, with the retries and hedges of the policy. If all attempts fail, returns the last response or
+    /// error.
     pub(super) async fn run(
         &self,
         mut policy: Policy,
@@ -167,6 +168,7 @@ where
         };
 
         let result = failure::check(&*self.options.classifier, result);
+
         if is_redirected {
             // Whatever has happened since says nothing about the first request.
             self.state.lock().may_have_run = true;

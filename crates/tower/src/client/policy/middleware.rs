@@ -1,8 +1,9 @@
-//! `PolicyLayer` as a middleware of reqwest-middleware.
+//! `PolicyLayer` as middleware for reqwest-middleware.
 
 use std::mem;
 
 use http::Extensions;
+
 use parking_lot::Mutex;
 use reqwest::{Body, Request, Response};
 use reqwest_middleware::{Error, Middleware, Next};

@@ -85,6 +85,7 @@ impl Recipient for Arc<Mutex<Shared>> {
         if outcome == Outcome::Success && shared.has_outcome {
             return;
         }
+
         shared.has_outcome = true;
         shared.queue.push_back(outcome);
 

@@ -6,7 +6,7 @@
 //!
 //! But both use the `FollowRedirect` of tower-http, which yields between two requests: it wakes its own task and returns
 //! `Pending`. A future that only waits for a connection or a response never does that. If another one does, we only
-//! lose a retry. The tests send requests through the real clients, so they fail if this sign disappears.
+//! lose a retry. The tests send requests through the real clients, so they fail if this signal disappears.
 
 use std::future::poll_fn;
 use std::pin::Pin;

@@ -7,8 +7,8 @@ use voussoir_breaker::BulkheadPermit;
 
 /// The permit of a request that a [`BulkheadLayer`](crate::BulkheadLayer) has admitted. It ends with its last clone.
 ///
-/// The layer stores it in the extensions of the request. When a client disconnects, the server drops the handler, but
-/// tasks and threads go on. Move the permit into them, or the client can start any amount of work.
+/// The layer stores it in the extensions of the request. When a client disconnects, the server cancels the handler, but
+/// tasks and threads keep running. Move the permit into them, or the client can start any amount of work.
 ///
 /// ```
 /// use axum::{Extension, Router, routing::get};

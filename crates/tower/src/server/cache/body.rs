@@ -71,6 +71,7 @@ impl<B: Body> CachedBody<B> {
             Box::new(PartialCopy { data: Vec::new(), content_length, insertion })
                 .append(&[], body.is_end_stream())
         });
+
         Self { copy: copy.unwrap_or_default(), ..Self::from(body) }
     }
 
@@ -82,7 +83,7 @@ impl<B: Body> CachedBody<B> {
         matches!(self.copy(), BodyCopy::Stored)
     }
 
-    /// Returns whether the body broke off while it was read ahead.
+    /// Returns whether the body failed while it was read ahead.
     pub(super) fn has_failed(&self) -> bool {
         self.rest.as_ref().is_some_and(|rest| matches!(rest.last, Some(Err(_))))
     }
@@ -141,6 +142,7 @@ impl PartialCopy {
             self.insertion.finish(self.data.into_boxed_slice().into());
             return BodyCopy::Stored;
         }
+
         if is_last { BodyCopy::None } else { BodyCopy::Growing(self) }
     }
 }
@@ -158,6 +160,7 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
             let data = this.data.split_to(this.data.len().min(FRAME_BYTES));
             return Poll::Ready(Some(Ok(Frame::data(data))));
         }
+
         if let Some(rest) = this.rest {
             // Even an empty `Bytes` can keep its buffer alive.
             *this.data = Bytes::new();
@@ -167,6 +170,7 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
                 last => Poll::Ready(last),
             };
         }
+
         let Some(mut inner) = this.inner.as_pin_mut() else { return Poll::Ready(None) };
 
         let frame = ready!(inner.as_mut().poll_frame(context));

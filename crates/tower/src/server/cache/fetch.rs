@@ -28,8 +28,8 @@ use super::stored::StoredResponse;
 use super::{Answer, from_cache};
 use crate::response_future::BoxFuture;
 
-/// The time of a fetch in the background if its request has no deadline, or four times the last latency if that is more.
-/// No client can end such a fetch, and one that hangs may hold a permit of a bulkhead.
+/// The timeout of a background fetch if its request has no deadline, or four times the last latency if that is more. No
+/// client can end such a fetch, and one that hangs may hold a permit of a bulkhead.
 const BACKGROUND_TIME: Duration = Duration::from_secs(10);
 
 /// The longest time for which requests wait for a body. Without the cache, they would have the headers already.
@@ -84,7 +84,7 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
         answer
     }
 
-    /// Lets the fetch store its response although its client has got a stale one. Of the concurrent fetches for a
+    /// Lets the fetch store its response although its client has received a stale one. Of the concurrent fetches for a
     /// response, only members continue, so that those that hang do not pile up.
     pub(super) fn continue_in_background(mut self) {
         let time = BACKGROUND_TIME.max(self.latency.saturating_mul(4));
@@ -148,6 +148,7 @@ where
     let headers = request.headers_mut();
     headers.remove(CACHE_CONTROL);
     headers.remove(PRAGMA);
+
     if let Some(old) = &miss.lookup.found {
         old.write_validators(headers);
     } else if member.is_some() {
@@ -168,6 +169,7 @@ where
         }
         return result.map(|response| response.map(CachedBody::from));
     }
+
     unanswered.miss = None;
     drop(unanswered);
 
@@ -184,6 +186,7 @@ async fn store<B: Body<Data = Bytes>>(
     let Miss { layer, lookup, client, .. } = miss;
     let call = sent..layer.clock.now();
     let land = || member.inspect(|member| member.land(sent));
+
     let replace = |status, new: Option<StoredResponse>| {
         if new.is_none() && miss.can_store() {
             lookup.stop_collapsing();
@@ -242,7 +245,7 @@ async fn store<B: Body<Data = Bytes>>(
     Response::from_parts(head, body)
 }
 
-/// Takes note of a fetch that fails or is canceled after its patience.
+/// Records a fetch that fails or is canceled after its patience.
 struct Unanswered<'a> {
     miss: Option<&'a Miss>,
     sent: Nanos,

@@ -102,6 +102,7 @@ impl Flights {
         if flight.fetches.is_empty() && flight.waiters.is_empty() {
             flights.remove(key);
         }
+
         Some(result)
     }
 }
@@ -184,6 +185,7 @@ impl Flight {
             self.attempts = self.attempts.saturating_add(1);
             self.spare_turns = self.spare_turns.saturating_sub(1);
         }
+
         self.wake_next();
         Turn::Fetch
     }

@@ -37,13 +37,16 @@ pub(super) fn resolve(base: &str, location: &HeaderValue) -> Option<String> {
 
 /// Returns everything else that tells the service which site and page the client wants.
 pub(super) fn site<A>(request: &Request<A>) -> Vec<u8> {
-    let (headers, mut key) = (request.headers(), Vec::new());
+    let headers = request.headers();
+    let mut key = Vec::new();
     push(&mut key, request.uri().scheme_str().unwrap_or("http").as_bytes());
     push(&mut key, sent_path(request).as_bytes());
     push(&mut key, &sent_host(request).to_ascii_lowercase());
+
     for line in headers.get_all(HOST).iter().skip(1) {
         push(&mut key, line.as_bytes());
     }
+
     for line in headers.get_all(FORWARDED) {
         key.push(END_OF_LIST);
         for element in line.as_bytes().split(|&byte| byte == b',') {
@@ -51,6 +54,7 @@ pub(super) fn site<A>(request: &Request<A>) -> Vec<u8> {
             push(&mut key, &pairs.collect::<Vec<_>>().join(&b';'));
         }
     }
+
     let of_proxies = |name: &&HeaderName| {
         name.as_str().strip_prefix("x-forwarded-").is_some_and(|rest| rest != "for")
     };

@@ -33,7 +33,7 @@ const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 pub(super) struct Miss {
     pub(super) layer: CacheLayer,
     pub(super) lookup: Lookup,
-    /// The headers of the request, as its client has sent them.
+    /// The headers of the request, as its client sent them.
     pub(super) client: HeaderMap,
     pub(super) is_head: bool,
     pub(super) deadline: Option<Nanos>,
@@ -94,6 +94,7 @@ impl Miss {
             Waited::Response(response) => return Ok(from_cache(response, self.is_head)),
             Waited::Fetch(member) => member,
         };
+
         let mut fetch = Fetch::new(self.clone(), member, service, request);
 
         let mut result = None;
@@ -146,6 +147,7 @@ impl Miss {
             if lifetime.is_zero() {
                 return Waited::Fetch(self.try_to_lead());
             }
+
             if let Some(waited) = self.wait_in_flight(lifetime).await {
                 return waited;
             }

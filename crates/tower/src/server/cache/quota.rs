@@ -52,7 +52,7 @@ impl Charge {
         Self { quota, bytes: 0, guards: Vec::new() }
     }
 
-    /// Returns whether the client can pay for this many bytes in all.
+    /// Returns whether the client can pay for this many bytes in total.
     pub(super) fn grow_to(&mut self, bytes: u64) -> bool {
         if bytes <= self.bytes {
             return true;

@@ -1,7 +1,7 @@
 //! The rules of HTTP for shared caches, as functions of headers.
 //!
 //! `http-cache-semantics` decides what may be stored, and for how long. It does not match or build messages for us,
-//! because it compares and copies only one line of each header, and ignores the time that a response was on its way.
+//! because it compares and copies only one line of each header, and ignores the time that a response spent in transit.
 
 use std::num::IntErrorKind;
 use std::time::{Duration, SystemTime};
@@ -34,6 +34,7 @@ pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
     if is_event_stream || varies_by_all || headers.contains_key(SET_COOKIE) {
         return None;
     }
+
     let mut relevant = Response::builder().status(response.status());
     for name in [CACHE_CONTROL, DATE, EXPIRES, PRAGMA, VARY] {
         for line in headers.get_all(&name) {
@@ -44,6 +45,7 @@ pub(super) fn lifetime<B>(response: &Response<B>) -> Option<Duration> {
             relevant = relevant.header(&name, if is_invalid { "0" } else { &line });
         }
     }
+
     // Without this time and without `Last-Modified`, the policy never guesses a lifetime.
     let options =
         CacheOptions { immutable_min_time_to_live: Duration::ZERO, ..CacheOptions::default() };
@@ -65,6 +67,7 @@ pub(super) fn initial_age(headers: &HeaderMap, delay: Duration) -> Duration {
     // With an age such as `7200;a=b`, it is safer to trust the number than to ignore the header.
     let digits = values(headers, &AGE).next().and_then(|age| age.split(';').next());
     let by_age = digits.and_then(seconds).unwrap_or_default() + delay;
+
     // Dates have whole seconds.
     let by_date =
         date(headers, &DATE).and_then(|date| date.elapsed().ok()).map_or(0, |age| age.as_secs());
@@ -77,6 +80,7 @@ pub(super) fn shared_headers(headers: &HeaderMap) -> Option<HeaderMap> {
     let of_connection =
         [CONNECTION, keep_alive, PROXY_AUTHENTICATE, TE, TRAILER, TRANSFER_ENCODING, UPGRADE];
     let mut shared = HeaderMap::try_with_capacity(headers.len() + 1).ok()?;
+
     for (name, value) in headers {
         if !of_connection.contains(name)
             && !name.as_str().contains("ratelimit")
@@ -86,10 +90,12 @@ pub(super) fn shared_headers(headers: &HeaderMap) -> Option<HeaderMap> {
             shared.append(name, HeaderValue::from_bytes(value.as_bytes()).ok()?);
         }
     }
+
     // The chunks decide about the length (RFC 9112 §6.3).
     if headers.contains_key(TRANSFER_ENCODING) {
         shared.remove(CONTENT_LENGTH);
     }
+
     // Otherwise, the server would add the time of each later request (RFC 9110 §6.6.1).
     shared.entry(DATE).or_insert(httpdate::fmt_http_date(SystemTime::now()).parse().ok()?);
     Some(shared)
@@ -111,6 +117,7 @@ pub(super) fn check_conditions(
             |since| date(headers, &LAST_MODIFIED).is_some_and(|modified| modified <= since);
         date(client, &IF_MODIFIED_SINCE).is_some_and(is_unchanged)
     };
+
     if is_known && response.status().is_success() {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         response.headers_mut().remove(CONTENT_LENGTH);

@@ -1,8 +1,8 @@
 //! The stored responses, in two steps: a URL leads to a number, and the number with some headers to a response.
 //! If responses have `Vary`, the second step finds the names of further headers, and is repeated with these.
 //!
-//! An invalidation only gives the URL a new number. Its responses, including those that are still on their way, can
-//! then no longer be found, and are evicted like all unused entries.
+//! An invalidation only gives the URL a new number. Its responses, including those that are still in flight, can then
+//! no longer be found, and are evicted like all unused entries.
 
 use std::fmt;
 use std::sync::Arc;
@@ -91,6 +91,7 @@ impl Store {
             found: None,
             quota: None,
         };
+
         lookup.renew(request.headers());
         lookup
     }
@@ -197,7 +198,7 @@ impl Lookup {
         self.counters().fetches.increment();
     }
 
-    /// Takes note of the service's response, and prepares to store it. `new` is `None` if it must not be shared.
+    /// Records the service's response, and prepares to store it. `new` is `None` if it must not be shared.
     pub(super) fn replace(
         &self,
         client: &HeaderMap,
@@ -288,6 +289,7 @@ impl Insertion {
     /// Stores the response, and wakes the requests that wait for it.
     pub(super) fn finish(self, body: Bytes) {
         let Self { mut response, key, lookup, .. } = self;
+
         response.body = body;
         let forecast = response.forecast();
         let sent = response.call.start;
@@ -316,7 +318,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Returns whether there is room for a copy that has grown to `length` bytes.
+    /// Returns whether there is capacity for a copy that has grown to `length` bytes.
     pub(super) fn reserve(&mut self, length: u64) -> bool {
         let Self { store, bytes, charge } = self;
         let capacity = store.entries.capacity();
@@ -325,6 +327,7 @@ impl Budget {
         let fits = length <= capacity / 16
             && charge.as_mut().is_none_or(|charge| charge.grow_to(*bytes + more))
             && store.copied_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
+
         if fits {
             *bytes += more;
         }

@@ -38,7 +38,7 @@ pub(super) struct StoredResponse {
 #[derive(Clone, Default)]
 pub(super) struct Forecast {
     pub(super) latency: Duration,
-    /// How long after its request it is fresh. If that is zero, nobody waits for it.
+    /// How long it stays fresh, counted from its request. If that is zero, nobody waits for it.
     pub(super) lifetime: Duration,
     /// The names of the request headers on which it depends.
     pub(super) varies_by: Arc<[HeaderName]>,
@@ -52,7 +52,8 @@ pub(super) struct Grace {
 }
 
 impl StoredResponse {
-    /// Copies the head of a response that the service took the time `call` for. Returns `None` if it must not be shared.
+    /// Copies the status and headers of a response. `call` is the time from the request to the response. Returns `None`
+    /// if it must not be shared.
     pub(super) fn new<B>(
         response: &Response<B>,
         call: Range<Nanos>,
@@ -73,6 +74,7 @@ impl StoredResponse {
             lifetime: lifetime.saturating_sub(age.saturating_sub(latency)),
             varies_by: values(headers, &VARY).filter_map(|name| name.parse().ok()).collect(),
         };
+
         Some(Self {
             status: response.status(),
             headers: shared_headers(headers)?,
@@ -124,12 +126,15 @@ impl StoredResponse {
 
     /// Returns this response with the headers of a response with status 304.
     pub(super) fn confirmed_by(&self, newer: &HeaderMap) -> Response<Bytes> {
-        let (mut response, mut newer) = (self.to_response(), newer.clone());
+        let mut response = self.to_response();
+        let mut newer = newer.clone();
+
         // These headers describe the stored bytes (RFC 9111 §3.2).
         let content_md5 = HeaderName::from_static("content-md5");
         for name in [CONTENT_ENCODING, CONTENT_LENGTH, content_md5, CONTENT_RANGE, ETAG] {
             newer.remove(name);
         }
+
         // These headers belong to the old response, even if the new one does not have them.
         response.headers_mut().remove(AGE);
         response.headers_mut().remove(DATE);
@@ -183,7 +188,7 @@ impl Grace {
 impl Forecast {
     /// Returns the memory of the names.
     pub(super) fn bytes(&self) -> usize {
-        let texts: usize = self.varies_by.iter().map(|name| name.as_str().len()).sum();
-        size_of_val(&*self.varies_by) + texts
+        let name_bytes: usize = self.varies_by.iter().map(|name| name.as_str().len()).sum();
+        size_of_val(&*self.varies_by) + name_bytes
     }
 }

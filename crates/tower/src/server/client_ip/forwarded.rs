@@ -14,7 +14,7 @@ pub(super) fn hops(line: &[u8]) -> impl Iterator<Item = Hop> {
 /// Reads an element such as `for=192.0.2.1;proto=https`. Returns `None` if any part of it is malformed.
 fn hop(element: &[u8]) -> Option<Hop> {
     let mut node = None;
-    // The grammar forbids blanks around the semicolon, but they are common.
+    // The grammar forbids whitespace around the semicolon, but it is common.
     let pairs = rsplit_outside_quotes(element, b';').map(<[u8]>::trim_ascii);
     for pair in pairs.filter(|pair| !pair.is_empty()) {
         let (name, value) = parameter(pair)?;
@@ -23,6 +23,7 @@ fn hop(element: &[u8]) -> Option<Hop> {
             return None;
         }
     }
+
     Some(Hop::parse(&node?))
 }
 
@@ -36,12 +37,15 @@ fn parameter(pair: &[u8]) -> Option<(&[u8], Vec<u8>)> {
         plain @ [_, ..] if plain.iter().all(is_plain) => plain.to_vec(),
         _ => return None,
     };
+
     (!name.is_empty()).then_some((name, value))
 }
 
 /// Splits `text` at each separator that is not in quotes, and returns the last part first.
 fn rsplit_outside_quotes(text: &[u8], separator: u8) -> impl Iterator<Item = &[u8]> {
-    let (mut before, mut is_quoted) = (text, false);
+    let mut before = text;
+    let mut is_quoted = false;
+
     // `rsplit` asks about each byte once, from the right.
     text.rsplit(move |byte| {
         before.split_off_last();
@@ -63,7 +67,8 @@ fn is_token(byte: u8) -> bool {
 
 /// Removes the backslashes from the text between two quotes. Returns `None` if it contains a quote without one.
 fn unescape(quoted: &[u8]) -> Option<Vec<u8>> {
-    let (mut bytes, mut plain) = (quoted.iter(), Vec::new());
+    let mut bytes = quoted.iter();
+    let mut plain = Vec::new();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => return None,

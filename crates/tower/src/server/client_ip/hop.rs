@@ -21,6 +21,7 @@ impl Hop {
             Some((node, port)) if is_hidden(port) || is_port(port) => node,
             _ => text,
         };
+
         // The end of an IPv6 address without brackets looks like a port, so the whole text comes first.
         match text.parse().ok().or_else(|| address(node)) {
             Some(address) => Self::Address(address.to_canonical()),

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use voussoir_core::ConfigError;
 
-/// A range of addresses, such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
+/// A range of IP addresses in CIDR notation, such as `10.0.0.0/8` or `2001:db8::/32`, or a single address.
 ///
 /// Bits after the prefix are dropped, so `10.1.2.3/8` is `10.0.0.0/8`. An IPv4 address inside an
 /// IPv6 address, `::ffff:a.b.c.d`, counts as IPv4, and `::/0` contains no IPv4 address.
@@ -21,6 +21,7 @@ use voussoir_core::ConfigError;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias = "CIDR", alias = "subnet")]
 pub struct Network {
     /// The lowest address, never an IPv4 address inside an IPv6 address.
     lowest: IpAddr,
@@ -74,7 +75,9 @@ impl Network {
         let (IpAddr::V4(address), 32) = (self.lowest, self.prefix) else {
             return read(&self.to_string());
         };
-        let (mut text, mut end) = ([b'.'; 16], 0);
+
+        let mut text = [b'.'; 16];
+        let mut end = 0;
         for octet in address.octets() {
             for unit in [100, 10, 1] {
                 text[end] = b'0' + octet / unit % 10;
@@ -83,6 +86,7 @@ impl Network {
             }
             end += 1;
         }
+
         read(str::from_utf8(&text).map_or("", |text| &text[..end - 1]))
     }
 }
@@ -110,7 +114,9 @@ impl FromStr for Network {
         };
         let address: IpAddr =
             address.parse().map_err(|_| error("an address such as 10.0.0.0/8".into()))?;
+
         let Some(prefix) = prefix else { return Ok(address.into()) };
+
         // `parse` alone would accept `+8`.
         let is_number = prefix.bytes().all(|byte| byte.is_ascii_digit());
         let prefix = if is_number { prefix.parse().ok() } else { None };

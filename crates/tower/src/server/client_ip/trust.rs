@@ -2,7 +2,7 @@ use std::net::IpAddr;
 
 use super::network::Network;
 
-/// The proxies whose entries count.
+/// The proxies whose entries in `X-Forwarded-For` or `Forwarded` are trusted.
 ///
 /// In configuration files, write `"none"`, `{ networks = ["10.0.0.0/8"] }`, or `{ hops = 2 }`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -44,6 +44,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>>> BufferedBody<B> {
                 }
             }
         }
+
         Err(RefusalReason::BodyTooLarge)
     }
 
@@ -76,6 +77,7 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>>> Body for BufferedBody<B> {
             (None, Some(Err(_))) => SizeHint::new(),
             (None, _) => SizeHint::with_exact(0),
         };
+
         if let Some(upper) = hint.upper() {
             hint.set_upper(upper.saturating_add(read));
         }

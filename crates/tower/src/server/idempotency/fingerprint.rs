@@ -1,7 +1,7 @@
-//! The fingerprint that tells a repeat from another request with the same key.
+//! The fingerprint that tells a retry from another request with the same key.
 //!
-//! Clients often encode a request again when they repeat it. So the fingerprint leaves out what encoders choose
-//! freely: the order of fields, the whitespace and the escapes of JSON, and the boundary of a multipart body.
+//! Clients often encode a request again when they retry it. So the fingerprint leaves out what encoders choose freely:
+//! the order of fields, the whitespace and the escapes of JSON, and the boundary of a multipart body.
 
 use std::collections::BTreeMap;
 
@@ -18,10 +18,10 @@ const MAX_JSON_DEPTH: u32 = 16;
 /// Sorting needs memory for each field. So the fields after these count as the bytes that they are.
 const MAX_FIELDS: usize = 10_000;
 
-/// A function that returns what must be equal in a request and its repeats.
+/// A function that returns what must be equal in a request and its retries.
 pub(super) type ContentFn = dyn Fn(&Parts, &[u8]) -> Vec<u8> + Send + Sync;
 
-/// Returns a hash of the method, the path, and the content. A repeat may go to another host.
+/// Returns a hash of the method, the path, and the content. A retry may go to another host.
 pub(super) fn of(request: &Parts, body: &[u8], content: Option<&ContentFn>) -> String {
     let uri = whole_uri(request);
     let mut hasher = Hasher::default();
@@ -34,6 +34,7 @@ pub(super) fn of(request: &Parts, body: &[u8], content: Option<&ContentFn>) -> S
         hasher.form(uri.query().unwrap_or("").as_bytes());
         hasher.body(request, body);
     }
+
     hasher.0.digest().to_string()
 }
 
@@ -135,6 +136,7 @@ impl Hasher {
         let delimiter = format!("--{boundary}");
         let mut parts = Vec::new();
         let mut start = 0;
+
         for end in memmem::find_iter(body, &delimiter) {
             // A delimiter begins a line. Anywhere else, the same bytes are content.
             if parts.len() < MAX_FIELDS && (end == 0 || body[..end].ends_with(b"\r\n")) {

@@ -1,4 +1,4 @@
-//! The end of a request as the bytes that a store keeps.
+//! The outcome of a request, encoded as the bytes that a store keeps.
 //!
 //! A record begins with the fingerprint of the request. Then it has one of these:
 //!
@@ -42,6 +42,7 @@ pub(super) async fn of_response<B: Body<Data = Bytes, Error: Into<BoxError>>>(
     {
         return [fingerprint.as_bytes(), &head, b"\n", body].concat();
     }
+
     fingerprint.into()
 }
 
@@ -62,15 +63,25 @@ pub(super) fn replay<B>(
     }
 }
 
+/// Decodes the response of a record, or returns `None` if it has none.
 fn parse<B>(mut rest: &[u8]) -> Option<Response<BufferedBody<B>>> {
-    let mut line = || {
-        let end = rest.iter().position(|byte| *byte == b'\n')?;
-        rest.split_off(..=end)?.get(..end)
-    };
+    let status = take_line(&mut rest)?;
+    let mut response = Response::builder().status(status);
 
-    let mut response = Response::builder().status(line()?);
-    while let name @ [_, ..] = line()? {
-        response = response.header(name, line()?);
+    loop {
+        let name = take_line(&mut rest)?;
+        if name.is_empty() {
+            break;
+        }
+        let value = take_line(&mut rest)?;
+        response = response.header(name, value);
     }
+
     response.header("idempotent-replayed", "true").body(BufferedBody::stored(rest)).ok()
+}
+
+/// Removes the first line from `rest`, and returns it without its line break.
+fn take_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let end = rest.iter().position(|byte| *byte == b'\n')?;
+    rest.split_off(..=end)?.get(..end)
 }

@@ -67,6 +67,8 @@ impl Run {
 
         let mut has_timed_out_call = false;
         let work = supervise(work, &mut has_timed_out_call);
+
+        // The three results are those of the timeout, of `catch_unwind`, and of the handler, from the outside in.
         let (result, ending) = match timeout(self.deadline.remaining(), work).await {
             Ok(Ok(Ok((response, ending)))) => (Ok(Ok(response)), ending),
             Ok(Ok(Err(error))) => (Ok(Err(error)), Err(Rerun::Failed)),
@@ -84,6 +86,7 @@ impl Run {
             }
             Err(level) => self.end_without_response(level),
         };
+
         if let Some(stored) = stored {
             stored.await;
         }

@@ -25,9 +25,9 @@ pub struct IdempotencyStats {
     pub running: u64,
     /// Those among them that ended without a final response, and whose key stays used.
     pub unknown_outcomes: u64,
-    /// Repeats that got the stored response.
+    /// Retries that got the stored response.
     pub replayed: u64,
-    /// Repeats that got status 409, because the first request is still running or has left no response.
+    /// Retries that got status 409, because the first request is still running or has left no response.
     pub conflicts: u64,
     /// Those among them whose first request was left behind by a process that has died or lost its connection.
     pub abandoned: u64,
@@ -58,7 +58,7 @@ impl Counters {
         change(&mut self.stats.lock());
     }
 
-    /// Counts a repeat that gets neither the handler nor a stored response, and returns its refusal.
+    /// Counts a retry that gets neither the handler nor a stored response, and returns its refusal.
     pub(super) fn refuse_repeat(&self, reason: RefusalReason) -> Refusal {
         match reason {
             RefusalReason::IdempotencyKeyReused => self.update(|stats| stats.reused_keys += 1),
@@ -71,7 +71,7 @@ impl Counters {
         }
     }
 
-    /// Counts a repeat whose first request belongs to a process that has died, and returns its refusal.
+    /// Counts a retry whose first request belongs to a process that has died, and returns its refusal.
     pub(super) fn refuse_abandoned(&self, key: &HeaderValue) -> Refusal {
         self.update(|stats| stats.abandoned += 1);
         if self.abandoned.is_due() {

@@ -26,8 +26,8 @@ const OVERHEAD: u64 = 512;
 /// use std::time::Duration;
 /// use voussoir::tower::IdempotencyTable;
 ///
-/// // 256 MiB in all, at most 4 MiB for each client, and each response for an hour.
-/// let responses = IdempotencyTable::new(256 << 20, 4 << 20).retention(Duration::from_secs(3600));
+/// // 256 MiB in total, at most 4 MiB for each client, and each response for an hour. let responses
+/// = IdempotencyTable::new(256 << 20, 4 << 20).retention(Duration::from_secs(3600));
 /// assert_eq!(responses.used_bytes(), 0);
 /// ```
 ///
@@ -69,7 +69,7 @@ impl IdempotencyTable {
 
     /// Sets how long the table and its clones keep a response after its request has ended, 24 hours by default.
     ///
-    /// A repeat that arrives later runs again, so choose a time that is longer than the retries of any client.
+    /// A retry that arrives later runs again, so choose a time that is longer than the retries of any client.
     #[must_use]
     #[doc(alias = "ttl")]
     pub fn retention(self, retention: Duration) -> Self {
@@ -237,6 +237,7 @@ impl Usage {
             left -= weight;
             wait = wait.max(expiry.saturating_duration_since(now));
         }
+
         Some(wait)
     }
 }

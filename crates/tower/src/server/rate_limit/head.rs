@@ -67,6 +67,7 @@ impl RequestHead {
                 self.is_valid &= self.parts.headers.try_append(name, value).is_ok();
             }
         }
+
         self
     }
 

@@ -47,6 +47,7 @@ pub(super) fn fold(segment: &str) -> Cow<'_, str> {
     // Some servers decode a path like a form.
     let decoded = decode_lossy(segment).replace('+', " ");
     let folded: String = decoded.nfkd().flat_map(fold_case).map(to_ascii_digit).collect();
+
     let trimmed = trim(&folded);
     // Windows ignores dots and spaces at the end of a file name.
     let trimmed = trimmed.trim_end_matches(['.', ' ']);

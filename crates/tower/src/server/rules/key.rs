@@ -129,6 +129,7 @@ impl RuleKey {
             // No byte becomes this character, so parts cannot run into each other.
             text.push(char::MAX);
         }
+
         Some(text)
     }
 }
@@ -138,6 +139,7 @@ impl KeyPart {
         if text == "client" {
             return Some(Self::Client);
         }
+
         let (kind, name) = text.split_once(':').filter(|(_, name)| is_word(name))?;
         let name = name.to_owned();
         match kind {
@@ -149,7 +151,7 @@ impl KeyPart {
     }
 }
 
-/// Returns whether a text can be the name of a header, an attribute, a segment, or a method.
+/// Returns whether a string can be the name of a header, an attribute, a segment, or a method.
 pub(super) fn is_word(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
@@ -164,6 +166,7 @@ impl FromStr for RuleKey {
         if text == "all" {
             return Ok(Self::all());
         }
+
         let part = |text: &str| {
             let text = text.trim();
             let error = || ConfigError::new("key", format!("`{text}`"), EXPECTED);
@@ -173,7 +176,7 @@ impl FromStr for RuleKey {
     }
 }
 
-/// Writes the text from which the key can be read.
+/// Writes the key in the syntax that `FromStr` parses.
 impl fmt::Display for RuleKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts: Vec<_> = self.parts.iter().map(KeyPart::to_string).collect();

@@ -1,4 +1,4 @@
-//! Patterns for paths, and their text.
+//! Patterns for paths, and their syntax.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,8 +19,8 @@ use super::segments::{is_dots, is_same, split};
 /// | `/api/*` | `/api`, `/api/`, `/api/users/7` | `/apis` |
 /// | `/*` | every path | |
 ///
-/// `{name}` stands for one segment, which a [`RuleKey`](crate::RuleKey) can use. `*`
-/// stands for any number of segments at the end.
+/// `{name}` matches one segment, which a [`RuleKey`](crate::RuleKey) can use. `*` matches any
+/// number of segments at the end.
 ///
 /// ```
 /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
@@ -38,17 +38,17 @@ use super::segments::{is_dots, is_same, split};
 ///
 /// Servers accept many spellings of a path, and they disagree about which. [`Rules`](crate::Rules) need not know your
 /// server: they count a request under **every** path that a server may read in it. A rule for `/login` applies to all
-/// of these, also in combination:
+/// of these, and to their combinations:
 ///
 /// | Some servers | Spellings |
 /// |---|---|
-/// | decode escapes, also slashes, and also repeatedly | `/%6Cogin`, `/%2Flogin`, `/%256Cogin` |
+/// | decode escapes, including slashes, and even repeatedly | `/%6Cogin`, `/%2Flogin`, `/%256Cogin` |
 /// | merge slashes, or read backslashes as slashes | `//login/`, `/\login` |
 /// | resolve dot segments, before or after decoding | `/x/../login`, `/x%2F%2E%2E%2Flogin` |
 /// | ignore case, or normalize Unicode | `/LOGIN`, `/ｌｏｇｉｎ` |
 /// | drop path parameters | `/login;a=b`, `/x/..;/login` |
 /// | parse the path again as a URL | `//host/login`, `/login%3Fx`, `/login%23x` |
-/// | stop at NUL, or drop blanks, control characters, and a final dot | `/login%00x`, `/login%20`, `/log%09in`, `/login.` |
+/// | stop at NUL, or drop whitespace, control characters, and a final dot | `/login%00x`, `/login%20`, `/log%09in`, `/login.` |
 /// | accept invalid escapes and overlong UTF-8 | `/%u006Cogin`, `/%C1%ACogin`, `/login%FF` |
 ///
 /// Other servers do none of this, so a rule for `/api/*` also applies to `/api/../x`.
@@ -57,10 +57,10 @@ use super::segments::{is_dots, is_same, split};
 ///   hides later rules if the path is written like the pattern. `/health/` and `/HEALTH` count in the rule for `/health`
 ///   and also in the rule for all other paths, because your server may route them to another handler. If your routes
 ///   end with a slash, write `/health/*`.
-/// * **A spelling is no new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so do `/users/7` and
+/// * **A spelling is not a new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so do `/users/7` and
 ///   `/users/007`. If your handler equates further values, limit by an [attribute](crate::RuleKey::attribute).
 /// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb` counts for `a/b` and
-///   also for `a`, because servers that decode first read the latter. An attribute avoids this, too.
+///   also for `a`, because servers that decode first see the latter. An attribute avoids this, too.
 /// * A path with more than 64 readings, or with more than 8 keys in one rule, gets status 400.
 ///
 /// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need
@@ -141,6 +141,7 @@ impl PathPattern {
                 other => weakest = weakest.min(other),
             }
         }
+
         weakest
     }
 
@@ -181,6 +182,7 @@ impl PathPattern {
         } else {
             other.len() == self.len() && !other.is_open
         };
+
         has_length
             && segments.all(|pair| match pair {
                 (PatternSegment::Named(_), _) => true,
@@ -216,7 +218,7 @@ impl Literal {
     }
 }
 
-/// Writes the pattern as it was read.
+/// Writes the pattern as it was parsed.
 impl fmt::Display for PathPattern {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
@@ -244,10 +246,12 @@ impl FromStr for PathPattern {
             let column = text[..byte].chars().count() + 1;
             ConfigError::new("path", format!("`{text}` at column {column}"), expected)
         };
+
         let Some(path) = text.strip_prefix('/') else { return Err(error(0, NOT_A_ROOT)) };
         if let Some(at) = text.find(['?', '#']) {
             return Err(error(at, QUERY));
         }
+
         let mut segments = Vec::new();
         let mut is_open = false;
         let mut start = 1;
@@ -264,6 +268,7 @@ impl FromStr for PathPattern {
             }
             start += part.len() + 1;
         }
+
         Ok(Self { text: text.to_owned(), segments, is_open })
     }
 }
@@ -282,6 +287,7 @@ fn segment(
     if let Some(at) = part.find('*') {
         return Err((at, STAR));
     }
+
     if let Some(name) = part.strip_prefix('{').and_then(|part| part.strip_suffix('}')) {
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
         if name.is_empty() || !name.bytes().all(is_name) {
@@ -290,6 +296,7 @@ fn segment(
         let named = PatternSegment::Named(name.to_owned());
         return if previous.contains(&named) { Err((1, REPEATED)) } else { Ok(named) };
     }
+
     match part.find(['{', '}']) {
         Some(at) => Err((at, BRACE)),
         None => Ok(PatternSegment::Literal(Literal::new(part))),

@@ -131,6 +131,7 @@ fn remove_dot_segments(path: &str) -> String {
             _ => segments.push(segment),
         }
     }
+
     if path.ends_with("/.") || path.ends_with("/..") {
         segments.push("");
     }

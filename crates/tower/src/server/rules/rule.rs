@@ -149,6 +149,7 @@ impl Rule {
             (Some(_), None) => Match::Never,
             (None, _) => Match::Certain,
         };
+
         if by_path != Match::Never && self.other_conditions_hold(request) {
             by_path
         } else {
@@ -199,6 +200,7 @@ impl Rule {
         };
         let covers_path =
             |ours: &PathPattern| other.path.as_ref().is_some_and(|theirs| ours.covers(theirs));
+
         !self.shadow
             && !can_skip
             && (self.methods.is_empty()
@@ -221,11 +223,13 @@ impl Rule {
             let expected = "1 to 128 printable ASCII characters";
             return Err(ConfigError::new("name", format!("{:?}", self.name), expected));
         }
-        // A method with a comma is usually a list that was written as one text.
+
+        // A method with a comma is usually a list that was written as one string.
         let is_method = |method: &&String| is_word(method) && !method.contains(',');
         if let Some(method) = self.methods.iter().find(|method| !is_method(method)) {
             return Err(ConfigError::new("methods", format!("{method:?}"), "a method such as GET"));
         }
+
         self.validate_headers()?;
         self.key.validate()?;
 

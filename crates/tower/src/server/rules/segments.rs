@@ -4,7 +4,7 @@ use percent_encoding::percent_decode_str as decoded;
 
 /// Returns the segments of `path`, without a query or fragment.
 ///
-/// It skips empty segments and resolves `.` and `..` (RFC 3986 §5.2.4), also if they are escaped.
+/// It skips empty segments and resolves `.` and `..` (RFC 3986 §5.2.4), even if they are escaped.
 pub(super) fn split(path: &str) -> Vec<&str> {
     let end = path.bytes().position(|byte| matches!(byte, b'?' | b'#')).unwrap_or(path.len());
     let mut segments = Vec::new();

@@ -47,7 +47,7 @@ pub(super) type RuleAndKey = (usize, String);
 ///   rules before general ones. A rule that can never be reached is an error.
 /// * With [`RuleOrder::AllMatch`], every rule that applies must allow the request. If one denies
 ///   it, the earlier rules get their tokens back. Other requests lack these tokens for that moment, and
-///   with Redis, the tokens stay used if the client leaves meanwhile. So **write rules for single clients before
+///   with Redis, the tokens stay used if the client disconnects meanwhile. So **write rules for single clients before
 ///   rules for everybody**.
 ///
 /// If no rule applies, the request is allowed.
@@ -64,7 +64,7 @@ pub(super) type RuleAndKey = (usize, String);
 /// * Rules find the readings of a path before they count the request, which is costly for a crafted path. No rule counts
 ///   a request that gets status 400 for too many readings. To limit this work, put a
 ///   [`RateLimitLayer::new`](crate::RateLimitLayer::new) in front of the rules.
-/// * Rules believe what the request says. If you limit by an API key that nobody has checked, a
+/// * Rules trust what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
 /// * If your server lets a header or a form field override the method, write its rules without methods.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,10 +106,12 @@ impl RuleSet {
                 ConfigError::new(error.option(), given, error.expected().to_owned())
             };
             rule.validate().map_err(error)?;
+
             if rules[..index].iter().any(|earlier| earlier.name() == rule.name()) {
                 let reason = ConfigError::new("name", format!("{:?}", rule.name()), "unique names");
                 return Err(error(reason));
             }
+
             let mut earlier = rules[..index].iter().filter(|_| order == RuleOrder::FirstMatch);
             if let Some(earlier) = earlier.find(|earlier| earlier.covers(rule)) {
                 let expected =
@@ -117,6 +119,7 @@ impl RuleSet {
                 return Err(error(ConfigError::new("position", index + 1, expected)));
             }
         }
+
         Ok(Self { order, rules })
     }
 
@@ -200,7 +203,7 @@ fn add_key(keys: &mut Vec<RuleAndKey>, new: RuleAndKey) -> Result<(), RefusalRea
     Ok(())
 }
 
-/// A [`RuleSet`] as it stands in a configuration.
+/// A [`RuleSet`] as it appears in a configuration file.
 #[cfg(feature = "serde")]
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields, rename = "RuleSet")]

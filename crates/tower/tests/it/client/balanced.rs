@@ -54,10 +54,12 @@ async fn a_retry_goes_to_another_backend() {
         let resetting = TestServer::start(vec![Reply::Reset; 100]).await;
         let healthy = TestServer::start([]).await;
         let balancer = balancer(&[&broken, &resetting, &healthy], &client);
+
         for _ in 0..12 {
             let response = retrying(&balancer).oneshot(get("/")).await.unwrap();
             assert_eq!(response.status(), 200, "{name}");
         }
+
         assert_eq!(healthy.count(), 12, "{name}");
         assert!(broken.count() <= 12 && resetting.count() <= 12, "{name}");
     }
@@ -70,6 +72,7 @@ async fn a_hedge_goes_to_another_backend() {
     let balancer = balancer(&[&hanging, &healthy], &hyper());
     let hedge = super::clients::hedge();
     let client = PolicyLayer::new(hedge).layer(Balanced::new(balancer));
+
     for _ in 0..4 {
         assert_eq!(client.clone().oneshot(get("/")).await.unwrap().status(), 200);
     }
@@ -98,8 +101,10 @@ async fn send_many(balancer: &Balancer<HttpClient>, requests: usize) {
 async fn a_backend_that_dies_costs_no_request() {
     for (_, client) in clients() {
         let mortal = TestServer::start([]).await;
-        let (first, second) = (TestServer::start([]).await, TestServer::start([]).await);
+        let first = TestServer::start([]).await;
+        let second = TestServer::start([]).await;
         let balancer = balancer(&[&mortal, &first, &second], &client);
+
         let death = async {
             while mortal.count() < 50 {
                 tokio::task::yield_now().await;
@@ -121,6 +126,7 @@ async fn backends_come_and_go_under_load() {
         receiver.recv().await.map(|change| (Ok::<_, std::io::Error>(change), receiver))
     });
     let follow = tokio::spawn(Balanced::new(balancer.clone()).follow(changes_seen));
+
     let change = async {
         for round in 0..30 {
             let key = format!("server {}", round % 4);
@@ -138,8 +144,10 @@ async fn backends_come_and_go_under_load() {
         }
         drop(changes);
     };
+
     tokio::join!(send_many(&balancer, 800), change);
     follow.await.unwrap().unwrap();
+
     let mut ids: Vec<_> = balancer.backends().iter().map(|one| one.id.to_string()).collect();
     let mut expected: Vec<_> = servers.keys().cloned().chain(["0".into()]).collect();
     ids.sort();
@@ -166,18 +174,21 @@ async fn a_request_runs_until_its_body_has_ended_or_is_dropped() {
 
 #[tokio::test]
 async fn the_caller_can_choose_the_backend() {
-    let (a, b) = (TestServer::start([]).await, TestServer::start([]).await);
+    let a = TestServer::start([]).await;
+    let b = TestServer::start([]).await;
     let balancer = balancer(&[&a, &b], &hyper());
     let by_header = Balanced::new(balancer).pick_by(|balancer, request, tried| {
         assert!(tried.is_empty());
         balancer.pick_if(|backend| request.headers["x-backend"] == backend.id())
     });
     let by_header = PolicyLayer::new(retry(3).build().unwrap()).layer(by_header);
+
     for _ in 0..3 {
         let mut request = get("/");
         request.headers_mut().insert("x-backend", "1".parse().unwrap());
         by_header.clone().oneshot(request).await.unwrap();
     }
+
     assert_eq!((a.count(), b.count()), (0, 3));
 }
 
@@ -229,6 +240,7 @@ async fn a_replaced_backend_costs_no_request() {
     let balancer = builder.backend(Backend::new("a", client)).build().unwrap();
     let changes =
         stream::iter(0..20_000).map(move |_| Ok::<_, BoxError>(Change::Insert("a", client)));
+
     let follow = tokio::spawn(Balanced::new(balancer.clone()).follow(changes));
     let mut client = Balanced::new(balancer);
     while !follow.is_finished() {

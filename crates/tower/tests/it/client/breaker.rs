@@ -51,12 +51,13 @@ async fn a_refused_request_does_not_reach_the_server() {
     let client = layer.layer(service_fn(|_: Request<_>| async {
         Err::<Response<Body>, _>(BoxError::from("reached"))
     }));
+
     let error = client.oneshot(get(&server.url())).await.unwrap_err();
     assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
     assert!(error.retry_after().is_some());
 }
 
-/// A gRPC server that needs several polls for the head, the message, and the trailers.
+/// A gRPC server that needs several polls for the headers, the message, and the trailers.
 async fn answer(_: Request<ReplayBody<Body>>) -> Result<Response<Body>, BoxError> {
     yield_now().await;
     yield_now().await;
@@ -78,11 +79,13 @@ async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
         let mut client = layer.layer(service_fn(answer));
         breaker.try_acquire().unwrap().failure();
         tokio::time::advance(Duration::from_secs(10)).await;
+
         let probe = async {
             let response = client.ready().await?.call(Request::new(Body::empty())).await?;
             Ok::<_, BoxError>(response.into_body().collect().await?)
         };
         completed += u32::from(poll_and_drop(probe, polls).await);
+
         let response =
             client.ready().await.unwrap().call(Request::new(Body::empty())).await.unwrap();
         response.into_body().collect().await.unwrap();
@@ -94,7 +97,8 @@ async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
 #[tokio::test]
 async fn a_request_that_the_client_cannot_send_does_not_open_the_breaker() {
     for (name, client) in super::clients::clients() {
-        let (server, (layer, breaker)) = (TestServer::start([]).await, with_breaker(1));
+        let server = TestServer::start([]).await;
+        let (layer, breaker) = with_breaker(1);
         let mut request = get(&server.url());
         *request.version_mut() = http::Version::HTTP_2;
         layer.layer(client).oneshot(request).await.unwrap_err();
@@ -104,8 +108,8 @@ async fn a_request_that_the_client_cannot_send_does_not_open_the_breaker() {
 
 #[tokio::test]
 async fn a_server_may_cut_off_a_long_upload() {
-    let (server, (layer, breaker)) =
-        (TestServer::start([Reply::ResetAfter(1)]).await, with_breaker(1));
+    let server = TestServer::start([Reply::ResetAfter(1)]).await;
+    let (layer, breaker) = with_breaker(1);
     let request = Request::put(server.url()).body(Body::from(vec![0; 20 << 20])).unwrap();
     layer.layer(hyper()).oneshot(request).await.unwrap_err();
     assert_eq!(breaker.state(), BreakerState::Closed);

@@ -27,8 +27,10 @@ async fn errors_of_reqwest_have_their_class() {
     let client = client.dns_resolver(Arc::new(NoNames)).build().unwrap();
     let error = client.get(server.url()).timeout(Duration::from_millis(300)).send().await;
     assert_eq!(DefaultClassifier.error(&error.unwrap_err()), ErrorClass::TimedOut);
+
     let error = client.get(server.url()).send().await.unwrap_err();
     assert_eq!(DefaultClassifier.error(&error), ErrorClass::Transient);
+
     let error = client.get("http://unknown.example/").send().await.unwrap_err();
     assert_eq!(DefaultClassifier.error(&error), ErrorClass::Unsent);
 }

@@ -1,4 +1,4 @@
-//! Clients of hyper and reqwest with the same type, and short forms for policies and requests.
+//! hyper and reqwest clients with the same type, and short forms for policies and requests.
 
 use std::future::{Ready, poll_fn, ready};
 use std::io;

@@ -41,8 +41,10 @@ struct Strict {
 /// A clone is not ready. Half of them are slow.
 impl Clone for Strict {
     fn clone(&self) -> Self {
-        let (clones, requests) = (Arc::clone(&self.clones), Arc::clone(&self.requests));
-        // Spreads the numbers, because a layer may use only each second clone.
+        let clones = Arc::clone(&self.clones);
+        let requests = Arc::clone(&self.requests);
+
+        // Spreads the numbers, because a layer may use only every second clone.
         let number = clones.fetch_add(1, Ordering::Relaxed).wrapping_mul(0x9E37_79B9);
         let is_slow = number >> 31 == 0;
         Self { is_ready: false, is_slow, clones, requests }
@@ -135,6 +137,7 @@ fn clients(limits: &Limits) -> Vec<(&'static str, [Client; 3])> {
             clients.push((concat!($name, ", limit"), under_tower($layer.layer(limited))));
         }};
     }
+
     let breaker = || CircuitBreaker::builder().open_for(Duration::from_nanos(1));
     add!("bulkhead", BulkheadLayer::new(limits.bulkhead.clone()));
     add!("retry", PolicyLayer::new(retry(3).build().unwrap()));
@@ -161,9 +164,10 @@ async fn no_layer_calls_a_service_that_is_not_ready() {
             let mut tasks = JoinSet::new();
             for _ in 0..20 {
                 let response = client.clone().oneshot(Request::new(Body::from("content")));
-                // In paused time, this ends at once if all requests wait for each other.
+                // In paused time, this ends immediately if all requests wait for each other.
                 tasks.spawn(timeout(Duration::from_secs(1_000), response));
             }
+
             let mut successes = 0;
             while let Some(result) = tasks.join_next().await {
                 // Refusals are fine, but panics are not.

@@ -35,6 +35,7 @@ async fn handler(
     let client = PolicyLayer::new(policy).timeout_header(TIMEOUT).layer(hyper());
     let mut request = get(&next.url);
     request.extensions_mut().insert(deadline);
+
     match client.oneshot(request).await {
         Ok(response) => response.status(),
         Err(error) => {
@@ -61,10 +62,12 @@ async fn each_server_knows_how_long_its_caller_waits() {
     let next = |url: String| Next { url, timed_out: Arc::default() };
     let second = gateway(next(last.url()), Duration::from_secs(50)).await;
     let first = gateway(next(second), Duration::from_secs(50)).await;
+
     let policy = Policy::builder().timeout(Duration::from_secs(20)).build().unwrap();
     let client = PolicyLayer::new(policy).timeout_header(TIMEOUT).layer(hyper());
     let response = client.oneshot(get(&first)).await.unwrap();
     assert_eq!(response.status(), StatusCode::OK);
+
     let received = last.take();
     assert_eq!(received.len(), 2);
     let millis = received

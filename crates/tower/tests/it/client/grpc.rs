@@ -1,4 +1,4 @@
-//! Clients of tonic behind the layers.
+//! tonic clients behind the layers.
 
 use std::future::{pending, ready};
 use std::time::Duration;
@@ -82,7 +82,7 @@ where
     Ok(client.unary(request, path, Plain).await?.into_inner())
 }
 
-/// Puts a layer that repeats requests around a client of tonic.
+/// Puts a layer that retries requests around a tonic client.
 macro_rules! repeating {
     ($layer:expr, $server:expr) => {
         ServiceBuilder::new()
@@ -98,11 +98,13 @@ async fn failures_in_the_head_and_in_the_trailers_open_the_breaker() {
     let server = TestServer::start([false, true].map(failure)).await;
     let (layer, breaker) = with_breaker(2);
     let client = repeating!(layer, &server);
+
     for _ in 0..2 {
         assert_eq!(breaker.state(), BreakerState::Closed);
         assert_eq!(call(client.clone(), None).await.unwrap_err().code(), Code::Internal);
     }
     assert_eq!(breaker.state(), BreakerState::Open);
+
     let refused = call(client, None).await.unwrap_err();
     assert_eq!(refused.code(), Code::Unavailable);
     assert!(refused.get_details_retry_info().is_some());
@@ -135,6 +137,7 @@ async fn an_idempotent_call_is_repeated_with_its_message() {
         let retry = retry(3).attempt_timeout(Duration::from_millis(300)).build().unwrap();
         let layer = PolicyLayer::new(retry).idempotent(|_| true);
         call(repeating!(layer, &server), None).await.unwrap();
+
         let received = server.take();
         assert_eq!(received.len(), 2, "{failure:?}");
         for one in received {
@@ -204,6 +207,7 @@ async fn a_call_with_a_timeout_gets_no_more_time() {
     let policy = Policy::builder().timeout(Duration::from_secs(60)).build().unwrap();
     let client = repeating!(PolicyLayer::new(policy), &server);
     let _ = call(client, Some(Duration::from_secs(5))).await;
+
     let received = server.take();
     let timeout = received[0].head.headers["grpc-timeout"].to_str().unwrap();
     let micros: u64 = timeout.strip_suffix('u').unwrap().parse().unwrap();
@@ -231,11 +235,13 @@ async fn a_call_goes_to_another_backend_if_one_is_dead() {
     let backends = backends.map(|(id, server)| Backend::new(id.to_string(), channel(server)));
     let balancer = Balancer::builder(Algorithm::RoundRobin).backends(backends).build().unwrap();
     drop(dead);
+
     // The connection is refused, so that the call need not be idempotent.
     let client = ServiceBuilder::new()
         .layer(PolicyLayer::new(retry(3).build().unwrap()))
         .map_request(|request: Request<ReplayBody<Body>>| request.map(Body::new))
         .service(Balanced::new(balancer.clone()));
+
     for _ in 0..10 {
         call(client.clone(), None).await.unwrap();
     }
@@ -255,10 +261,12 @@ async fn the_delay_of_a_refused_call_is_obeyed() {
         };
         std::future::ready(Ok::<_, tower::BoxError>(status.into_http::<Body>()))
     });
+
     let start = tokio::time::Instant::now();
     let layer = PolicyLayer::new(retry(3).build().unwrap());
     let client = layer.layer(ServiceBuilder::new().buffer(1).service(service));
     let response = client.oneshot(Request::post("/").body(Body::empty()).unwrap()).await.unwrap();
+
     assert_eq!(response.headers()["grpc-status"], "0");
     assert!((7_500..7_600).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
 }
@@ -294,6 +302,7 @@ async fn errors_of_tonic_keep_their_code() {
     let client = repeating!(PolicyLayer::new(Policy::builder().build().unwrap()), &server);
     let channel = channel(&server);
     drop(server);
+
     let expected = call(channel, None).await.unwrap_err().code();
     assert_eq!(expected, Code::Unavailable);
     assert_eq!(call(client, None).await.unwrap_err().code(), expected);
@@ -312,6 +321,7 @@ async fn the_timeout_of_a_client_does_not_open_the_breaker() {
     let exceeded = |in_trailers| Reply::Grpc { code: Code::DeadlineExceeded as u32, in_trailers };
     let server = TestServer::start([exceeded(false), Reply::Hang, exceeded(true)]).await;
     let (layer, breaker) = with_breaker(1);
+
     for _ in 0..3 {
         call(repeating!(layer.clone(), &server), Some(Duration::from_millis(200)))
             .await

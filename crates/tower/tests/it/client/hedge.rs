@@ -121,6 +121,7 @@ async fn both_attempts_can_send_a_body_that_was_not_read() {
                 Ok::<_, BoxError>(Response::builder().status(status).body(number)?)
             }
         });
+
         let client = layer().layer(ServiceBuilder::new().buffer(1).service(service));
         let request = request(Method::PUT, "/", "state");
         let response = client.oneshot(request).await.unwrap();
@@ -137,6 +138,7 @@ async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize)
         Ok::<_, BoxError>(vec![number])
     });
     let started = Arc::new(AtomicUsize::new(0));
+
     let service = service_fn(move |request: Request<ReplayBody<Body>>| {
         let (wait, is_success) = attempts[started.fetch_add(1, Ordering::Relaxed)];
         let whole = whole.clone();
@@ -148,9 +150,10 @@ async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize)
             Ok::<_, BoxError>(Response::builder().status(status).body(())?)
         }
     });
+
     let client = layer().replay_up_to(limit).layer(service);
     let request = Request::put("/").body(Body::from_stream(frames)).unwrap();
-    // In paused time, this ends at once if the attempts wait for each other.
+    // In paused time, this ends immediately if the attempts wait for each other.
     let result = timeout(Duration::from_secs(1_000), client.oneshot(request)).await.unwrap();
     if attempts.iter().all(|(_, is_success)| *is_success) {
         assert_eq!(result.unwrap().status(), 200);

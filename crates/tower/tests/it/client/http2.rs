@@ -1,4 +1,4 @@
-//! Many requests on one HTTP/2 connection, with real sockets and real time. `--nocapture` prints the figures.
+//! Many requests on one HTTP/2 connection, with real sockets and real time. `--nocapture` prints the measurements.
 
 use std::iter::repeat_n;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Work that is not idempotent is repeated only with proof that it did not run: each client, method, body, and point of
+//! Work that is not idempotent is retried only with proof that it did not run: each client, method, body, and point of
 //! failure, over real sockets. The server counts its effects.
 
 use std::collections::VecDeque;
@@ -65,7 +65,7 @@ enum Retry {
     /// There is proof, and the next attempt succeeds.
     Always,
     /// There is proof, but no attempt finds a server.
-    AlwaysInVain,
+    AlwaysUnreachable,
     IfIdempotent,
     /// Clients differ in which redirects they follow, so an idempotent request may or may not fail.
     AtMostIfIdempotent,
@@ -74,7 +74,7 @@ enum Retry {
 
 #[derive(Debug)]
 struct Fault {
-    /// The URL of the request, in which `{server}` and `{dead}` stand for addresses, as in redirects.
+    /// The URL of the request, in which `{server}` and `{dead}` are placeholders for addresses, as in redirects.
     url: &'static str,
     /// The first replies of the server. After them, it does the work and succeeds.
     script: Vec<(Work, Reply)>,
@@ -123,7 +123,11 @@ fn faults(is_http2: bool) -> Vec<Fault> {
     }
 
     let mut faults = Vec::new();
-    faults.extend(UNREACHABLE.map(|url| Fault { url, script: vec![], retry: Retry::AlwaysInVain }));
+    faults.extend(UNREACHABLE.map(|url| Fault {
+        url,
+        script: vec![],
+        retry: Retry::AlwaysUnreachable,
+    }));
     faults.extend(refusals.iter().map(|reply| once(Work::Skipped, reply.clone(), Retry::Always)));
     faults.extend(doubts.into_iter().map(|reply| once(Work::Done, reply, Retry::IfIdempotent)));
     faults.extend(finals.map(|reply| once(Work::Done, reply, Retry::Never)));
@@ -197,7 +201,7 @@ impl Server {
             let _ = request.into_body().collect().await;
         }
 
-        // An empty message of gRPC, which is as good as any other data for the other clients.
+        // An empty gRPC message, which is as good as any other data for the other clients.
         let message = || stream::iter([io::Result::Ok(Bytes::from_static(&[0; 5]))]);
         let response = Response::builder();
         let response = match reply {
@@ -379,7 +383,7 @@ async fn check(
     let is_idempotent = method.is_idempotent();
     let is_as_expected = match fault.retry {
         Retry::Always => result.is_ok() && effects == 1,
-        Retry::AlwaysInVain => retries == 2,
+        Retry::AlwaysUnreachable => retries == 2,
         Retry::IfIdempotent => (retries > 0) == is_idempotent,
         Retry::AtMostIfIdempotent => retries == 0 || is_idempotent,
         Retry::Never => retries == 0 && result.is_err(),

@@ -132,9 +132,11 @@ async fn check(
         None if failures.len() < MAX_ATTEMPTS => (failures.len() + 1, None),
         None => (MAX_ATTEMPTS, Some(StopReason::MaxAttempts)),
     };
+
     assert_eq!(response.extensions().get().copied(), stop);
     let uploads = std::mem::take(&mut *uploads.lock());
     assert_eq!(uploads.len(), attempts);
+
     for (index, upload) in uploads.into_iter().enumerate() {
         let is_last = index + 1 == attempts;
         let failure = failures.get(index);
@@ -216,8 +218,10 @@ async fn a_stream_is_repeated_after_a_failure_at_any_frame() {
             let server = TestServer::start([Reply::ResetAfter(frames), Reply::Early(500)]).await;
             let layer = PolicyLayer::new(retry(3).build().unwrap()).replay_up_to(1_000);
             let request = Request::put(server.url()).body(slow_body(10)).unwrap();
+
             let response = layer.layer(client.clone()).oneshot(request).await.unwrap();
             assert_eq!(response.status(), 200, "{name}, {frames}");
+
             let received = server.take();
             assert!(received.iter().any(|one| one.is_complete), "{name}, {frames}");
             for one in received.iter().filter(|one| one.is_complete) {
@@ -235,6 +239,7 @@ async fn a_stream_that_fails_is_not_repeated() {
         let body = Body::new(StreamBody::new(stream::iter(frames)));
         let layer = PolicyLayer::new(retry(3).build().unwrap());
         let request = Request::put(server.url()).body(body).unwrap();
+
         let error = layer.layer(client).oneshot(request).await.unwrap_err();
         assert_eq!((error.attempts, error.stop), (1, StopReason::Unrepeatable), "{name}: {error}");
         assert!(server.take().iter().all(|received| !received.is_complete), "{name}");
@@ -249,11 +254,13 @@ async fn uploads_that_race_with_answers_arrive_whole_or_not_at_all() {
         let script = [Reply::Early(500), Reply::Status(200), Reply::ResetAfter(7)];
         let server = TestServer::start(script.into_iter().cycle().take(2_000)).await;
         let layer = PolicyLayer::new(retry(4).build().unwrap()).replay_up_to(1_000);
+
         let mut tasks = JoinSet::new();
         for _ in 0..300 {
             let request = Request::put(server.url()).body(slow_body(20)).unwrap();
             tasks.spawn(layer.layer(client.clone()).oneshot(request));
         }
+
         while let Some(result) = tasks.join_next().await {
             let stop = match result.unwrap() {
                 Ok(response) => response.extensions().get().copied(),
@@ -265,6 +272,7 @@ async fn uploads_that_race_with_answers_arrive_whole_or_not_at_all() {
             let expected = [StopReason::Unrepeatable, StopReason::MaxAttempts, StopReason::Budget];
             assert!(stop.is_none_or(|stop| expected.contains(&stop)), "{name}: {stop:?}");
         }
+
         let received = server.take();
         assert!(received.iter().any(|one| one.is_complete), "{name}");
         for one in received.iter().filter(|one| one.is_complete) {

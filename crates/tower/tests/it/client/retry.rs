@@ -1,4 +1,4 @@
-//! Which requests are repeated, when, and why not.
+//! Which requests are retried, when, and why not.
 
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ async fn an_idempotent_post_is_repeated_with_its_body() {
         request
     };
     let allowed = layer().idempotent(|head| head.uri.path() == "/");
+
     for (name, client) in clients() {
         for failure in FAILURES {
             let server = TestServer::start([failure.clone(), failure.clone()]).await;
@@ -38,6 +39,7 @@ async fn an_idempotent_post_is_repeated_with_its_body() {
                 let response = layer.layer(client.clone()).oneshot(request).await.unwrap();
                 assert_eq!(response.status(), StatusCode::OK, "{name}, {failure:?}");
             }
+
             let received = server.take();
             assert_eq!(received.len(), 4, "{name}, {failure:?}");
             assert!(received.iter().all(|one| one.is_complete && one.data == b"pay"));
@@ -52,6 +54,7 @@ async fn a_long_body_is_sent_once_and_the_result_says_why() {
             let server = TestServer::start([failure.clone()]).await;
             let request = request(Method::PUT, &server.url(), "long body");
             let layer = layer().replay_up_to(8);
+
             let stop = match layer.layer(client.clone()).oneshot(request).await {
                 Ok(response) => *response.extensions().get().unwrap(),
                 Err(error) => {
@@ -60,6 +63,7 @@ async fn a_long_body_is_sent_once_and_the_result_says_why() {
                     error.stop
                 }
             };
+
             assert_eq!(stop, StopReason::Unrepeatable, "{name}, {failure:?}");
             let received = server.take();
             assert_eq!(received.len(), 1, "{name}, {failure:?}");
@@ -121,6 +125,7 @@ async fn each_host_has_its_own_policy() {
     let mut service = PolicyLayer::by_host(PolicyRegistry::new(policy, 10).unwrap()).layer(hyper());
     let broken = TestServer::start([Reply::Status(500)]).await;
     let healthy = TestServer::start([]).await;
+
     service.ready().await.unwrap().call(get(&broken.url())).await.unwrap();
     let refused = service.ready().await.unwrap().call(get(&broken.url())).await.unwrap_err();
     assert!(matches!(refused.cause, FailureCause::Open(_)), "{refused}");
@@ -133,6 +138,7 @@ async fn a_request_that_the_policy_refuses_does_not_reach_the_server() {
     policy.breaker().unwrap().isolate();
     let server = TestServer::start([]).await;
     let service = PolicyLayer::new(policy).layer(hyper());
+
     let error = service.oneshot(get(&server.url())).await.unwrap_err();
     assert_eq!((error.attempts, error.stop), (1, StopReason::BreakerOpen));
     assert_eq!(server.count(), 0);
@@ -154,6 +160,7 @@ async fn errors_of_reqwest_name_the_address() {
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
     let request =
         Request::try_from(client.get(server.url()).bearer_auth("token").build().unwrap()).unwrap();
+
     let response =
         layer().layer(voussoir_tower::ReqwestService::new(client)).oneshot(request).await.unwrap();
     let error = reqwest::Response::from(response).error_for_status().unwrap_err();

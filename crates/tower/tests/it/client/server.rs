@@ -120,10 +120,12 @@ async fn serve(stream: TcpStream, state: Arc<State>) {
     let answer = {
         let reset = Arc::clone(&reset);
         service_fn(move |request| {
-            let (state, reset) = (Arc::clone(&state), Arc::clone(&reset));
+            let state = Arc::clone(&state);
+            let reset = Arc::clone(&reset);
             async move { Ok::<_, std::convert::Infallible>(answer(&state, &reset, request).await) }
         })
     };
+
     let service = TowerToHyperService::new(Router::new().fallback_service(answer));
     let builder = Builder::new(TokioExecutor::new());
     tokio::select! {
@@ -142,6 +144,7 @@ async fn answer(state: &Arc<State>, reset: &Notify, request: Request<Body>) -> R
         let frames = if let Reply::ResetAfter(frames) = reply { frames } else { usize::MAX };
         receive(state, head, body, frames).await;
     }
+
     let response = Response::builder();
     match reply {
         Reply::Status(status) | Reply::Early(status) => {
@@ -194,6 +197,7 @@ fn grpc(code: u32, in_trailers: bool) -> Response<Body> {
     if !in_trailers {
         return response.header("grpc-status", code).body(Body::empty()).unwrap();
     }
+
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", code.into());
     // A message without content.

@@ -112,6 +112,7 @@ async fn the_reset_of_a_quota_counts_only_if_the_quota_is_used_up() {
             assert_eq!(wait_after(status, &headers).await, expected, "{status} {headers:?}");
         }
     }
+
     assert_eq!(wait_after(429, "x-ratelimit-reset: 4").await, Some(4_000));
     assert_eq!(wait_after(403, "x-ratelimit-reset: 4").await, None);
     assert_eq!(wait_after(429, "x-ratelimit-reset: 4\nretry-after: 2").await, Some(2_000));
@@ -175,6 +176,7 @@ async fn status_409_is_retried_only_if_the_request_may_still_be_running() {
                 _ => response(201, ""),
             })
         });
+
         let policy = retry(5).attempt_timeout(Duration::from_secs(1));
         let policy = policy.breaker(CircuitBreaker::builder()).build().unwrap();
         let request = if has_key {

@@ -89,6 +89,7 @@ async fn a_panic_leaves_no_permit() {
     fn answer() -> Response<Body> {
         panic!("a bug in a handler")
     }
+
     let bulkhead = bulkhead(1, 0);
     let layer = BulkheadLayer::new(bulkhead.clone());
     let broken = service_fn(|_: Request<Body>| async { Ok::<_, Infallible>(answer()) });

@@ -251,6 +251,7 @@ fn networks_contain_the_addresses_with_their_prefix() {
     assert!(network("192.0.2.1").contains(ip("192.0.2.1")));
     assert_eq!(network("10.7.7.7/8").to_string(), "10.0.0.0/8");
     assert_eq!(network("::1").to_string(), "::1");
+
     for (text, expected) in [
         ("", "an address such as 10.0.0.0/8"),
         ("10.0.0/8", "an address such as 10.0.0.0/8"),

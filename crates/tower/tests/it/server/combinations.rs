@@ -123,22 +123,26 @@ async fn survives(parts: &[Part], polls: &[usize]) {
         sleep(Duration::from_millis(3)).await;
         Ok::<_, BoxError>(Response::new(Body::empty()))
     });
+
     let service =
         parts.iter().rev().fold(BoxCloneService::new(handler), |inner, part| part.around(inner));
     let check = |result: Result<Response<Body>, BoxError>| match result {
         Ok(response) => assert_eq!(response.status(), StatusCode::OK, "{parts:?}"),
         Err(error) => assert!(error.is::<Overloaded>(), "{parts:?}: {error}"),
     };
+
     let requests = polls.iter().map(|polls| async {
         if let Some(result) = drop_after(*polls, service.clone().oneshot(get("/"))).await {
             check(result);
         }
     });
     join_all(requests).await;
+
     // Services that were ready but not called keep nothing.
     for _ in 0..5 {
         let _ = drop_after(1, service.clone().ready()).await;
     }
+
     // Let the tasks of buffers drop the requests that nobody waits for.
     sleep(Duration::from_secs(1)).await;
     for _ in 0..3 {
@@ -190,6 +194,7 @@ fn layers_share_one_bulkhead() {
                 Ok::<_, BoxError>(Response::new(Body::empty()))
             })
         };
+
         let routes = [layer.layer(handler()), layer.layer(handler())];
         let statuses = join_all(routes.map(|route| route.oneshot(get("/")))).await;
         let statuses: Vec<_> = statuses.into_iter().map(|it| it.unwrap().status()).collect();

@@ -97,6 +97,7 @@ async fn a_rate_limit_answers_resource_exhausted_with_the_exact_delay() {
     let layer = RateLimitLayer::new(limiter.clone())
         .peer(|request| Some(request.extensions.get::<TcpConnectInfo>()?.remote_addr()?.ip()));
     let channel = connect(layer).await;
+
     call(&channel, message("")).await.unwrap();
     let refused = call(&channel, message("")).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);

@@ -45,6 +45,7 @@ fn each_style_describes_allowed_and_denied_requests() {
         assert_eq!(values(&written(style, &plan("a", "50/min"), &[1])), allowed);
         assert_eq!(values(&written(style, &plan("a", "50/min"), &[50, 2])), denied);
     }
+
     let now = Clock::wall().now().as_duration().as_secs();
     let headers = written(HeaderStyle::XRateLimitEpoch, &plan("a", "1/h"), &[1]);
     assert!(

@@ -162,12 +162,15 @@ async fn the_statistics_count_each_kind_of_answer() {
 
 #[tokio::test(start_paused = true)]
 async fn another_request_with_the_same_key_is_refused() {
-    let (app, mut patch) = (app(layer()), post("/200", "k", ""));
+    let app = app(layer());
+    let mut patch = post("/200", "k", "");
     *patch.method_mut() = Method::PATCH;
+
     assert_eq!(send(&app, post("/200", "k", "")).await, "200 run 1");
     for other in [patch, post("/201", "k", ""), post("/200?a", "k", ""), post("/200", "k", "a")] {
         assert_eq!(send(&app, other).await, "422");
     }
+
     if cfg!(feature = "axum") {
         let nested = Router::new().nest("/refunds", app.clone());
         assert_eq!(send(&nested, post("/refunds/200", "k", "")).await, "422");
@@ -186,7 +189,8 @@ async fn keys_belong_to_a_client() {
 
 #[tokio::test(start_paused = true)]
 async fn keys_are_checked_and_lose_their_quotes() {
-    let (app, mut two) = (app(layer()), from("ada", "a"));
+    let app = app(layer());
+    let mut two = from("ada", "a");
     two.headers_mut().append("idempotency-key", 7.into());
     assert_eq!(send(&app, two).await, "400");
     for key in ["", "\"\"", "\"", "\"open", "ä", &"k".repeat(256)] {
@@ -200,7 +204,8 @@ async fn keys_are_checked_and_lose_their_quotes() {
 
 #[tokio::test(start_paused = true)]
 async fn only_changes_need_a_required_key() {
-    let (optional, required) = (app(layer()), app(layer().required()));
+    let optional = app(layer());
+    let required = app(layer().required());
     for answer in ["200 run 1", "200 run 2"] {
         assert_eq!(send(&optional, without("idempotency-key")).await, answer);
         assert_eq!(send(&required, without("idempotency-key")).await, "400");
@@ -209,7 +214,7 @@ async fn only_changes_need_a_required_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_runs_once_whenever_its_client_leaves() {
+async fn a_request_runs_once_whenever_its_client_disconnects() {
     for polls in 0..4 {
         let app = app(layer());
         drop_after(polls, timeout(SECOND / 2, send(&app, from("ada", "k")))).await;
@@ -233,7 +238,8 @@ async fn a_panic_keeps_the_key_if_only_rejected_requests_run_again() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_and_large_responses_are_sent_once() {
-    let (app, large) = (app(layer().max_response(1000)), "x".repeat(950));
+    let app = app(layer().max_response(1000));
+    let large = "x".repeat(950);
     assert_eq!(send(&app, post("/200", "k", large.clone())).await, format!("200 run 1{large}"));
     assert_eq!(send(&app, post("/200", "k", large)).await, "409 done");
 
@@ -250,6 +256,7 @@ async fn large_broken_and_stalled_uploads_do_not_use_the_key() {
     for (body, status) in [("123456".into(), "413"), (flood, "413"), (broken, "400")] {
         assert_eq!(send(&app, post("/200", "k", body)).await, status);
     }
+
     tokio::spawn(app.clone().oneshot(post("/200", "k", endless())));
     sleep(SECOND).await;
     assert_eq!(send(&app, post("/200", "k", "first")).await, "200 run 1first");
@@ -260,10 +267,11 @@ async fn a_full_table_refuses_new_keys_and_keeps_the_others_for_a_day() {
     let clock = ManualClock::new();
     let app = app(layer_with(IdempotencyTable::new(3700, 2500).clock(&clock)).max_response(200));
     for first in ["200 run 1", "200 run 6"] {
-        for (client, room, status) in [("ada", 3, "429"), ("bob", 2, "503"), ("eve", 0, "503")] {
+        for (client, capacity, status) in [("ada", 3, "429"), ("bob", 2, "503"), ("eve", 0, "503")]
+        {
             let keys = ["1", "2", "3", "4"];
             let answers = join_all(keys.map(|key| send(&app, from(client, key)))).await;
-            assert_eq!(answers.iter().position(|it| it == status), Some(room), "{client}");
+            assert_eq!(answers.iter().position(|it| it == status), Some(capacity), "{client}");
         }
         clock.advance(86_399 * SECOND);
         assert_eq!(send(&app, from("ada", "1")).await, first);
@@ -286,13 +294,16 @@ async fn it_works_in_a_server_of_hyper() {
     let echo = layer().layer(service_fn(async |request: Request<_>| {
         Ok::<_, Infallible>(Response::new(request.into_body()))
     }));
+
     let (near, far) = tokio::io::duplex(1024);
     let server = hyper::server::conn::http1::Builder::new()
         .serve_connection(TokioIo::new(far), TowerToHyperService::new(echo));
     tokio::spawn(server);
+
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(near));
     let (mut client, connection) = handshake.await.unwrap();
     tokio::spawn(connection);
+
     let body: Bytes = (0..=255).cycle().take(10_000).collect();
     for replayed in ["", "true"] {
         client.ready().await.unwrap();

@@ -42,7 +42,7 @@ async fn fill_and_abandon(layer: &RateLimitLayer, path: &str) {
 
 /// As in axios-rate-limit#21.
 #[tokio::test(start_paused = true)]
-async fn clients_that_have_left_delay_nobody() {
+async fn disconnected_clients_delay_nobody() {
     for layer in layers() {
         fill_and_abandon(&layer, "/a").await;
         for _ in 0..12 {
@@ -73,7 +73,7 @@ async fn a_request_that_another_rule_denies_neither_uses_nor_frees_a_slot() {
 
 proptest! {
     #[test]
-    fn requests_start_a_second_apart_whoever_leaves(
+    fn requests_start_a_second_apart_whoever_disconnects(
         clients in prop::collection::vec((0..5_000_u64, 1..12_000_u64), 1..40),
     ) {
         run(async {

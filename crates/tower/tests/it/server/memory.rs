@@ -53,6 +53,7 @@ fn a_rate_limit_without_headers_allocates_only_for_a_refusal() {
         let (count, response) = allocations(&layer, Request::default());
         assert_eq!((count, response.status()), (0, StatusCode::OK));
     }
+
     let (count, refused) = allocations(&layer, Request::default());
     assert_eq!(refused.status(), StatusCode::TOO_MANY_REQUESTS);
     assert!(count <= 3 + allocations_of(&refused), "{count}");

@@ -71,7 +71,8 @@ fn model(pattern: &str, path: &str) -> bool {
     let split = |text: &str| -> Vec<String> {
         text.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect()
     };
-    let (mut pattern, mut path) = (split(pattern), split(path));
+    let mut pattern = split(pattern);
+    let mut path = split(path);
     if pattern.last().is_some_and(|last| last == "*") {
         pattern.pop();
         path.truncate(pattern.len());

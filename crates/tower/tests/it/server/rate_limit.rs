@@ -45,6 +45,7 @@ impl Connections {
             }
             async { request }
         };
+
         let app = Router::new()
             .route("/0", routing::get(|| async {}))
             .route("/1", routing::get(|| async {}))
@@ -61,6 +62,7 @@ impl Connections {
                 let uri = format!("http://{}/{}", self.address, index % 2);
                 client.request(get(&uri)).await.unwrap().status()
             };
+
             let mut statuses = vec![send(0).await];
             if self.is_http2 {
                 statuses.extend(join_all((1..25).map(send)).await);
@@ -72,6 +74,7 @@ impl Connections {
             let refused = |status: &&StatusCode| **status == StatusCode::TOO_MANY_REQUESTS;
             25 - statuses.iter().filter(refused).count() as u64
         });
+
         let admitted = join_all(connections).await.into_iter().sum();
         assert_eq!(self.peers.lock().unwrap().len(), 20);
         admitted
@@ -83,6 +86,7 @@ async fn admits_exactly_the_limit(is_http2: bool) {
     let limiter = RateLimiter::builder(FIVE_PER_SECOND).clock(&clock).build().unwrap();
     let layer = RateLimitLayer::new(limiter.clone());
     let connections = Connections::open(layer, is_http2).await;
+
     for seconds in [1, 1, 0] {
         assert_eq!(connections.admitted().await, 5);
         clock.advance(Duration::from_secs(seconds));
@@ -146,6 +150,7 @@ async fn a_request_without_a_key_gets_401() {
     let by_key = RateLimitLayer::by_key(limiter, |request| {
         Some(request.headers.get("x-api-key")?.to_str().ok()?.into())
     });
+
     let rule = Rule::new("keys", "5/s".parse().unwrap(), "header:x-api-key".parse().unwrap());
     let rules = RuleSet::new(RuleOrder::FirstMatch, [rule.refuse_without_key()]).unwrap();
     let by_rules = RateLimitLayer::by_rules(
@@ -154,6 +159,7 @@ async fn a_request_without_a_key_gets_401() {
         })
         .unwrap(),
     );
+
     for layer in [by_key, by_rules] {
         let refused = send(&layer, get("/")).await;
         assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
@@ -280,6 +286,7 @@ fn without_addresses_requests_get_500_and_the_log_names_the_missing_call() {
             );
         },
     );
+
     let log = std::io::read_to_string(reader).unwrap();
     assert_eq!(log.matches("into_make_service_with_connect_info").count(), 1, "{log}");
 }

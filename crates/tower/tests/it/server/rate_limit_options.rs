@@ -93,6 +93,7 @@ async fn rules_see_paths_and_attributes() {
         ("/", ["trial", "bob"], 3, "\"trial\""),
         ("/", ["paid", "eve"], 6, ""),
     ];
+
     for (path, attributes, quota, name) in requests {
         for index in 0..6 {
             let mut request = get(path);
@@ -172,6 +173,7 @@ async fn a_shadow_limit_neither_refuses_nor_delays() {
             seen.fetch_add(usize::from(!event.decision.is_allowed()), Ordering::Relaxed);
         });
     let layer = limit_all(limiter.build().unwrap()).shadow();
+
     let start = Instant::now();
     assert_eq!(admitted(&layer, 10).await, 10);
     assert_eq!(start.elapsed(), Duration::ZERO);
@@ -235,6 +237,7 @@ async fn the_headers_describe_the_limit_that_refused() {
             .unwrap();
         limit_all(limiter)
     };
+
     let layers = tower::layer::util::Stack::new(limit("1/min", "inner"), limit("3/min", "outer"));
     for (status, state) in [
         (StatusCode::OK, "\"inner\";r=0;t=60"),

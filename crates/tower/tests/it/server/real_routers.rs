@@ -62,9 +62,9 @@ fn rules() -> Rules {
 }
 
 fn try_spellings(command: &str) {
-    let folder = TempDir::new().unwrap();
-    let site = Server::site(command, folder.path());
-    let nginx = succeeds(&["nginx", "-v"]).then(|| Server::nginx(&site, folder.path()));
+    let directory = TempDir::new().unwrap();
+    let site = Server::site(command, directory.path());
+    let nginx = succeeds(&["nginx", "-v"]).then(|| Server::nginx(&site, directory.path()));
 
     let cases = if env::var_os("VOUSSOIR_LONG").is_some() { 10_000 } else { 600 };
     for server in [&site].into_iter().chain(&nginx) {
@@ -316,8 +316,8 @@ struct Server {
 
 impl Server {
     /// Starts a site with a command that lacks only its address.
-    fn site(command: &str, folder: &Path) -> Self {
-        let socket = folder.join("site");
+    fn site(command: &str, directory: &Path) -> Self {
+        let socket = directory.join("site");
         let mut words = command.split(' ');
         let mut command = Command::new(words.next().unwrap());
         command.args(words).arg(format!("unix:{}", socket.display())).current_dir(SITES);
@@ -325,8 +325,8 @@ impl Server {
     }
 
     /// Starts a proxy with a common mistake: it passes on the decoded path, which the site decodes again.
-    fn nginx(site: &Self, folder: &Path) -> Self {
-        let socket = folder.join("nginx");
+    fn nginx(site: &Self, directory: &Path) -> Self {
+        let socket = directory.join("nginx");
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
         let temporary = temporary.map(|name| format!("{name}_temp_path {name};")).concat();
         let config = format!(
@@ -339,10 +339,10 @@ impl Server {
             site.socket.display(),
             socket.display(),
         );
-        fs::write(folder.join("nginx.conf"), config).unwrap();
+        fs::write(directory.join("nginx.conf"), config).unwrap();
 
         let mut command = Command::new("nginx");
-        command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder);
+        command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(directory);
         Self::start(command, socket)
     }
 

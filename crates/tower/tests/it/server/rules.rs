@@ -203,6 +203,7 @@ fn each_kind_of_key_separates_its_values() {
     let other_attribute = RequestInfo { attributes: &[("tenant", "b")], ..plain };
     let other_segment = RequestInfo { path: "/b/1", ..plain };
     let others = [other_client, other_header, other_attribute, other_segment];
+
     for (key, own) in [
         ("all", [false; 4]),
         ("client", [true, false, false, false]),
@@ -245,6 +246,7 @@ fn parts_of_a_key_do_not_run_into_each_other() {
             "{headers:?}"
         );
     }
+
     let segments = rule("r", "1/h", "segment:a+segment:b").path(path("/{a}/{b}"));
     let limiter = self::limiter(RuleOrder::FirstMatch, [segments]);
     for path in ["/xy/z", "/x/yz"] {
@@ -261,6 +263,7 @@ fn escaping_a_path_neither_evades_a_rule_nor_gives_a_new_key() {
             rule("login", "1/h", "all").path(path("/login")),
         ],
     );
+
     let long = "x".repeat(100);
     let escaped = "%78".repeat(100);
     for (first, others) in [
@@ -335,6 +338,7 @@ fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
         for path in paths {
             assert!(limiter.check_n(&to(path), 7).is_allowed());
         }
+
         let now = [
             rule("new", "5/h", "client").path(path("/gone")),
             rule("kept", "20/h", "client").path(path("/kept/*")),
@@ -349,6 +353,7 @@ fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
         assert_eq!(left, [13, 10, 10, 5], "{order:?}");
         let other = RequestInfo { client: Some(client("203.0.113.8")), ..to("/kept") };
         assert_eq!(limiter.check(&other).remaining(), 19);
+
         let set = RuleSet::new(RuleOrder::AllMatch, [rule("a", "1/h", "all")]).expect("valid");
         limiter.0.reconfigure(set).expect("valid");
         assert_eq!(passing(&limiter, &to("/")), 1);
@@ -394,7 +399,8 @@ fn threads_are_allowed_exactly_the_lowest_limit() {
 
 /// Runs `work` on threads that start together, with their numbers, and returns the sum of the results.
 fn on_threads(threads: usize, work: impl Fn(usize) -> usize + Sync) -> usize {
-    let (work, start) = (&work, &std::sync::Barrier::new(threads));
+    let work = &work;
+    let start = &std::sync::Barrier::new(threads);
     std::thread::scope(|scope| {
         let begin = |number| {
             move || {
@@ -460,6 +466,7 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
         ];
         let set = RuleSet::new(RuleOrder::AllMatch, rules).expect("valid");
         let limiter = Limiter::recording(set, &left);
+
         let request = |client: &str, tenant| {
             let client = Some(self::client(client));
             RequestInfo { client, attributes: tenant, ..to("/") }
@@ -470,6 +477,7 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
             ("203.0.113.2", &[("tenant", "a")]),
             ("203.0.113.2", &[("tenant", "b")]),
         ];
+
         let passed = [const { std::sync::atomic::AtomicU32::new(0) }; 4];
         on_threads(threads, |number| {
             (0..200).map(|turn| (number + turn) % who.len()).for_each(|of| {
@@ -480,6 +488,7 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
             });
             0
         });
+
         let [a1, b1, a2, b2] = passed.map(std::sync::atomic::AtomicU32::into_inner);
         let expected = [
             (0, [40 - (a1 + b1), 55 - (a1 + a2), 30 - a1]),
@@ -495,6 +504,7 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
             assert_eq!(left["by tenant"], by_tenant, "{threads} threads");
             assert_eq!(left["by both"], by_both, "{threads} threads");
         }
+
         // No request was denied too early: each has one limit that is used up.
         for (of, [by_client, by_tenant, by_both]) in expected {
             let all = 90 - (a1 + b1 + a2 + b2);
@@ -521,7 +531,7 @@ fn denied_requests_never_take_tokens_of_later_rules() {
     }
 }
 
-/// Keys without room share a state. The limit still holds, and denied requests return their tokens.
+/// Keys that do not fit share a state. The limit still holds, and denied requests return their tokens.
 #[test]
 fn keys_without_room_share_an_exact_limit() {
     for round in 0..rounds() {
@@ -534,13 +544,15 @@ fn keys_without_room_share_an_exact_limit() {
             let address = std::net::Ipv4Addr::new(203, 0, 113, last);
             RequestInfo { client: Some(address.into()), ..to("/") }
         };
-        // This key takes the only room.
+
+        // This key takes the only slot.
         assert!(limiter.check(&request(0)).is_allowed());
         let admitted = on_threads(threads, |number| {
             let request = request(1 + number as u8);
             (0..100).filter(|_| limiter.check(&request).is_allowed()).count()
         });
         assert_eq!(admitted, 40, "{threads} threads");
+
         let counted = (1..=threads as u8).map(|client| {
             assert!(limiter.check_n(&request(client), 0).is_allowed());
             let left = left.lock().expect("no panic before");
@@ -627,6 +639,7 @@ fn a_rule_that_is_never_reached_is_refused() {
         );
         assert!(RuleSet::new(RuleOrder::AllMatch, rules()).is_ok());
     }
+
     for (before, behind) in [
         (all().shadow(true), one()),
         (rule("before", "1/s", "header:x").skip_without_key(), one()),
@@ -719,6 +732,7 @@ fn tokens_return_to_the_state_that_keys_without_room_share() {
             headers: TENANTS[one],
             ..to("/")
         };
+
         assert!(limiter.check(&request(4)).is_allowed(), "the only one for whom there is room");
         let tries =
             |one: usize| (0..100).filter(|_| limiter.check(&request(one)).is_allowed()).count();
@@ -728,8 +742,7 @@ fn tokens_return_to_the_state_that_keys_without_room_share() {
     }
 }
 
-/// Most servers answer `HEAD` with the handler for `GET`, so clients could evade the limit (issue
-/// 15).
+/// Most servers answer `HEAD` with the handler for `GET`, so clients could evade the limit.
 #[test]
 fn a_rule_for_get_includes_head() {
     let rules = [rule("search", "1/h", "all").method("GET"), rule("rest", "5/h", "all")];

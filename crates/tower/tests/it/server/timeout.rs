@@ -23,6 +23,7 @@ async fn waits(layer: &TimeoutLayer, headers: &[(&str, &str)]) -> (Response<Body
         let name: HeaderName = name.parse().unwrap();
         request.headers_mut().insert(name, value.parse().unwrap());
     }
+
     let start = Instant::now();
     let response = layer.layer(never).oneshot(request).await.unwrap();
     (response, start.elapsed().as_millis())
@@ -45,6 +46,7 @@ async fn clients_can_shorten_the_time_but_not_extend_it() {
         assert_eq!(waits(&layer, &[(name.as_str(), text)]).await.1 / 1_000, seconds, "{text}");
         assert_eq!(waits(&plain, &[(name.as_str(), text)]).await.1 / 1_000, 5, "{text}");
     }
+
     let timeouts = [
         ("2S", 2_000),
         ("3000m", 3_000),
@@ -83,6 +85,7 @@ async fn handlers_see_the_earliest_deadline() {
         let response = service.oneshot(request).await.unwrap();
         response.into_body().parse::<u64>().unwrap() / 60 + 1
     }
+
     assert_eq!(minutes(10, 20, "").await, 10);
     assert_eq!(minutes(20, 10, "").await, 10);
     assert_eq!(minutes(20, 10, "300000").await, 5);

@@ -33,7 +33,7 @@ async fn first_bytes(origin: &Origin) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_pass_at_once() {
+async fn events_pass_immediately() {
     // Some services set the same `Cache-Control` for all responses.
     for headers in ["cache-control: no-cache", "", "cache-control: max-age=60"] {
         let origin = Origin::new(move |_, _| async move {
@@ -47,7 +47,7 @@ async fn events_pass_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_of_axum_pass_at_once() {
+async fn axum_events_pass_immediately() {
     let origin = Origin::new(|_, _| async {
         let events = stream::iter([Event::default().data("tick")]).map(Ok::<_, Infallible>);
         Ok(Sse::new(events.chain(stream::pending())).into_response())
@@ -70,6 +70,7 @@ async fn large_bodies_pass_complete_and_are_not_stored() {
     let layer = CacheLayer::new(1 << 20);
     let body = "0123456789".repeat(30_000);
     let expected = body.clone();
+
     let origin = Origin::with_layer(layer, move |request, _| {
         let body = body.clone();
         async move {
@@ -81,6 +82,7 @@ async fn large_bodies_pass_complete_and_are_not_stored() {
             Ok(reply(200, "cache-control: max-age=60", body))
         }
     });
+
     for url in ["http://api.example/", "http://api.example/chunked"] {
         for _ in 0..2 {
             assert!(origin.get_url(url, "").await.body == expected);
@@ -95,6 +97,7 @@ async fn chunked_bodies_are_stored_whole() {
         let chunks = ["one ", "two ", "three"].map(Ok::<_, Infallible>);
         Ok(reply(200, "cache-control: max-age=60", Body::from_stream(stream::iter(chunks))))
     });
+
     for _ in 0..2 {
         assert_eq!(origin.get("").await.body, "one two three");
     }
@@ -111,10 +114,12 @@ async fn a_body_that_breaks_off_is_not_stored() {
             if number == 1 { Body::from_stream(stream::iter(chunks)) } else { "one two".into() };
         Ok(reply(200, "cache-control: max-age=60", body))
     });
+
     let response = origin.send(Method::GET, "http://api.example/", "").await.unwrap();
     let mut body = response.into_body();
     assert_eq!(body.frame().await.unwrap().unwrap().into_data().unwrap(), "one ");
     assert!(body.frame().await.unwrap().unwrap_err().to_string().contains("connection lost"));
+
     assert_eq!(origin.get("").await.body, "one two");
     assert_eq!(origin.get("").await.body, "one two");
     assert_eq!(origin.calls(), 2);
@@ -129,6 +134,7 @@ async fn trailers_pass_through() {
         let body = StreamBody::new(stream::iter(frames.map(Ok::<_, Infallible>)));
         Ok(reply(200, "cache-control: max-age=60", Body::new(body)))
     });
+
     for _ in 0..2 {
         let response = origin.send(Method::GET, "http://api.example/", "").await.unwrap();
         let body = response.into_body().collect().await.unwrap();
@@ -149,6 +155,7 @@ async fn one_private_response_does_not_end_the_caching_of_chunked_bodies() {
         });
         Ok(reply(200, headers, Body::from_stream(chunk)))
     });
+
     for _ in 0..12 {
         assert_eq!(origin.get("").await.body, "text");
         sleep(Duration::from_secs(4)).await;
@@ -156,12 +163,13 @@ async fn one_private_response_does_not_end_the_caching_of_chunked_bodies() {
     assert_eq!(origin.calls(), 2);
 }
 
-/// A timeout around the cache ended slow downloads, because the cache read the body before it returned the head.
+/// A timeout around the cache ended slow downloads, because the cache read the body before it returned the headers.
 #[tokio::test(start_paused = true)]
 async fn a_slow_body_of_known_length_is_stored_while_it_is_sent() {
     let origin = Origin::new(|_, _| async {
         Ok(reply(200, "cache-control: max-age=60 | content-length: 320", ticks()))
     });
+
     let began = Instant::now();
     let response = origin.send(Method::GET, "http://api.example/", "").await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);

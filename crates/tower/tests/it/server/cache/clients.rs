@@ -30,9 +30,11 @@ async fn a_request_that_fails_hangs_or_panics_harms_no_other() {
                     _ => Ok(reply(200, headers, "page")),
                 }
             });
+
             let first = origin.clone();
             tokio::spawn(async move { first.send(Method::GET, URL, "").await });
             sleep(SECOND / 2).await;
+
             let began = Instant::now();
             let others = join_all((0..100).map(|_| origin.get(""))).await;
             assert!(others.iter().all(|answer| answer.body == "page"), "{fault}");
@@ -47,11 +49,13 @@ async fn one_hang_fails_one_of_8571_requests() {
         sleep(if number == 1 { 3600 * SECOND } else { SECOND }).await;
         Ok(reply(200, "cache-control: max-age=3600", "page"))
     });
+
     let mut requests = Vec::new();
     for origin in vec![origin; 8571] {
         requests.push(tokio::spawn(async move { timeout(2 * SECOND, origin.get("")).await }));
         sleep(Duration::from_millis(7)).await;
     }
+
     assert_eq!(join_all(requests).await.into_iter().flatten().flatten().count(), 8570);
 }
 
@@ -76,6 +80,7 @@ async fn stalled_downloads_share_a_budget_that_small_responses_do_not_need() {
         origin.get_url(url, "").await;
         origin.get_url(url, "").await.headers.contains_key("age")
     };
+
     let stalled = join_all((0..50).map(|_| origin.send(Method::GET, URL, ""))).await;
     assert!(!is_stored(URL).await && is_stored("/small").await);
     drop(stalled);
@@ -113,6 +118,7 @@ async fn directives_of_a_client_reach_neither_the_cache_nor_the_service() {
             assert!(request.headers().is_empty());
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         });
+
         let headers = format!("cache-control: {directive} | pragma: no-cache");
         for headers in ["", &headers, ""] {
             assert_eq!(origin.get(headers).await.body, "1", "{directive}");
@@ -141,6 +147,7 @@ async fn invented_proxy_headers_change_only_the_response_of_their_sender() {
         "host: évil.example",
         "x-forwarded-for: ADDRESS",
     ];
+
     for address in ["192.0.2.1", "192.0.2.2"] {
         for (number, headers) in (1..).zip(clients) {
             let answer = origin.get(&headers.replace("ADDRESS", address)).await;
@@ -158,6 +165,7 @@ async fn a_response_to_invented_proxy_headers_does_not_hide_the_variants_of_othe
             reply(200, "cache-control: max-age=60 | vary: accept", number.to_string())
         })
     });
+
     assert_eq!(origin.get("").await.body, "1");
     assert_eq!(origin.get("x-forwarded-proto: http").await.status, 301);
     assert_eq!(origin.get("").await.body, "1");
@@ -169,6 +177,7 @@ async fn a_slow_download_does_not_hide_newer_variants() {
         let vary = if number == 1 { "" } else { "vary: accept" };
         Ok(reply(200, &format!("cache-control: max-age=60 | {vary}"), number.to_string()))
     });
+
     let slow = origin.send(Method::GET, URL, "").await.unwrap();
     assert_eq!(origin.get("").await.body, "2");
     assert_eq!(read(slow).await.body, "1");
@@ -181,6 +190,7 @@ async fn a_slow_download_does_not_bring_a_deleted_page_back() {
         let valid = "cache-control: max-age=60";
         Ok(if number <= 2 { reply(200, valid, "page") } else { reply(404, "", "") })
     });
+
     origin.get("").await;
     advance(60 * SECOND).await;
     let slow = origin.send(Method::GET, URL, "").await.unwrap();
@@ -194,10 +204,12 @@ async fn head_requests_and_new_urls_leave_a_popular_response_alone() {
     let origin = Origin::with_layer(CacheLayer::new(1 << 20), |_, number| async move {
         Ok(reply(200, "cache-control: max-age=60 | vary: accept", number.to_string()))
     });
+
     for _ in 0..3 {
         origin.get("").await;
     }
     read(origin.send(Method::HEAD, URL, "").await.unwrap()).await;
+
     for number in 0..3000 {
         origin.get_url(&format!("{URL}?{number}"), "").await;
     }

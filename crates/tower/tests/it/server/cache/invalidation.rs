@@ -28,10 +28,13 @@ fn counter() -> Origin {
 #[tokio::test(start_paused = true)]
 async fn invalidate_removes_all_responses_of_one_url() {
     let origin = counter();
-    let (users, other) = ("http://api.example/users?page=2", "http://api.example/users?page=1");
+    let users = "http://api.example/users?page=2";
+    let other = "http://api.example/users?page=1";
+
     for (url, accept, body) in [(users, "a", "1"), (users, "b", "2"), (other, "a", "3")] {
         assert_eq!(origin.get_url(url, &format!("accept: {accept}")).await.body, body);
     }
+
     origin.layer.invalidate("api.example/users?page=2");
     for (url, accept, body) in [(users, "a", "4"), (users, "b", "5"), (other, "a", "3")] {
         assert_eq!(origin.get_url(url, &format!("accept: {accept}")).await.body, body);
@@ -92,6 +95,7 @@ async fn a_load_that_began_before_an_invalidation_is_not_stored() {
         sleep(Duration::from_millis(500)).await;
         origin.layer.invalidate("api.example/");
     };
+
     let (early, ()) = tokio::join!(early, change);
     assert_eq!(early.body, "1");
     assert_eq!(origin.get("").await.body, "2");
@@ -114,6 +118,7 @@ async fn a_refresh_that_began_before_an_invalidation_is_not_stored() {
     let origin = counter();
     origin.get("").await;
     sleep(Duration::from_secs(60)).await;
+
     let refresh = origin.get("");
     let change = async {
         sleep(Duration::from_millis(500)).await;
@@ -150,9 +155,12 @@ async fn nobody_gets_data_from_before_an_invalidation() {
             Ok(reply(200, headers, found.to_string()))
         }
     });
-    let (invalidated, reads) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+
+    let invalidated = Arc::new(AtomicU64::new(0));
+    let reads = Arc::new(AtomicU64::new(0));
     let readers = (0..8).map(|reader| {
-        let (origin, invalidated) = (origin.clone(), Arc::clone(&invalidated));
+        let origin = origin.clone();
+        let invalidated = Arc::clone(&invalidated);
         let reads = Arc::clone(&reads);
         let new = if reader % 4 == 0 { "| cache-control: no-cache" } else { "" };
         let headers = format!("accept: {} {new}", reader % 2);
@@ -167,6 +175,7 @@ async fn nobody_gets_data_from_before_an_invalidation() {
             }
         })
     });
+
     let readers: Vec<_> = readers.collect();
     for change in 1..=CHANGES {
         data.store(change, Ordering::SeqCst);
@@ -190,6 +199,7 @@ async fn waiting_requests_make_changes_no_more_expensive() {
             || (0..1500).for_each(|page| origin.layer.invalidate(&format!("api.example/{page}")));
         allocation_counter::measure(changes).bytes_total
     };
+
     let alone = change();
     for (client, origin) in vec![origin.clone(); 500].into_iter().enumerate() {
         tokio::spawn(async move { origin.get_url(&format!("/news?client={client}"), "").await });

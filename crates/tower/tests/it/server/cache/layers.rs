@@ -47,11 +47,13 @@ async fn a_rate_limit_outside_counts_stored_responses_too() {
     let limiter = RateLimiter::new(TokenBucket::per_hour(1).burst(3));
     let app =
         route(&calls).layer(CacheLayer::new(1 << 20)).layer(crate::support::limit_all(limiter));
+
     let mut remaining = Vec::new();
     for _ in 0..4 {
         let response = send(&app, "").await;
         remaining.push((response.status().as_u16(), response.headers().clone()));
     }
+
     let statuses: Vec<_> = remaining.iter().map(|(status, _)| *status).collect();
     assert_eq!(statuses, [200, 200, 200, 429]);
     assert_ne!(remaining[0].1["ratelimit"], remaining[1].1["ratelimit"]);
@@ -62,13 +64,15 @@ async fn a_rate_limit_outside_counts_stored_responses_too() {
 async fn compression_works_outside_and_inside() {
     for is_outside in [true, false] {
         let calls = Arc::default();
-        let (cache, compression) = (CacheLayer::new(1 << 20), CompressionLayer::new());
+        let cache = CacheLayer::new(1 << 20);
+        let compression = CompressionLayer::new();
         let trace = TraceLayer::new_for_http();
         let app = if is_outside {
             route(&calls).layer(trace.clone()).layer(cache).layer(compression).layer(trace)
         } else {
             route(&calls).layer(trace.clone()).layer(compression).layer(cache).layer(trace)
         };
+
         for _ in 0..2 {
             for encoding in ["gzip", "identity"] {
                 let response = send(&app, encoding).await;
@@ -96,6 +100,7 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
             Ok::<_, std::io::Error>(reply(status, "cache-control: max-age=60", "text"))
         }
     });
+
     let backoff = Backoff::fixed(Duration::from_millis(1));
     let policy = Policy::builder()
         .retry(Retry::new(backoff).max_attempts(3))
@@ -106,6 +111,7 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
         .layer(CacheLayer::new(1 << 20).stale_if_error(Duration::from_secs(60)))
         .layer(PolicyLayer::new(policy))
         .service(client);
+
     let get = || client.clone().oneshot(Request::new(Body::empty()));
     for (expected, seconds) in [(3, 60), (6, 60), (9, 0)] {
         let response = get().await.unwrap();
@@ -116,7 +122,7 @@ async fn a_policy_inside_repeats_requests_before_the_cache_gives_up() {
     }
 }
 
-/// Between a client of hyper and a server of axum, each with a cache.
+/// Between a hyper client and an axum server, each with a cache.
 #[tokio::test]
 async fn caches_work_on_both_sides_of_a_connection() {
     let calls = Arc::default();
@@ -131,12 +137,14 @@ async fn caches_work_on_both_sides_of_a_connection() {
         let request = Request::get(&url).header(CACHE_CONTROL, cache_control).body(Body::empty());
         client.clone().oneshot(request.unwrap())
     };
+
     // From the handler, and then from the cache of the client.
     for cache_control in ["", "", "max-age=0"] {
         let response = get(cache_control).await.unwrap();
         assert_eq!(response.headers()["content-length"], "900");
         assert!(response.into_body().collect().await.unwrap().to_bytes().starts_with(b"a text"));
     }
+
     server.abort();
     // The server is gone.
     assert_eq!(get("").await.unwrap().status(), StatusCode::OK);
@@ -151,6 +159,7 @@ async fn nested_routers_can_share_a_cache() {
         let users = get(move || async move { ([(CACHE_CONTROL, "max-age=60")], name) });
         Router::new().route("/users", users).layer(cache.clone())
     };
+
     let app = Router::new().nest("/v1", version("one")).nest("/v2", version("two"));
     for (path, expected) in [("/v1/users", "one"), ("/v2/users", "two"), ("/v1/users", "one")] {
         let response = app.clone().oneshot(crate::support::get(path)).await.unwrap();
@@ -166,6 +175,7 @@ async fn stored_responses_do_not_describe_the_limit_of_another_client() {
     };
     let app =
         route(&Arc::default()).layer(limits(10)).layer(CacheLayer::new(1 << 20)).layer(limits(20));
+
     let mut remaining = Vec::new();
     for _ in 0..3 {
         let response = send(&app, "").await;

@@ -74,7 +74,10 @@ const LOADS: [Load; 6] = [
 /// Returns the allocated bytes of a cache after these requests, in relation to its capacity.
 fn fill(load: &Load) -> f64 {
     let runtime = runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    let (runtime, answer, mut kept) = (runtime.unwrap(), load.answer, None);
+    let runtime = runtime.unwrap();
+    let answer = load.answer;
+    let mut kept = None;
+
     let used = allocation_counter::measure(|| {
         let layer = CacheLayer::new(CAPACITY);
         runtime.block_on(async {
@@ -96,7 +99,7 @@ fn memory_stays_below_the_capacity() {
     assert!(used.iter().all(|(_, used)| (0.7..1.0).contains(used)), "{used:.2?}");
 }
 
-/// A part of a large buffer, as clients of HTTP return it.
+/// A part of a large buffer, as HTTP clients return it.
 struct Buffer {
     data: Vec<u8>,
     alive: Arc<AtomicUsize>,
@@ -128,6 +131,7 @@ async fn stored_responses_do_not_keep_larger_buffers() {
         response.headers_mut().insert("x-part", value);
         async { Ok(response) }
     });
+
     for _ in 0..2 {
         let answer = origin.get("").await;
         assert_eq!((&*answer.body, answer.header("x-part")), ("xxxxxxxxxx", "xxxxxxxxxx"));

@@ -23,13 +23,13 @@ use crate::support::serve;
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     process: Child,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Proxy {
     pub(super) async fn start(program: &str, upstream: SocketAddr) -> Option<Self> {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let folder = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let directory = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let arguments = if program == "nginx" {
             let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
             let temporary = temporary.map(|name| format!("{name}_temp_path {name};")).concat();
@@ -46,22 +46,24 @@ impl Proxy {
                      }}
                  }}"
             );
-            fs::write(folder.path().join("nginx.conf"), config).unwrap();
+            fs::write(directory.path().join("nginx.conf"), config).unwrap();
             "-e stderr -c nginx.conf -p".to_owned()
         } else {
             // As in the setup of http-cache-tests, Varnish guesses no times, and keeps old responses to validate them.
             let times = "-p default_ttl=0 -p default_grace=0 -p default_keep=3600";
             format!("-F -j none -a {address} -b {upstream} {times} -p vsl_space=1M -n")
         };
+
         let mut command = Command::new(program);
         let process =
-            command.args(arguments.split(' ')).arg(folder.path()).stderr(Stdio::null()).spawn();
+            command.args(arguments.split(' ')).arg(directory.path()).stderr(Stdio::null()).spawn();
         let Ok(process) = process else {
             assert!(env::var_os("CI").is_none(), "{program} is not installed");
             voussoir_core::internal::report_skipped_test(&format!("{program} is missing"));
             return None;
         };
-        let mut proxy = Self { address, process, _folder: folder };
+
+        let mut proxy = Self { address, process, _directory: directory };
         while tokio::net::TcpStream::connect(address).await.is_err() {
             assert!(proxy.process.try_wait().unwrap().is_none(), "{command:?} has ended");
             sleep(Duration::from_millis(20)).await;
@@ -109,7 +111,8 @@ fn origin() -> Router {
 
 async fn check_chain(front: &str, behind: &str) {
     let Some(back) = Proxy::start(behind, serve(origin()).await).await else { return };
-    let (upstream, passed) = (back.address, Arc::new(Mutex::new(0)));
+    let upstream = back.address;
+    let passed = Arc::new(Mutex::new(0));
     let count = Arc::clone(&passed);
     let app = Router::new().fallback(move |request| {
         *count.lock() += 1;

@@ -127,6 +127,7 @@ async fn the_cache_follows_the_rules_of_http() {
                 .any(|name| request.headers().contains_key(*name));
             Ok(reply(if is_conditional { 304 } else { status }, headers, number.to_string()))
         });
+
         let first = origin.get("accept: a").await;
         advance(Duration::from_secs(seconds)).await;
         // A second request without `Accept` would be another variant.
@@ -135,6 +136,7 @@ async fn the_cache_follows_the_rules_of_http() {
         } else {
             format!("accept: a | {request}")
         };
+
         let second = origin.get(&request).await;
         let outcome = match (origin.calls(), second.body == first.body) {
             (1, true) => Reused,
@@ -155,6 +157,7 @@ async fn headers_of_one_connection_are_not_stored() {
         let headers = "link: </a> | link: </b> | date: Thu, 01 Jan 2099 00:00:00 GMT";
         Ok(reply(200, &format!("cache-control: max-age=60 | {connection} | {headers}"), ""))
     });
+
     origin.get("").await;
     let second = origin.get("").await;
     for name in ["connection", "x-hop", "keep-alive"] {
@@ -185,6 +188,7 @@ async fn jumps_of_the_chosen_clock_end_responses() {
         Origin::with_layer(CacheLayer::new(1 << 20).clock(&clock), |_, number| async move {
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         });
+
     for (seconds, body) in [(0, "1"), (59, "1"), (18_000, "2"), (100, "3"), (101, "3")] {
         clock.set(Nanos::from_secs(seconds));
         assert_eq!(origin.get("").await.body, body);

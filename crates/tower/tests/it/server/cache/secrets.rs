@@ -21,7 +21,7 @@ fn greeter(headers: &'static str) -> Origin {
     })
 }
 
-/// Sends two waves of 20 clients at the same time. Returns how many of them got the response for another.
+/// Sends two waves of 20 concurrent clients. Returns how many of them got the response for another.
 async fn strangers(origin: &Origin, method: &Method, headers: &str) -> usize {
     let mut count = 0;
     for _ in 0..2 {
@@ -109,10 +109,12 @@ async fn private_headers_of_a_confirmation_are_not_shared() {
                 _ => reply(200, public, "text"),
             })
         });
+
         origin.get("").await;
         advance(Duration::from_secs(60)).await;
         let mut answers = join_all((0..10).map(|_| origin.get(""))).await;
         answers.push(origin.get("").await);
+
         assert!(answers.iter().all(|answer| answer.status == 200 && answer.body == "text"));
         let has_secret = |answer: &&Answer| answer.headers.contains_key("x-secret");
         assert_eq!(answers.iter().filter(has_secret).count(), 1, "{private}");
@@ -131,6 +133,7 @@ async fn a_refused_client_does_not_remove_the_response_of_others() {
             number.to_string(),
         ))
     });
+
     assert_eq!(origin.get("").await.body, "1");
     advance(Duration::from_secs(60)).await;
     origin.get("x-bad: 1").await;
@@ -146,6 +149,7 @@ async fn responses_for_different_host_headers_are_not_mixed_up() {
         let host = request.headers().get("host").map_or("", |host| host.to_str().unwrap());
         Ok(reply(200, "cache-control: max-age=60", host.to_owned()))
     });
+
     for host in ["evil.example", "api.example", "other.example"] {
         assert_eq!(origin.get(&format!("host: {host}")).await.body, host);
     }

@@ -40,12 +40,14 @@ async fn stored_responses_do_not_wait_for_a_busy_service() {
         }
         Reply::Ok(reply(200, "cache-control: max-age=600", ""))
     });
+
     let service = ConcurrencyLimitLayer::new(1).layer(service);
     let service = CacheLayer::new(1 << 20).layer(service);
     let get = |path| {
         let request = http::Request::get(path).body(axum::body::Body::empty()).unwrap();
         service.clone().oneshot(request)
     };
+
     get("/fast").await.unwrap();
     let slow = tokio::spawn(get("/slow"));
     sleep(Duration::from_secs(1)).await;

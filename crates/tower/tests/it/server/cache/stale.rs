@@ -1,4 +1,4 @@
-//! Responses after their time: refreshed in the background, or used because the service fails.
+//! Stale responses: refreshed in the background, or used because the service fails.
 
 use std::time::Duration;
 
@@ -34,6 +34,7 @@ async fn one_refresh_runs_while_clients_get_the_old_response() {
     ] {
         origin.get("").await;
         advance(Duration::from_secs(60)).await;
+
         let began = Instant::now();
         let answers = join_all((0..200).map(|_| origin.get(""))).await;
         assert!(answers.iter().all(|answer| answer.body == "1" && answer.header("age") == "61"));
@@ -41,6 +42,7 @@ async fn one_refresh_runs_while_clients_get_the_old_response() {
         sleep(Duration::from_secs(2)).await;
         assert_eq!(origin.get("").await.body, "2");
         assert_eq!(origin.calls(), 2);
+
         // The new response is too old now.
         advance(Duration::from_secs(90)).await;
         assert_eq!(origin.get("").await.body, "3");
@@ -59,6 +61,7 @@ async fn a_refresh_that_hangs_or_panics_blocks_nobody() {
             }
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         });
+
         origin.get("").await;
         sleep(Duration::from_secs(60)).await;
         assert_eq!(origin.get("").await.body, "1");
@@ -79,6 +82,7 @@ async fn a_failed_refresh_is_repeated() {
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         }
     });
+
     origin.get("").await;
     advance(Duration::from_secs(60)).await;
     for expected in ["1", "1", "3"] {
@@ -97,6 +101,7 @@ async fn some_responses_are_never_used_after_their_time() {
             let headers = format!("cache-control: max-age=60, {directive}");
             if number == 1 { Ok(reply(200, &headers, "")) } else { Ok(reply(500, "", "")) }
         });
+
         origin.get("").await;
         advance(Duration::from_secs(60)).await;
         assert_eq!(origin.get("").await.status, 500, "{directive}");
@@ -116,6 +121,7 @@ async fn old_responses_replace_failures() {
             sleep(Duration::from_secs(1)).await;
             if number == 1 { Ok(reply(200, "cache-control: max-age=60", "old")) } else { failure() }
         });
+
         origin.get("").await;
         advance(Duration::from_secs(60)).await;
         for wave in 1..3 {
@@ -123,6 +129,7 @@ async fn old_responses_replace_failures() {
             assert!(answers.iter().all(|answer| answer.body == "old"));
             assert_eq!(origin.calls(), 1 + wave);
         }
+
         // Also for clients that would prefer a new response.
         assert_eq!(origin.get("cache-control: no-cache").await.body, "old");
         advance(Duration::from_secs(10 * 60)).await;

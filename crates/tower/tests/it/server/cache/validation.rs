@@ -19,6 +19,7 @@ async fn clients_with_the_response_get_status_304() {
         );
         Ok(reply(200, &headers, "text"))
     });
+
     origin.get("").await;
     for (condition, status) in [
         ("if-none-match: \"a\"".to_owned(), 304),
@@ -63,9 +64,11 @@ async fn old_responses_are_validated() {
         (modified.as_str(), "if-modified-since", ""),
         (modified.as_str(), "if-modified-since", modified.as_str()),
     ] {
-        let (first, second) = (validator.to_owned(), repeated.to_owned());
+        let first = validator.to_owned();
+        let second = repeated.to_owned();
         let origin = Origin::new(move |request, _| {
-            let (first, second) = (first.clone(), second.clone());
+            let first = first.clone();
+            let second = second.clone();
             async move {
                 Ok(if request.headers().contains_key(condition) {
                     reply(304, &format!("cache-control: max-age=90 | x-new: 1 | {second}"), "")
@@ -74,6 +77,7 @@ async fn old_responses_are_validated() {
                 })
             }
         });
+
         assert_eq!(origin.get("").await.header("x-new"), "");
         advance(Duration::from_secs(50)).await;
         for (age, calls) in [("", 2), ("89", 2), ("", 3)] {
@@ -92,6 +96,7 @@ async fn a_changed_response_replaces_the_old_one() {
         let headers = format!("cache-control: max-age=60 | etag: \"{number}\"");
         Ok(reply(200, &headers, number.to_string()))
     });
+
     assert_eq!(origin.get("").await.body, "1");
     advance(Duration::from_secs(60)).await;
     assert_eq!(origin.get("").await.body, "2");
@@ -108,6 +113,7 @@ async fn the_conditions_of_clients_are_not_mixed_with_those_of_the_cache() {
         let status = if condition.is_some_and(|known| known == tag) { 304 } else { 200 };
         Ok(reply(status, &format!("cache-control: max-age=60 | etag: {tag}"), tag))
     });
+
     origin.get("").await;
     advance(Duration::from_secs(60)).await;
     assert_eq!(origin.get("if-none-match: \"new\"").await.body, "\"new\"");
@@ -135,6 +141,7 @@ async fn conditional_requests_do_not_keep_a_response_from_being_shared() {
         let headers = if number == 1 { "cache-control: no-store" } else { public };
         Ok(reply(if is_known { 304 } else { 200 }, headers, ""))
     });
+
     origin.get("").await;
     for _ in 0..12 {
         assert_eq!(origin.get("if-none-match: \"a\"").await.status, 304);

@@ -18,15 +18,18 @@ async fn each_variant_is_loaded_once() {
         let vary = "cache-control: max-age=60 | vary: Accept-Language | vary: accept-encoding";
         Ok(reply(200, vary, format!("{language} {encoding}")))
     });
+
     let variants = [
         ("", "none false"),
         ("accept-language: de", "de false"),
         ("accept-language: en", "en false"),
         ("accept-language: en | accept-encoding: gzip", "en true"),
     ];
+
     for callers in [4, 200] {
         let answers = (0..callers).map(|caller| {
-            let ((headers, expected), origin) = (variants[caller % 4], &origin);
+            let (headers, expected) = variants[caller % 4];
+            let origin = &origin;
             async move { assert_eq!(origin.get(headers).await.body, expected) }
         });
         join_all(answers).await;
@@ -68,9 +71,11 @@ async fn variants_are_bounded_by_the_cache() {
     let origin = Origin::with_layer(layer, |_, _| async {
         Ok(reply(200, "cache-control: max-age=60 | vary: x-id", "x".repeat(1000)))
     });
+
     for id in 0..5000 {
         origin.get(&format!("x-id: {id}")).await;
     }
+
     let calls = origin.calls();
     for id in 0..5000 {
         origin.get(&format!("x-id: {id}")).await;

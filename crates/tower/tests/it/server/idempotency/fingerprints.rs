@@ -1,4 +1,4 @@
-//! A request that was encoded again is a repeat, and a request with other content is not.
+//! A request that was encoded again is a retry, and a request with other content is not.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -14,7 +14,7 @@ use crate::support::run;
 const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Returns whether the layer takes the second request for a repeat. Each has a content type and a body.
+/// Returns whether the layer takes the second request for a retry. Each has a content type and a body.
 fn is_repeat(layer: IdempotencyLayer, requests: [(&str, &str); 2]) -> bool {
     let app = app(layer);
     let [first, second] = requests.map(|(content_type, body)| {
@@ -140,7 +140,8 @@ proptest! {
 #[test]
 fn content_that_only_looks_alike_is_no_repeat() {
     let deep = |digit| format!("{}{digit}{}", "[".repeat(10_000), "]".repeat(10_000));
-    let (deep_one, deep_two) = (deep(1), deep(2));
+    let deep_one = deep(1);
+    let deep_two = deep(2);
     let pairs = [
         (JSON, "18446744073709551616", "18446744073709551617"),
         (JSON, "0.10000000000000000001", "0.1"),

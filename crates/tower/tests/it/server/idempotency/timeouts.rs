@@ -40,7 +40,7 @@ struct Scene {
     limit: Limit,
     /// How long the charge takes, or `None` if it hangs.
     charge: Option<Duration>,
-    /// When each repeat starts, and how long its client waits.
+    /// When each retry starts, and how long its client waits.
     clients: Vec<(Duration, Duration)>,
 }
 
