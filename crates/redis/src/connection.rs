@@ -4,7 +4,7 @@
 //! [`link`] writes it to a connection of the `redis` crate.
 //!
 //! That crate's `ConnectionManager` and `ClusterConnection` are not used, because they do not say whether a failed
-//! call was written, and the second one repeats calls that may have run.
+//! call was written, and the second one retries calls that may have run.
 
 mod call;
 mod cluster;
@@ -47,17 +47,18 @@ use topology::Topology;
 /// The connection is replaced in the background at the first sign that it is closed, silent, or on a replica, whether
 /// there is one call per day or 10,000 per second. Each node of a cluster has its own connection and its own state.
 ///
-/// * **A call is repeated only if that cannot count it twice**: if it was never written, if Redis has refused to run it
+/// * **A call is retried only if that cannot count it twice**: if it was never written, if Redis has refused to run it
 ///   (`NOSCRIPT`, `READONLY`, `MOVED`, `ASK`, `TRYAGAIN`), or if a token makes it idempotent, as for locks.
-/// * **Calls fail fast during an outage.** The calls of about two [timeouts](Self::with_timeout) wait. Later ones fail
-///   immediately until the server answers again. A call after a pause of 500 ms always tries.
+/// * **Calls fail fast during an outage.** Calls wait only during the first two [timeouts](Self::with_timeout) or so.
+///   Later ones fail immediately until the server answers again. A call after a pause of 500 ms always tries.
 /// * **Renewals and releases of leases never fail fast**, and skip the queue.
 ///
 /// # Overload
 ///
-/// At most 256 calls are in flight to a server. The others wait in a queue, in which keys take turns, so a flood of
-/// calls for one key hardly delays other keys. Time in the queue has its [own timeout](Self::with_queue_timeout), and is
-/// never taken for an outage. Neither is a reply that this process was too busy to read.
+/// At most 256 calls are in flight to a server. The others wait in a fair queue (backpressure), in which keys take
+/// turns, so a flood of calls for one key hardly delays other keys. Time in the queue has its [own
+/// timeout](Self::with_queue_timeout), after which the call is rejected (load shedding). That time is never mistaken for
+/// an outage. Neither is a reply that this process was too busy to read.
 #[derive(Clone)]
 pub struct Redis {
     shared: Arc<Shared>,
@@ -74,7 +75,7 @@ struct Shared {
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&RedisError) + Send + Sync>;
 
-/// The longest pause between two attempts of a connection that recovers eagerly.
+/// The longest backoff between two attempts of a connection that recovers eagerly.
 pub(crate) const EAGER_PAUSE: Duration = Duration::from_millis(40);
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(50);
@@ -137,18 +138,19 @@ impl Redis {
         Self { timeout, ..self }
     }
 
-    /// Sets how long a call may wait behind other calls of this process while Redis keeps answering. The default is 2 s,
-    /// and the minimum is the [timeout](Self::with_timeout). No call takes longer than both times together.
+    /// Sets how long a call may be queued behind other calls of this process while Redis keeps answering. The default is
+    /// 2 s, and the minimum is the [timeout](Self::with_timeout). No call takes longer than both timeouts together.
     ///
     /// The call then fails with [`RedisError::Overloaded`]. A [`SharedLimiter`](crate::SharedLimiter) denies such a
     /// request whatever its [`WhenDown`](crate::WhenDown) says, because a flood must not switch off the limit.
     #[must_use]
+    #[doc(alias = "backpressure", alias = "load shedding")]
     pub fn with_queue_timeout(self, timeout: Duration) -> Self {
         Self { queue_timeout: timeout.min(LONGEST_TIMEOUT), ..self }
     }
 
-    /// Calls `observer` with the error of each call that fails. During an outage, that is each call, so it should be
-    /// fast. The begin and the end of an outage are [logged](crate#metrics-and-logs) without an observer.
+    /// Calls `observer` with the error of each call that fails. During an outage, that is every call, so the observer
+    /// should be fast. The start and the end of an outage are [logged](crate#metrics-and-logs) without an observer.
     #[must_use]
     pub fn with_observer(mut self, observer: impl Fn(&RedisError) + Send + Sync + 'static) -> Self {
         self.observer.add(Arc::new(observer));

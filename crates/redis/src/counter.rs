@@ -24,6 +24,7 @@ impl Counter {
             label: metrics::Label::new(label.0, label.1.to_owned()),
             count: AtomicU64::new(0),
         };
+
         // A series that starts at 0 shows its first increase.
         counter.add(0);
         counter

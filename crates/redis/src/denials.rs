@@ -1,4 +1,4 @@
-//! The requests that Redis has just denied, so that a flood of requests does not reach it.
+//! A short-lived cache of the requests that Redis has just denied, so that a flood of requests does not reach it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl ShardedDenials {
 pub(crate) struct Denials {
     by_key: HashMap<Digest, Denial>,
     cleared_at: Nanos,
-    /// Grows when this process returns tokens. The reply to an earlier question may be outdated.
+    /// Grows when this process returns tokens. The reply to an earlier call may be outdated.
     pub(crate) epoch: u64,
 }
 

@@ -8,7 +8,7 @@ use voussoir_core::internal::RetryHint;
 #[derive(Debug, Error)]
 #[non_exhaustive]
 pub enum RedisError {
-    /// The URL, a password, a certificate, or the ACL is wrong, or the server is of another kind than the URL says.
+    /// The URL, a password, a certificate, or the ACL is wrong, or the server is not of the kind that the URL says.
     /// Retrying does not help.
     #[error("invalid setup of Redis: {reason}")]
     #[non_exhaustive]
@@ -30,7 +30,7 @@ pub enum RedisError {
     #[error("the connection to Redis was lost before the reply arrived")]
     Disconnected,
     /// This process makes more calls than it can complete, and the
-    /// [queue timeout](crate::Redis::with_queue_timeout) has expired. This is not an outage of Redis.
+    /// [queue timeout](crate::Redis::with_queue_timeout) has expired. This is not a Redis outage.
     #[error("the call to Redis waited behind other calls for {waited:?}")]
     #[non_exhaustive]
     Overloaded {
@@ -59,7 +59,7 @@ impl RedisError {
         Self::Unavailable { reason: reason.into() }
     }
 
-    /// Returns whether the error is that of an outage or an overload, which end without a change of the setup.
+    /// Returns whether the error comes from an outage or an overload, which end without a configuration change.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Failed(source) => source.downcast_ref().is_some_and(is_outage),

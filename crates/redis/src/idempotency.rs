@@ -29,11 +29,12 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How long a process tries to tell Redis how a request has ended. Afterwards, the outcome stays unknown.
 const REPORT_PATIENCE: Duration = Duration::from_secs(600);
 
-/// The first and the longest pause before a failed report is repeated.
+/// The first and the longest backoff before a failed report is retried.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-/// The responses of an `IdempotencyLayer`, which several processes share, for 24 hours by default.
+/// A store for the `IdempotencyLayer` middleware that several processes share. It keeps responses for 24 hours by
+/// default.
 ///
 /// ```no_run
 /// # mod voussoir { pub mod redis { pub use voussoir_redis::*; } pub use voussoir_tower as tower; }
@@ -61,11 +62,11 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | A process dies | Repeats of its running requests wait until the [lease](Self::with_lease) ends. Then they learn that the outcome is unknown. With `Rerun::Interrupted`, one of them runs instead. |
-/// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `Rerun::Interrupted`, a repeat can run at the same time as its request, and the first response is kept. |
-/// | Redis does not answer | Requests with a key get status 503. Running requests are answered, and their process tries to store the responses for 10 minutes. |
+/// | A process dies | Retries of its running requests wait until the [lease](Self::with_lease) ends. Then they learn that the outcome is unknown. With `Rerun::Interrupted`, one of them runs instead. |
+/// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `Rerun::Interrupted`, a retry can run concurrently with the first request, and the first response is kept. |
+/// | Redis does not answer | Requests with a key get status 503 (fail closed). Running requests are answered, and their process tries to store the responses for 10 minutes. |
 /// | Redis is full | New keys get status 503. Running requests still store their responses. |
-/// | Redis loses or evicts data | Repeats run again. |
+/// | Redis loses or evicts data | Retries run again. |
 #[derive(Clone, Debug)]
 pub struct SharedIdempotencyTable {
     redis: Redis,
@@ -91,7 +92,7 @@ impl SharedIdempotencyTable {
         }
     }
 
-    /// Sets how long repeats wait for a process that has died, 10 seconds by default. A request may take longer,
+    /// Sets how long retries wait for a process that has died, 10 seconds by default. A request may take longer,
     /// because its process renews the lease.
     ///
     /// # Errors
@@ -103,7 +104,7 @@ impl SharedIdempotencyTable {
 
     /// Sets how long a response is kept after its request has ended, 24 hours by default.
     ///
-    /// A repeat that arrives later runs again, so choose a time that is longer than the retries of any client.
+    /// A retry that arrives later runs again, so choose a time that is longer than the retries of any client.
     ///
     /// # Errors
     ///
@@ -121,7 +122,7 @@ impl IdempotencyStore for SharedIdempotencyTable {
     fn claim<'a>(&'a self, request: ClaimRequest<'a>) -> BoxFuture<'a, Claim> {
         let entry = Entry::new(self.clone(), request);
         Box::pin(async move {
-            // A task sees the claim through, so that the key is released if this future is dropped.
+            // A task completes the claim, so that the key is released if this future is canceled.
             let (reply, claim) = oneshot::channel();
             tokio::spawn(entry.claim(reply));
             claim.await.unwrap_or(Claim::Unavailable)
@@ -139,7 +140,7 @@ struct Ending {
 struct Entry {
     table: SharedIdempotencyTable,
     keys: [String; 3],
-    /// No other claim has the same.
+    /// No other claim has the same token.
     token: String,
     takes_over: bool,
 }
@@ -218,8 +219,8 @@ impl Entry {
         }
     }
 
-    /// Repeats an operation until Redis has run it. Drops `attempted` after the first attempt, because the client
-    /// must not wait for the end of an outage.
+    /// Retries an operation until Redis has run it. Drops `attempted` after the first attempt, because the client must
+    /// not wait for the end of an outage.
     async fn report(
         &self,
         operation: &str,
@@ -228,6 +229,7 @@ impl Entry {
     ) {
         let began = Instant::now();
         let mut pause = MIN_PAUSE;
+
         while self.run::<()>(operation, record).await.is_err() && began.elapsed() < REPORT_PATIENCE
         {
             drop(attempted.take());
@@ -244,6 +246,7 @@ impl Entry {
         let lease = self.table.lease.as_millis() as u64;
         let retention = self.table.retention.as_millis() as u64;
         let arguments = (operation, &self.token, lease, retention, arguments);
+
         let script = if operation == "claim" { &CLAIM } else { &FOLLOW_UP };
         self.table.redis.run(script, &self.keys, arguments).await
     }

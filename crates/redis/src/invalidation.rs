@@ -1,4 +1,4 @@
-//! Removals that reach the caches of all nodes.
+//! Cache invalidation that reaches all nodes.
 //!
 //! A removal waits in the [`outbox`] until the [`task`] has appended it to the [`log`] in Redis. With the same calls, the
 //! task reads the removals of the other nodes.
@@ -52,9 +52,8 @@ const TARGET: &str = "voussoir::redis";
 /// // Reads use only the cache and the database.
 /// let name = names.get_or_load_async(&7, read_name).await?;
 ///
-/// // Change the database first, and then remove the key on all nodes.
-/// write_name(7, "Grace").await?;
-/// invalidator.remove(&7);
+/// // Update the database first, and then remove the key on all nodes. write_name(7,
+/// "Grace").await?; invalidator.remove(&7);
 ///
 /// // Before the process exits:
 /// invalidator.flush(Duration::from_secs(5)).await?;
@@ -74,21 +73,21 @@ const TARGET: &str = "voussoir::redis";
 ///
 /// A node that cannot know what it has missed clears its cache. It never skips a removal silently.
 ///
-/// **Keep a `ttl` on the cache.** Only the `ttl` covers a process that dies between its change of the database and the
-/// delivery of the removal, or a removal that Redis loses in a failover after which its node does not return soon.
+/// **Keep a `ttl` on the cache.** Only the `ttl` covers a process that dies between its database write and the delivery
+/// of the removal, or a removal that Redis loses in a failover after which its node does not return soon.
 ///
 /// # Failures
 ///
 /// | Event | Effect |
 /// |---|---|
 /// | A connection is lost, or Redis restarts or fails over with its data | Nodes continue where they were in the log. No cache is cleared. |
-/// | Redis is down | Nodes keep serving their values, unless you set [`max_staleness`](CacheInvalidatorBuilder::max_staleness). Removals apply locally, and are delivered after the outage. |
+/// | Redis is down | Nodes keep serving their values, which may be stale, unless you set [`max_staleness`](CacheInvalidatorBuilder::max_staleness). Removals apply locally, and are delivered after the outage. |
 /// | A node starts while Redis is down | It works, and clears its cache when it reaches Redis. |
 /// | Redis loses the log or its newest entries | Each node that had read a lost entry clears its cache. A node that had written one clears all caches. |
 /// | A node falls behind by more than the log holds | It clears its cache. |
 /// | More removals wait than the outbox holds | They are replaced by one [`clear`](Self::clear) of the other nodes. |
 /// | A node reads a key of another type, as in a rolling upgrade | It clears its cache. |
-/// | Redis is full | Nothing changes. The log is also safe with each eviction policy. |
+/// | Redis is full | Nothing changes. The log is also safe with every eviction policy. |
 ///
 /// # Limits
 ///
@@ -167,8 +166,8 @@ impl<K: Hash + Eq, V> CacheInvalidator<K, V> {
     /// Removes `key` from this node's cache immediately, and from those of the other nodes in the background. Returns
     /// the value that this node had, unless it has expired.
     ///
-    /// Call it after the change of the database has been committed, and even if the outcome of the commit is unknown.
-    /// It never waits or fails. If the request can be canceled between the two steps, run both in a task.
+    /// Call it after the database write has been committed, and even if the outcome of the commit is unknown. It never
+    /// waits or fails. If the request can be canceled between the two steps, run both in a task.
     #[doc(alias = "invalidate")]
     pub fn remove<Q>(&self, key: &Q) -> Option<V>
     where

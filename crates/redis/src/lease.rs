@@ -23,7 +23,7 @@ const EXPIRE: &str =
 
 static ACQUIRE: Script = Script::new(include_str!("lock.lua")).idempotent();
 static RENEW: Script = Script::new(EXPIRE).idempotent().urgent();
-/// The repeat of a release would report that the lock was lost.
+/// A retried release would report that the lock was lost.
 static RELEASE: Script = Script::new(EXPIRE).urgent();
 static WITHDRAW: Script = Script::new(include_str!("lock_withdraw.lua")).idempotent().urgent();
 
@@ -53,7 +53,7 @@ struct Entry {
     key: String,
     /// The key of the mark that `WITHDRAW` sets.
     withdrawal: String,
-    /// No other lease has the same.
+    /// No other lease has the same token.
     token: String,
 }
 
@@ -101,6 +101,7 @@ impl Lease {
         if Instant::now() >= self.until {
             return Err(RedisError::LockLost);
         }
+
         self.cleanup = Some(Cleanup::Release(self.min_hold));
 
         let output = match select(pin!(self.until_lost()), pin!(work())).await {
@@ -152,11 +153,12 @@ impl Drop for Lease {
         let entry = self.entry.clone();
         let pause = retry_pause(self.ttl);
         // After this time, a release would no longer shorten the life of the entry.
-        let end = Instant::now()
-            + match cleanup {
-                Cleanup::Withdraw => self.expiry(),
-                Cleanup::Release(_) => self.ttl,
-            };
+        let time_left = match cleanup {
+            Cleanup::Withdraw => self.expiry(),
+            Cleanup::Release(_) => self.ttl,
+        };
+        let end = Instant::now() + time_left;
+
         runtime.spawn(async move {
             // With a wrong ACL, the retries of all refused calls would add up and flood Redis.
             while entry.clean_up(cleanup).await.is_err_and(|error| error.is_transient())
@@ -183,7 +185,7 @@ impl Entry {
     }
 }
 
-/// Returns the pause before a failed call for a lease is repeated.
+/// Returns the delay before a failed call for a lease is retried.
 pub(crate) fn retry_pause(ttl: Duration) -> Duration {
     (ttl / 20).min(Duration::from_millis(250))
 }

@@ -1,4 +1,4 @@
-//! Rate limits, locks, unique ids, and cache invalidation that many processes share through Redis.
+//! Distributed rate limiting, locks, Snowflake ids, idempotency keys, and cache invalidation on Redis.
 //!
 //! ```no_run
 //! # mod voussoir { pub use voussoir_ratelimit as ratelimit; pub use voussoir_redis as redis; }
@@ -29,24 +29,24 @@
 //!
 //! | You want | Use |
 //! |---|---|
-//! | one limit for all servers | [`SharedLimiter`] |
-//! | work that only one process does at a time | [`SharedLock`] |
+//! | one rate limit for all servers | [`SharedLimiter`] |
+//! | a distributed lock: work that only one process does at a time | [`SharedLock`] |
 //! | a scheduled job that runs on one machine | [`SharedLock::with_min_hold`] |
-//! | a `POST` that runs once, whichever server gets its repeats | [`SharedIdempotencyTable`] |
+//! | a `POST` that runs once, whichever server gets its retries | [`SharedIdempotencyTable`] |
 //! | Snowflake ids without configured worker numbers | [`LeasedSnowflake`] |
-//! | a changed row that leaves the in-process caches of all servers | [`CacheInvalidator`], with the feature `cache` |
+//! | to invalidate a key in the in-process caches of all servers | [`CacheInvalidator`], with the feature `cache` |
 //!
 //! # Limits
 //!
-//! A check is one round trip and one atomic script. It decides like the `RateLimiter` of
-//! `voussoir::ratelimit`, to the millisecond, with the clock of the Redis server. To limit an HTTP service, pass
-//! the limiter to the `RateLimitLayer` or the `Rules` of `voussoir::tower`.
+//! A check is one atomic script, and adds the latency of one round trip. It decides like the `RateLimiter` of
+//! `voussoir::ratelimit`, to the millisecond, with the clock of the Redis server. To limit an HTTP service, pass the
+//! limiter to the `RateLimitLayer` middleware or the `Rules` of `voussoir::tower`.
 //!
-//! * **Denied clients cost little.** Each process remembers a denial for up to a second, and answers
-//!   the same request without Redis meanwhile. So it notices a refund or a removal in another process within a second.
+//! * **Denied clients cost little.** Each process caches a denial for up to a second, and answers the same request
+//!   without Redis meanwhile. So it notices a refund or a removal in another process within a second.
 //! * **Nodes can share the quota of a provider** with [`SharedLimiter::until_ready`].
-//! * **Check several keys at once** with `futures::future::join_all`. The calls share one connection and do
-//!   not wait for each other's answers.
+//! * **Check several keys concurrently** with `futures::future::join_all`. The calls share one connection and do not
+//!   wait for each other's answers.
 //!
 //! # Deployments
 //!
@@ -85,12 +85,14 @@
 //! [`Redis::connect`] names the permissions that are missing. Only [`LeasedSnowflake`] needs `+info`, and only a cluster
 //! needs `+cluster|slots`. On a sentinel, the user needs `+sentinel|get-master-addr-by-name`.
 //!
-//! **Locks and idempotency keys need `maxmemory-policy noeviction`**, because each other policy can evict them. If Redis
-//! holds only limits and a cache, `volatile-lru` is enough. Avoid `volatile-ttl`, which evicts limits first.
+//! **Locks and idempotency keys need `maxmemory-policy noeviction`**, because every other policy can evict them. If
+//! Redis holds only limits and a cache, `volatile-lru` is enough. Avoid `volatile-ttl`, which evicts limits first.
 //!
 //! # What happens if Redis fails?
 //!
-//! The connection [recovers by itself](Redis#recovery), and no call is counted twice.
+//! The connection [recovers by itself](Redis#recovery), and no call is counted twice. Meanwhile, a limiter falls back
+//! to local counts by default. With [`WhenDown`], it can fail open (allow all requests) or fail closed (deny them)
+//! instead.
 //!
 //! | Failure | Limits |
 //! |---|---|
@@ -100,12 +102,11 @@
 //! | It restarts | With `appendonly yes` and `appendfsync always`, nothing is lost. With `everysec`, the last second or two are lost if the machine crashes. Without `appendonly`, everything since the last snapshot is lost. |
 //! | It fails over to a replica | Replication is asynchronous, so what the replica had not received yet is lost. |
 //! | Its clock is set back | Limited clients wait for at most the time in which a used-up limit recovers. |
-//! | This process gets more requests than it can check | They wait in a [fair queue](Redis#overload), and are denied after 2 s. |
+//! | This process gets more requests than it can check | They wait in a [fair queue](Redis#overload), and are denied after 2 s (load shedding). |
 //!
 //! What is lost or evicted is as if it had never happened: a client gets its tokens again, a lock or a scheduled job is
-//! free for a second holder, and the repeat of a request runs again. Only ids stay unique, and caches
-//! are cleared. The pages of the other types
-//! list their failures, too.
+//! free for a second holder, and a retried request runs again. Only ids stay unique, and caches are cleared. The pages
+//! of the other types list their failures, too.
 //!
 //! # Metrics and logs
 //!

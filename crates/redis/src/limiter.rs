@@ -23,10 +23,11 @@ use crate::denials::{self, Denial, ShardedDenials};
 use crate::error::RedisError;
 use crate::stored_plan::{self, StoredPlan};
 
-/// A rate limiter whose keys are counted by several processes together.
+/// A distributed rate limiter: several processes count their requests together in Redis.
 ///
-/// The [crate page](crate) has an example, and says what happens if Redis fails. Create it with
-/// [`builder`](Self::builder). Clones share everything.
+/// The [crate page](crate) has an example, and says what happens if Redis fails. [`WhenDown`]
+/// chooses whether the limiter then fails open, fails closed, or falls back to local counts. Create
+/// it with [`builder`](Self::builder). Clones share everything.
 ///
 /// It has the methods of a [`RateLimiter`]. A key is a string, or a [`Key`] that also names a plan or brings a custom
 /// limit. Redis gets the SHA-1 hash of each key, so keys can have any length, and Redis never shows API keys.
@@ -42,6 +43,7 @@ use crate::stored_plan::{self, StoredPlan};
 /// [`refund`](Self::refund) or a [`remove`](Self::remove) in this process, take effect immediately. **Other processes
 /// notice returned tokens within a second**, and so do their waiting callers.
 #[derive(Clone)]
+#[doc(alias = "distributed rate limiter", alias = "throttle")]
 pub struct SharedLimiter(Arc<Shared>);
 
 struct Shared {
@@ -87,12 +89,14 @@ type Observer = voussoir_core::internal::Observer<dyn Fn(&LimiterEvent<'_>) + Se
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
+#[doc(alias = "fail open", alias = "fail closed", alias = "fallback")]
 pub enum WhenDown {
-    /// Allows all requests.
+    /// Fails open: allows all requests.
     Allow,
-    /// Denies all requests, and asks clients to retry after a second.
+    /// Fails closed: denies all requests, and asks clients to retry after a second.
     Deny,
-    /// Limits requests in this process, starting with the remaining tokens that it saw of each key.
+    /// Falls back to local counts: limits requests in this process, starting with the remaining tokens that it saw of
+    /// each key.
     Local {
         /// The number of processes that share the limit. Each of them allows its part, but at least
         /// one request at a time.
@@ -109,7 +113,7 @@ impl Default for WhenDown {
 impl SharedLimiter {
     /// Decides on a request of cost 1 for `key`, and counts it if it is allowed.
     ///
-    /// If you drop the future, the request may have been counted.
+    /// If you cancel the call by dropping the future, the request may have been counted.
     pub async fn check(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized)) -> Decision {
         self.check_n(key, 1).await
     }
@@ -124,7 +128,7 @@ impl SharedLimiter {
         self.peek_n(key, 1).await
     }
 
-    /// Like [`peek`](Self::peek), but for a request of cost `n`. With a cost of 0, the figures describe the key as it is.
+    /// Like [`peek`](Self::peek), but for a request of cost `n`. With a cost of 0, the numbers describe the key as it is.
     pub async fn peek_n(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized), n: u32) -> Decision {
         self.decide(string_key(key), Operation::Peek, n).await.0
     }
@@ -132,10 +136,11 @@ impl SharedLimiter {
     /// Waits until a request of cost 1 for `key` is allowed, and counts it. See [`RateLimiter::until_ready`].
     ///
     /// The callers of one process wait in line, and only the first of them asks Redis while there are no tokens.
-    /// Before the first denial, they ask concurrently, and can pass each other for one round trip. Processes compete
-    /// for tokens without an order. With a burst of 1, the line of a process gets at most one token per round trip.
+    /// Before the first denial, they ask concurrently, and can overtake each other for one round trip. Processes
+    /// compete for tokens in no particular order. With a burst of 1, the line of a process gets at most one token per
+    /// round trip.
     ///
-    /// If you drop the future while it asks Redis, the request may have been counted.
+    /// If you cancel the call while it waits for Redis, the request may have been counted.
     pub async fn until_ready(&self, key: &(impl AsKey<Id: AsRef<str>> + ?Sized)) {
         let _ = self.wait(string_key(key), Wait::forever()).await;
     }
@@ -153,7 +158,8 @@ impl SharedLimiter {
         self.until_ready_within(key, n, Duration::MAX).await
     }
 
-    /// Like [`until_ready_n`](Self::until_ready_n), but waits for at most `max_wait`, plus the time of one call to Redis.
+    /// Like [`until_ready_n`](Self::until_ready_n), but waits for at most `max_wait`, plus the latency of one call to
+    /// Redis.
     ///
     /// # Errors
     ///
@@ -270,6 +276,7 @@ impl SharedLimiter {
             let expected = format!("{:?}, because a limiter keeps its name", self.0.name);
             return Err(ConfigError::new("name", format!("{name:?}"), expected));
         }
+
         self.replace_plans(options.into_builder(), Some(when_down))
     }
 
@@ -302,6 +309,7 @@ impl SharedLimiter {
         if when_down == Some(WhenDown::Local { nodes: 0 }) {
             return Err(ConfigError::new("nodes", 0, "1 or more"));
         }
+
         let store = |plan| StoredPlan::new(&self.0.name, plan);
         let plans: Vec<_> = options.plans().iter().map(store).collect::<Result<_, _>>()?;
 
@@ -346,6 +354,7 @@ impl SharedLimiter {
         } else {
             Decision::strictest(target.stored().uncounted(n))
         };
+
         (decision, target.stored().plan.clone())
     }
 
@@ -381,6 +390,7 @@ impl SharedLimiter {
             let excess = local.peek_n(key, 0).remaining().saturating_sub(decision.remaining());
             local.force_consume(key, excess);
         }
+
         Ok(decision)
     }
 

@@ -35,24 +35,25 @@ const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
 /// ```
 ///
 /// Without [`with_min_hold`](Self::with_min_hold), the lock is free as soon as the work ends. That is right for work
-/// that may run often, but only once at a time.
+/// that may run often, but never concurrently.
 ///
 /// # Guarantees
 ///
-/// As long as Redis keeps its data and all processes run, the work for a key runs once at a time. The lock is renewed
-/// while the work runs. If that fails until the [ttl](Self::with_ttl) ends, the work is dropped before another process
-/// can begin. So a lock survives an outage of almost two thirds of its ttl.
+/// As long as Redis keeps its data and all processes run, only one process at a time runs the work for a key. The lock
+/// is renewed while the work runs. If that fails until the [ttl](Self::with_ttl) ends, the work is canceled before
+/// another process can begin. So a lock survives an outage of almost two thirds of its ttl.
 ///
 /// **Locks need `maxmemory-policy noeviction`.** They have an expiry, so all other policies can evict them.
 ///
-/// **Two processes can still work at the same time** for up to a third of the ttl if Redis loses the lock in a restart
-/// or a failover. So they can if a process is stopped, or blocks the thread of the work, for longer than the ttl. If
+/// **Two processes can still work concurrently** for up to a third of the ttl if Redis loses the lock in a restart or a
+/// failover. The same can happen if a process is stopped, or blocks the thread of the work, for longer than the ttl. If
 /// that does harm, store the fencing token with the data that the work changes, and refuse changes with a lower one.
 ///
 /// Each holder of a lock has a higher fencing token than the holders before. If Redis loses its data, that still holds
 /// unless the clock of the new server is behind the last token, which is a time in microseconds. The last tokens take
 /// 64 entries in Redis, however many keys are used.
 #[doc(alias = "mutex", alias = "ShedLock", alias = "Redlock")]
+#[doc(alias = "distributed lock", alias = "fencing token")]
 #[derive(Clone, Debug)]
 pub struct SharedLock {
     redis: Redis,
@@ -69,8 +70,8 @@ impl SharedLock {
 
     /// Keeps each lock for at least `time` after its work, so that a scheduled job runs once. The default is 0.
     ///
-    /// Choose more than the machines can be apart when they start the job, and less than the pause between two runs.
-    /// The call returns when the work ends, and Redis keeps the lock.
+    /// Choose more than the skew between the times at which machines start the job, and less than the interval between
+    /// two runs. The call returns when the work ends, and Redis keeps the lock.
     ///
     /// The time applies once the work has begun, even if it fails, panics, or is canceled. If its process crashes, the
     /// lock stays for up to one ttl longer. So a job runs **at most once**, and nobody finishes it after a crash.
@@ -99,8 +100,8 @@ impl SharedLock {
 
     /// Waits until the lock of `key` is free, and runs `work` with its fencing token.
     ///
-    /// Waiting callers ask Redis about 20 times per second, and take the lock in no particular order.
-    /// If you drop the future, the lock is released in the background.
+    /// Waiting callers poll Redis about 20 times per second, and take the lock in no particular order. If you cancel
+    /// the call by dropping the future, the lock is released in the background.
     ///
     /// # Errors
     ///
@@ -113,12 +114,13 @@ impl SharedLock {
     ) -> Result<F::Output, RedisError> {
         let mut random = Random::from_entropy();
         let mut pause = Duration::from_millis(5);
+
         loop {
             if let Some((lease, fence)) = self.acquire(key).await? {
                 return lease.hold(|| work(fence)).await;
             }
 
-            // Random, so that processes do not ask at the same time.
+            // Jitter, so that processes do not poll in step.
             sleep(random.up_to(pause)).await;
             pause = (pause * 2).min(Duration::from_millis(100));
         }

@@ -40,7 +40,7 @@ use crate::workers::Workers;
 /// A task renews the lease until you call [`release`](Self::release) or drop the last clone. The worker of a process
 /// that crashes is free one ttl later, so choose a layout with spare workers for the processes that start meanwhile.
 ///
-/// Redis is not asked for single ids. The Redis user needs the permission to call `INFO`, which tells whether the
+/// Generating an id needs no call to Redis. The Redis user needs the permission to call `INFO`, which tells whether the
 /// server was replaced.
 ///
 /// # Failures
@@ -49,7 +49,7 @@ use crate::workers::Workers;
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | Redis is down at the start | The generator returns [`NextError::NoLease`] until it has leased a worker. |
+/// | Redis is down at startup | The generator returns [`NextError::NoLease`] until it has leased a worker. |
 /// | Redis goes down | The generator continues for at least 5/6 of the ttl. Then it returns errors until Redis is back. |
 /// | Redis is full | Nothing changes. |
 /// | The process stops for longer than the ttl | The generator returns errors until it has leased another worker, which takes up to 1/6 of the ttl. |
@@ -83,7 +83,7 @@ struct State {
 const RENEWALS: u32 = 6;
 
 /// If all of these are leased, the search for a free one takes 10 to 22 ms on a busy machine with 2 cores.
-/// Redis answers no checks of limits meanwhile, and their timeout is 50 ms by default.
+/// Redis answers no rate limit checks meanwhile, and their timeout is 50 ms by default.
 const MAX_WORKERS: u64 = 4_096;
 
 impl LeasedSnowflake {
@@ -97,8 +97,8 @@ impl LeasedSnowflake {
     /// may have lost leases that are still in use. For development, choose a short `ttl`.
     ///
     /// The leases are the entry `workers:{key}` in Redis. Generators with the same key must have the same
-    /// `ttl`, which is the longest time that ids are made without Redis. The `worker` of `config` is not used.
-    /// Of a layout with more than 4,096 workers, only the first 4,096 are leased.
+    /// `ttl`, which is the longest time that ids are generated without Redis. The `worker` of `config` is not used. Of
+    /// a layout with more than 4,096 workers, only the first 4,096 are leased.
     ///
     /// # Errors
     ///
@@ -119,6 +119,7 @@ impl LeasedSnowflake {
         let count = layout.max_worker().saturating_add(1).min(MAX_WORKERS);
         let workers =
             Workers { redis: redis.for_leases(), key: format!("workers:{key}"), ttl, count };
+
         let shared = Arc::new(Shared {
             workers,
             config,
@@ -155,7 +156,7 @@ impl LeasedSnowflake {
         }
     }
 
-    /// Returns the generator, for example to make ids outside async code.
+    /// Returns the generator, for example to generate ids outside async code.
     ///
     /// Do not keep it: if the lease ends, another generator takes its place.
     ///
@@ -169,7 +170,7 @@ impl LeasedSnowflake {
     /// Ends this generator and all of its clones, and lets another process lease the worker immediately.
     ///
     /// Call it when the process shuts down. Dropping the last clone does the same in the background, but the runtime
-    /// may end before Redis hears of it.
+    /// may end before the release reaches Redis.
     ///
     /// # Errors
     ///
@@ -222,6 +223,7 @@ impl Shared {
             let is_released = self.state.lock().is_released;
             return if is_released { Ok(None) } else { self.lease().await };
         };
+
         let mut state = self.state.lock();
         if let Some(generator) = &*self.generator.load() {
             generator.extend_lease(&lease)?;
@@ -255,6 +257,7 @@ impl Shared {
         if let Some(old) = &*self.generator.load() {
             builder = builder.resume_from(old.close());
         }
+
         self.generator.store(Some(Arc::new(builder.build()?)));
         state.lease = Some((lease, asked));
         Ok(true)

@@ -21,7 +21,7 @@ pub(crate) struct StoredPlan {
     pub(crate) is_custom: bool,
     /// The limits that count requests.
     stored: Vec<StoredLimit>,
-    /// The ends of the keys in Redis.
+    /// The suffixes of the keys in Redis.
     ///
     /// Those of a plan lack the count and the burst, so that a changed limit finds its state. They have the period, so
     /// that a process with other plans never applies a limit per second to the state of a daily quota.
@@ -49,6 +49,7 @@ impl StoredPlan {
             if period.subsec_nanos() % 1000 != 0 {
                 return Err(ConfigError::new("limit", limit, "a period of whole microseconds"));
             }
+
             let (Some(algorithm), Some(argument)) = (algorithm(limit), argument(limit)) else {
                 return Err(ConfigError::new("limit", limit, "a bucket or a window"));
             };
@@ -58,6 +59,7 @@ impl StoredPlan {
             suffixes.push(format!("{kind}{number}"));
             stored.push(StoredLimit { index, argument });
         }
+
         Ok(Self { plan: plan.clone(), is_custom: false, stored, suffixes })
     }
 
@@ -220,7 +222,7 @@ fn pack(words: &[&str], numbers: &[f64]) -> Vec<u8> {
     words.chain(numbers.iter().flat_map(|number| number.to_le_bytes())).collect()
 }
 
-/// Reads the reply for one limit, and rounds its figures up. Times are in microseconds.
+/// Reads the reply for one limit, and rounds its numbers up. Times are in microseconds.
 #[expect(clippy::cast_sign_loss, reason = "the cast saturates")]
 fn unpack(reply: &[u8; REPLY_BYTES]) -> [u64; 4] {
     let (numbers, _) = reply.as_chunks();

@@ -8,7 +8,7 @@ use crate::error::{RedisError, WorkerError};
 
 const CODE: &str = include_str!("workers.lua");
 
-/// A repeat would take a second worker.
+/// A retry would take a second worker.
 static LEASE: Script = Script::new(CODE);
 static RENEW_OR_RELEASE: Script = Script::new(CODE).idempotent().urgent();
 

@@ -1,4 +1,4 @@
-//! A command on its way from a caller to a server.
+//! A command, and its progress from a caller to a server.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_millis(1);
 /// A call that makes the server close the connection must not do so again and again.
 const MAX_UNANSWERED: u8 = 2;
 
-/// What a caller asks for. It stays the same if the call is repeated or redirected.
+/// What a caller asks for. It stays the same if the call is retried or redirected.
 pub(super) struct Request {
     pub(super) command: Cmd,
     /// The script, if the command is `EVALSHA`.
@@ -111,7 +111,7 @@ impl Timeouts {
     }
 }
 
-/// The end of a call at one server.
+/// The result of a call at one server.
 pub(super) type Reply = Result<Value, Failure>;
 
 pub(super) enum Failure {
@@ -206,7 +206,8 @@ impl Call {
         self.waits_since(silent_since) + timeout
     }
 
-    /// Returns when a repeatable call should try another connection, which leaves it enough time to succeed there.
+    /// Returns when a call that can be retried should try another connection, which leaves it enough time to succeed
+    /// there.
     pub(super) fn repeat_at(&self, silent_since: Instant) -> Option<Instant> {
         let is_repeatable = self.request.is_repeatable();
         is_repeatable.then(|| self.waits_since(silent_since) + self.timeouts.silence / 4)

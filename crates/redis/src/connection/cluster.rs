@@ -43,7 +43,7 @@ pub(super) async fn follow(discovery: &Discovery) {
     let mut current = Ranges::new();
 
     for round in 0_usize.. {
-        // The nodes of the URL may have left the cluster, so the primaries take turns to be asked, too.
+        // The nodes of the URL may have left the cluster, so the primaries are also asked, in turn.
         let mut nodes = seeds.clone();
         let primaries = discovery.primaries();
         nodes.extend(round.checked_rem(primaries.len()).map(|index| primaries[index].clone()));
@@ -59,6 +59,7 @@ pub(super) async fn follow(discovery: &Discovery) {
             }
             Err(errors) => discovery.fail(errors),
         }
+
         discovery.pause(INTERVAL).await;
     }
 }
@@ -86,6 +87,7 @@ async fn first_answer(
             Err(error) => errors.push(error),
         }
     }
+
     Err(errors)
 }
 
@@ -97,11 +99,13 @@ async fn ask(discovery: &Discovery, node: &Node) -> Result<Ranges, ConnectError>
     let entries = reply.as_sequence().unwrap_or_default();
     let mut ranges: Ranges =
         entries.iter().filter_map(|it| read_range(it, node.address())).collect();
+
     if ranges.is_empty() {
         return Err(
             ConnectError::new(Cause::Refusal, "the cluster has no slots").at(node.address())
         );
     }
+
     ranges.sort_by_key(|(slots, _)| *slots.start());
     Ok(ranges)
 }
@@ -127,7 +131,7 @@ fn resolve(host: &str, port: u16, asked: &ConnectionAddr) -> ConnectionAddr {
     }
 }
 
-/// Returns the slot of a key, as the specification of Redis Cluster defines it.
+/// Returns the slot of a key, as the Redis Cluster specification defines it.
 fn slot(key: &[u8]) -> u16 {
     let after_brace = key.iter().position(|byte| *byte == b'{').map(|open| &key[open + 1..]);
     let tag = after_brace.and_then(|rest| Some(&rest[..rest.iter().position(|it| *it == b'}')?]));

@@ -53,6 +53,7 @@ impl Deployment {
             "rediss" | "valkeys" => true,
             _ => return Err(invalid(FORMS)),
         };
+
         let mut parts = Parts::split(rest).ok_or_else(|| invalid(FORMS))?;
         let mut options = parts.options().ok_or_else(|| invalid(FORMS))?;
 
@@ -65,6 +66,7 @@ impl Deployment {
             },
             _ => return Err(invalid(FORMS)),
         };
+
         let default_port = matches!(kind, Kind::Sentinel { .. }).then_some(SENTINEL_PORT);
         let servers = parts.servers(default_port).ok_or_else(|| invalid(FORMS))?;
         let tls_files = uses_tls.then(|| TlsFiles {
@@ -98,7 +100,7 @@ impl Deployment {
         }
     }
 
-    /// Returns the time after which an attempt to connect is overdue.
+    /// Returns the time after which a connection attempt is overdue.
     pub(super) fn connect_timeout(&self) -> Duration {
         Duration::from_millis(self.connect_timeout_millis.load(Ordering::Relaxed))
     }
@@ -107,7 +109,7 @@ impl Deployment {
         self.connect_timeout_millis.fetch_max(timeout.as_millis() as u64, Ordering::Relaxed);
     }
 
-    /// Returns whether finding the end of an outage soon is worth more attempts to connect.
+    /// Returns whether finding the end of an outage soon is worth more connection attempts.
     pub(super) fn is_eager(&self) -> bool {
         self.is_eager.load(Ordering::Relaxed)
     }

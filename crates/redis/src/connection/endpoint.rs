@@ -47,7 +47,7 @@ pub(super) struct ConnectError {
     pub(super) reason: String,
 }
 
-/// Of the causes of several servers, the greatest one says most about all of them.
+/// If several servers fail, the greatest of their causes describes the failure best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cause {
     Refusal,
@@ -55,7 +55,7 @@ pub(super) enum Cause {
     Setup,
 }
 
-/// How far an attempt to connect has come.
+/// The progress of a connection attempt.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Resolving,
@@ -112,6 +112,7 @@ impl Endpoint {
             let socket = SockRef::from(&stream).try_clone()?;
             return Ok((Box::pin(stream), socket));
         }
+
         let ConnectionAddr::Tcp(host, port) = &self.address else {
             return Err(ConnectError::new(Cause::Setup, "expected a host and a port"));
         };
@@ -121,6 +122,7 @@ impl Endpoint {
         if attempts.is_empty() {
             return Err(ConnectError::new(Cause::Refusal, "the name has no address"));
         }
+
         *stage.lock() = Stage::Connecting;
         let (stream, _) = select_ok(attempts).await?;
 
@@ -138,6 +140,7 @@ impl Endpoint {
             }
             None => Box::pin(stream),
         };
+
         Ok((stream, socket))
     }
 
@@ -163,6 +166,7 @@ impl Endpoint {
             (Kind::Sentinel { .. }, Role::Directory) => "sentinel",
             _ => "standalone",
         };
+
         if let Some(mode) = field("mode").filter(|mode| mode != expected_mode) {
             let reason = match &*mode {
                 "sentinel" => "this server is a Sentinel: expected redis+sentinel://host:port/name",

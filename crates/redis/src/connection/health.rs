@@ -1,4 +1,4 @@
-//! What an operator sees of the connection: its statistics, its metrics, and two lines in the log for each outage.
+//! What an operator sees of the connection: its statistics, its metrics, and two log lines for each outage.
 
 use std::collections::HashSet;
 
@@ -70,6 +70,7 @@ impl Health {
             connections: counter("redis_connections_total", "Connections opened to Redis."),
             servers,
         };
+
         health.export_availability();
         health
     }

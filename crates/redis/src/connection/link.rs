@@ -1,6 +1,6 @@
 //! One open connection, and the calls that are in flight on it.
 //!
-//! The task of the node polls the connection itself, and can look into the socket. So it knows when a call was written,
+//! The task of the node polls the connection itself, and can peek at the socket. So it knows when a call was written,
 //! whether the server has closed the connection, and whether a reply waits to be read.
 
 use std::collections::VecDeque;
@@ -73,8 +73,8 @@ impl Link {
         self.in_flight.is_empty()
     }
 
-    /// Returns whether the socket has bytes, its end, or an error to be read. It asks the kernel, because the runtime
-    /// may not have looked at its sockets for a while.
+    /// Returns whether the socket has data, an EOF, or an error to read. It asks the kernel, because the runtime may
+    /// not have looked at its sockets for a while.
     pub(super) fn is_readable(&self) -> bool {
         let peeked = self.socket.peek(&mut [MaybeUninit::uninit()]);
         !peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)

@@ -8,7 +8,7 @@ use std::hash::BuildHasher;
 
 use super::call::Call;
 
-/// So few calls need no turns, which saves the allocations of their lanes.
+/// A queue with fewer calls is plain FIFO, which saves the allocation of lanes.
 const SHORT: usize = 64;
 
 #[derive(Default)]
@@ -49,6 +49,7 @@ impl Queue {
         let client = self.turns.pop_front()?;
         let Entry::Occupied(mut lane) = self.lanes.entry(client) else { return None };
         let call = lane.get_mut().pop_front();
+
         if lane.get().is_empty() {
             lane.remove();
         } else {

@@ -13,13 +13,13 @@ pub(crate) struct Script {
 }
 
 impl Script {
-    /// Creates a script whose calls are repeated only if they provably did not run.
+    /// Creates a script whose calls are retried only if they provably did not run.
     pub(crate) const fn new(code: &'static str) -> Self {
         Self { code, is_idempotent: false, is_urgent: false, hash: OnceLock::new() }
     }
 
     /// Declares that a second run with the same arguments does no harm, and gives an equally good reply. A call is
-    /// then repeated if its connection is lost.
+    /// then retried if its connection is lost.
     pub(crate) const fn idempotent(mut self) -> Self {
         self.is_idempotent = true;
         self

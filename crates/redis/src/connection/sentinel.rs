@@ -1,7 +1,7 @@
 //! Follows the primary that the sentinels name.
 //!
-//! They are also asked while all is well. After a planned failover, the old primary accepts writes for several more
-//! seconds, and all of them are lost.
+//! They are polled even while the primary is healthy. After a planned failover, the old primary accepts writes for
+//! several more seconds, and all of them are lost.
 
 use std::time::Duration;
 

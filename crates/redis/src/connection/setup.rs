@@ -1,4 +1,4 @@
-//! The checks at the start, which turn a wrong setup into an error before the first request meets it.
+//! Startup checks, which report a misconfiguration before the first request runs into it.
 
 use std::time::Duration;
 
@@ -11,14 +11,14 @@ use super::script::Script;
 use super::topology::Topology;
 use crate::error::RedisError;
 
-/// Enough for two attempts to connect, and the first answer.
+/// Enough for two connection attempts, and the first answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
 const TARGET: &str = "voussoir::redis";
 
 static PERMISSIONS: Script = Script::new(include_str!("permissions.lua")).idempotent();
 
-/// Checks all primaries, because each has its own ACL. A node that is down must not stop the start.
+/// Checks all primaries, because each has its own ACL. A node that is down must not prevent startup.
 pub(super) async fn check(topology: &Topology) -> Result<(), RedisError> {
     let primaries = topology.primaries(TIMEOUT).await?;
     let results = join_all(primaries.iter().map(check_permissions)).await;

@@ -52,6 +52,7 @@ mod enabled {
                 }
                 _ => return Err("expected both cert_file and key_file, or neither".into()),
             };
+
             Ok(Self(Arc::new(config).into()))
         }
 
@@ -77,6 +78,7 @@ mod enabled {
         if roots.is_empty() {
             return Err("found no root certificate: expected one in ca_file or the system".into());
         }
+
         Ok(roots)
     }
 

@@ -94,7 +94,7 @@ impl Topology {
         let was_sent = request.may_have_run();
         match result {
             Err(_) => Err(RedisError::Overloaded { waited: timeouts.queue, was_sent }),
-            // The repeat has not run, but the first attempt may have.
+            // The retry has not run, but the first attempt may have.
             Ok(Err(error)) if was_sent && error.did_not_run() => Err(RedisError::Disconnected),
             Ok(result) => result,
         }
@@ -152,6 +152,7 @@ impl Topology {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };
+
             match (&failure, asked) {
                 (Failure::Retired, _) => {}
                 (Failure::Refused(error), Some(_)) if error.code() == Some("TRYAGAIN") => {}
@@ -211,6 +212,7 @@ impl Primaries {
             let endpoint = Endpoint { deployment, address: address.clone(), role: Role::Primary };
             Node::start(endpoint, Some(Arc::clone(&self.health)))
         };
+
         self.nodes.lock().entry(address.to_string()).or_insert_with(start).clone()
     }
 
@@ -239,6 +241,7 @@ impl Discovery {
             address: address.clone(),
             role: Role::Directory,
         };
+
         deployment.addresses.iter().map(|address| Node::start(endpoint(address), None)).collect()
     }
 

@@ -54,10 +54,10 @@ impl CacheInvalidatorBuilder {
         Self { poll_interval: interval, ..self }
     }
 
-    /// Clears the cache each time that this node has been unable to read the log for `time`.
+    /// Clears the cache whenever this node has been unable to read the log for `time`.
     ///
-    /// While Redis is down, a removed value is then served for at most `time`, at the price of more loads and of the
-    /// stale values. By default, the node keeps its values, so an outage of Redis adds no load to the database.
+    /// While Redis is down, a removed value is then served for at most `time`, at the price of more loads and of losing
+    /// the stale values. By default, the node keeps its values, so a Redis outage adds no load to the database.
     ///
     /// It does not help if only the node that removes the value is cut off from Redis.
     pub fn max_staleness(self, time: Duration) -> Self {

@@ -5,7 +5,7 @@ use voussoir_core::internal::Random;
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
 
-/// A repeat would do no harm, but the task makes its own. It is urgent, so that neither a flood of other calls nor
+/// A retry would do no harm, but the task makes its own. It is urgent, so that neither a flood of other calls nor
 /// failing fast delays a removal.
 static EXCHANGE: Script = Script::new(include_str!("../invalidation.lua")).urgent();
 

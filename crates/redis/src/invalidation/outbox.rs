@@ -11,7 +11,7 @@ const MAX_BYTES: usize = 256 * 1024;
 /// A batch of this size takes one round trip even on a new TCP connection, so it needs no longer timeout than a check.
 const BATCH_BYTES: usize = 8 * 1024;
 
-/// The line of [`Removal::All`]. It is not JSON, so no key has the same.
+/// The line of [`Removal::All`]. It is not JSON, so no key has the same line.
 pub(super) const ALL: &str = "*";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -69,6 +69,7 @@ impl Outbox {
         if self.queued.contains(&Removal::All) || self.queued.contains(&removal) {
             return true;
         }
+
         if removal == Removal::All {
             self.queue = VecDeque::new();
             self.queued = HashSet::new();
@@ -105,6 +106,7 @@ impl Outbox {
             self.queued.remove(removal);
             self.queue.pop_front();
         }
+
         batch.clone()
     }
 

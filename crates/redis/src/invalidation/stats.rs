@@ -14,7 +14,7 @@ const PENDING: &str = "cache_invalidation_pending";
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct InvalidatorStats {
-    /// The time since this node has last read the log to its end, or since its start. It has applied all removals that
+    /// The time since this node last read the log to its end, or since its start. It has applied all removals that
     /// reached Redis before then. While Redis works, this is at most about the poll interval.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub staleness: Duration,

@@ -55,7 +55,7 @@ impl Progress {
 
 impl<K: Hash + Eq + DeserializeOwned, V> Task<K, V> {
     pub(super) async fn run(self, log: Log) {
-        // Side by side, because a call can wait for longer than `max_staleness`.
+        // Concurrently, because a call can wait for longer than `max_staleness`.
         select(pin!(self.follow(log)), pin!(self.bound_staleness())).await;
     }
 
@@ -120,6 +120,7 @@ impl<K: Hash + Eq + DeserializeOwned, V> Task<K, V> {
         if update.has_lost_write {
             shared.escalate("Redis has lost a removal of this node");
         }
+
         match self.cache.upgrade() {
             Some(cache) if is_first => cache.clear(),
             Some(cache) => self.apply(&update, &cache),
@@ -134,6 +135,7 @@ impl<K: Hash + Eq + DeserializeOwned, V> Task<K, V> {
                 progress.synced_at = Some(began_at);
             }
         });
+
         Ok(!update.is_at_end || shared.outbox.lock().len() > 0)
     }
 
@@ -151,6 +153,7 @@ impl<K: Hash + Eq + DeserializeOwned, V> Task<K, V> {
             if line == ALL.as_bytes() {
                 return cache.clear();
             }
+
             let Ok(key) = serde_json::from_slice::<K>(line) else {
                 return self.reset(cache, "another node has removed a key of another type");
             };

@@ -54,8 +54,9 @@ impl SharedLimiterBuilder {
         self
     }
 
-    /// Sets what happens while Redis does not answer. The default is `Local { nodes: 1 }`: each process allows the
-    /// whole limit, so an outage neither stops your service nor leaves it without limits.
+    /// Sets whether the limiter fails open, fails closed, or falls back to local counts while Redis does not answer.
+    /// The default is `Local { nodes: 1 }`: each process allows the whole limit, so an outage neither stops your
+    /// service nor leaves it without limits.
     pub fn when_down(self, when_down: WhenDown) -> Self {
         Self { when_down, ..self }
     }

@@ -12,10 +12,12 @@ use crate::{options, skip_first_wait, snowflake};
 async fn a_busy_process_keeps_its_limits_locks_and_ids() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, "workers");
-    let (redis, ttl) = (Redis::connect(&server.url()).await.unwrap(), Duration::from_secs(2));
+    let redis = Redis::connect(&server.url()).await.unwrap();
+    let ttl = Duration::from_secs(2);
     let limiter = options("1000/365day").build(&redis).unwrap();
     let lock = SharedLock::new(&redis).with_ttl(ttl).unwrap();
     let ids = snowflake::start(&redis, 1, ttl).await.unwrap();
+
     for _ in 0..15 {
         tokio::spawn(async {
             loop {
@@ -24,6 +26,7 @@ async fn a_busy_process_keeps_its_limits_locks_and_ids() {
             }
         });
     }
+
     let work = async move |_| {
         let start = Instant::now();
         for remaining in (0..1000).rev().take_while(|_| start.elapsed() < ttl * 2) {

@@ -21,6 +21,7 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
     let redis = crate::try_connect(&cluster_url(&servers[..1])).await.unwrap();
     let redis = redis.with_timeout(Duration::from_secs(20));
     let limiter = crate::options("fixed 3000/365day, log 3000/day").build(&redis).unwrap();
+
     // Braces in a key must not put a lock and its fence on different nodes.
     for key in ["", "}x"] {
         SharedLock::new(&redis).run(key, async |_| ()).await.unwrap();
@@ -34,6 +35,7 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
         }
         allowed
     });
+
     let migration = tokio::task::spawn_blocking(move || {
         let slot: u32 = {
             let mut connection = servers[0].connection();
@@ -50,13 +52,16 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
             let mut count = redis::cmd("CLUSTER");
             count.arg("COUNTKEYSINSLOT").arg(&slot).query::<u32>(&mut connection).unwrap() > 0
         };
+
         let start = Instant::now();
         let mut moved = 0;
         while moved < 3 && start.elapsed() < Duration::from_secs(20) {
             let Some(from) = servers.iter().position(owns) else { continue };
             let to = (from + 1) % servers.len();
+
             ask(&servers[to], &["CLUSTER", "SETSLOT", &slot, "IMPORTING", &ids[from]]);
             ask(&servers[from], &["CLUSTER", "SETSLOT", &slot, "MIGRATING", &ids[to]]);
+
             let mut connection = servers[from].connection();
             let mut keys = redis::cmd("CLUSTER");
             keys.arg("GETKEYSINSLOT").arg(&slot).arg(100);
@@ -66,14 +71,17 @@ async fn exactly_the_limit_passes_while_a_slot_moves() {
             let mut migrate = redis::cmd("MIGRATE");
             migrate.arg("127.0.0.1").arg(port).arg("").arg(0).arg(5000).arg("KEYS").arg(&keys);
             migrate.exec(&mut connection).unwrap();
+
             for server in [to, from] {
                 ask(&servers[server], &["CLUSTER", "SETSLOT", &slot, "NODE", &ids[to]]);
             }
+
             moved += 1;
             std::thread::sleep(Duration::from_millis(100));
         }
         (moved, servers)
     });
+
     let (moved, _servers) = migration.await.unwrap();
     let allowed = load.await.unwrap();
     assert!(moved > 0);

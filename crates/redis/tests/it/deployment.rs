@@ -19,7 +19,7 @@ pub(crate) fn documented_acl() -> &'static str {
     lines.find(|line| line.starts_with("ACL SETUSER")).unwrap()
 }
 
-/// Starts a server that has the user of the crate page, also after a restart.
+/// Starts a server that has the user of the crate page, even after a restart.
 pub(crate) fn server(options: &[String]) -> Option<Server> {
     let user = documented_acl().split_whitespace().skip(2);
     let mut all = vec!["--repl-diskless-sync-delay", "0", "--user"];

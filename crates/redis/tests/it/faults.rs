@@ -31,7 +31,9 @@ struct Seen {
 }
 
 async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
-    let (start, mut seen) = (Instant::now(), Seen::default());
+    let start = Instant::now();
+    let mut seen = Seen::default();
+
     while start.elapsed() < time {
         let begin = Instant::now();
         let decision = limiter.check("ada").await;
@@ -45,6 +47,7 @@ async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
+
     seen
 }
 
@@ -53,9 +56,11 @@ async fn nobody_waits_for_a_server_that_was_killed() {
     let Some(mut server) = Server::start(&[]) else { return };
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
     assert_eq!(watch(&limiter, Duration::from_millis(200)).await.alone, 0);
+
     server.kill();
     let seen = watch(&limiter, Duration::from_secs(2)).await;
     assert!(seen.shared == 0 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
+
     server.restart();
     let seen = watch(&limiter, Duration::from_secs(3)).await;
     assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
@@ -66,12 +71,14 @@ async fn few_callers_wait_for_a_server_that_hangs() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
     assert!(watch(&limiter, Duration::from_millis(200)).await.shared > 0);
+
     server.signal("-STOP");
     let seen = watch(&limiter, Duration::from_secs(2)).await;
     server.signal("-CONT");
     assert!(seen.shared <= 1 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
     // Two wait for Redis. A busy machine delays a few others.
     assert!(seen.waited <= 2 + 5, "{seen:?}");
+
     let seen = watch(&limiter, Duration::from_secs(3)).await;
     assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
 }
@@ -105,6 +112,7 @@ async fn errors_of_the_server_are_answered_by_the_policy() {
     redis::cmd("DEL").arg(&keys).exec(&mut control).unwrap();
     redis::cmd("SADD").arg(&keys[0]).arg("of another type").exec(&mut control).unwrap();
     assert!(!limiter.check("ada").await.is_allowed());
+
     // A wrong key is not an outage: other keys do not notice it.
     for _ in 0..20 {
         assert!(!limiter.check("ada").await.is_allowed());
@@ -115,6 +123,7 @@ async fn errors_of_the_server_are_answered_by_the_policy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_answer_never_reaches_another_caller() {
     let Some(server) = Server::start(&[]) else { return };
+
     // Forwards to the server, and delays some answers for longer than the timeout, byte by byte.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("redis://{}", listener.local_addr().unwrap());
@@ -122,11 +131,12 @@ async fn a_late_answer_never_reaches_another_caller() {
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let server = tokio::net::TcpStream::connect(&target).await.unwrap();
-            let ((mut from_client, mut to_client), (mut from_server, mut to_server)) =
-                (client.into_split(), server.into_split());
+            let (mut from_client, mut to_client) = client.into_split();
+            let (mut from_server, mut to_server) = server.into_split();
             tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
             tokio::spawn(async move {
-                let (mut buffer, mut answers) = ([0; 4096], 0);
+                let mut buffer = [0; 4096];
+                let mut answers = 0;
                 while let Ok(length @ 1..) = from_server.read(&mut buffer).await {
                     answers += 1;
                     for byte in buffer[..length].chunks(if answers % 10 == 9 { 1 } else { length })
@@ -141,14 +151,17 @@ async fn a_late_answer_never_reaches_another_caller() {
             });
         }
     });
+
     let redis = Redis::connect(&url).await.unwrap();
     let late = Arc::new(AtomicBool::new(false));
     let observed = Arc::clone(&late);
     let redis = redis.with_observer(move |_| observed.store(true, Ordering::Relaxed));
     let build =
         |limit, name| SharedLimiter::builder(name, crate::plan("a", limit)).build(&redis).unwrap();
+
     // The answers differ, so a mixed-up one would show.
-    let (small, large) = (build("100/s", "small"), build("100000/s", "large"));
+    let small = build("100/s", "small");
+    let large = build("100000/s", "large");
     let start = Instant::now();
     while start.elapsed() < Duration::from_secs(3) {
         let (one, other) = tokio::join!(small.check("ada"), large.check("ada"));
@@ -156,6 +169,7 @@ async fn a_late_answer_never_reaches_another_caller() {
         assert!(other.remaining() > 1_000 && one.remaining() <= 100, "{one:?} {other:?}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     assert!(late.load(Ordering::Relaxed));
 }
 
@@ -164,6 +178,7 @@ async fn a_dropped_call_leaves_the_connection_usable() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = Redis::connect(&server.url()).await.unwrap().with_timeout(Duration::from_secs(10));
     let limiter = limiter(&redis);
+
     for polls in 0..200 {
         let call = limiter.check("ada");
         tokio::pin!(call);
@@ -174,6 +189,7 @@ async fn a_dropped_call_leaves_the_connection_usable() {
             tokio::task::yield_now().await;
         }
     }
+
     for _ in 0..100 {
         assert!(limiter.check("ada").await.is_allowed());
     }
@@ -191,13 +207,16 @@ async fn wait_until_shared(limiter: &SharedLimiter) {
 async fn an_outage_under_load_causes_few_new_connections() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
+
     server.signal("-STOP");
-    // All of them wait at the same time, so all of them notice the outage.
+    // All of them wait concurrently, so all of them notice the outage.
     let checks = (0..500).map(async |key: u32| limiter.check(&key.to_string()).await.is_allowed());
     let allowed = futures_util::future::join_all(checks).await;
     assert!(!allowed.contains(&true));
+
     server.signal("-CONT");
     wait_until_shared(&limiter).await;
+
     let stats = redis::cmd("INFO").arg("stats").query(&mut server.connection());
     let stats: redis::InfoDict = stats.unwrap();
     let connections: u32 = stats.get("total_connections_received").unwrap();
@@ -205,10 +224,11 @@ async fn an_outage_under_load_causes_few_new_connections() {
 }
 
 #[tokio::test]
-async fn callers_that_give_up_early_also_notice_a_server_that_hangs() {
+async fn callers_that_cancel_early_also_notice_a_server_that_hangs() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = limiter(&crate::connect(&server).await);
     assert!(limiter.check("ada").await.is_allowed());
+
     server.signal("-STOP");
     let waits = async || {
         tokio::time::timeout(Duration::from_millis(30), limiter.check("ada")).await.is_err()
@@ -217,6 +237,7 @@ async fn callers_that_give_up_early_also_notice_a_server_that_hangs() {
     while waits().await {
         assert!(start.elapsed() < Duration::from_secs(3), "all callers still wait");
     }
+
     let mut waited = 0;
     for _ in 0..100 {
         waited += u32::from(waits().await);
@@ -229,6 +250,7 @@ async fn without_redis_processes_continue_from_what_they_saw() {
     let Some(mut server) = Server::start(&[]) else { return };
     let redis = crate::connect(&server).await;
     assert!(crate::options("100/day").build(&redis).unwrap().check_n("ada", 60).await.is_allowed());
+
     let mut processes = Vec::new();
     for (when_down, expected) in [
         (WhenDown::default(), [40, 100]),
@@ -241,6 +263,7 @@ async fn without_redis_processes_continue_from_what_they_saw() {
         assert_eq!(limiter.check_n("ada", 0).await.remaining(), 40);
         processes.push((limiter, expected));
     }
+
     server.kill();
     for (limiter, expected) in processes {
         for (key, expected) in ["ada", "new"].into_iter().zip(expected) {
@@ -260,12 +283,14 @@ async fn volatile_lru_keeps_limits_that_are_in_use() {
     else {
         return;
     };
-    let (redis, control) = (crate::connect(&server).await, &mut server.connection());
+    let redis = crate::connect(&server).await;
+    let control = &mut server.connection();
     let mut fill = |pages: std::ops::Range<u32>| {
         for page in pages {
             redis::Cmd::set_ex(page, "x".repeat(10_000), 86_400).exec(control).unwrap();
         }
     };
+
     fill(0..1_000);
     tokio::time::sleep(Duration::from_secs(2)).await; // Redis measures the last use in seconds
     let mut allowed = 0;

@@ -41,10 +41,13 @@ fn run(server: &Server, command: &str) {
 #[tokio::test]
 async fn a_request_may_outlast_its_lease_and_its_record_stays_for_a_day() {
     let Some(server) = Server::start(&[]) else { return };
-    let (one, other) = (table(&server, 2).await, table(&server, 2).await);
+    let one = table(&server, 2).await;
+    let other = table(&server, 2).await;
+
     let running = claim(&one, "k").await;
     sleep(Duration::from_secs(3)).await;
     assert!(matches!(other.claim(ClaimRequest::new("ada", "k", 100)).await, Claim::Running));
+
     keep(running, b"\0\xff").await;
     assert!(matches!(claim(&other, "k").await, Claim::Stored(it) if it == b"\0\xff"));
     assert!((86_300..=86_400).contains(&server.connection().ttl::<_, i64>(ENTRY).unwrap()));
@@ -64,9 +67,11 @@ async fn a_dropped_claim_frees_its_key() {
 async fn the_first_record_stays_if_a_lease_was_lost() {
     let Some(server) = Server::start(&[]) else { return };
     let table = table(&server, 3600).await;
+
     let first = claim(&table, "k").await;
     run(&server, &format!("DEL {ENTRY}"));
     let second = claim(&table, "k").await;
+
     keep(first, b"1").await;
     keep(second, b"2").await;
     assert!(matches!(claim(&table, "k").await, Claim::Stored(it) if it == b"1"));
@@ -77,9 +82,11 @@ async fn a_client_fills_only_its_own_share() {
     let Some(server) = Server::start(&[]) else { return };
     let table = table(&server, 3600).await;
     run(&server, "ZADD idempotency:{ada}:test 1 expired");
+
     for key in ["1", "2"] {
         keep(claim(&table, key).await, b"").await;
     }
+
     let Claim::ShareFull(Some(wait)) = claim(&table, "3").await else {
         panic!("the share is not full")
     };
@@ -93,10 +100,12 @@ async fn a_full_or_dead_server_refuses_new_keys() {
     let Some(mut server) = Server::start(&[]) else { return };
     let table = table(&server, 3600).await;
     let running = claim(&table, "k").await;
+
     run(&server, "CONFIG SET maxmemory 1");
     keep(running, b"paid").await;
     assert!(matches!(claim(&table, "k").await, Claim::Stored(_)));
     assert!(matches!(claim(&table, "new").await, Claim::Unavailable));
+
     server.kill();
     assert!(matches!(claim(&table, "k").await, Claim::Unavailable));
 }
@@ -106,9 +115,11 @@ async fn a_record_is_stored_after_a_short_outage() {
     let Some(server) = Server::start(&[]) else { return };
     let table = table(&server, 10).await;
     let running = claim(&table, "k").await;
+
     run(&server, "ACL SETUSER default -@scripting");
     keep(running, b"paid").await;
     run(&server, "ACL SETUSER default +@all");
+
     assert!(matches!(claim(&table, "k").await, Claim::Stored(_)));
 }
 
@@ -161,6 +172,7 @@ async fn an_outage_that_outlasts_the_lease_lets_no_repeat_run() {
     let Some(server) = Server::start(&[]) else { return };
     let table = table(&server, 1).await.with_lease(Duration::from_millis(200)).unwrap();
     let running = claim(&table, "k").await;
+
     run(&server, "ACL SETUSER default -@scripting");
     keep(running, b"paid").await;
     sleep(Duration::from_millis(600)).await;

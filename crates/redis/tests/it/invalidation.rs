@@ -155,6 +155,7 @@ async fn a_removal_reaches_only_its_key_and_its_name_and_carries_no_value() {
             node.cache().insert(key.clone(), 987_654_321);
         }
     }
+
     for key in &keys[..4] {
         assert_eq!(writer.remove(key), Some(987_654_321));
     }
@@ -239,6 +240,7 @@ async fn the_log_is_bounded_and_only_a_node_that_falls_out_of_it_is_cleared() {
         flush(&writer).await;
         flush(&present).await;
     }
+
     let bytes = server.query::<Vec<String>>(&format!("HVALS {LOG}")).concat().len();
     assert!((900_000..1 << 20).contains(&bytes), "{bytes}");
 

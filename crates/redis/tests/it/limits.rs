@@ -14,6 +14,7 @@ async fn connections_together_allow_exactly_the_limit() {
     for text in ["500/h", "leaky 500/h burst 500", "fixed 500/day", "sliding 500/day", "log 500/h"]
     {
         redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
+
         let mut tasks = Vec::new();
         for _ in 0..4 {
             let limiter = options(text).build(&connect(&server).await).unwrap();
@@ -28,6 +29,7 @@ async fn connections_together_allow_exactly_the_limit() {
                 }));
             }
         }
+
         let mut allowed = 0;
         for task in tasks {
             allowed += task.await.unwrap();
@@ -57,6 +59,7 @@ async fn processes_with_dropped_calls_stay_within_the_limit() {
                 }));
             }
         }
+
         let mut allowed = 0;
         for task in tasks {
             allowed += task.await.unwrap();
@@ -76,6 +79,7 @@ async fn a_denied_request_writes_nothing() {
             info.lines().find(|line| line.starts_with("rdb_changes_since_last_save")).unwrap();
         line.to_owned()
     };
+
     for text in ["2/h", "fixed 2/day", "sliding 2/day", "log 2/h"] {
         let new_process = async || options(text).build(&connect(&server).await).unwrap();
         assert!(new_process().await.check_n("ada", 2).await.is_allowed());
@@ -96,6 +100,7 @@ async fn states_expire_when_they_no_longer_matter() {
         let limiter = options(text).build(&connect(&server).await).unwrap();
         assert!(limiter.check("ada").await.is_allowed());
     }
+
     let start = Instant::now();
     while redis::cmd("DBSIZE").query::<u32>(&mut control).unwrap() > 0 {
         assert!(start.elapsed() < Duration::from_secs(10), "keys without an expiry");
@@ -108,6 +113,7 @@ async fn a_forgotten_script_costs_no_answer() {
     let Some(server) = Server::start(&[]) else { return };
     let mut control = server.connection();
     let limiter = options("fixed 1000000/365day").build(&connect(&server).await).unwrap();
+
     for request in 0..2_000 {
         if request % 10 == 0 {
             redis::cmd("SCRIPT").arg("FLUSH").exec(&mut control).unwrap();
@@ -115,6 +121,7 @@ async fn a_forgotten_script_costs_no_answer() {
         let decision = limiter.check("ada").await;
         assert!(decision.is_allowed());
     }
+
     assert_eq!(limiter.check("ada").await.remaining(), 1_000_000 - 2_001);
 }
 
@@ -124,6 +131,7 @@ async fn no_request_is_lost_while_the_plans_change_under_load() {
     for algorithm in ["", "fixed", "sliding", "log"] {
         let limit = |count| format!("{algorithm} {count}/3650day");
         let limiter = options(&limit(100)).build(&connect(&server).await).unwrap();
+
         let load = (0..8).map(async |task| {
             let mut allowed = 0;
             for request in 0..50 {
@@ -134,6 +142,7 @@ async fn no_request_is_lost_while_the_plans_change_under_load() {
             }
             allowed
         });
+
         let allowed: u32 = futures_util::future::join_all(load).await.iter().sum();
         assert_eq!(allowed + limiter.check_n("ada", 0).await.remaining(), 200, "{algorithm}");
     }
@@ -146,6 +155,7 @@ async fn plans_and_names_count_separately_and_redis_sees_no_key() {
     let limiter = options("2/h").plan(plan("pro", "9/h")).build(&redis).unwrap();
     let other = SharedLimiter::builder("other", plan("default", "2/h")).build(&redis).unwrap();
     let key = "secret".repeat(10_000);
+
     for (limiter, asked, expected) in [
         (&limiter, "pro", (8, "pro")),
         (&limiter, "x", (1, "default")),
@@ -155,6 +165,7 @@ async fn plans_and_names_count_separately_and_redis_sees_no_key() {
             RateLimit::check(limiter, &Key::new(key.as_str()).with_plan(asked), 1).await;
         assert_eq!((decision.remaining(), plan.name()), expected);
     }
+
     let keys: Vec<String> = redis::cmd("KEYS").arg("*").query(&mut server.connection()).unwrap();
     assert!(keys.iter().all(|key| key.len() < 100 && !key.contains("secret")), "{keys:?}");
 
@@ -170,11 +181,13 @@ async fn a_remembered_denial_asks_for_the_whole_wait_and_ends_within_a_second() 
     let clock = ManualClock::new();
     let limiter = options("1/h").clock(&clock).build(&connect(&server).await).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
-    // The question takes 30 ms to reach Redis.
+
+    // The call takes 30 ms to reach Redis.
     let (denied, ()) =
         tokio::join!(limiter.check("ada"), async { clock.advance(Duration::from_millis(30)) });
     redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
     assert_eq!(limiter.check("ada").await, denied);
+
     clock.advance(Duration::from_secs(1));
     assert!(limiter.check("ada").await.is_allowed());
 }
@@ -184,6 +197,7 @@ async fn a_reply_from_before_a_refund_does_not_deny_the_key_after_it() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = options("1/h").clock(&ManualClock::new()).build(&connect(&server).await).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
+
     let mut early = std::pin::pin!(limiter.check("ada"));
     assert!(futures_util::poll!(&mut early).is_pending());
     limiter.refund("ada", 1).await.unwrap();
@@ -195,6 +209,7 @@ async fn a_reply_from_before_a_refund_does_not_deny_the_key_after_it() {
 async fn a_limit_keeps_its_count_when_a_longer_one_is_added_or_removed() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
+
     for algorithm in ["", "fixed", "sliding", "log"] {
         let one = format!("{algorithm} 10/365day");
         let two = format!("{one}, {algorithm} 99/3650day");
@@ -214,6 +229,7 @@ async fn a_process_with_old_plans_does_not_erase_a_new_quota() {
         let old = format!("{algorithm} 99/1ms");
         let new = format!("{old}, {algorithm} 10/3650day");
         let [old, new] = [old, new].map(|limits| options(&limits).build(&redis).unwrap());
+
         assert!(new.check_n("ada", 10).await.is_allowed());
         tokio::time::sleep(Duration::from_millis(5)).await;
         assert!(old.check("ada").await.is_allowed());
@@ -229,6 +245,7 @@ async fn limits_with_the_same_period_keep_their_counts_in_any_order() {
     assert!(limiter.check_n("ada", 5).await.is_allowed());
     tokio::time::sleep(Duration::from_millis(10)).await;
     assert!(limiter.check("ada").await.is_allowed());
+
     limiter.reconfigure(options("3600000/h burst 99, 10/h")).unwrap();
     assert_eq!(limiter.check("ada").await.remaining(), 3);
 }

@@ -30,10 +30,14 @@ async fn one_task_works_at_a_time_and_fences_increase() {
     for _ in 0..3 {
         locks.push(SharedLock::new(&connect(&server).await));
     }
-    let (is_busy, last) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+
+    let is_busy = Arc::new(AtomicBool::new(false));
+    let last = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for task in 0..8 {
-        let (lock, is_busy, last) = (locks[task % 3].clone(), is_busy.clone(), last.clone());
+        let lock = locks[task % 3].clone();
+        let is_busy = is_busy.clone();
+        let last = last.clone();
         tasks.spawn(async move {
             for _ in 0..10 {
                 let work = async |fence| {
@@ -46,6 +50,7 @@ async fn one_task_works_at_a_time_and_fences_increase() {
             }
         });
     }
+
     tasks.join_all().await;
 }
 
@@ -54,10 +59,12 @@ async fn fences_increase_if_redis_loses_its_data_or_its_clock_is_set_back() {
     let Some(server) = Server::start(&[]) else { return };
     let lock = SharedLock::new(&connect(&server).await);
     let fence = async || lock.run("key", async |fence| fence).await.unwrap();
+
     let first = fence().await;
     redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
     let second = fence().await;
     assert!(second > first);
+
     // As if the last holder had locked an hour later.
     let later = second + 3_600_000_000;
     server.run(&format!("SET {} {later}", entry(&server, "lock:*}")));
@@ -73,6 +80,7 @@ async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
     let (started, has_started) = mpsc::channel();
     let (proceed, may_proceed) = mpsc::channel::<()>();
     let url = server.url();
+
     // Blocking the only thread of a runtime stops the renewals, as if the process was stopped.
     let stopped = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -89,6 +97,7 @@ async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
             result
         })
     });
+
     let old_fence = has_started.recv().unwrap();
     let other = SharedLock::new(&connect(&server).await);
     let work = async |fence| {
@@ -98,6 +107,7 @@ async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
         assert!(matches!(result, Err(RedisError::LockLost)), "{result:?}");
         assert!(lock.try_run("key", async |_| ()).await.unwrap().is_none(), "it was released");
     };
+
     other.run("key", work).await.unwrap();
     assert!(lock.try_run("key", async |_| ()).await.unwrap().is_some());
 }
@@ -107,6 +117,7 @@ async fn work_can_take_longer_than_the_ttl() {
     let Some(server) = Server::start(&[]) else { return };
     let ttl = Duration::from_secs(2);
     let lock = SharedLock::new(&connect(&server).await).with_ttl(ttl).unwrap();
+
     let work = async |_| {
         let start = Instant::now();
         while start.elapsed() < ttl * 3 / 2 {
@@ -122,6 +133,7 @@ async fn a_holder_that_loses_the_lock_stops_working() {
     let Some(server) = Server::start(&[]) else { return };
     let lock =
         SharedLock::new(&connect(&server).await).with_ttl(Duration::from_millis(500)).unwrap();
+
     let remove = async |_| {
         server.run(&format!("DEL {}", entry(&server, "*:key")));
         pending::<()>().await;
@@ -129,6 +141,7 @@ async fn a_holder_that_loses_the_lock_stops_working() {
     let limit = Duration::from_secs(20);
     let result = timeout(limit, lock.run("key", remove)).await.expect("the work was stopped");
     assert!(matches!(result, Err(RedisError::LockLost)));
+
     let stop = async |_| {
         server.signal("-STOP");
         pending::<()>().await;
@@ -142,6 +155,7 @@ async fn a_future_that_is_dropped_at_any_await_releases_the_lock() {
     let Some(server) = Server::start(&[]) else { return };
     let lock =
         SharedLock::new(&connect(&server).await).with_ttl(Duration::from_secs(3600)).unwrap();
+
     for polls in 0.. {
         let result = poll_times(polls, lock.run("key", |_| yield_now())).await;
         // Waits for an hour if the lock was not released.
@@ -159,6 +173,7 @@ async fn a_lock_whose_release_fails_is_released_when_the_server_is_back() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = Redis::connect(&server.url()).await.unwrap();
     let lock = SharedLock::new(&redis).with_ttl(Duration::from_secs(3600)).unwrap();
+
     let work = async |_| {
         server.signal("-STOP");
         // Until calls are no longer sent.
@@ -167,6 +182,7 @@ async fn a_lock_whose_release_fails_is_released_when_the_server_is_back() {
     };
     lock.run("key", work).await.unwrap();
     server.signal("-CONT");
+
     let lock = SharedLock::new(&connect(&server).await);
     let next = timeout(Duration::from_secs(20), lock.run("key", async |_| ()));
     next.await.expect("the lock was released").unwrap();
@@ -263,9 +279,11 @@ async fn attempts_during_an_outage_do_not_pile_up_tasks() {
     let Some(mut server) = Server::start(&[]) else { return };
     let lock = SharedLock::new(&connect(&server).await);
     server.kill();
+
     for _ in 0..1_000 {
         assert!(lock.try_run("job", async |_| ()).await.is_err());
     }
+
     let tasks = tokio::runtime::Handle::current().metrics().num_alive_tasks();
     assert!(tasks < 100, "{tasks}");
 }

@@ -94,7 +94,7 @@ async fn poll_times<F: Future>(times: u32, future: F) -> Option<F::Output> {
 /// The first replica of a server changes the server's replication id, as a failover does.
 struct Replica(Server);
 
-/// Lets servers copy their data at once instead of after 5 seconds.
+/// Lets servers copy their data immediately instead of after 5 seconds.
 const REPLICATION: &[&str] = &["--repl-diskless-sync-delay", "0"];
 
 impl Replica {
@@ -118,6 +118,7 @@ fn replicate(from: &Server, to: &Server) {
         command.arg(host).arg(port);
         command
     };
+
     let url = from.url();
     replica_of("127.0.0.1", url.rsplit(':').next().unwrap()).exec(connection).unwrap();
     while replication(connection, "master_link_status") != "up" {
@@ -131,7 +132,7 @@ fn replication(connection: &mut redis::Connection, field: &str) -> String {
     info.get(field).unwrap()
 }
 
-/// Makes a new server lease workers at once, as if it had been running for a while.
+/// Makes a new server lease workers immediately, as if it had been running for a while.
 fn skip_first_wait(server: &Server, key: &str) {
     let connection = &mut server.connection();
     let primary = replication(connection, "master_replid");

@@ -104,6 +104,7 @@ fn each_type_recovers_from_each_fault_at_any_traffic_level() {
         }
         Mutex::new(scenes)
     });
+
     let verdicts: Vec<_> = std::thread::scope(|scope| {
         let mut threads = Vec::new();
         for (queue, (_, concurrency)) in queues.iter().zip(STAGES) {

@@ -19,6 +19,7 @@ async fn limits_without_a_state_can_be_combined_with_others() {
         assert!(limiter.check_n("ada", 0).await.is_allowed());
         assert_eq!(limiter.check("ada").await.is_allowed(), text == "unlimited");
     }
+
     let limiter = options("unlimited, 2/h").build(&redis).unwrap();
     for is_allowed in [true, true, false] {
         assert_eq!(limiter.check("ada").await.is_allowed(), is_allowed);
@@ -31,16 +32,19 @@ async fn the_observer_learns_why_limits_do_not_work() {
     let control = &mut server.connection();
     let rules = ["SETUSER", "app", "on", ">pass", "~*", "+@all"];
     redis::cmd("ACL").arg(&rules).exec(control).unwrap();
+
     let (errors, observed) = mpsc::channel();
     let url = server.url().replace("://", "://app:pass@") + "/?protocol=resp3";
     let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
     let redis = redis.with_observer(|_| panic!("harms neither the check nor the next observer"));
     let redis = redis.with_observer(move |error| errors.send(error.to_string()).unwrap());
     let limiter = options("1/h").build(&redis).unwrap();
+
     server.run("ACL SETUSER app -@scripting");
     assert!(!limiter.check("ada").await.is_allowed());
     let error = observed.try_recv().unwrap();
     assert!(error.contains("no permissions to run the 'eval' command"), "{error}");
+
     redis::cmd("ACL").arg(&["SETUSER", "app", "+@all"]).exec(control).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
     assert!(observed.try_recv().is_err());
@@ -66,14 +70,18 @@ async fn keys_may_contain_any_characters() {
 async fn a_long_log_is_searched_with_few_reads() {
     let Some(server) = Server::start(&[]) else { return };
     let process = async || options("log 2000/h").build(&connect(&server).await).unwrap();
-    let (one, other) = (process().await, process().await);
+    let one = process().await;
+    let other = process().await;
+
     for _ in 0..2_000 {
         assert!(one.check("ada").await.is_allowed());
     }
+
     let control = &mut server.connection();
     redis::cmd("CONFIG").arg("RESETSTAT").exec(control).unwrap();
     // The answer says when the newest request expires, so it depends on the end of the log.
     assert!(!other.check_n("ada", 2_000).await.is_allowed());
+
     let stats: redis::InfoDict = redis::cmd("INFO").arg("commandstats").query(control).unwrap();
     let reads: String = stats.get("cmdstat_zrange").unwrap();
     let calls = reads.trim_start_matches("calls=").split(',').next().unwrap();
@@ -92,6 +100,7 @@ async fn all_features_can_use_one_connection_and_one_name() {
     let ttl = Duration::from_millis(200);
     let ids =
         LeasedSnowflake::start(&redis, "ids", SnowflakeBuilder::default(), ttl).await.unwrap();
+
     for request in 0..50 {
         let key = request.to_string();
         let (decision, locked) =
@@ -107,6 +116,7 @@ async fn a_lazy_connection_finds_a_server_that_starts_later() {
     let limiter =
         crate::options("100/s").build(&Redis::connect_lazy(&server.url()).unwrap()).unwrap();
     assert!(!limiter.check("ada").await.is_allowed());
+
     server.restart();
     let connected = async {
         while !limiter.check("ada").await.is_allowed() {

@@ -63,29 +63,35 @@ async fn random_requests_get_the_answers_of_a_local_limiter() {
     let Some(server) = Server::start(&[]) else { return };
     let clock = ManualClock::new();
     let redis = connect_with_clock(&server, &clock);
+
     for (seed, form) in (0..44).zip(PLANS.iter().cycle()) {
-        let (mut random, key) = (Random::seeded(seed), seed.to_string());
+        let mut random = Random::seeded(seed);
+        let key = seed.to_string();
         let mut below = |end: u32| random.next_u64() as u32 % end;
         let limits = |count: u32| form.replace('N', &(count + 1).to_string());
         clock.set(Nanos::from_secs(1_800_000_000));
         let mut current = limits(below(12));
         let local = RateLimiter::builder(plan("default", &current)).clock(&clock).build().unwrap();
+
         for step in 0..200 {
             // Each request reaches another process, which remembers no denials.
             let check = async |limits: &str, cost| {
                 let shared = options(limits).build(&redis).unwrap();
-                let (ours, theirs) = (shared.check_n(&key, cost).await, local.check_n(&key, cost));
+                let ours = shared.check_n(&key, cost).await;
+                let theirs = local.check_n(&key, cost);
                 assert!(
                     is_same(ours, theirs),
                     "seed {seed}, step {step}, {limits}: {ours:?} {theirs:?}"
                 );
                 (shared, ours.is_allowed() && cost > 0)
             };
+
             let time =
                 Duration::from_millis([0, below(4) * 50, below(2_500)][below(3) as usize].into());
             clock.advance(time);
             let cost = below(6);
             let (shared, is_counted) = check(&current, cost).await;
+
             match below(8) {
                 0 => {
                     shared.refund(&key, cost + 1).await.unwrap();

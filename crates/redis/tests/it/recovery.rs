@@ -1,4 +1,4 @@
-//! What the connection repeats, and what it does not. `matrix` plays the same faults with time and traffic.
+//! What the connection retries, and what it does not. `matrix` plays the same faults with time and traffic.
 
 use std::time::Duration;
 

@@ -53,8 +53,10 @@ async fn new_rules_apply_with_their_headers_and_give_no_second_burst() {
     let Some(server) = Server::start(&[]) else { return };
     let rules = process(&server, set("99/h", "1/h")).await;
     assert_eq!(send(&rules, "ada").await.status(), 200);
+
     assert!(rules.reconfigure(set("1/1500ns", "9/h")).is_err());
     assert_eq!(send(&rules, "ada").await.status(), 429);
+
     rules.reconfigure(set("99/h", "2/h")).unwrap();
     for status in [200, 429] {
         let response = send(&rules, "ada").await;
@@ -84,6 +86,7 @@ async fn observers_see_one_decision_per_rule_and_request() {
     let shared = Rules::new(set("1/h", "1/h"), move |rule| {
         SharedLimiter::builder("api", rule.plan()).observer(observe.clone()).build(&redis)
     });
+
     for rules in [local.unwrap(), shared.unwrap()] {
         for expected in ["allowed", "denied"] {
             send(&rules, "ada").await;
@@ -95,11 +98,13 @@ async fn observers_see_one_decision_per_rule_and_request() {
 #[tokio::test]
 async fn the_rules_of_a_request_share_one_timeout() {
     let Some(server) = Server::start(&[]) else { return };
-    let (redis, timeout) = (connect(&server).await, Duration::from_secs(1));
+    let redis = connect(&server).await;
+    let timeout = Duration::from_secs(1);
     let redis = redis.with_timeout(timeout);
     let limiter = move |rule: &Rule| SharedLimiter::builder("api", rule.plan()).build(&redis);
     let rules = Rules::new(set("9/h", "1/h"), limiter).unwrap();
     assert_eq!(send(&rules, "ada").await.status(), 200);
+
     server.signal("-STOP");
     let start = Instant::now();
     // Two checks and a refund.

@@ -9,11 +9,11 @@ use std::time::{Duration, Instant};
 use redis::FromRedisValue;
 use tempfile::TempDir;
 
-/// A Redis server on a free port, with its data in a temporary folder. Ends with this value.
+/// A Redis server on a free port, with its data in a temporary directory. It stops when this value is dropped.
 pub(crate) struct Server {
     process: Child,
     port: u16,
-    folder: TempDir,
+    directory: TempDir,
     options: Vec<String>,
 }
 
@@ -26,9 +26,9 @@ impl Server {
         // Another socket can take the port before the server does.
         for _ in 0..5 {
             let port = free_port();
-            let folder = TempDir::new().unwrap();
-            let process = spawn(program, port, &folder, &options);
-            let mut server = Self { process, port, folder, options: options.clone() };
+            let directory = TempDir::new().unwrap();
+            let process = spawn(program, port, &directory, &options);
+            let mut server = Self { process, port, directory, options: options.clone() };
             if server.wait_until_ready() {
                 return Some(server);
             }
@@ -44,7 +44,7 @@ impl Server {
         self.port
     }
 
-    /// Runs a command whose words spaces separate.
+    /// Runs a command whose words are separated by spaces.
     pub(crate) fn query<T: FromRedisValue>(&self, command: &str) -> T {
         let words: Vec<_> = command.split_whitespace().collect();
         let reply = redis::Cmd::new().arg(words).query(&mut self.connection());
@@ -66,7 +66,7 @@ impl Server {
     }
 
     pub(crate) fn restart(&mut self) {
-        self.process = spawn(program().unwrap(), self.port, &self.folder, &self.options);
+        self.process = spawn(program().unwrap(), self.port, &self.directory, &self.options);
         assert!(self.wait_until_ready(), "the server exits at its restart");
     }
 
@@ -90,6 +90,7 @@ impl Server {
             let mut answer = [0; 5];
             stream.read_exact(&mut answer).map(|()| answer != *b"-LOAD")
         };
+
         while !ping().unwrap_or(false) {
             if self.process.try_wait().unwrap().is_some() {
                 return false;
@@ -136,6 +137,7 @@ fn program() -> Option<&'static str> {
     } else {
         "redis-server"
     };
+
     let found = Command::new(name).arg("--version").stdout(Stdio::null()).status().is_ok();
     if !found {
         assert!(std::env::var_os("CI").is_none(), "{name} is missing");
@@ -144,11 +146,11 @@ fn program() -> Option<&'static str> {
     found.then_some(name)
 }
 
-fn spawn(program: &str, port: u16, folder: &TempDir, options: &[String]) -> Child {
+fn spawn(program: &str, port: u16, directory: &TempDir, options: &[String]) -> Child {
     let mut command = Command::new(program);
     if options.iter().any(|option| option == "--sentinel") {
         // A sentinel needs a file for its state.
-        let file = folder.path().join("sentinel.conf");
+        let file = directory.path().join("sentinel.conf");
         std::fs::write(&file, "").unwrap();
         command.arg(file);
     } else {
@@ -156,5 +158,5 @@ fn spawn(program: &str, port: u16, folder: &TempDir, options: &[String]) -> Chil
     }
 
     command.args(["--port", &port.to_string(), "--bind", "127.0.0.1", "--dir"]);
-    command.arg(folder.path()).args(options).stdout(Stdio::null()).spawn().unwrap()
+    command.arg(directory.path()).args(options).stdout(Stdio::null()).spawn().unwrap()
 }

@@ -29,7 +29,7 @@ pub(crate) async fn start(
     LeasedSnowflake::start(redis, KEY, config(worker_bits), ttl).await
 }
 
-/// Starts one generator in each of `n` processes at the same time.
+/// Starts one generator in each of `n` processes concurrently.
 async fn start_all(server: &Server, n: usize, bits: u32, ttl: Duration) -> Vec<LeasedSnowflake> {
     let mut tasks = JoinSet::new();
     for _ in 0..n {
@@ -66,6 +66,7 @@ fn retry_after(refused: Result<LeasedSnowflake, WorkerError>) -> Duration {
 async fn eight_processes_have_eight_workers_for_longer_than_a_lease() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, KEY);
+
     let mut generators = start_all(&server, 8, 3, SECOND).await;
     assert_eq!(workers(&generators).await.len(), 8);
     sleep(SECOND * 3 / 2).await;
@@ -91,9 +92,11 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, KEY);
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let (stopped, running) = (runtime(), tokio::runtime::Runtime::new().unwrap());
+    let stopped = runtime();
+    let running = tokio::runtime::Runtime::new().unwrap();
     let old = stopped.block_on(async { start(&connect(&server).await, 0, SECOND).await.unwrap() });
     let end = Instant::now() + SECOND * 2;
+
     let make_ids = |ids: &LeasedSnowflake| {
         let mut made = Vec::new();
         while Instant::now() < end || made.len() < 1_000_000 {
@@ -106,6 +109,7 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
         }
         made
     };
+
     let all = thread::scope(|scope| {
         let first = scope.spawn(|| make_ids(&old));
         let new = running.block_on(async {
@@ -120,6 +124,7 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
         let second = make_ids(&new);
         let first = first.join().unwrap();
         assert!(!first.is_empty() && !second.is_empty());
+
         // The old process continues, and finds no free worker.
         assert!(matches!(old.generator().unwrap().next(), Err(NextError::LeaseExpired { .. })));
         stopped.block_on(async { sleep(SECOND / 2).await });
@@ -127,6 +132,7 @@ fn process_without_renewals_makes_no_id_of_its_successor() {
         assert!(new.generator().unwrap().next().is_ok());
         [first, second].concat()
     });
+
     assert!(all.len() >= 1_000_000);
     assert_unique(all);
 }
@@ -138,6 +144,7 @@ async fn killed_server_without_its_data_gives_out_no_worker_in_use() {
     let ttl = SECOND * 2;
     let generators = start_all(&server, 7, 3, ttl).await;
     let before = workers(&generators).await;
+
     let load = |ids: LeasedSnowflake| async move {
         let mut made = Vec::new();
         let end = Instant::now() + ttl * 3 / 2;
@@ -148,12 +155,15 @@ async fn killed_server_without_its_data_gives_out_no_worker_in_use() {
         made
     };
     let load: JoinSet<_> = generators.iter().cloned().map(load).collect();
+
     server.kill();
     server.restart();
+
     let redis = connect(&server).await;
     let new = start(&redis, 3, ttl).await.unwrap();
     assert!(before.is_disjoint(&workers(std::slice::from_ref(&new)).await));
     retry_after(start(&redis, 3, ttl).await);
+
     let mut ids = load.join_all().await.concat();
     ids.push(new.next().await.unwrap());
     assert_unique(ids);
@@ -167,10 +177,12 @@ async fn replica_without_the_last_lease_gives_out_no_worker_in_use() {
     skip_first_wait(&server, KEY);
     let ttl = SECOND * 2;
     let redis = connect(&server).await;
+
     let first = start(&redis, 1, ttl).await.unwrap();
     let replica = Replica::of(&server);
     let second = start(&redis, 1, ttl).await.unwrap();
     replica.take_over(&server);
+
     retry_after(start(&redis, 1, ttl).await);
     assert_eq!(workers(&[first, second]).await.len(), 2);
 }
@@ -183,6 +195,7 @@ async fn ids_continue_after_an_outage_longer_than_the_lease() {
     let redis = connect(&server).await.with_timeout(ttl / 2);
     let redis = redis.with_observer(|_| panic!("must not end the renewals"));
     let ids = start(&redis, 1, ttl).await.unwrap();
+
     server.signal("-STOP");
     let mut last = ids.next().await.unwrap();
     let refused = loop {
@@ -193,6 +206,7 @@ async fn ids_continue_after_an_outage_longer_than_the_lease() {
         sleep(Duration::from_millis(1)).await;
     };
     assert!(matches!(refused, NextError::LeaseExpired { .. }));
+
     sleep(SECOND).await; // until a renewal has timed out
     server.signal("-CONT");
     let start = Instant::now();
@@ -211,9 +225,11 @@ async fn dropped_start_leaves_the_worker_free_after_one_lease() {
     let Some(server) = Server::start(&[]) else { return };
     skip_first_wait(&server, KEY);
     let redis = connect(&server).await;
+
     for times in 1..5 {
         drop(poll_times(times, start(&redis, 0, SECOND)).await);
     }
+
     if let Err(WorkerError::NoneFree { retry_after }) = start(&redis, 0, SECOND).await {
         assert!(retry_after <= SECOND);
         sleep(retry_after).await;
@@ -285,6 +301,7 @@ async fn connect_warns_until_a_primary_without_its_replica_renews_no_leases() {
         tracing::instrument::WithSubscriber::with_subscriber(connect(&server), log).await;
         std::io::read_to_string(reader).unwrap().contains("min-replicas-to-write")
     };
+
     assert!(!warns().await);
     let url = server.url();
     let replica =
@@ -293,6 +310,7 @@ async fn connect_warns_until_a_primary_without_its_replica_renews_no_leases() {
         sleep(SECOND / 100).await;
     }
     assert!(warns().await);
+
     let ids = start(&connect(&server).await, 1, SECOND).await.unwrap();
     redis::cmd("CONFIG")
         .arg(&["SET", "min-replicas-to-write", "1"])

@@ -1,11 +1,11 @@
-//! The attempts to connect to one server.
+//! Connection attempts to one server.
 //!
 //! An attempt that is overdue may be lost, so another one starts. But it may also be only slow: after a restart, Redis
 //! has to finish the TLS handshakes of all clients on one thread. If they all started again, none would ever finish. So
 //! the first overdue attempt continues beside the new ones, and holds them back once the server has answered it.
 //!
 //! A connection that recovers eagerly cannot wait until an attempt is overdue: if a partition has swallowed its first
-//! packet, the kernel repeats that only after a second. So spare attempts run beside it, as long as they cost little.
+//! packet, the kernel retransmits it only after a second. So spare attempts run beside it, as long as they cost little.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,7 +20,7 @@ use crate::connection::EAGER_PAUSE;
 use crate::connection::endpoint::{Cause, ConnectError, Endpoint, Stage};
 use crate::connection::link::Link;
 
-/// The pause between attempts doubles from the first of these to the second.
+/// The backoff between attempts doubles from the first of these to the second.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
 const LONGEST_PAUSE: Duration = Duration::from_millis(250);
 
@@ -89,6 +89,7 @@ impl Connector {
         if self.spare_due().is_some_and(|due| due <= now) {
             self.spare = Some(Attempt::start(&self.endpoint, now));
         }
+
         if let Some(Poll::Ready(result)) =
             self.spare.as_mut().map(|it| it.result.poll_unpin(context))
         {
@@ -107,6 +108,7 @@ impl Connector {
                 now + if is_eager { self.pause.min(EAGER_PAUSE) } else { self.pause };
             self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         }
+
         let Some(mut attempt) = self.latest.take() else { return Poll::Pending };
 
         match attempt.result.poll_unpin(context) {
@@ -152,7 +154,7 @@ impl Connector {
         self.next_attempt = now;
     }
 
-    /// Notes that a connection has been of use, so that the next one is opened without a pause.
+    /// Notes that a connection has served a call, so that the next one is opened without a pause.
     pub(super) fn reset(&mut self, now: Instant) {
         self.skip_pause(now);
         self.pause = SHORTEST_PAUSE;

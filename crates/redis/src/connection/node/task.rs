@@ -24,7 +24,8 @@ use crate::error::{RedisError, is_outage};
 /// Calls fail fast once the server has failed for their timeout, or for this time.
 const FAIL_FAST_AFTER: Duration = Duration::from_secs(1);
 
-/// A call that comes this long after the previous one always tries. Rare calls cost little, and each of them matters.
+/// A call that comes this long after the previous one never fails fast. Rare calls cost little, and each of them
+/// matters.
 const RARE: Duration = Duration::from_millis(500);
 
 /// The timers of an idle process are never this late. Those of Windows have a precision of 16 ms.
@@ -48,7 +49,7 @@ pub(super) struct Task {
     link: Option<Link>,
     connector: Connector,
 
-    /// Since when the server owes a reply or a connection.
+    /// Since when this node has been waiting for a reply or a connection.
     silent_since: Option<Instant>,
     /// How often a timeout has been postponed during this silence.
     graces: u32,
@@ -186,6 +187,7 @@ impl Task {
         if is_outage(&error) || matches!(code, "NOSCRIPT" | "MOVED" | "ASK" | "TRYAGAIN") {
             call.request.note_refused();
         }
+
         if code == "NOSCRIPT" {
             link.forget_scripts();
             return self.queue.push_first(call);
@@ -221,7 +223,7 @@ impl Task {
 
         let has_timed_out = self.fail_overdue_calls(since, now);
         if let Some(link) = self.link.as_mut().filter(|link| !link.is_idle()) {
-            // Replacing the connection costs nothing if all of its calls can be repeated.
+            // Replacing the connection costs nothing if all of its calls can be retried.
             let can_repeat = link.calls().all(|call| call.request.is_repeatable());
             let wants_repeat =
                 link.calls().any(|it| it.repeat_at(since).is_some_and(|at| at <= now));
@@ -234,7 +236,7 @@ impl Task {
         self.next_check = waiting.map(|call| call.next_check(since, now)).min();
     }
 
-    /// Returns whether there were any.
+    /// Fails the calls that have timed out. Returns whether there were any.
     fn fail_overdue_calls(&mut self, silent_since: Instant, now: Instant) -> bool {
         let address = self.address.clone();
         let mut first = None;
@@ -314,7 +316,7 @@ impl Task {
     fn write_calls(&mut self, context: &mut Context<'_>, now: Instant) {
         let Some(link) = self.link.as_mut().filter(|_| !self.queue.is_empty()) else { return };
 
-        // An idle connection has nothing to read but its end. A call that is written to it could not be repeated.
+        // An idle connection has nothing to read but an EOF. A call that is written to it could not be retried.
         if link.is_idle() && link.is_readable() {
             self.close_link();
             return context.waker().wake_by_ref();
@@ -330,6 +332,7 @@ impl Task {
                 link.send(call, context);
             }
         }
+
         link.drive(context);
     }
 
@@ -353,7 +356,7 @@ impl Task {
         }
     }
 
-    /// Closes the connection. Its calls may have run, so only the idempotent ones are repeated.
+    /// Closes the connection. Its calls may have run, so only the idempotent ones are retried.
     fn close_link(&mut self) {
         for mut call in self.link.take().into_iter().flat_map(Link::close) {
             if call.is_awaited() && call.request.is_repeatable() {

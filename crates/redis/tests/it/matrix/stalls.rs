@@ -12,7 +12,7 @@ const TICK: Duration = Duration::from_millis(10);
 /// A quiet machine is rarely this late.
 const LATE: Duration = Duration::from_millis(4);
 
-/// Stalls that are shorter in all cannot use up the 50 ms of a check.
+/// Stalls that are shorter in total cannot use up the 50 ms of a check.
 const STALL: Duration = Duration::from_millis(25);
 
 /// Checks fail fast for a moment after they have timed out.
