@@ -10,7 +10,8 @@ use crate::random::Draw;
 use crate::scenario::Scenario;
 use crate::time::seconds;
 
-// Good callers and the neighbor have separate random streams, so the former arrive alike with and without the latter.
+// Good callers and the neighbor have separate random streams, so good calls arrive at the same times with and without
+// the neighbor.
 const GOOD_STREAM: u64 = 0xA11;
 const NEIGHBOR_STREAM: u64 = 0xBAD;
 

@@ -1,4 +1,4 @@
-//! The client without protection, with which the properties compare.
+//! The client without protection, against which the properties compare.
 
 use tokio::time::timeout;
 use voussoir_core::internal::Random;
@@ -13,7 +13,7 @@ use crate::time::nearest_tick;
 /// Makes one attempt with a timeout, by round robin or at random, whichever fails more.
 ///
 /// Both follow the weights and the membership, and use all zones. The worse one counts, because a client that picks
-/// at random has longer queues, which is no harm that its protections cause.
+/// at random has longer queues, and that is not harm that its protections cause.
 pub(crate) fn play(scenario: &Scenario) -> Run {
     let in_turn = play_with(scenario, Cluster::next_server);
     if scenario.all_servers() == 1 {

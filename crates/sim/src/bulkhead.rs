@@ -1,11 +1,11 @@
-//! Servers that shed load with the bulkhead of voussoir.
+//! Load shedding in servers, with voussoir's bulkhead.
 
 use voussoir_breaker::Bulkhead;
 
 use crate::call::Call;
 use crate::scenario::Scenario;
 
-/// The kind of [`Bulkhead`] that each server of a [`Scenario`] has in front of its workers.
+/// The kind of [`Bulkhead`] that each server of a [`Scenario`] has in front of its workers, for load shedding.
 ///
 /// It has a permit for each worker, and the [`queue`](Scenario::queue) of the server. A call waits for at most the
 /// timeout, and holds its permit until the work ends. A refused call gets status 503.

@@ -73,6 +73,7 @@ impl fmt::Display for Chart<'_> {
         for (index, panel) in PANELS.iter().enumerate() {
             self.write_panel(f, panel, panels_top + index as f64 * PANEL_HEIGHT)?;
         }
+
         for (index, caption) in captions.iter().enumerate() {
             text(f, MARGIN, captions_top + index as f64 * LINE_HEIGHT, "start", caption)?;
         }
@@ -118,6 +119,7 @@ impl Chart<'_> {
             text(f, x + 30.0, MARGIN + 4.0, "start", label)?;
             x += 100.0;
         }
+
         Ok(())
     }
 
@@ -151,6 +153,7 @@ impl Chart<'_> {
             }
             writeln!(f, r#"<polyline class="{class}" points="{}"/>"#, list.trim_end())?;
         }
+
         Ok(())
     }
 

@@ -74,7 +74,7 @@ impl Cluster {
         self.0.world.scenario.timeout
     }
 
-    /// Returns for how long a server is cold after it joins or restarts. This is the time for a balancer's slow start.
+    /// Returns how long a server is cold after it joins or restarts. This is the time for a balancer's slow start.
     pub fn warm_up(&self) -> Duration {
         self.0.world.scenario.warm_up
     }
@@ -105,7 +105,7 @@ impl Cluster {
         self.server(member)
     }
 
-    /// Makes a change of the scenario, and tells the watchers.
+    /// Applies a membership change, and notifies the watchers.
     pub(crate) fn apply(&self, change: &Change) {
         let world = &self.0.world;
         let mut members = self.0.rotation.lock().members.clone();
@@ -143,6 +143,7 @@ impl Cluster {
         for watcher in &mut watchers {
             watcher(change.clone());
         }
+
         self.0.watchers.lock().splice(..0, watchers);
     }
 
@@ -157,7 +158,7 @@ impl fmt::Debug for Cluster {
     }
 }
 
-/// The smooth weighted round robin of nginx, over at least one member.
+/// nginx's smooth weighted round robin, over at least one member.
 struct Rotation {
     members: Vec<Member>,
     total_weight: u32,

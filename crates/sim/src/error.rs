@@ -46,7 +46,7 @@ fn help(report: &Report) -> String {
     const PROPERTIES: &str =
         "help: the documentation of voussoir-sim explains each property, and `allow` skips one";
 
-    // Only a scenario that a seed has drawn has this time. One that was written by hand needs no replay.
+    // Only a scenario that was generated from a seed has this field. One that was written by hand needs no replay.
     if report.scenario.trouble.is_none() {
         return PROPERTIES.to_owned();
     }
@@ -70,7 +70,7 @@ pub enum ServerError {
     Status {
         /// The HTTP status.
         code: u16,
-        /// The time in the header `Retry-After`, if there is one.
+        /// The time in the `Retry-After` header, if there is one.
         retry_after: Option<Duration>,
     },
 }

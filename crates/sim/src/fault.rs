@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::time::Period;
 
-/// Something that goes wrong with some servers for some time, in a [`Scenario`](crate::Scenario).
+/// A fault to inject into a [`Scenario`](crate::Scenario): what goes wrong, on which servers, and when.
 ///
 /// ```
 /// use std::time::Duration;
@@ -19,6 +19,7 @@ use crate::time::Period;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 #[must_use = "a fault has no effect outside a scenario"]
+#[doc(alias = "fault injection", alias = "chaos")]
 pub struct Fault {
     pub(crate) kind: FaultKind,
     pub(crate) time: Period,
@@ -28,7 +29,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Creates a fault of all servers. The times count from the start of the scenario.
+    /// Creates a fault on all servers. The times count from the start of the scenario.
     pub fn new(kind: FaultKind, time: Range<Duration>) -> Self {
         Self { kind, time: time.into(), servers: None }
     }
@@ -55,7 +56,7 @@ pub enum FaultKind {
     Hang,
     /// The server queues its calls, and executes them after the fault.
     Pause,
-    /// Calls take longer.
+    /// Calls have a higher latency.
     Slow {
         /// The factor for the service time, from 1 to 1,000.
         factor: f64,
@@ -71,7 +72,7 @@ pub enum FaultKind {
     },
     /// The server reads the request, and then resets the connection. It may have executed the call.
     Crash,
-    /// The response headers arrive, but the body breaks off. With gRPC, the trailers have the status `INTERNAL`.
+    /// The response headers arrive, but the body is cut off. With gRPC, the trailers have the status `INTERNAL`.
     BrokenBody,
     /// The server resets its calls in flight once, at the start of the fault. The time can be an empty range.
     Reset,

@@ -1,7 +1,7 @@
 //! Draws the scenario of a seed, without the optional ingredients.
 //!
-//! The order of the draws defines what a seed means. A fact that the user has stated is drawn all the same, so that
-//! it does not shift the later draws. Times are seconds here.
+//! The order of the draws defines what a seed means. A fact that the user has stated is drawn anyway, so that it does
+//! not shift the later draws. Times are seconds here.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -154,12 +154,14 @@ fn draw_fault(
     if kind == FaultKind::Reset {
         return flap(0.0);
     }
+
     let mut faults = match random.index(8) {
         _ if kind.is_global() => vec![fault(0..servers, start, end)],
         0 => flap(interval / 2.0),
         1 => roll(),
         _ => vec![fault(victims.clone(), start, end)],
     };
+
     // Rounding can leave a last repetition that begins at the end.
     faults.retain(|fault| !fault.time.length().is_zero());
     faults

@@ -33,11 +33,12 @@ impl Scenario {
         self.turning_points(fault).all(|at| self.healthy_at(at).members.is_empty())
     }
 
-    /// Returns the times after faults of all servers in which failures do not count.
+    /// Returns the times after faults on all servers in which failures do not count.
     pub(crate) fn grace_periods(&self) -> Vec<Period> {
         let ends_outage = |fault: &&Fault| {
             self.healthy_at(fault.time.end.saturating_sub(TICK)).members.is_empty()
         };
+
         let grace = |fault: &Fault| Period {
             start: fault.time.end,
             end: fault.time.end + (fault.time.length() / 2).min(LONGEST_GRACE),
@@ -83,6 +84,7 @@ impl Scenario {
         let capacity = members
             .iter()
             .fold(0.0, |sum, member| sum + f64::from(member.weight) / self.slowdown(member.id, at));
+
         Healthy {
             are_all: members.len() == count,
             utilization: self.utilization(capacity),

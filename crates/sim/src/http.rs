@@ -22,7 +22,7 @@ use crate::server::{BoxFuture, Rest, Server};
 const MESSAGE_BYTES: usize = 100;
 
 impl Call {
-    /// Sends the call as an HTTP request through a tower stack, and returns whether it has succeeded.
+    /// Sends the call as an HTTP request through a stack of tower middleware, and returns whether it succeeded.
     ///
     /// A [`Cluster`] or its servers must be at the bottom of the stack. They find the call in the extensions of the
     /// request, so a layer that copies the request must copy its extensions, too.
@@ -47,10 +47,11 @@ impl Call {
         }
 
         let mut body = Box::pin(response.into_body());
-        let at_once = poll_fn(|context| Poll::Ready(poll_end(body.as_mut(), context))).await;
-        if let Poll::Ready(is_complete) = at_once {
+        let first_poll = poll_fn(|context| Poll::Ready(poll_end(body.as_mut(), context))).await;
+        if let Poll::Ready(is_complete) = first_poll {
             return is_complete;
         }
+
         tokio::task::spawn_local(poll_fn(move |context| poll_end(body.as_mut(), context)));
         true
     }

@@ -21,7 +21,7 @@ use crate::time::{TICK, seconds};
 
 /// An optional part of the scenarios of a [`Simulation`].
 ///
-/// All are off by default, because a client that ignores weights, for example, would fail for no fault of its own.
+/// All are off by default, because a client that ignores weights, for example, would fail through no fault of its own.
 /// Add those that your deployment has, with [`Simulation::ingredient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -31,7 +31,7 @@ pub enum Ingredient {
     /// Servers differ in capacity, as [`Server::weight`](crate::Server::weight) tells. In half of these scenarios, a
     /// weight changes at run time. Needs two or more servers.
     Weights,
-    /// Some servers are in another [zone](crate::Server::zone), and up to 10 ms farther away. While all is well, the
+    /// Some servers are in another [zone](crate::Server::zone), and up to 10 ms farther away. Without a fault, the
     /// local zone can carry the traffic alone. Needs two or more servers.
     Zones,
     /// Servers that join or restart are cold for 2 to 20 s, as [`Cluster::warm_up`](crate::Cluster::warm_up) tells.
@@ -43,7 +43,7 @@ pub enum Ingredient {
     Grpc,
     /// The client starts during the trouble, so it has never seen a healthy service.
     StartInOutage,
-    /// Good callers cancel their calls before the timeout, usually in less than 1 s.
+    /// Early cancellation: good callers cancel their calls before the timeout, usually in less than 1 s.
     ShortPatience,
     /// The service has a rate limit above the usual traffic, as [`Cluster::rate_limit`](crate::Cluster::rate_limit)
     /// tells. In half of these scenarios, it grants only half of that limit.
@@ -125,6 +125,7 @@ impl Ingredient {
                 scenario.bulkhead = None;
             }
         }
+
         spread_workers(scenario, weight_before);
     }
 }
@@ -178,7 +179,7 @@ fn keeping_utilization(
     scenario.service_time = stretched.min(longest).max(scenario.service_time);
 }
 
-/// Gives the local zone at least as many workers and places in queues as it had with another total weight.
+/// Gives the local zone at least as many workers and queue slots as it had with another total weight.
 fn spread_workers(scenario: &mut Scenario, weight_before: f64) {
     let weight = scenario.local_weight();
     let workers_before = scenario.workers as f64;
@@ -237,6 +238,7 @@ fn add_membership(scenario: &mut Scenario, random: &mut Random) {
         if replaceable.is_empty() {
             break;
         }
+
         let old = scenario.member(replaceable.swap_remove(random.index(replaceable.len())));
         let new = scenario.all_servers();
 
@@ -247,6 +249,7 @@ fn add_membership(scenario: &mut Scenario, random: &mut Random) {
         if old.is_remote {
             scenario.remote.insert(new);
         }
+
         let later = draw_time(scenario, random).max(at);
         let grown = scenario.clone().join(at, new);
         *scenario = match random.index(4) {
@@ -293,6 +296,7 @@ fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut 
     let capacity = scenario.rate / scenario.utilization(scenario.local_weight());
     let calls_per_second = random.log_uniform(1.0, 3.0) * capacity / neighbor.cost;
     let length = seconds(MOST_CALLS / calls_per_second).max(TICK);
+
     neighbor.kind = CallKind::Heavy;
     neighbor.rate = (calls_per_second / neighbor.burst as f64)
         .clamp(*limits::RATE.start(), *limits::RATE.end());

@@ -1,8 +1,8 @@
 //! Deterministic simulation testing for clients: finds the outages in which your timeouts, retries, circuit breaker, or
 //! load balancer make things worse.
 //!
-//! Describe your dependency, and pass your client as a closure. Each seed is another outage, with fault injection in
-//! simulated time, so minutes of traffic take a fraction of a second.
+//! Describe your dependency, and pass your client as a closure. Each seed is a different outage, with fault injection
+//! in simulated time, so minutes of traffic take a fraction of a second.
 //!
 //! ```
 //! # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -59,18 +59,18 @@
 //! | replay a seed that failed | [`Simulation::check`] with only that seed, such as `[7]` |
 //! | see the report of any seed, without shrinking | [`Simulation::scenario`], then [`Scenario::run`] |
 //! | write one outage by hand | [`Scenario`], [`Fault`], and [`Neighbor`] |
-//! | test a tower stack for HTTP or gRPC | [`Call::send`] |
+//! | test a stack of tower middleware for HTTP or gRPC | [`Call::send`] |
 //! | test a load balancer | [`Cluster::servers`] and [`Cluster::watch`] |
 //! | add weights, zones, slow start, service discovery, gRPC, or a rate limit | [`Simulation::ingredient`] |
-//! | see whether a fair bulkhead stops a client that overloads the servers | [`CallKind::Heavy`] and [`Scenario::bulkhead`] |
+//! | see whether load shedding with a fair bulkhead stops a client that overloads the servers | [`CallKind::Heavy`] and [`Scenario::bulkhead`] |
 //! | skip a property that your client does not promise | [`Simulation::allow`] |
-//! | save a chart | [`Report::to_svg`], also for a [`CheckError`] |
+//! | save a chart | [`Report::to_svg`], even for a [`CheckError`] |
 //! | keep a scenario or a simulation in a file | the feature `serde` |
 //!
 //! # Writing a client
 //!
 //! You pass a function that gets the [`Cluster`] and returns the client. The client is an async closure that gets a [`Call`]
-//! and returns whether it has succeeded.
+//! and returns whether it succeeded.
 //!
 //! * **Create all state inside the function.** Each scenario is played more than once, and each run needs a new client.
 //! * **Use tokio's time.** It is paused, and jumps to the next timer. `std::time::Instant` stands almost still.
@@ -124,9 +124,9 @@
 //! * with the **baseline**: one attempt with the timeout T, by round robin or at random, whichever fails more. It gets
 //!   the same calls as your client, follows weights and membership, and uses all zones.
 //!
-//! The **trouble** is the time of the faults and the neighbor, until all servers are warm. A count passes if it is at most
-//! `e + 3·√(2e) + 5`, where `e` is the expected count. That margin is for chance. Only the calls of good callers count,
-//! except for `Amplification`.
+//! The **trouble** is the time of the faults and the neighbor, until all servers are warm. **Good callers** are all
+//! callers except the noisy neighbor. A count passes if it is at most `e + 3·√(2e) + 5`, where `e` is the expected count.
+//! That margin is for chance. Only the calls of good callers count, except for `Amplification`.
 //!
 //! | [`Property`] | Applies | Count | Expected count `e` |
 //! |---|---|---|---|
@@ -146,7 +146,7 @@
 //!
 //! | Exception | Property | When | Why |
 //! |---|---|---|---|
-//! | grace | `NoHarm` | after a fault of all servers, for half of its length and at most 5 s | a breaker needs a probe to notice the end |
+//! | grace | `NoHarm` | after a fault on all servers, for half of its length and at most 5 s | a breaker needs a probe to notice the end |
 //! | too late for a retry | `Failover` | response bodies break; or servers hang, pause, or are slow, and callers cancel before T | no retry can repair these calls |
 //! | cascade | `NoHarm` | the healthy servers would be over 90% busy, and do not shed load within T/2 | any failover overloads them |
 //! | backlog | `Recovery` | servers finish canceled calls from such a queue, and the baseline fails at least as often | no client can take that work back |
@@ -159,8 +159,8 @@
 //! | Part | Values |
 //! |---|---|
 //! | servers | 1, 2, 3, 5, 10, or 20, each with a fixed number of workers. The queue is unbounded, or bounded with status 503. Canceled calls are finished or dropped |
-//! | service time | up to a fifth of the timeout, with any [`Distribution`]. In a third of the seeds, each second server is three times as fast |
-//! | traffic | 0.2 to 1,000 calls per second, as an open-loop load with Poisson arrivals. The utilization is 10 to 90%, or less if one worker is too much |
+//! | service time | up to a fifth of the timeout, with any [`Distribution`]. In a third of the seeds, every second server is three times as fast |
+//! | traffic | 0.2 to 1,000 calls per second, as an open-loop load with Poisson arrivals. The utilization is 10 to 90%, or less if one worker is more than enough |
 //! | calls | one good [`CallKind`], or a mix |
 //! | timeout | 250 ms, 1 s, or 10 s |
 //! | faults | 0 to 2 of any [`FaultKind`], on one, some, or all servers; lasting, flapping, or rolling |
@@ -176,13 +176,13 @@
 //!
 //! * **The network.** There are no sockets, connection pools, DNS, TLS, or lost packets. A server answers or it does not.
 //! * **Threads.** A run has one thread, and your client takes no CPU time. It finds no data races.
-//! * **Other clients.** Your client is the only one, so there is no herd of clients that retry in step.
+//! * **Other clients.** Your client is the only one, so there is no thundering herd of clients that retry in step.
 //! * **Callers that react.** Calls arrive at the same rate during an outage, and nobody retries above your client.
 //! * **Servers that degrade.** A long queue does not make a server slower or crash it, and an error costs it no work.
 //! * **Health checks and data.** No call depends on another one, and bodies have no meaning.
 //!
 //! A seed names a scenario only within one version of this crate. Platforms can also differ in the last digits of a
-//! logarithm. Keep a regression as a [`Scenario`].
+//! logarithm. Keep a regression test as a [`Scenario`].
 //!
 //! # Limits
 //!

@@ -47,6 +47,7 @@ pub(crate) fn part_within<T: Debug + PartialOrd + Copy>(
     if valid.contains(&value) {
         return Ok(());
     }
+
     let given = format!("{label} {value:?}");
     let expected = format!("{:?} to {:?}", valid.start(), valid.end());
     Err(ConfigError::new(option, given.trim_start(), expected))

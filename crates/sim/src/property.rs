@@ -8,7 +8,7 @@ use std::fmt;
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Property {
-    /// Hardly more calls fail than without any protection.
+    /// Hardly any more calls fail than without any protection.
     NoHarm,
     /// Soon after the trouble, failures are back at their usual level. Each call ends.
     Recovery,
@@ -87,6 +87,7 @@ impl fmt::Display for Check {
             None if self.is_violation() => f.write_str("violated")?,
             None => f.write_str("held")?,
         }
+
         write!(
             f,
             ": {property}, {found:.0} {}, at most {:.0} allowed",

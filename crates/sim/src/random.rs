@@ -14,7 +14,7 @@ pub enum Distribution {
     Even,
     /// Exponential: 1% of the calls take more than 4.6 times the mean.
     Exponential,
-    /// Log-normal with σ = 1, which has a long tail: 1% of the calls take more than 6.2 times the mean.
+    /// Log-normal with σ = 1, which has a long tail of latencies: 1% of the calls take more than 6.2 times the mean.
     LogNormal,
 }
 
@@ -25,7 +25,7 @@ impl Distribution {
             Self::Even => 0.8 + 0.4 * random.fraction(),
             Self::Exponential => random.exponential(),
             Self::LogNormal => {
-                // The transform of Box and Muller.
+                // The Box-Muller transform.
                 let normal = (2.0 * random.exponential()).sqrt() * (TAU * random.fraction()).cos();
                 (normal - 0.5).exp()
             }

@@ -17,9 +17,9 @@ const COLUMNS: usize = 60;
 
 /// What happened in one [`Scenario`], with your client and with the baseline.
 ///
-/// `Display` and `Debug` print the scenario, a table, and the violations. In the timeline, each character is the share
-/// of the calls that failed: `.` for none, a digit for tenths, and `#` for all. Below it, `^` marks a fault, and `n`
-/// a noisy neighbor.
+/// `Display` and `Debug` print the scenario, a table with the p99 latency, and the violations. In the timeline, each
+/// character is the share of the calls that failed: `.` for none, a digit for tenths, and `#` for all. Below it, `^`
+/// marks a fault, and `n` a noisy neighbor.
 #[derive(Clone, PartialEq)]
 #[must_use = "a violation goes unnoticed unless you look at the report"]
 pub struct Report {
@@ -58,12 +58,12 @@ impl Report {
         self.checks.iter().filter(|check| check.is_violation())
     }
 
-    /// Returns the sums for your client.
+    /// Returns the totals for your client.
     pub fn client(&self) -> Totals {
         self.client.totals()
     }
 
-    /// Returns the sums for the baseline, which makes one attempt with a timeout.
+    /// Returns the totals for the baseline, which makes one attempt with a timeout.
     pub fn baseline(&self) -> Totals {
         self.baseline.totals()
     }

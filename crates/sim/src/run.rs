@@ -30,7 +30,7 @@ pub(crate) enum Answer {
     Missing,
 }
 
-/// The sums over the calls of good callers in one run.
+/// The totals over the calls of good callers in one run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Totals {
@@ -40,7 +40,7 @@ pub struct Totals {
     pub failed: u64,
     /// The number of attempts that were sent to a server.
     pub attempts: u64,
-    /// The time that the callers have waited in all.
+    /// The sum of the latencies: how long the callers waited in total.
     pub waited: Duration,
 }
 

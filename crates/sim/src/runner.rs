@@ -73,6 +73,7 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
         // Rounds up, so that a fault that begins at the same time has begun.
         world.wait_until(scenario.client_start + TICK / 2).await;
     }
+
     let callers = Rc::new(Callers {
         client: new_client(cluster.clone()),
         answers: RefCell::new(vec![None; arrivals.len()]),
@@ -122,6 +123,7 @@ fn schedule_changes(world: &Arc<World>, cluster: &Cluster) -> [JoinHandle<()>; 2
             cluster.apply(change);
         }
     };
+
     let announce = async |world: Arc<World>, cluster: Cluster| {
         let Some(interval) = world.scenario.announce_every else { return };
         let end = world.scenario.end();
@@ -130,6 +132,7 @@ fn schedule_changes(world: &Arc<World>, cluster: &Cluster) -> [JoinHandle<()>; 2
             cluster.announce_all();
         }
     };
+
     [
         spawn_local(change(Arc::clone(world), cluster.clone())),
         spawn_local(announce(Arc::clone(world), cluster.clone())),

@@ -181,7 +181,7 @@ impl Scenario {
         Self { finish_canceled: enabled, ..self }
     }
 
-    /// Sets the mean time for which a call needs a worker.
+    /// Sets the mean time for which a call occupies a worker, which is its latency without queueing.
     pub fn service_time(self, mean: Duration) -> Self {
         Self { service_time: mean, ..self }
     }
@@ -253,12 +253,12 @@ impl Scenario {
         Self { weights: weights.into_iter().collect(), ..self }
     }
 
-    /// Moves the servers with these ids to another [zone](crate::Server::zone) than that of the client.
+    /// Moves the servers with these ids to a [zone](crate::Server::zone) other than the client's.
     pub fn remote(self, servers: impl IntoIterator<Item = usize>) -> Self {
         Self { remote: servers.into_iter().collect(), ..self }
     }
 
-    /// Sets how much longer a call to a remote server takes.
+    /// Sets the extra latency of a call to a remote server.
     pub fn remote_latency(self, time: Duration) -> Self {
         Self { remote_latency: time, ..self }
     }
@@ -311,7 +311,7 @@ impl Scenario {
         Self { neighbor: Some(neighbor), ..self }
     }
 
-    /// Sets for how long calls continue after the client should have [recovered](Property::Recovery).
+    /// Sets how long calls continue after the client should have [recovered](Property::Recovery).
     pub fn observe_for(self, time: Duration) -> Self {
         Self { observe_for: time, ..self }
     }

@@ -29,7 +29,7 @@ const MAX_ATTEMPTS: u32 = 1_000;
 /// The time in each `Retry-After`.
 pub(crate) const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// With unequal speeds, each second server is this many times as fast.
+/// With unequal speeds, every second server is this many times as fast.
 const SPEEDUP: f64 = 3.0;
 
 pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -70,7 +70,7 @@ impl Server {
         self.member.weight
     }
 
-    /// Returns `"local"` if the server is in the [zone of the client](crate::Cluster::zone), or else `"remote"`.
+    /// Returns `"local"` if the server is in the [zone of the client](crate::Cluster::zone), and otherwise `"remote"`.
     pub fn zone(&self) -> &'static str {
         if self.member.is_remote { REMOTE_ZONE } else { LOCAL_ZONE }
     }
@@ -130,6 +130,7 @@ impl Server {
         if damage.breaks_body {
             return Ok(Rest::Broken);
         }
+
         self.world.ledger[call.id].lock().has_succeeded = true;
         Ok(match call.kind {
             CallKind::Stream | CallKind::Bidi => {
@@ -139,7 +140,8 @@ impl Server {
         })
     }
 
-    /// Counts an attempt, and returns its random stream. The first attempt of a call has the same luck in each run.
+    /// Counts an attempt, and returns its random stream. The first attempt of a call gets the same random numbers in
+    /// each run.
     async fn begin_attempt(&self, call: Call) -> Result<Random, ServerError> {
         // The client may have kept a call of another run.
         let attempts = self.world.ledger.get(call.id).ok_or(ServerError::ConnectionRefused)?;
@@ -193,6 +195,7 @@ impl Server {
                 _ => {}
             }
         }
+
         Ok(damage)
     }
 
@@ -241,6 +244,7 @@ impl Server {
             }
             sleep(nearest_tick(time)).await;
         };
+
         tokio::select! {
             biased;
             () = work => Ok(()),

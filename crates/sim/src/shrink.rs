@@ -46,6 +46,7 @@ fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
     for ingredient in Ingredient::ALL.iter().filter(|&&it| facts.share_of(it) < 1.0) {
         step(&|it| ingredient.remove(it));
     }
+
     step(&|it| it.neighbor = None);
     if facts.fault.is_none() {
         step(&|it| it.faults.clear());
@@ -66,6 +67,7 @@ fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
     if facts.utilization.is_none() && scenario.utilization(scenario.local_weight()) > IDLE {
         step(&|it| it.workers *= 4);
     }
+
     all
 }
 

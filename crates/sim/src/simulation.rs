@@ -38,6 +38,7 @@ const USUAL_SHARE: f64 = 1.0 / 6.0;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 #[must_use = "a simulation is played by `check`"]
+#[doc(alias = "deterministic simulation testing", alias = "chaos testing")]
 pub struct Simulation {
     pub(crate) servers: Option<usize>,
     pub(crate) rate: Option<f64>,
@@ -68,14 +69,14 @@ impl Simulation {
         Self { rate: Some(per_second), ..self }
     }
 
-    /// Sets the share of the workers that are busy while all is well, such as 0.5.
+    /// Sets the share of the workers that are busy without a fault, such as 0.5.
     ///
     /// The utilization of a scenario can be lower, because a server has a whole number of workers.
     pub fn utilization(self, share: f64) -> Self {
         Self { utilization: Some(share), ..self }
     }
 
-    /// Sets the mean time for which a call needs a worker.
+    /// Sets the mean time for which a call occupies a worker, which is its latency without queueing.
     ///
     /// Also set a longer [`timeout`](Self::timeout). A seed can choose one as short as 250 ms, and a scenario in which
     /// most calls time out without a fault tests little.
@@ -148,6 +149,7 @@ impl Simulation {
                 return Err(CheckError::Violation(Box::new(simplest)));
             }
         }
+
         Ok(())
     }
 

@@ -67,6 +67,7 @@ impl World {
                 weight: AtomicU32::new(member.weight),
             }
         };
+
         Arc::new(Self {
             scenario: scenario.clone(),
             start: Instant::now(),
@@ -97,6 +98,7 @@ impl World {
         if let Some(bulkhead) = &machine.bulkhead {
             bulkhead.set_limit(self.scenario.workers as u32 * weight);
         }
+
         if weight >= before {
             machine.workers.add_permits(difference);
         } else {

@@ -69,6 +69,7 @@ pub(super) fn error_response(http_status: u16, retry_after: bool) -> Response<Si
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, GRPC);
     headers.insert(STATUS, HeaderValue::from_static(status));
+
     if let Some(details) = details.filter(|_| retry_after) {
         headers.insert(DETAILS, HeaderValue::from_static(details));
     }

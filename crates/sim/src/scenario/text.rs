@@ -23,6 +23,7 @@ impl fmt::Display for Scenario {
             ("changes", self.describe_changes()),
             ("trouble", self.describe_trouble()),
         ];
+
         write!(f, "seed {}", self.seed)?;
         for (topic, facts) in topics.iter().filter(|(_, facts)| !facts.is_empty()) {
             let separator = if f.alternate() { "\n" } else { "; " };
@@ -54,6 +55,7 @@ impl Scenario {
             Some(ServerBulkhead::ByAccount) => facts.push("bulkhead by account".to_owned()),
             None => {}
         }
+
         if self.unequal_speeds {
             facts.push("unequal speeds".to_owned());
         }
@@ -73,6 +75,7 @@ impl Scenario {
         if !self.warm_up.is_zero() {
             facts.push(format!("warm-up {:.1} s", self.warm_up.as_secs_f64()));
         }
+
         facts
     }
 
@@ -94,6 +97,7 @@ impl Scenario {
         if !self.client_start.is_zero() {
             facts.push(format!("client starts at {:.1} s", self.client_start.as_secs_f64()));
         }
+
         facts
     }
 
@@ -147,6 +151,7 @@ fn describe_repeated(faults: &[Fault]) -> String {
         [] => String::new(),
         _ => format!(" ({} times {:.1} s)", faults.len(), first.time.length().as_secs_f64()),
     };
+
     format!("{} {servers} {time}{repetitions}", first.kind)
 }
 

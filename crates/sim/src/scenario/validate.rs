@@ -36,6 +36,7 @@ impl Scenario {
         if let Some(last) = self.changes.last() {
             within(option_of(last.kind), last.at, Duration::ZERO..=self.end())?;
         }
+
         self.validate_size()
     }
 
@@ -67,6 +68,7 @@ impl Scenario {
                 "at least one local server at the start",
             ));
         }
+
         Ok(())
     }
 
@@ -94,6 +96,7 @@ impl Scenario {
             }
             self.apply(change, &mut members);
         }
+
         Ok(())
     }
 
@@ -127,6 +130,7 @@ impl Scenario {
         let noisy = self.neighbor.map_or(0.0, |neighbor| {
             neighbor.burst as f64 * (1.0 + neighbor.rate * neighbor.time.length().as_secs_f64())
         });
+
         if good + noisy > most {
             let expected = format!(
                 "at most {most} calls in a scenario, but this one has {:.0} in {length:.0} s",

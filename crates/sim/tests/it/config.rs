@@ -28,6 +28,7 @@ fn an_invalid_simulation_names_its_option() {
         ("fault", new().fault(FaultKind::Spike { factor: f64::INFINITY })),
         ("ingredient", new().ingredient(Ingredient::Zones, 2.0)),
     ];
+
     for (option, simulation) in cases {
         assert_eq!(simulation.scenario(0).unwrap_err().option(), option, "{simulation:?}");
     }
@@ -66,6 +67,7 @@ fn an_invalid_scenario_names_its_option() {
         ("announce_every", new().announce_every(Duration::ZERO)),
         ("client_start", new().client_start(secs(1000))),
     ];
+
     for (option, scenario) in cases {
         assert_eq!(scenario.run(one_attempt).unwrap_err().option(), option, "{scenario:?}");
     }

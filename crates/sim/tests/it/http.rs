@@ -55,6 +55,7 @@ fn class_of(kind: FaultKind, is_grpc: bool) -> Option<ErrorClass> {
         let service = service.service(cluster);
         async move |call: Call| call.send(service.clone()).await
     });
+
     assert!(report.is_ok());
     class.lock().take()
 }
@@ -68,6 +69,7 @@ fn statuses_mean_the_same_in_http_and_grpc() {
         (status(503, false), ErrorClass::Transient),
         (status(504, false), ErrorClass::TimedOut),
     ];
+
     for (kind, expected) in cases {
         assert_eq!(class_of(kind, false), Some(expected), "{kind}");
         assert_eq!(class_of(kind, true), Some(expected), "{kind} as gRPC");
