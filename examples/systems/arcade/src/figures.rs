@@ -73,7 +73,8 @@ mod tests {
 
     #[test]
     fn the_figures_follow_the_recent_requests() {
-        let (start, mut window) = (Instant::now(), Window::default());
+        let start = Instant::now();
+        let mut window = Window::default();
         let mut push = |second, calls| {
             window.push(start + Duration::from_secs(second), [calls; 2].into_iter())
         };

@@ -72,7 +72,8 @@ async fn run(options: &Options) -> Result<(), Error> {
     for entry in CATALOG {
         systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
     }
-    let (address, shutdown) = (([127, 0, 0, 1], 0).into(), Shutdown::default());
+    let address = ([127, 0, 0, 1], 0).into();
+    let shutdown = Shutdown::default();
     let traffic = Traffic::start(gateway.address(), &shutdown)?;
     let arcade = Arcade::new(systems.clone(), traffic, Tickets::new(&secrets)?, &secrets.operator);
     let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;

@@ -75,7 +75,9 @@ impl Arcade {
         let mut windows: Vec<_> = self.systems.iter().map(|_| Window::default()).collect();
         let mut of_all = Window::default();
         loop {
-            let (now, mut routes, mut shown) = (Instant::now(), gateway.routes(), self.describe());
+            let now = Instant::now();
+            let mut routes = gateway.routes();
+            let mut shown = self.describe();
             routes.retain(|(name, _)| name != PAGE);
             for (system, window) in shown.iter_mut().zip(&mut windows) {
                 // A second route of a system has a name such as `notify/path`.

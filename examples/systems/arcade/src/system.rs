@@ -148,7 +148,8 @@ impl System {
 
 /// Writes each line with the name of its system. Returns the first error that has ended a process.
 async fn pass_on_log(name: &'static str, log: ChildStderr) -> Option<String> {
-    let (mut lines, mut error) = (BufReader::new(log).split(b'\n'), None);
+    let mut lines = BufReader::new(log).split(b'\n');
+    let mut error = None;
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
         error = error.or_else(|| line.strip_prefix("error: ").map(String::from));

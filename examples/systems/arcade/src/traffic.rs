@@ -19,7 +19,8 @@ impl Traffic {
         let client = client.timeout(Duration::from_secs(10)).build()?;
         let rounds = watch::Sender::new(());
         for entry in CATALOG {
-            let (client, mut rounds) = (client.clone(), rounds.subscribe());
+            let client = client.clone();
+            let mut rounds = rounds.subscribe();
             shutdown.spawn(async move {
                 while rounds.changed().await.is_ok() {
                     // The gateway counts the failures.

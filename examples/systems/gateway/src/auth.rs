@@ -73,7 +73,8 @@ impl Authenticator {
         route: &Route,
         headers: &HeaderMap,
     ) -> Option<BoxFuture<'static, ()>> {
-        let (issuer, token) = (self.issuer.as_ref()?, bearer(headers)?);
+        let issuer = self.issuer.as_ref()?;
+        let token = bearer(headers)?;
         // A webhook with its own token must not wait for our provider.
         let is_ours = || route.needs_identity() || names_issuer(token, &self.issuer_config);
         issuer.renewal(token, is_ours)

@@ -63,7 +63,8 @@ pub(crate) fn answer(
     request: Request<Incoming>,
 ) -> impl Future<Output = Response<ResponseBody>> + use<> {
     let snapshot = state.snapshot.load();
-    let (version, is_grpc) = (request.version(), grpc::is_call(&request));
+    let version = request.version();
+    let is_grpc = grpc::is_call(&request);
     let address = snapshot.addresses.find(peer, request.headers());
     let network = snapshot.addresses.key(address);
     // Behind a trusted proxy, each client has its own account.

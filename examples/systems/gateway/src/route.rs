@@ -253,7 +253,8 @@ fn invalid_policy(section: &str, policy: &PolicyBuilder, error: &ConfigError) ->
 }
 
 fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sync + 'static {
-    let (route, retries) = (route.to_owned(), retries.clone());
+    let route = route.to_owned();
+    let retries = retries.clone();
     move |event| match event {
         BreakerEvent::Retrying { .. } => _ = retries.inc(),
         // During an outage, the breaker changes between open and half-open every few seconds. Log only its beginning

@@ -112,7 +112,8 @@ impl Gateway {
             trusting.snapshot.load().addresses.trusts(&Peer::new(address, "http"))
         });
         let accept = |listener, scheme| {
-            let (shutdown, state) = (closing.clone(), Arc::clone(&state));
+            let shutdown = closing.clone();
+            let state = Arc::clone(&state);
             let connections = connections.clone();
             let protocol = if scheme == "http" { Protocol::Http } else { Protocol::Other };
             closing.spawn(async move {

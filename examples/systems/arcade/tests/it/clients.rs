@@ -77,7 +77,8 @@ async fn is_kv_ready(arcade: &Arcade) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn centrifuge_recovers_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
-    let (url, ada) = (gateway_to(&arcade, "chat").await, arcade.token("chat").await);
+    let url = gateway_to(&arcade, "chat").await;
+    let ada = arcade.token("chat").await;
     let post = |line, body| ok(arcade.request("chat", line).bearer_auth(&ada).json(&body));
     let other = post("POST /accounts", json!({ "name": "p0" })).await;
     let group = post("POST /conversations", json!({ "title": "Group", "members": ["p0"] })).await;
@@ -103,7 +104,8 @@ async fn apprise_notifies_through_a_gateway() {
 #[tokio::test(flavor = "multi_thread")]
 async fn litmus_and_rclone_store_files_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
-    let (url, home) = (gateway_to(&arcade, "files").await + "/dav/", arcade.path(""));
+    let url = gateway_to(&arcade, "files").await + "/dav/";
+    let home = arcade.path("");
     let in_home =
         |command: &[&str]| program("env", &[&["-C", home.to_str().unwrap()], command].concat());
     // It fails if one of its tests does.
@@ -122,10 +124,12 @@ async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     let arcade = Arcade::start(&[]).await;
     let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
     // A box that players skip makes the file large enough for the script to cut its connection.
-    let (path, size) = (arcade.path("large.mp4"), 10_000_000_u32);
+    let path = arcade.path("large.mp4");
+    let size = 10_000_000_u32;
     clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
     std::fs::write(&path, clip).unwrap();
-    let (url, token) = (gateway_to(&arcade, "video").await, arcade.token("video").await);
+    let url = gateway_to(&arcade, "video").await;
+    let token = arcade.token("video").await;
     client("video-tus.mjs", &[&url, &token, path.to_str().unwrap()]);
 
     let token = arcade.token("feed").await;

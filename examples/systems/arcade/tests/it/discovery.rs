@@ -20,7 +20,8 @@ async fn upstream(arcade: &Arcade, node: &str) -> Option<Value> {
 
 /// Waits until a node that has just started answers requests, and returns its id.
 async fn gets_requests(arcade: &Arcade, node: &Program) -> Value {
-    let (start, url) = (Instant::now(), node.url(""));
+    let start = Instant::now();
+    let url = node.url("");
     let has_answered = async |count| {
         let calls = upstream(arcade, &url).await.unwrap_or_default()["calls"].take();
         calls["requests"].as_u64() > calls["failures"].as_u64().map(|failures| failures + count)
@@ -53,7 +54,9 @@ async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
     let visit = format!("GET /{}", link["code"].as_str().unwrap());
     let is_done = Arc::new(AtomicBool::new(false));
     let clients = [(); 8].map(|()| {
-        let (arcade, is_done, visit) = (Arc::clone(&arcade), Arc::clone(&is_done), visit.clone());
+        let arcade = Arc::clone(&arcade);
+        let is_done = Arc::clone(&is_done);
+        let visit = visit.clone();
         tokio::spawn(async move {
             let mut requests = 0;
             while !is_done.load(Relaxed) {

@@ -61,7 +61,8 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
 #[tokio::test]
 async fn strangers_stop_no_system_and_take_over_no_cluster() {
     let arcade = Arcade::start(&[]).await;
-    let (operator, of_feed) = (arcade.secret("operator"), arcade.secret("register-feed"));
+    let operator = arcade.secret("operator");
+    let of_feed = arcade.secret("register-feed");
     for path in ["/systems/chat/stop", "/systems/chat/start", "/systems/chat/ticket", "/traffic"] {
         let request = || arcade.http.post(arcade.program.url(path));
         for request in [
@@ -93,7 +94,8 @@ async fn strangers_stop_no_system_and_take_over_no_cluster() {
 
 /// Starts an arcade in which one option differs, and returns its error.
 fn error_with(option: &str, value: &str) -> String {
-    let (data, mut options) = (Data::local(), Ports::free().options());
+    let data = Data::local();
+    let mut options = Ports::free().options();
     options.push("--listen=127.0.0.1:0".to_owned());
     options.retain(|other| !other.starts_with(option));
     let mut command = Command::new(ARCADE);

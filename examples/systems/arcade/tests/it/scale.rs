@@ -73,7 +73,8 @@ async fn idle(arcade: &Arcade, duration: Duration) -> (u64, f64) {
     // Lets the work of the start or of the load end.
     sleep(duration).await;
     let all = family(arcade.program.id());
-    let (start, before) = (Instant::now(), cpu(&all));
+    let start = Instant::now();
+    let before = cpu(&all);
     sleep(duration).await;
     let percent = 100.0 * cpu(&all).saturating_sub(before).div_duration_f64(start.elapsed());
     println!("idle: {} processes, {} MB, {percent:.1}% of a core", all.len(), megabytes(&all));

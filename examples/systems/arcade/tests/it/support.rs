@@ -66,11 +66,13 @@ impl Ports {
 
 impl Arcade {
     pub(crate) async fn start(more: &[&str]) -> Self {
-        let (data, ports) = (Data::local(), Ports::free());
+        let data = Data::local();
+        let ports = Ports::free();
         let secrets = data.folder().join("arcade/secrets");
         fs::create_dir_all(&secrets).unwrap();
         fs::write(secrets.join("password"), PASSWORD).unwrap();
-        let (log, options) = (data.folder().join("log"), ports.options());
+        let log = data.folder().join("log");
+        let options = ports.options();
         let script = r#"cd "${0%/*}"; RUST_LOG=info exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.to_str().unwrap(), ARCADE];
         let options: Vec<_> = options.iter().map(String::as_str).chain(more.to_vec()).collect();

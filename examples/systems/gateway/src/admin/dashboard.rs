@@ -49,7 +49,8 @@ pub(crate) async fn take_samples(state: Arc<State>) {
         ticks.tick().await;
         let snapshot = state.snapshot.load_full();
         let routes = snapshot.routes.iter().map(|route| {
-            let (id, metrics) = (&route.config.name, &route.metrics);
+            let id = &route.config.name;
+            let metrics = &route.metrics;
             let breaker = route.policy.breaker().map(|breaker| breaker.state().name());
             json!({ "id": id, "breaker": breaker, "in_flight": metrics.in_flight.get(), "calls": metrics.counts() })
         });

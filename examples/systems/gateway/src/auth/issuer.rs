@@ -38,7 +38,8 @@ impl Issuer {
         let (sender, keys) = watch::channel(config.jwks.as_ref().map(read).transpose()?);
         let renew = Arc::new(Notify::new());
         if let (None, Ok(runtime)) = (&config.jwks, Handle::try_current()) {
-            let (config, renew) = (config.clone(), Arc::clone(&renew));
+            let config = config.clone();
+            let renew = Arc::clone(&renew);
             runtime.spawn(async move {
                 tokio::select! {
                     () = sender.closed() => {}

@@ -76,7 +76,8 @@ fn reword(message: &str) -> String {
 /// innermost table around it if the file does not contain it.
 pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> String {
     let document = DeTable::parse(text).expect("valid TOML");
-    let (mut span, mut value) = (0..0, &DeValue::Table(document.get_ref().clone()));
+    let mut span = 0..0;
+    let mut value = &DeValue::Table(document.get_ref().clone());
     let inherited = value.get("all_routes").and_then(|all| all.get_ref().as_table());
     let inherited = inherited.filter(|_| path.starts_with("route"));
     for step in path.split(['.', '[', ']']).filter(|step| !step.is_empty()) {
@@ -94,10 +95,12 @@ pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> St
 /// Describes an error in the `text` of a file.
 fn describe(file: &str, text: &str, span: Range<usize>, message: &str) -> String {
     let start = text[..span.start].rfind('\n').map_or(0, |end| end + 1);
-    let (row, column) = (text[..start].lines().count(), text[start..span.start].chars().count());
+    let row = text[..start].lines().count();
+    let column = text[start..span.start].chars().count();
     let line = text[start..].lines().next().unwrap_or_default().replace('\t', " ");
     // Marks only the first line of a section.
     let width = text[span].lines().next().unwrap_or_default().chars().count().max(1);
-    let (place, marks) = (format!("{file}:{}:{}", row + 1, column + 1), "^".repeat(width));
+    let place = format!("{file}:{}:{}", row + 1, column + 1);
+    let marks = "^".repeat(width);
     format!("{message}\n  --> {place}\n  | {line}\n  | {:column$}{marks}", "")
 }

@@ -120,7 +120,8 @@ fn check_auth(Config { auth, limit, routes, .. }: &Config) -> Result<(), Invalid
 
 fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), InvalidOption> {
     for other in earlier {
-        let (is_hidden, name) = (covers(other, route), &other.name);
+        let is_hidden = covers(other, route);
+        let name = &other.name;
         require!(!is_hidden, "name", "this route gets no requests: expected it before `{name}`");
     }
     if let Some(host) = &route.host {
@@ -132,7 +133,8 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
         let exists = METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(method));
         require!(exists, "methods", "unknown method `{method}`: expected one of {METHODS}");
     }
-    let (keys, has_tokens) = (&config.auth.keys, config.auth.has_tokens());
+    let keys = &config.auth.keys;
+    let has_tokens = config.auth.has_tokens();
     let is_open = !route.auth || has_tokens || !keys.is_empty();
     require!(is_open, "auth", "no client can pass: expected `[[auth.key]]` or `auth.issuer`");
     for scope in &route.scopes {

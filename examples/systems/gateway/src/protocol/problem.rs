@@ -131,7 +131,8 @@ impl Problem {
 
     /// Creates the response.
     pub(crate) fn response(self) -> Response<Bytes> {
-        let ((name, status), detail) = (self.kind(), self.to_string());
+        let (name, status) = self.kind();
+        let detail = self.to_string();
         let kind = match self {
             // Registered by draft-ietf-httpapi-ratelimit-headers-11.
             Self::RateLimited => "https://iana.org/assignments/http-problem-types#quota-exceeded",

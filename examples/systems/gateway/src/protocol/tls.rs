@@ -95,7 +95,8 @@ pub(crate) fn find_expired(config: &Tls) -> Option<InvalidOption> {
 pub(crate) fn first_expiry(config: &Tls) -> Option<(UnixTime, usize)> {
     let ends = config.certificates.iter().enumerate().filter_map(|(index, certificate)| {
         let chain = read_certificates(&certificate.chain).ok()?;
-        let (own, nobody) = (chain.first()?.try_into().ok()?, RootCertStore::empty());
+        let own = chain.first()?.try_into().ok()?;
+        let nobody = RootCertStore::empty();
         // rustls tells the date only in this error. It checks the dates before it looks for an issuer.
         let too_late = UnixTime::since_unix_epoch(Duration::MAX);
         match verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], too_late, &[]) {

@@ -100,7 +100,9 @@ impl RequestRecord {
     }
 
     fn note_status(&mut self, status: u16, is_refused: bool) {
-        let (entry, metrics, time) = (&mut self.entry, &self.state.metrics, self.started.elapsed());
+        let entry = &mut self.entry;
+        let metrics = &self.state.metrics;
+        let time = self.started.elapsed();
         (entry.status, entry.head_ms) = (status, (status != CLIENT_LEFT).then(|| millis(time)));
         if let Some(context) = self.context.take() {
             entry.attempts = take(&mut context.attempts.lock());
@@ -126,7 +128,9 @@ impl Drop for RequestRecord {
             self.entry.problem = Some("client-left");
             self.entry.reason = Some("The client left before the response.".to_owned());
         }
-        let (mut entry, state, now) = (take(&mut self.entry), &self.state, Instant::now());
+        let mut entry = take(&mut self.entry);
+        let state = &self.state;
+        let now = Instant::now();
         entry.total_ms = millis(now - self.started);
         if let Some(running) = &self.running {
             running.note_end(now);

@@ -90,8 +90,8 @@ async fn compress(request: Request<()>, response: Answer, account: &Account) -> 
         is_affordable && is_text(headers)
     };
 
-    let (status, was_plain) =
-        (response.status(), !response.headers().contains_key(CONTENT_ENCODING));
+    let status = response.status();
+    let was_plain = !response.headers().contains_key(CONTENT_ENCODING);
     let service = Compression::new(once(response))
         .quality(CompressionLevel::Fastest)
         .compress_when(SizeAbove::new(MIN_COMPRESSED).and(is_wanted));

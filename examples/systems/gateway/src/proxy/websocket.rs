@@ -19,7 +19,8 @@ pub(crate) fn start(
     mut response: Response<Content>,
     record: Box<RequestRecord>,
 ) -> Response<ResponseBody> {
-    let (upstream, shutdown) = (hyper::upgrade::on(&mut response), record.state.shutdown.clone());
+    let upstream = hyper::upgrade::on(&mut response);
+    let shutdown = record.state.shutdown.clone();
     headers::add_websocket(response.headers_mut());
     response.map(|body| {
         let tunnel = copy(client, upstream, body, record);

@@ -49,7 +49,8 @@ impl Buffering {
         if self.faults.is_none() && (is_stream || request.body().is_end_stream()) {
             return Either::Left(next.call(request));
         }
-        let (this, mut next) = (*self, next.clone());
+        let this = *self;
+        let mut next = next.clone();
         let response = async move {
             if let Some(faults) = this.faults {
                 fault_injection::inject(faults).await?;

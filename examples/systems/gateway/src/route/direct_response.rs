@@ -24,7 +24,8 @@ impl DirectResponses {
 
     /// Returns the response to a prepared request, or `None` if it needs a route.
     pub(crate) fn find<A, B: Default>(&self, request: &Request<A>) -> Option<Response<B>> {
-        let (uri, all) = (request.uri(), request.headers());
+        let uri = request.uri();
+        let all = request.headers();
         if self.health_page.as_ref().is_some_and(|page| page == uri.path()) {
             return Some(Response::default());
         }

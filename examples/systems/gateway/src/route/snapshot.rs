@@ -64,7 +64,8 @@ impl Snapshot {
 
         let routes = config.routes.iter().enumerate().map(|(index, route)| {
             let old = old.and_then(|old| old.routes.iter().find(|o| o.config.name == route.name));
-            let (path, old) = (format!("route.{index}"), old.map(AsRef::as_ref));
+            let path = format!("route.{index}");
+            let old = old.map(AsRef::as_ref);
             Route::new(&path, route, config, &clusters, &limits, old, metrics).map(Arc::new)
         });
         Ok(Self {

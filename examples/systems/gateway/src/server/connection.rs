@@ -69,8 +69,8 @@ pub(crate) async fn serve(
 ) {
     let snapshot = state.snapshot.load_full();
     let peer = Peer::new(from.ip(), scheme);
-    let (client, is_proxy) =
-        (snapshot.addresses.key(peer.address), snapshot.addresses.trusts(&peer));
+    let client = snapshot.addresses.key(peer.address);
+    let is_proxy = snapshot.addresses.trusts(&peer);
     let (task, abort) = AbortHandle::new_pair();
     let account =
         if is_proxy { state.budget.proxy_account() } else { state.budget.account(client.clone()) };
@@ -212,7 +212,8 @@ impl Inbound {
         finish: impl FnOnce(Pin<&mut C>),
         idle: impl Future<Output = ()>,
     ) -> hyper::Result<()> {
-        let (mut connection, shutdown) = (pin!(connection), &self.state.shutdown);
+        let mut connection = pin!(connection);
+        let shutdown = &self.state.shutdown;
         tokio::select! {
             biased;
             result = &mut connection => return result,

@@ -80,7 +80,8 @@ impl RecentRequests {
 
     /// Returns the clients that were refused most often in the last minute, among the kept requests.
     pub(crate) fn refused_clients(&self) -> Vec<Value> {
-        let (since, list) = (unix_time() - 60.0, self.refused.lock());
+        let since = unix_time() - 60.0;
+        let list = self.refused.lock();
         let mut clients = BTreeMap::new();
         for entry in list.entries.iter().filter(|entry| entry.time >= since) {
             let address = entry.client.filter(|_| entry.user.is_none());

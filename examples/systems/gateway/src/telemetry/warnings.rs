@@ -17,7 +17,8 @@ impl Warnings {
     }
 
     pub(crate) fn request_failed(&self, problem: &str, entry: &LogEntry) {
-        let (route, upstream) = (entry.route.as_deref(), entry.upstream.as_deref());
+        let route = entry.route.as_deref();
+        let upstream = entry.upstream.as_deref();
         if self.0.check(&(problem, upstream)).is_allowed() {
             let reason = entry.reason.as_deref().unwrap_or_default();
             tracing::warn!(id = entry.texts.id(), route, upstream, "{problem}: {reason}");

@@ -57,7 +57,8 @@ impl Drop for RunningAttempt {
         if let Some(context) = &self.context {
             self.upstream.0.waiting.remove(context);
 
-            let (upstream, ms) = (Arc::clone(&metrics.name), millis(time));
+            let upstream = Arc::clone(&metrics.name);
+            let ms = millis(time);
             let mut attempts = context.attempts.lock();
             // The list is kept for a while, and rarely gets a second element.
             attempts.reserve_exact(1);

@@ -110,7 +110,8 @@ impl Cluster {
         server: &config::Upstream,
         metrics: &Metrics,
     ) -> Result<Upstream, Error> {
-        let (timeouts, metrics) = (&self.options.timeouts, metrics.upstreams.get(&server.id));
+        let timeouts = &self.options.timeouts;
+        let metrics = metrics.upstreams.get(&server.id);
         let upstream = Upstream::new(server, timeouts, self.affinity.clone(), metrics)?;
         self.change(|upstreams| upstreams.push(upstream.clone()))?;
         self.balancer.insert(backend(&upstream));

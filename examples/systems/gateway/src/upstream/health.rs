@@ -31,7 +31,8 @@ pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
 pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutdown) {
     let mut checks = interval(cluster.options.health.interval);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (cluster, removed) = (Arc::downgrade(cluster), upstream.removed().clone());
+    let cluster = Arc::downgrade(cluster);
+    let removed = upstream.removed().clone();
     let task = removed.run_until_cancelled_owned(async move {
         let mut last_passed = Instant::now();
         loop {

@@ -58,7 +58,8 @@ async fn visit(host: u8, command: &str) {
     if !installed("curl") {
         return;
     }
-    let (address, folder) = (free_address(host), tempfile::tempdir().unwrap());
+    let address = free_address(host);
+    let folder = tempfile::tempdir().unwrap();
     let mut words = command.split(' ');
     let mut site = Command::new(words.next().unwrap());
     site.args(words).arg(address.to_string()).current_dir(SITES);

@@ -186,7 +186,8 @@ fn write_keys(file: &Path, issuers: &[Issuer]) {
 async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("keys.json");
-    let (issuers, strangers) = (Issuer::all(), Issuer::all());
+    let issuers = Issuer::all();
+    let strangers = Issuer::all();
     write_keys(&file, &issuers);
     let options = format!(
         "[auth]\njwks = \"{}\"\nissuer = \"https://login.test\"\naudience = \"api\"\n\

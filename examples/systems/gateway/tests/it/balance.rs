@@ -30,7 +30,8 @@ async fn failing() -> Upstream {
 #[tokio::test]
 async fn every_algorithm_soon_avoids_a_failing_upstream() {
     for algorithm in ["round_robin", "random", "least_connections", "power_of_two", "peak_ewma"] {
-        let (a, b) = (failing().await, Upstream::named("b").await);
+        let a = failing().await;
+        let b = Upstream::named("b").await;
         let options = NO_PROBES.replace("round_robin", algorithm);
         let gateway = gateway(&options, &[a.address, b.address]).await;
 
@@ -68,7 +69,8 @@ async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
 
 #[tokio::test]
 async fn upstreams_in_the_same_zone_are_preferred() {
-    let (near, far) = (Upstream::named("near").await, Upstream::named("far").await);
+    let near = Upstream::named("near").await;
+    let far = Upstream::named("far").await;
     let options = format!(
         "[health]\ninterval = \"20ms\"\n[balance]\nzone = \"eu\"\n\
          [[upstream]]\nid = \"far\"\nzone = \"us\"\nurl = \"http://{}\"\n\
@@ -108,7 +110,8 @@ async fn an_upstream_can_speak_http2() {
 
 #[tokio::test]
 async fn round_robin_honors_weights() {
-    let (heavy, light) = (Upstream::named("heavy").await, Upstream::named("light").await);
+    let heavy = Upstream::named("heavy").await;
+    let light = Upstream::named("light").await;
     let options = format!(
         "[balance]\nalgorithm = \"round_robin\"\n\
          [[upstream]]\nid = \"heavy\"\nweight = 3\nurl = \"http://{}\"\n",
@@ -134,7 +137,8 @@ async fn injected_faults_reach_clients_and_eject_no_upstream() {
 
 #[tokio::test]
 async fn a_browser_stays_at_one_upstream_of_each_cluster() {
-    let (one, two) = (Upstream::named("one").await, Upstream::named("two").await);
+    let one = Upstream::named("one").await;
+    let two = Upstream::named("two").await;
     let options = format!(
         "[balance]\nalgorithm = 'round_robin'\ncookie = 'server'\n[client]\ntrusted_proxies = ['127.0.0.1/32']\n\
          [[route]]\nname = 'api'\npath = '/api'\nto = 'api'\n[[route]]\nname = 'pages'\n\
@@ -143,7 +147,8 @@ async fn a_browser_stays_at_one_upstream_of_each_cluster() {
         one.address, two.address
     );
     let gateway = gateway(&options, &[one.address, two.address]).await;
-    let (mut jar, mut servers) = (BTreeMap::new(), BTreeMap::new());
+    let mut jar = BTreeMap::new();
+    let mut servers = BTreeMap::new();
     for path in ["/", "/api"].repeat(4) {
         let cookies = jar.values().fold("name=Zoë".to_owned(), |all, it| format!("{all}; {it}"));
         let request = request(path).header("cookie", cookies).header("x-forwarded-proto", "https");

@@ -24,7 +24,9 @@ async fn files() -> Upstream {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chromium_calls_a_protected_route_only_from_an_allowed_site() {
-    let (server, site, stranger) = (files().await, files().await, files().await);
+    let server = files().await;
+    let site = files().await;
+    let stranger = files().await;
     let [site, stranger] = [&site, &stranger].map(|it| format!("http://{}", it.address));
     let route = "[[route]]\nmethods = ['PUT']\nauth = true\ncompress = true";
     let options = format!("{KEY}{route}\ncors.origins = ['{site}']");
@@ -104,7 +106,8 @@ async fn browsers_do_not_store_refusals() {
 #[tokio::test]
 async fn a_refusal_of_head_has_no_body_with_http2() {
     let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
-    let (mut client, mut request) = (http2(gateway.address()).await, target("/"));
+    let mut client = http2(gateway.address()).await;
+    let mut request = target("/");
     *request.method_mut() = http::Method::HEAD;
     let answer = read(client.send_request(request).await.unwrap()).await;
     assert_eq!((answer.status.as_u16(), &*answer.body), (404, ""));

@@ -32,7 +32,8 @@ async fn counting_server() -> Upstream {
 async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
     let server = counting_server().await;
     let gateway = gateway(ROUTES, &[server.address]).await;
-    let (anybody, ada) = (("accept", "*/*"), ("x-api-key", "ada-key"));
+    let anybody = ("accept", "*/*");
+    let ada = ("x-api-key", "ada-key");
     for (method, path, (name, value), expected) in [
         ("GET", "/cached", ada, "1"),
         ("GET", "/cached", anybody, "2"),

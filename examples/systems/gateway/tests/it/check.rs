@@ -63,7 +63,8 @@ fn run(folder: &Path, config: &str, options: &[&str]) -> Result<String, String> 
 
 #[test]
 fn an_expired_certificate_next_to_the_file_fails_the_check() {
-    let (folder, key) = (tempfile::tempdir().unwrap(), rcgen::KeyPair::generate().unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let key = rcgen::KeyPair::generate().unwrap();
     let check = |year| {
         let mut options = rcgen::CertificateParams::default();
         options.not_after = rcgen::date_time_ymd(year, 1, 1);

@@ -60,7 +60,8 @@ async fn a_server_registers_and_leaves_without_losing_a_request() {
         let released = Arc::clone(&released);
         async move { released.acquire().await.map(|_| text("late")).unwrap() }
     });
-    let (server, configured) = (server.await, Configured::start(&config(OPEN, &[])).await);
+    let server = server.await;
+    let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
     assert_eq!(get(gateway, "/").await.status, 503);
     assert_eq!(register(gateway, "a", server.address.port()).await, 201);
@@ -83,7 +84,8 @@ async fn a_server_registers_and_leaves_without_losing_a_request() {
 async fn invalid_registrations_change_nothing() {
     let fixed = "[[upstream]]\nid = 'default.fixed'\nurl = 'http://127.0.0.1:1'";
     let configured = Configured::start(&config(&format!("{OPEN}{fixed}"), &[])).await;
-    let (gateway, long) = (&configured.gateway, "a".repeat(65));
+    let gateway = &configured.gateway;
+    let long = "a".repeat(65);
     for (id, body, status, hint) in [
         ("a", r#"{"port":0}"#, 400, "nonzero"),
         ("a", r#"{"port":65536}"#, 400, "65536"),
@@ -176,8 +178,8 @@ async fn the_last_healthy_servers_outlive_their_leases() {
 
 #[tokio::test]
 async fn registrations_survive_a_reload_but_not_a_new_token() {
-    let (server, configured) =
-        (Upstream::named("a").await, Configured::start(&config(OPEN, &[])).await);
+    let server = Upstream::named("a").await;
+    let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
     register(gateway, "a", server.address.port()).await;
     let changed = config(&format!("balance.hash = 'path'\n{OPEN}"), &[]);
@@ -192,8 +194,8 @@ async fn registrations_survive_a_reload_but_not_a_new_token() {
 #[tokio::test]
 async fn a_slow_client_cannot_claim_grpc_to_occupy_a_registered_server() {
     let options = format!("timeouts.request_body = '200ms'\n{OPEN}lease = '1h'");
-    let (server, configured) =
-        (Upstream::named("a").await, Configured::start(&config(&options, &[])).await);
+    let server = Upstream::named("a").await;
+    let configured = Configured::start(&config(&options, &[])).await;
     register(&configured.gateway, "a", server.address.port()).await;
     let silent = StreamBody::new(futures_util::stream::pending());
     let liar = Request::post("http://a/").header("content-type", "application/grpc");
@@ -244,7 +246,8 @@ async fn a_system_waits_for_the_gateway_returns_after_its_restart_and_leaves() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_dashboard_follows_a_server_that_comes_and_goes() {
     let configured = Configured::start(&config(&format!("{OPEN}lease = '1h'"), &[])).await;
-    let (server, gateway) = (Upstream::named("a").await, &configured.gateway);
+    let server = Upstream::named("a").await;
+    let gateway = &configured.gateway;
     let [console, clients] =
         [gateway.console_address(), gateway.address()].map(|it| format!("http://{it}"));
     let port = server.address.port().to_string();

@@ -14,7 +14,8 @@ async fn only_the_token_of_a_cluster_changes_it() {
     let configured = Configured::start(&config(&format!("{OPEN}{others}"), &[])).await;
     let gateway = &configured.gateway;
     register(gateway, "a", 1).await;
-    let (other, of_console) = ("the-token-of-the-other", gateway.console_token());
+    let other = "the-token-of-the-other";
+    let of_console = gateway.console_token();
     for (path, token) in [
         ("default/a", ""),
         ("default/a", other),

@@ -68,7 +68,8 @@ async fn the_longest_idle_connection_makes_room_and_busy_ones_stay() {
     let gateway = gateway("[bounds]\nconnections = 3\n", &[server.address]).await;
     let _busy = connect(2, &gateway, HANG).await;
     until(&gateway, "a", "in_flight", 1).await;
-    let (mut older, mut newer) = (connect(3, &gateway, "").await, connect(4, &gateway, "").await);
+    let mut older = connect(3, &gateway, "").await;
+    let mut newer = connect(4, &gateway, "").await;
     let _next = connect(5, &gateway, HANG).await;
     assert_closed(&mut older).await;
     newer.write_all(HANG.as_bytes()).await.unwrap();
@@ -187,7 +188,8 @@ async fn an_unread_stream_needs_little_memory() {
     let options = "all_routes.buffer_responses = false";
     let process = Process::start(&[], directory.path(), options, server.address);
     let memory = || process.metric("process_resident_memory_bytes");
-    let (before, mut client) = (memory().await, http2(process.address).await);
+    let before = memory().await;
+    let mut client = http2(process.address).await;
     let mut unread = Vec::new();
     for _ in 0..100 {
         let mut body = client.send_request(target("/")).await.unwrap().into_body();
@@ -214,7 +216,8 @@ async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
     let process = Process::start(&[], folder.path(), "all_routes.cache = true", server.address);
     process.get("/").await;
     let memory = || process.metric("process_resident_memory_bytes");
-    let (before, mut unread) = (memory().await, Vec::new());
+    let before = memory().await;
+    let mut unread = Vec::new();
     for _ in 0..50 {
         let mut client = TcpStream::connect(process.address).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: gateway.test\r\n\r\n").await.unwrap();

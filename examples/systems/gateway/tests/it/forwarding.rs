@@ -156,7 +156,8 @@ async fn requests_without_tls_are_redirected_except_for_the_health_page_and_acme
 async fn no_spelling_of_a_header_evades_authentication() {
     let routes = "[[route]]\nname = 'staff'\nheaders.x-site = 'staff'\nauth = true\n[[route]]";
     let (gateway, _server) = echo(routes).await;
-    let (shop, staff) = (("x-site", "shop"), ("x-site", "staff"));
+    let shop = ("x-site", "shop");
+    let staff = ("x-site", "staff");
     assert_eq!(ask(&gateway, "GET /", &[shop]).await.status, 200);
     assert_eq!(ask(&gateway, "GET /", &[staff]).await.status, 401);
     assert_eq!(ask(&gateway, "GET /", &[shop, staff]).await.status, 400);

@@ -54,7 +54,8 @@ async fn start(server: Server, options: &str) -> (Gateway, Channel) {
 
 /// Calls a method, with its name as the id of the request.
 async fn call(channel: &Channel, method: &str, message: Bytes) -> Result<Bytes, Status> {
-    let (mut client, mut request) = (Grpc::new(channel.clone()), Request::new(message));
+    let mut client = Grpc::new(channel.clone());
+    let mut request = Request::new(message);
     request.metadata_mut().insert("x-request-id", method.parse().unwrap());
     client.ready().await.unwrap();
     Ok(client.unary(request, format!("/test/{method}").parse().unwrap(), Raw).await?.into_inner())

@@ -118,7 +118,8 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
 
 #[tokio::test]
 async fn new_keys_work_at_once_and_known_ones_outlast_an_outage_and_a_reload() {
-    let (site, claims) = (Site::start("", "[[route]]\nauth = true").await, json!({}));
+    let site = Site::start("", "[[route]]\nauth = true").await;
+    let claims = json!({});
     assert_eq!(site.call("old", &claims).await.status, 503, "the client is not at fault");
     for key in ["old", "new"] {
         site.publish(&[json!({ "kid": key })]);
@@ -126,7 +127,8 @@ async fn new_keys_work_at_once_and_known_ones_outlast_an_outage_and_a_reload() {
     }
     *site.published.lock() = None;
     site.configured.gateway.reload().unwrap();
-    let (before, start) = (site.provider.requests(), std::time::Instant::now());
+    let before = site.provider.requests();
+    let start = std::time::Instant::now();
     let answers = futures_util::future::join_all((0..30).map(|_| site.call("old", &claims))).await;
     assert!(answers.iter().all(|answer| answer.status == 401));
     assert!(site.provider.requests() - before <= 3 + start.elapsed().as_secs());
@@ -135,7 +137,8 @@ async fn new_keys_work_at_once_and_known_ones_outlast_an_outage_and_a_reload() {
 
 #[tokio::test]
 async fn a_withdrawn_key_stops_working() {
-    let (site, claims) = (Site::start("", "renew = '1s'\n[[route]]\nauth = true").await, json!({}));
+    let site = Site::start("", "renew = '1s'\n[[route]]\nauth = true").await;
+    let claims = json!({});
     site.publish(&[json!({ "kid": "old" })]);
     assert_eq!(site.call("old", &claims).await.status, 200);
     site.publish(&[json!({ "kid": "new" })]);

@@ -81,7 +81,8 @@ async fn an_endless_denied_upload_is_cut() {
     let mut client = TcpStream::connect(gateway.address()).await.unwrap();
     let head = format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", 1_u64 << 40);
     client.write_all(head.as_bytes()).await.unwrap();
-    let (mut sent, megabyte) = (0, vec![b'x'; 1 << 20]);
+    let mut sent = 0;
+    let megabyte = vec![b'x'; 1 << 20];
     while client.write_all(&megabyte).await.is_ok() {
         sent += 1;
         assert!(sent < 200, "the gateway reads {sent} MB");

@@ -69,7 +69,8 @@ async fn a_client_that_gives_up_leaves_its_route_and_upstream() {
 
 #[tokio::test]
 async fn impatient_clients_reveal_an_upstream_that_hangs() {
-    let (hung, well) = (Upstream::start(|_| pending()).await, Upstream::named("well").await);
+    let hung = Upstream::start(|_| pending()).await;
+    let well = Upstream::named("well").await;
     let options = "[balance]\nalgorithm = 'round_robin'\n";
     let gateway = gateway(options, &[hung.address, well.address]).await;
     testing::until("the ejection", || async {
@@ -198,7 +199,8 @@ async fn each_kind_of_health_check_gives_its_reason() {
 
 #[tokio::test]
 async fn the_log_names_each_cause_once_per_second() {
-    let (folder, started) = (tempfile::tempdir().unwrap(), Instant::now());
+    let folder = tempfile::tempdir().unwrap();
+    let started = Instant::now();
     let mut process = Process::start(&[], folder.path(), "", closed_port());
     for _ in 0..100 {
         process.get("/").await;

@@ -73,7 +73,8 @@ impl Process {
             .unwrap();
         let lines = BufReader::with_capacity(1, child.stdout.as_mut().unwrap()).lines();
         let mut addresses = lines.filter_map(|line| line.unwrap().split('/').nth(2)?.parse().ok());
-        let (address, console) = (addresses.next().unwrap(), addresses.next().unwrap());
+        let address = addresses.next().unwrap();
+        let console = addresses.next().unwrap();
         Self { child, address, console }
     }
 

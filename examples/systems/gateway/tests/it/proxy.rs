@@ -125,7 +125,8 @@ async fn each_request_has_one_id() {
         id
     };
     assert_eq!(id_for(Some("order-17.a")).await, "order-17.a");
-    let (first, second) = (id_for(None).await, id_for(None).await);
+    let first = id_for(None).await;
+    let second = id_for(None).await;
     assert_eq!(first.len(), 23, "{first}");
     assert!(first < second, "ids sort by time");
     assert_eq!(id_for(Some("has spaces; and more")).await.len(), 23);

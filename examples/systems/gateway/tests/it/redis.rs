@@ -15,7 +15,8 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
     if !testing::installed("redis-server") {
         return;
     }
-    let (address, folder) = (free_address(40), tempfile::tempdir().unwrap());
+    let address = free_address(40);
+    let folder = tempfile::tempdir().unwrap();
     let mut process = Command::new("redis-server")
         .args(["--bind", &address.ip().to_string(), "--port", &address.port().to_string()])
         .current_dir(&folder)
@@ -25,14 +26,16 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
         .unwrap();
     let url = format!("redis://{address}");
     testing::until("Redis runs", || async { Redis::connect(&url).await.is_ok() }).await;
-    let (server, file) = (Upstream::named("a").await, folder.path().join("gateway.toml"));
+    let server = Upstream::named("a").await;
+    let file = folder.path().join("gateway.toml");
     let write = |options| std::fs::write(&file, config(options, &[&server])).unwrap();
     write("limit.rate = '3/h'");
     let start = async || {
         let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
         Gateway::start(Config { redis: Some(redis), ..Config::load(&file).unwrap() }).await.unwrap()
     };
-    let (a, b) = (start().await, start().await);
+    let a = start().await;
+    let b = start().await;
     let expect = async |path, answers: &[(&Gateway, u16)]| {
         for (index, (gateway, status)) in answers.iter().enumerate() {
             assert_eq!(get(gateway, path).await.status, *status, "{path}, request {index}");

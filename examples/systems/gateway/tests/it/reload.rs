@@ -50,13 +50,15 @@ const NO_LIMIT: &str = "limit.rate = \"1000000/s\"";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reloads_under_load_lose_no_request() {
-    let (a, b) = (Upstream::named("a").await, Upstream::named("b").await);
+    let a = Upstream::named("a").await;
+    let b = Upstream::named("b").await;
     let both = config(NO_LIMIT, &[&a, &b]);
     let one = config(&format!("{NO_LIMIT}\nbalance.algorithm = \"random\""), &[&b]);
     let configured = Arc::new(Configured::start(&both).await);
     let is_done = Arc::new(AtomicBool::new(false));
     let reloads = tokio::spawn({
-        let (configured, is_done) = (Arc::clone(&configured), Arc::clone(&is_done));
+        let configured = Arc::clone(&configured);
+        let is_done = Arc::clone(&is_done);
         async move {
             let mut reloads = 0;
             while !is_done.load(Ordering::Relaxed) || reloads < 10 {
@@ -138,7 +140,8 @@ async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
         }
     })
     .await;
-    let (spare, new) = (Upstream::named("spare").await, Upstream::named("new").await);
+    let spare = Upstream::named("spare").await;
+    let new = Upstream::named("new").await;
     let configured = Configured::start(&config(NO_LIMIT, &[&slow, &spare])).await;
     let gateway = &configured.gateway;
     // Otherwise, the request could go to either upstream.

@@ -25,7 +25,8 @@ async fn with_broken_path() -> Upstream {
 
 #[tokio::test]
 async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
-    let (a, b) = (with_broken_path().await, with_broken_path().await);
+    let a = with_broken_path().await;
+    let b = with_broken_path().await;
     let gateway = gateway("", &[a.address, b.address]).await;
     for _ in 0..20 {
         for _ in 0..10 {
@@ -43,7 +44,8 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
 
 #[tokio::test]
 async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
-    let (a, b) = (with_broken_path().await, with_broken_path().await);
+    let a = with_broken_path().await;
+    let b = with_broken_path().await;
     let gateway = gateway("[balance]\ncookie = 'server'\n", &[a.address, b.address]).await;
     let start = Instant::now();
     for _ in 0..10 {
@@ -70,7 +72,8 @@ async fn requests_are_served_as_soon_as_an_outage_of_all_upstreams_ends() {
             }
         })
     };
-    let (a, b) = (start().await, start().await);
+    let a = start().await;
+    let b = start().await;
     let options = "[timeouts]\nresponse = \"300ms\"\n[ejection]\nfailures = 1\n";
     let gateway = gateway(options, &[a.address, b.address]).await;
     for _ in 0..6 {
@@ -138,7 +141,8 @@ async fn an_attempt_timeout_reveals_an_upstream_that_hangs() {
 
 #[tokio::test]
 async fn killing_an_upstream_loses_no_request_after_failed_health_checks() {
-    let (a, b) = (Upstream::named("a").await, Upstream::named("b").await);
+    let a = Upstream::named("a").await;
+    let b = Upstream::named("b").await;
     let gateway = gateway("", &[a.address, b.address]).await;
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.status, StatusCode::OK);
@@ -205,7 +209,8 @@ async fn least_connections_counts_responses_that_still_stream() {
             Response::new(StreamBody::new(body).boxed())
         })
     };
-    let (a, b) = (endless("a").await, endless("b").await);
+    let a = endless("a").await;
+    let b = endless("b").await;
     let gateway = gateway("", &[a.address, b.address]).await;
     let mut open = Vec::new();
     for _ in 0..6 {

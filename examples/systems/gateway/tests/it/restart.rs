@@ -104,10 +104,12 @@ async fn a_restart_loses_no_request() {
     std::fs::write(&file, config(address, &upstream)).unwrap();
     let mut program = Program::start(file.path()).await;
 
-    let (is_done, total) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU32::new(0)));
+    let is_done = Arc::new(AtomicBool::new(false));
+    let total = Arc::new(AtomicU32::new(0));
     let clients = [(1, 0), (1, 0), (u32::MAX, 0), (u32::MAX, 3), (u32::MAX, 50)];
     let clients = clients.map(|(count, pause)| {
-        let (is_done, total) = (Arc::clone(&is_done), Arc::clone(&total));
+        let is_done = Arc::clone(&is_done);
+        let total = Arc::clone(&total);
         tokio::spawn(async move {
             while !is_done.load(Ordering::Relaxed) {
                 // After the last restart, no response closes the connection.

@@ -50,8 +50,9 @@ async fn path() -> Upstream {
 
 #[tokio::test]
 async fn the_first_route_that_matches_answers() {
-    let (shop, beta, old) =
-        (Upstream::named("shop").await, Upstream::named("beta").await, path().await);
+    let shop = Upstream::named("shop").await;
+    let beta = Upstream::named("beta").await;
+    let old = path().await;
     let routes = r#"
         [[route]]
         name = "beta"
@@ -85,7 +86,8 @@ async fn the_first_route_that_matches_answers() {
 
 #[tokio::test]
 async fn a_canary_gets_its_exact_share() {
-    let (stable, canary) = (Upstream::named("stable").await, Upstream::named("canary").await);
+    let stable = Upstream::named("stable").await;
+    let canary = Upstream::named("canary").await;
     let route = "[[route]]\nname = \"all\"\nto = { stable = 95, canary = 5 }\n";
     let clusters = [("stable", stable.address), ("canary", canary.address)];
     let gateway = gateway(route, &clusters).await;
@@ -97,7 +99,8 @@ async fn a_canary_gets_its_exact_share() {
 
 #[tokio::test]
 async fn a_canary_without_healthy_upstreams_gets_no_requests() {
-    let (stable, canary) = (Upstream::named("stable").await, Upstream::named("canary").await);
+    let stable = Upstream::named("stable").await;
+    let canary = Upstream::named("canary").await;
     let options = "[balance]\ncookie = \"server\"\n\
                    [[route]]\nname = \"all\"\nto = { stable = 50, canary = 50 }\n";
     let clusters = [("stable", stable.address), ("canary", canary.address)];
@@ -317,7 +320,8 @@ async fn a_hash_ring_sends_equal_paths_to_the_same_upstream() {
 
 #[tokio::test]
 async fn a_cookie_keeps_a_browser_at_its_upstream() {
-    let (a, b) = (Upstream::named("a").await, Upstream::named("b").await);
+    let a = Upstream::named("a").await;
+    let b = Upstream::named("b").await;
     let options = "[balance]\nalgorithm = \"round_robin\"\ncookie = \"server\"\n";
     let gateway = gateway(options, &[("default", a.address), ("default", b.address)]).await;
     let first = get(&gateway, "/").await;
@@ -346,7 +350,8 @@ async fn standbys_are_used_only_if_the_others_are_down() {
 
 #[tokio::test]
 async fn a_hash_of_the_address_keeps_each_client_at_one_upstream() {
-    let (a, b) = (Upstream::named("a").await, Upstream::named("b").await);
+    let a = Upstream::named("a").await;
+    let b = Upstream::named("b").await;
     let options = "[balance]\nhash = 'client'\n[client]\ntrusted_proxies = ['127.0.0.1/32']";
     let gateway = gateway(options, &[("default", a.address), ("default", b.address)]).await;
     for client in (1..30).map(|number| format!("203.0.113.{number}")) {

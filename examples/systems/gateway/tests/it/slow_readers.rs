@@ -58,7 +58,8 @@ async fn clients_that_read_slowly_or_wait_are_served() {
     let (gateway, _server) = start().await;
     let mut late = ask(&gateway, "/late").await;
     let mut slow = ask(&gateway, "/").await;
-    let (mut received, mut part) = (0, vec![0; 64 << 10]);
+    let mut received = 0;
+    let mut part = vec![0; 64 << 10];
     while let count @ 1.. = slow.read(&mut part).await.unwrap() {
         received += count;
         tokio::time::sleep(Duration::from_millis(10)).await;

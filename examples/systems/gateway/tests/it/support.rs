@@ -52,14 +52,17 @@ impl Upstream {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(AtomicU64::new(0));
-        let (answer, counter) = (Arc::new(answer), Arc::clone(&requests));
+        let answer = Arc::new(answer);
+        let counter = Arc::clone(&requests);
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (answer, counter) = (Arc::clone(&answer), Arc::clone(&counter));
+                let answer = Arc::clone(&answer);
+                let counter = Arc::clone(&counter);
                 let service = service_fn(move |request: Request<Incoming>| {
-                    let (answer, counter) = (Arc::clone(&answer), Arc::clone(&counter));
+                    let answer = Arc::clone(&answer);
+                    let counter = Arc::clone(&counter);
                     async move {
                         if request.uri().path() == "/healthz" {
                             return Ok::<_, Infallible>(text("ok"));
@@ -272,7 +275,8 @@ pub(crate) async fn until(
     field: &str,
     value: impl Into<serde_json::Value>,
 ) {
-    let (started, value) = (Instant::now(), value.into());
+    let started = Instant::now();
+    let value = value.into();
     loop {
         let upstream = upstream(gateway, id).await;
         if upstream[field] == value {

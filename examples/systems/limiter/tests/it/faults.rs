@@ -26,15 +26,18 @@ async fn ask(node: &Node, client: u8) -> (bool, u64) {
 #[tokio::test]
 async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
     let (Some(redis), Some(clock)) = (Server::redis().await, FakeClock::new("+0")) else { return };
-    let (file, options) = (rules(&["100/day"]), redis.options());
+    let file = rules(&["100/day"]);
+    let options = redis.options();
     let ahead = Node::start_with(Some(&clock), &file, &options).await;
     let nodes = [Node::start(&file, &options).await, ahead];
     let client = redis::Client::open(format!("redis://{}", redis.address)).unwrap();
-    let (script, mut connection) = (redis::Script::new(NAIVE), client.get_connection().unwrap());
+    let script = redis::Script::new(NAIVE);
+    let mut connection = client.get_connection().unwrap();
 
     for (client, seconds) in [(1, 0), (2, 30), (3, 365 * 86_400)] {
         clock.set(&format!("+{seconds}"));
-        let (mut ours, mut naive) = (0, 0);
+        let mut ours = 0;
+        let mut naive = 0;
         for node in nodes.iter().cycle().take(400) {
             let (is_allowed, time) = ask(node, client).await;
             ours += u32::from(is_allowed);
@@ -100,7 +103,8 @@ async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
     const DELAY: Duration = Duration::from_secs(2);
     let Some(redis) = Server::redis().await else { return };
     let options = redis.options().replace(&redis.address, &redis.slowed(DELAY).await);
-    let (node, mut pipeline) = (Node::start(&rules(&[]), &options).await, redis::pipe());
+    let node = Node::start(&rules(&[]), &options).await;
+    let mut pipeline = redis::pipe();
     // Redis learns the script.
     node.throttle::<()>("ada 0 1 60").unwrap();
     for caller in 0..100 {

@@ -41,7 +41,8 @@ async fn strangers_and_pages_of_other_sites_cannot_ask() {
     let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
     assert_eq!(node.question(1, "/").send().await.unwrap().status(), 403);
     assert_eq!(node.status().await["status"], 403);
-    let (address, mut reply) = (format!("127.0.0.1:{}", node.resp), [0; 7]);
+    let address = format!("127.0.0.1:{}", node.resp);
+    let mut reply = [0; 7];
     tokio::net::TcpStream::connect(address).await.unwrap().read_exact(&mut reply).await.unwrap();
     assert_eq!(&reply, b"-DENIED");
 
@@ -74,7 +75,8 @@ async fn the_lanes_refuse_invalid_clicks() {
 
 /// Returns how many requests of one client pass while the limit changes.
 async fn allowed_during_reloads(nodes: &[Node], limits: [&str; 3]) -> usize {
-    let (mut sum, is_done) = (allowed(nodes, 1, 30).await, Cell::new(false));
+    let mut sum = allowed(nodes, 1, 30).await;
+    let is_done = Cell::new(false);
     let load = async {
         while !is_done.get() {
             sum += allowed(nodes, 1, 16).await;

@@ -23,7 +23,8 @@ async fn speed() {
     for (place, options) in [("memory", String::new()), ("Redis", redis.options())] {
         let node = Node::start(&rules(&[]), &options).await;
         for (clients, command) in [(10, "PING"), (10, THROTTLE), (50, "PING"), (50, THROTTLE)] {
-            let (cpu, cpu_of_redis) = (node.program.cpu(), seconds_used(&redis));
+            let cpu = node.program.cpu();
+            let cpu_of_redis = seconds_used(&redis);
             let arguments = format!("--csv -n {REQUESTS} -c {clients} {command}");
             let csv = benchmark(&node, &arguments).output().unwrap().stdout;
             let csv = String::from_utf8(csv).unwrap().replace('"', "");
@@ -75,8 +76,10 @@ async fn outage(state: &str, is_overloaded: bool) {
         let _ = (flood.kill(), flood.wait());
     }
     answers.sort_by_key(|(_, time)| *time);
-    let (all, allowed) = (answers.len(), answers.iter().filter(|it| it.0).count());
-    let (p99, longest) = (answers[all * 99 / 100].1, answers[all - 1].1);
+    let all = answers.len();
+    let allowed = answers.iter().filter(|it| it.0).count();
+    let p99 = answers[all * 99 / 100].1;
+    let longest = answers[all - 1].1;
     print!("Redis {state}{}: ", if is_overloaded { ", node overloaded" } else { "" });
     println!("P99 {p99:.1?}, longest {longest:.1?}, {allowed} of {all} allowed (limit: 200)");
 }

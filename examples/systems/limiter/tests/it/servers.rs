@@ -22,7 +22,8 @@ impl Server {
     pub(crate) async fn start(command: &str, config: &str) -> Option<Self> {
         let (name, arguments) = command.split_once(' ').unwrap();
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-        let (folder, port) = (TempDir::new().unwrap(), address.port());
+        let folder = TempDir::new().unwrap();
+        let port = address.port();
         let config =
             config.replace(":7380", &format!(":{port}")).replace(" 7380", &format!(" {port}"));
         std::fs::write(folder.path().join("config"), config).unwrap();
@@ -51,7 +52,8 @@ impl Server {
     /// Returns an address at which scripts reach the server only after a delay.
     pub(crate) async fn slowed(&self, delay: Duration) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, target) = (listener.local_addr().unwrap(), self.address.clone());
+        let address = listener.local_addr().unwrap();
+        let target = self.address.clone();
         tokio::spawn(async move {
             while let (Ok((client, _)), Ok(server)) =
                 (listener.accept().await, TcpStream::connect(&target).await)
@@ -65,7 +67,8 @@ impl Server {
 
 async fn forward(mut client: TcpStream, mut server: TcpStream, delay: Duration) {
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    let ((mut commands, mut client), (mut replies, mut server)) = (client.split(), server.split());
+    let (mut commands, mut client) = client.split();
+    let (mut replies, mut server) = server.split();
     let (sender, mut delayed) = mpsc::channel(10_000);
     let read = async {
         let mut buffer = vec![0; 1 << 16];

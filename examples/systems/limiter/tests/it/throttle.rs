@@ -98,7 +98,8 @@ async fn malformed_commands_get_an_error_and_count_nothing() {
         ("*1\r\n$4\r\nPINGxx".into(), "-ERR Protocol error"),
         ("*1\r\n$3\r\nGET\r\n*1\r\n$4\r\nQUIT\r\n".into(), "-ERR unknown command `GET`"),
     ] {
-        let (mut stream, mut reply) = (connect(&node), String::new());
+        let mut stream = connect(&node);
+        let mut reply = String::new();
         stream.write_all(input.as_bytes()).unwrap();
         stream.read_to_string(&mut reply).unwrap();
         assert!(reply.starts_with(expected), "{reply}");
@@ -109,7 +110,8 @@ async fn malformed_commands_get_an_error_and_count_nothing() {
 #[tokio::test]
 async fn clients_that_neither_read_nor_finish_block_only_themselves() {
     let node = Node::start(EXAMPLE_RULES, "").await;
-    let (mut silent, mut deaf) = (connect(&node), connect(&node));
+    let mut silent = connect(&node);
+    let mut deaf = connect(&node);
     silent.write_all(b"*5\r\n$11\r\nCL.").unwrap();
     deaf.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     let echo = redis::cmd("ECHO").arg("x".repeat(10_000)).get_packed_command();

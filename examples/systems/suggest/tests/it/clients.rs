@@ -24,7 +24,8 @@ fn two_lines_add_suggestions_to_a_shop_and_an_operator_moderates_them() {
 
 #[test]
 fn an_operator_learns_which_feature_is_missing() {
-    let (data, mut command) = (Data::local(), Command::new(PROGRAM));
+    let data = Data::local();
+    let mut command = Command::new(PROGRAM);
     command.args(data.options()).args(["--store", "postgres://127.0.0.1:1/none"]);
     let output = command.output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();

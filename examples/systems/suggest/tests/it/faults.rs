@@ -66,7 +66,8 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
     };
     write(1);
     let node = start(&data, &["--words", words.to_str().unwrap()]);
-    let (built, blocked) = (AtomicUsize::new(1), AtomicUsize::new(0));
+    let built = AtomicUsize::new(1);
+    let blocked = AtomicUsize::new(0);
     let done = AtomicBool::new(false);
     let clients = (0..8).map(async |_| {
         let client = Client::new();

@@ -65,7 +65,8 @@ async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
 async fn neither_many_addresses_nor_many_cookies_make_many_users() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let node = clock.start(PROGRAM, &Data::new(), &OPTIONS);
-    let (client, url) = (Client::new(), node.url("/search"));
+    let client = Client::new();
+    let url = node.url("/search");
     for day in 0..6 {
         clock.set(&format!("+{day}d"));
         for (address, body) in [
@@ -98,7 +99,8 @@ async fn addresses_and_long_numbers_are_never_published() {
 async fn robots_prefetches_and_other_pages_do_not_count() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
-    let (client, url) = (Client::new(), node.url("/search?q=quokka"));
+    let client = Client::new();
+    let url = node.url("/search?q=quokka");
     let from = |site| client.get(&url).header("sec-fetch-site", site);
     for request in [
         client.get(&url),

@@ -116,7 +116,8 @@ async fn type_phrases(size: usize, seconds: u64) -> Load {
 /// Compares processor times, which do not depend on other programs.
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_do_not_read_all_phrases_of_equal_popularity() {
-    let (few, many) = (type_phrases(200, 2).await, type_phrases(40_000, 2).await);
+    let few = type_phrases(200, 2).await;
+    let many = type_phrases(40_000, 2).await;
     assert!(many.per_core() > few.per_core() / 4.0, "{few}, but {many}");
     if is_long() {
         let all = type_phrases(500_000, 20).await;

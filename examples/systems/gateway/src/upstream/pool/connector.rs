@@ -37,7 +37,8 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(upstream: &config::Upstream, timeouts: &Timeouts) -> Result<Self, String> {
-        let (url, tls) = (&upstream.url, tls::client_config(upstream)?);
+        let url = &upstream.url;
+        let tls = tls::client_config(upstream)?;
         Ok(Self {
             host: url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
             port: url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }),
