@@ -8,12 +8,12 @@ pub(crate) const PAGE: &str = "arcade";
 /// The description of a system.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// Also the name of its host, its cluster, and its folder.
+    /// Also the name of its host, its cluster, and its directory.
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
     /// The port that the system also uses when it runs alone.
     pub(crate) port: u16,
-    /// The path that the traffic of the page asks for. It needs no account and changes nothing.
+    /// The path that the page's demo traffic requests. It needs no account and changes nothing.
     pub(crate) visit: &'static str,
     pub(crate) main: fn() -> ExitCode,
 }

@@ -34,5 +34,6 @@ pub(crate) fn run(entry: &Entry) -> ExitCode {
         #[cfg(not(unix))]
         std::process::exit(0);
     });
+
     (entry.main)()
 }

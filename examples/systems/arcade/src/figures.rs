@@ -1,4 +1,4 @@
-//! The requests per second, the P99, and the error budget of a system, from the counters of the gateway.
+//! The request rate, the P99 latency, and the error budget of a system, computed from the gateway's counters.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -6,7 +6,7 @@ use std::time::Instant;
 use gateway::Calls;
 use serde::Serialize;
 
-/// The number of samples over which each figure is taken. The samples are a second apart.
+/// The number of samples over which each metric is computed. The samples are a second apart.
 const RATE_SAMPLES: usize = 2;
 const LATENCY_SAMPLES: usize = 10;
 const BUDGET_SAMPLES: usize = 60;
@@ -21,24 +21,26 @@ pub(crate) struct Window(VecDeque<(Instant, Calls)>);
 #[derive(Debug, PartialEq, Serialize)]
 pub(crate) struct Figures {
     rate: f64,
-    /// The upper limit of the bucket, in milliseconds. `None` without requests.
+    /// The upper bound of the histogram bucket, in milliseconds. `None` without requests.
     p99: Option<f64>,
     /// The share of the budget that is left.
     budget: f64,
 }
 
 impl Window {
-    /// Adds a sample with the counters of all routes of a system, and returns the new figures.
+    /// Adds a sample with the counters of all routes of a system, and returns the new metrics.
     pub(crate) fn push(&mut self, now: Instant, routes: impl Iterator<Item = Calls>) -> Figures {
         let calls = routes.fold(Calls::default(), |sum, it| combine(sum, it, u64::saturating_add));
         self.0.truncate(BUDGET_SAMPLES);
         self.0.push_front((now, calls));
+
         let since = |samples: usize| {
             let (then, earlier) = self.0[samples.min(self.0.len() - 1)];
             ((now - then).as_secs_f64(), combine(calls, earlier, u64::saturating_sub))
         };
         let (seconds, recent) = since(RATE_SAMPLES);
         let (_, Calls { requests, failures, .. }) = since(BUDGET_SAMPLES);
+
         Figures {
             rate: if seconds > 0.0 { recent.requests as f64 / seconds } else { 0.0 },
             p99: p99(&since(LATENCY_SAMPLES).1),
@@ -61,6 +63,7 @@ fn p99(calls: &Calls) -> Option<f64> {
         slower = slower.saturating_sub(*count);
         slower <= calls.requests / 100
     });
+
     let limit = Calls::BUCKETS.get(bucket?).or(Calls::BUCKETS.last())?;
     (calls.requests > 0).then_some(limit * 1000.0)
 }
@@ -78,6 +81,7 @@ mod tests {
         let mut push = |second, calls| {
             window.push(start + Duration::from_secs(second), [calls; 2].into_iter())
         };
+
         let idle = Figures { rate: 0.0, p99: None, budget: 1.0 };
         assert_eq!(push(0, Calls::default()), idle);
 
@@ -85,6 +89,7 @@ mod tests {
         // Up to 1 ms, 10 ms, and 1 s.
         [calls.latencies[0], calls.latencies[7], calls.latencies[21]] = [197, 1, 2];
         assert_eq!(push(1, calls), Figures { rate: 400.0, p99: Some(10.0), budget: 0.5 });
+
         for second in 2..60 {
             push(second, calls);
         }

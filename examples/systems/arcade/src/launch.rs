@@ -32,6 +32,7 @@ impl Launch {
             format!("listen=127.0.0.1:{port}"),
             format!("register={}", routing::cluster_url(gateway, name)),
         ];
+
         let environment = [
             (child::VARIABLE, (*name).to_owned()),
             (child::ADDRESS, gateway.address().to_string()),

@@ -11,7 +11,7 @@
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
 //! | `tickets` | single sign-on |
-//! | `page`, `figures`, `traffic` | the page with its buttons, the numbers that it shows, and requests to count |
+//! | `page`, `figures`, `traffic` | the page with its buttons, its metrics, and demo traffic |
 
 #![forbid(unsafe_code)]
 
@@ -50,13 +50,16 @@ pub fn main() -> ExitCode {
     if let Some(entry) = child::wanted() {
         return child::run(entry);
     }
+
     let options = Options::parse();
     let _log = common::start_log(std::io::stderr());
     let runtime = tokio::runtime::Runtime::new().map_err(Error::from);
     if let Err(error) = runtime.and_then(|runtime| runtime.block_on(run(&options))) {
         eprintln!("error: {error}");
+
         return ExitCode::FAILURE;
     }
+
     ExitCode::SUCCESS
 }
 
@@ -65,6 +68,7 @@ async fn run(options: &Options) -> Result<(), Error> {
     let _lock = lock(&options.folder())?;
     let secrets = Secrets::open(&options.folder().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
+
     // For the gateway's own pages.
     common::arcade::join(common::arcade::Arcade { address: gateway.address(), ticket_token: None });
 
@@ -72,6 +76,7 @@ async fn run(options: &Options) -> Result<(), Error> {
     for entry in CATALOG {
         systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
     }
+
     let address = ([127, 0, 0, 1], 0).into();
     let shutdown = Shutdown::default();
     let traffic = Traffic::start(gateway.address(), &shutdown)?;
@@ -89,6 +94,7 @@ async fn run(options: &Options) -> Result<(), Error> {
         () = arcade.watch(&gateway) => Ok(()),
         _ = signal() => Ok(()),
     };
+
     // First the page, so that nobody starts a system again.
     page.stop().await;
     join_all(systems.iter().map(|system| system.stop())).await;
@@ -96,9 +102,10 @@ async fn run(options: &Options) -> Result<(), Error> {
     result
 }
 
-/// Keeps other arcades away from the folder, until the file is dropped or the process ends.
+/// Locks the directory against other arcades, until the file is dropped or the process exits.
 fn lock(folder: &Path) -> Result<File, Error> {
     let file = fs::create_dir_all(folder).and_then(|()| File::create(folder.join("lock")));
+
     let reason = match file.map(|file| file.try_lock().map(|()| file)) {
         Ok(Ok(file)) => return Ok(file),
         Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),

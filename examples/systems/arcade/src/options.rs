@@ -27,7 +27,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Returns the folder of the arcade. It shares no file with systems that run alone.
+    /// Returns the directory of the arcade. It shares no file with systems that run alone.
     pub(crate) fn folder(&self) -> PathBuf {
         self.data.join("arcade")
     }
@@ -38,7 +38,7 @@ impl Options {
     }
 }
 
-/// Refuses other machines, because the page of the key-value store has no password.
+/// Parses a loopback address. Rejects others, because the page of the key-value store has no password.
 fn local(text: &str) -> Result<SocketAddr, &'static str> {
     let address = text.parse().ok().filter(|address: &SocketAddrV4| address.ip().is_loopback());
     address

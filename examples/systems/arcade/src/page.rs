@@ -29,7 +29,7 @@ pub(crate) struct Arcade {
     traffic: Traffic,
     tickets: Tickets,
     history: History,
-    /// The header `Authorization` that the buttons need.
+    /// The `Authorization` header that the buttons need.
     authorization: String,
 }
 
@@ -54,6 +54,7 @@ impl Arcade {
             include_str!("page/page.html"),
             include_str!("page/page.js"),
         );
+
         let draining = shutdown.draining.clone();
         let routes = Routes::new()
             .route("/systems/{name}/start", post(start))
@@ -79,12 +80,14 @@ impl Arcade {
             let mut routes = gateway.routes();
             let mut shown = self.describe();
             routes.retain(|(name, _)| name != PAGE);
+
             for (system, window) in shown.iter_mut().zip(&mut windows) {
                 // A second route of a system has a name such as `notify/path`.
                 let own =
                     routes.iter().filter(|it| it.0.split('/').next() == system["name"].as_str());
                 system["figures"] = json!(window.push(now, own.map(|(_, calls)| *calls)));
             }
+
             let all = json!({
                 "name": "gateway",
                 "title": "API gateway",
@@ -93,6 +96,7 @@ impl Arcade {
                 "figures": of_all.push(now, routes.iter().map(|(_, calls)| *calls)),
             });
             shown.insert(0, all);
+
             self.history.push(json!(shown).to_string().into());
             tokio::time::sleep(Duration::from_secs(1)).await;
         }

@@ -17,7 +17,7 @@ const COMMON: &str = "
     client.trusted_proxies = ['127.0.0.1/32']
 ";
 
-/// Their uploads can exceed the disk share of a client, or resume after the part that has arrived.
+/// The systems whose uploads are not buffered, because they can exceed a client's disk quota, or are resumable.
 const STREAMS_UPLOADS: [&str; 2] = ["files", "video"];
 
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
@@ -39,6 +39,7 @@ pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gatewa
     (config.listen, config.console.listen) = (options.listen, options.console);
     config.console.token = Some(secrets.operator.clone());
     config.log.requests.clone_from(&options.log_requests);
+
     Gateway::start(config).await.map_err(|error| {
         // The gateway names the options of its file.
         let error = error.to_string().replace("`console.listen`", "--console");
@@ -51,7 +52,7 @@ pub(crate) fn cluster_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/services/{name}", gateway.console_address())
 }
 
-/// Returns the URL at which other systems call a system, because they cannot find `NAME.localhost`.
+/// Returns the URL at which other systems call a system, because they cannot resolve `NAME.localhost`.
 pub(crate) fn path_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/{name}", gateway.address())
 }

@@ -34,6 +34,7 @@ impl Secrets {
             read_or_create(folder, &path)
                 .map_err(|error| format!("cannot use the secret {}: {error}", path.display()))
         };
+
         let clusters = CATALOG.iter().map(|entry| entry.name).chain([PAGE]);
         let clusters = clusters.map(|name| Ok((name, secret(&format!("register-{name}"))?)));
         let callers =
@@ -61,6 +62,7 @@ fn read_or_create(folder: &Path, path: &Path) -> io::Result<String> {
         file.as_file().sync_all()?;
         file.persist_noclobber(path)?;
     }
+
     let secret = fs::read_to_string(path)?.trim().to_owned();
     if secret.is_empty() || !secret.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         return Err(io::Error::other("expected letters and digits"));

@@ -1,4 +1,4 @@
-//! The process of one system: starts it, passes on its log, and stops it.
+//! Supervises the process of one system: starts it, forwards its log, and stops it.
 
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use crate::launch::Launch;
 /// The time after which a system that does not stop is killed. `kv` may wait 20 seconds for its nodes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// The time for the rest of the log after a process has ended.
+/// How long to wait for the rest of the log after a process has exited.
 const LAST_LINES: Duration = Duration::from_secs(5);
 
 /// The address of a node of `kv` is its name in the ring.
@@ -61,6 +61,7 @@ impl System {
         if self.change(|state| !state.has_process(), State::Starting) {
             tokio::spawn(Arc::clone(self).supervise());
         }
+
         let name = self.entry.name;
         match self.until(|state| *state != State::Starting).await {
             State::Running { .. } => Ok(()),
@@ -90,6 +91,7 @@ impl System {
             Ok(child) => self.follow(child).await,
             Err(error) => format!("cannot run the program: {error}"),
         };
+
         if !self.change(|state| *state == State::Stopping, State::Stopped) {
             tracing::error!("{} has ended: {reason}", self.entry.name);
             self.state.send_replace(State::Failed { reason });
@@ -102,8 +104,10 @@ impl System {
         let (output, log) = pipes.expect("the command has pipes");
         let output = tokio::spawn(Arc::clone(self).read_output(output, child.id()));
         let log = tokio::spawn(pass_on_log(self.entry.name, log));
+
         let status = self.wait(child).await;
         output.abort();
+
         // A program that the system has started can keep the pipe open.
         if let Ok(Ok(Some(error))) = timeout(LAST_LINES, log).await {
             return self.with_hint(error);
@@ -118,6 +122,7 @@ impl System {
             status = child.wait() => return status,
             _ = self.until(|state| *state == State::Stopping) => drop(input),
         }
+
         if timeout(STOP_TIMEOUT, child.wait()).await.is_err() {
             child.start_kill()?;
         }
@@ -136,6 +141,7 @@ impl System {
 
     fn with_hint(&self, error: String) -> String {
         let Some(option) = self.launch.option_of(&error) else { return error };
+
         let name = self.entry.name;
         let hint =
             format!("{error}. Choose another port with --set {name}.{option}=127.0.0.1:PORT");
@@ -146,14 +152,16 @@ impl System {
     }
 }
 
-/// Writes each line with the name of its system. Returns the first error that has ended a process.
+/// Forwards each log line, prefixed with the name of its system. Returns the first fatal error that the process
+/// printed.
 async fn pass_on_log(name: &'static str, log: ChildStderr) -> Option<String> {
     let mut lines = BufReader::new(log).split(b'\n');
     let mut error = None;
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
         error = error.or_else(|| line.strip_prefix("error: ").map(String::from));
-        // If nobody reads this output, the system drops lines, and the gateway goes on.
+
+        // If nobody reads this output, the system drops lines, and the gateway keeps running.
         let line = format!("{name:>9} | {line}\n");
         let _ = spawn_blocking(move || io::stderr().write_all(line.as_bytes())).await;
     }

@@ -18,6 +18,7 @@ impl Traffic {
         let client = Client::builder().no_proxy().tls_certs_only([]);
         let client = client.timeout(Duration::from_secs(10)).build()?;
         let rounds = watch::Sender::new(());
+
         for entry in CATALOG {
             let client = client.clone();
             let mut rounds = rounds.subscribe();
@@ -28,6 +29,7 @@ impl Traffic {
                 }
             });
         }
+
         Ok(Self(rounds))
     }
 

@@ -39,7 +39,7 @@ pub(crate) fn app(state: Arc<State>) -> Routes {
         .with_state(state)
 }
 
-/// Refuses unknown host names, and commands from other sites or without their token.
+/// Middleware that rejects unknown host names, cross-site commands, and commands without their token.
 async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Next) -> Response {
     let console = &state.console;
     if !origin::has_known_host(request.headers(), &console.hosts) {
@@ -51,6 +51,7 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
         let message = "pages of other sites cannot send commands";
         return refuse(StatusCode::FORBIDDEN, message).into_response();
     }
+
     // The token of a cluster only opens that cluster, and the token of the console opens none.
     let token = match request.uri().path().strip_prefix("/services/") {
         Some(rest) => rest.split('/').next().and_then(|cluster| state.token(cluster)),
@@ -63,5 +64,6 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
         let challenge = [(WWW_AUTHENTICATE, "Bearer")];
         return (challenge, refuse(StatusCode::UNAUTHORIZED, message)).into_response();
     }
+
     next.run(request).await
 }

@@ -1,5 +1,5 @@
-//! Finds out who sends a request: with an API key in `X-Api-Key`, or with a JSON Web Token in
-//! `Authorization`. Then decides whether this client may use a route.
+//! Authentication and authorization. Identifies the client by an API key in `X-Api-Key`, or by a JSON Web Token (JWT)
+//! in `Authorization`. Then decides whether this client may use a route.
 
 mod issuer;
 mod token;
@@ -24,7 +24,7 @@ use crate::protocol::client::ClientKey;
 use crate::protocol::headers::{API_KEY, AUTHENTICATED, preflight};
 use crate::protocol::problem::Problem;
 
-/// The number of different wrong keys that an address may try.
+/// The number of different wrong keys that an address may try (brute-force protection).
 const GUESSES_PER_MINUTE: u32 = 20;
 const REMEMBERED_GUESSES: u64 = 10_000;
 
@@ -50,6 +50,7 @@ impl Authenticator {
         let clients = config.keys.iter().cloned().map(|ApiKey { name, sha256, plan, scopes }| {
             (sha256, Arc::new(Identity { name, plan, scopes }))
         });
+
         let issuer_config = Auth { keys: Vec::new(), ..config.clone() };
         let issuer = match old {
             Some(old) if old.issuer_config == issuer_config && config.jwks.is_none() => {
@@ -57,6 +58,7 @@ impl Authenticator {
             }
             _ => config.has_tokens().then(|| Issuer::new(&issuer_config)).transpose(),
         };
+
         let new_limiter = || RateLimiter::new(TokenBucket::per_minute(GUESSES_PER_MINUTE));
         Ok(Self {
             clients: clients.collect(),
@@ -100,6 +102,7 @@ impl Authenticator {
         } else {
             return Ok(None);
         };
+
         match result {
             // A webhook has its own key or token, which the upstream checks.
             Err(_) if !route.needs_identity() => Ok(None),
@@ -116,15 +119,17 @@ impl Authenticator {
         key: &HeaderValue,
         guesser: &(&ClientKey, bool),
     ) -> Result<Arc<Identity>, Problem> {
-        // Also for right keys. Otherwise, the response would still tell whether a guess is right.
+        // This also applies to valid keys. Otherwise, the response would still reveal whether a guess is right.
         if let Err(denied) = self.guesses.peek(guesser).into_result() {
             return Err(Problem::Guessing { seconds: denied.retry_after_secs().unwrap_or(1) });
         }
+
         let hash = digest(&SHA256, key.as_bytes());
         let client = self.clients.get(hash.as_ref()).cloned();
         if client.is_none() && self.wrong_keys.insert(hash.as_ref().to_vec(), ()).is_none() {
             self.guesses.force_consume(guesser, 1);
         }
+
         client.ok_or(Problem::Unauthorized("The API key is unknown."))
     }
 }
@@ -145,17 +150,19 @@ pub(crate) fn authorize(
         (None, Some(_)) => "This route has neither the option `cors` nor `forward_preflight`.",
         (None, None) => "This route needs an API key or a token.",
     };
+
     if route.needs_identity() { Err(Problem::Unauthorized(reason)) } else { Ok(()) }
 }
 
-/// Returns the token in `Authorization`. Of several lines, an upstream could read one that was not checked.
+/// Returns the token in `Authorization`, or `None` if the header is repeated, because an upstream could read an
+/// unchecked one.
 pub(crate) fn bearer(headers: &HeaderMap) -> Option<&str> {
     let mut lines = headers.get_all(AUTHORIZATION).iter();
     let (scheme, token) = lines.next()?.to_str().ok()?.split_once(' ')?;
     (scheme.eq_ignore_ascii_case("bearer") && lines.next().is_none()).then(|| token.trim())
 }
 
-/// Compares the token in constant time, so that the time of an answer reveals nothing.
+/// Compares the token in constant time, to prevent timing attacks.
 pub(crate) fn has_token(headers: &HeaderMap, token: &str) -> bool {
     let is_equal =
         |given: &str| verify_slices_are_equal(given.as_bytes(), token.as_bytes()).is_ok();

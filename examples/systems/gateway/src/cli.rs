@@ -61,6 +61,7 @@ pub fn run() -> ExitCode {
     listener::inherit();
     let options = Options::parse();
     let _log = common::start_log(stdout());
+
     match run_with(&options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -96,6 +97,7 @@ fn run_with(options: &Options) -> Result<(), common::Error> {
         runtime.worker_threads(workers.into());
     }
     let runtime = runtime.enable_all().build()?;
+
     let result = runtime.block_on(serve(config, options));
     // A log that nobody reads, or a name server that hangs, must not keep the process alive.
     runtime.shutdown_timeout(Duration::from_secs(2));
@@ -107,6 +109,7 @@ async fn serve(mut config: Config, options: &Options) -> Result<(), common::Erro
     if let Some(url) = &options.redis {
         config.redis = Some(common::limits::connect(url).await?);
     }
+
     let mut signal = server::signals()?;
     #[cfg(unix)]
     let mut restarts = Restarts::new()?;
@@ -127,10 +130,12 @@ async fn serve(mut config: Config, options: &Options) -> Result<(), common::Erro
     let token =
         if shows_token { format!("#token={}", gateway.console_token()) } else { String::new() };
     println!("console  http://{}/{token}", gateway.console_address());
+
     #[cfg(unix)]
     let restarting = restarts.run(&gateway);
     #[cfg(not(unix))]
     let restarting = std::future::pending();
+
     let reloads = async {
         // A closed terminal stops the demo.
         while signal().await == Signal::Hangup && options.config.is_some() {
@@ -141,10 +146,12 @@ async fn serve(mut config: Config, options: &Options) -> Result<(), common::Erro
             }
         }
     };
+
     tokio::select! {
         () = restarting => {}
         () = reloads => {}
     }
+
     tracing::info!("stopping");
     if !gateway.stop().await {
         tracing::warn!("canceled the requests that did not end in time");

@@ -40,44 +40,45 @@ pub struct Config {
     /// The file that contains the configuration, so that it can be read again.
     #[serde(skip)]
     pub file: Option<PathBuf>,
-    /// The server in which several gateways count their limits together.
+    /// The Redis server in which several gateways share their rate limits.
     #[serde(skip)]
     pub redis: Option<voussoir::redis::Redis>,
     /// The options of the file that a reload cannot change, with their values.
     #[serde(skip)]
     pub fixed: Vec<(&'static str, String)>,
-    /// The error for a certificate that has expired. It does not prevent a start, which other hosts need.
+    /// The error for a certificate that has expired. It does not prevent a start, because other hosts still need the
+    /// gateway.
     #[serde(skip)]
     pub expired: Option<String>,
     /// The address for clients.
     pub listen: SocketAddr,
-    /// The path that the gateway itself answers with status 200, for a balancer in front of it.
+    /// The path that the gateway itself answers with status 200, for a load balancer in front of it.
     pub health_page: Option<String>,
     /// The addresses of clients.
     pub client: Client,
     /// The rate limit of each client.
     pub limit: ClientLimit,
-    /// Timeouts, retries, hedging, breakers, and bulkheads.
+    /// Timeouts, retries, hedging, circuit breakers, and bulkheads.
     pub policy: PolicyBuilder,
-    /// How requests are distributed.
+    /// Load balancing.
     pub balance: Balance,
-    /// When an upstream with many failed requests gets no requests.
+    /// Outlier detection: when an upstream with many failed requests is ejected.
     pub ejection: EjectionPolicy,
-    /// The health checks.
+    /// The active health checks.
     pub health: Health,
     /// The timeouts.
     pub timeouts: Timeouts,
     /// The largest sizes that clients may use.
     pub bounds: Bounds,
-    /// The log of requests.
+    /// The access log.
     pub log: Log,
-    /// TLS for clients.
+    /// TLS termination.
     pub tls: Tls,
-    /// The keys and tokens of clients.
+    /// Authentication: the API keys and tokens of clients.
     pub auth: Auth,
     /// The console for operators.
     pub console: Console,
-    /// Which requests go where. The first route that matches a request answers it.
+    /// Which requests go where. The first route that matches a request handles it.
     #[serde(rename = "route")]
     pub routes: Vec<Route>,
     /// Options of clusters that differ from the others.
@@ -126,18 +127,18 @@ pub struct ClientLimit {
     pub max_keys: usize,
 }
 
-/// `[balance]`: how requests are distributed.
+/// `[balance]`: load balancing.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Balance {
     /// The algorithm, such as `"least_connections"`.
     #[serde(deserialize_with = "value::algorithm")]
     pub algorithm: Algorithm,
-    /// The key by which a hash ring chooses the upstream, instead of the algorithm.
+    /// The key for consistent hashing, which replaces the algorithm.
     pub hash: Option<HashKey>,
-    /// With `hash`, how much more than the average an upstream may have to do.
+    /// With `hash`, the maximum load of an upstream as a multiple of the average (bounded loads).
     pub load_bound: Option<f64>,
-    /// The cookie that keeps a client at its upstream.
+    /// The cookie that keeps a client at its upstream (sticky sessions).
     pub cookie: Option<String>,
     /// The zone of this gateway. Its upstreams are preferred.
     pub zone: Option<String>,
@@ -153,7 +154,7 @@ pub enum HashKey {
     Path,
 }
 
-/// `[log]`: the log of requests.
+/// `[log]`: the access log.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Log {
@@ -161,7 +162,7 @@ pub struct Log {
     pub requests: Option<String>,
 }
 
-/// `[tls]`: TLS for clients.
+/// `[tls]`: TLS termination.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Tls {
@@ -199,18 +200,17 @@ pub struct Console {
     pub hosts: Vec<String>,
 }
 
-/// `[cluster.NAME]`: options of the upstreams of a service. Sections that are missing are those of the
-/// gateway.
+/// `[cluster.NAME]`: options of the upstreams of a service. Missing sections default to the top-level ones.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Cluster {
-    /// How requests are distributed.
+    /// Load balancing.
     pub balance: Option<Balance>,
     /// The health checks.
     pub health: Option<Health>,
     /// The token with which servers register themselves. Without it, none can.
     pub token: Option<String>,
-    /// The time after which a registration ends unless its server renews it.
+    /// The time after which a registration expires unless its server renews it.
     #[serde(deserialize_with = "value::lease")]
     pub lease: Option<Duration>,
 }

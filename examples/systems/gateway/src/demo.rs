@@ -50,6 +50,7 @@ impl Demo {
         for Server { id, address, .. } in &self.servers {
             text = text.replace(&format!("http://{id}"), &format!("http://{address}"));
         }
+
         let demo = Config::parse("demo.toml", &text).expect("the demo is valid");
         let Config { listen, console, redis, .. } = config.clone();
         *config = Config { redis, listen, console, ..demo };

@@ -1,4 +1,4 @@
-//! An API gateway built with voussoir: it limits clients, balances load, and shows the traffic live.
+//! An API gateway built with voussoir: a reverse proxy with rate limiting, load balancing, and a live dashboard.
 //!
 //! ```no_run
 //! # async fn run() -> Result<(), gateway::Error> {

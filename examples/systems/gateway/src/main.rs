@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 /// Each request allocates some large futures, for which the allocator of glibc is slow. It also keeps the
-/// memory of clients that have left.
+/// memory of clients that have disconnected.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

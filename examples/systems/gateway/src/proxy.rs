@@ -1,4 +1,4 @@
-//! The way of a request: route, layers of the route, response.
+//! The path of a request: routing, the route's middleware, and the response.
 
 pub(crate) mod connection_limits;
 pub(crate) mod memory_costs;
@@ -52,7 +52,7 @@ enum Next {
     Keys(BoxFuture<'static, ()>, Arc<Snapshot>, Arc<Route>, Box<Request<RequestBody>>),
 }
 
-/// Answers a client's request.
+/// Handles a client's request.
 ///
 /// Steps that do not wait run before the future exists. So the future does not contain the request and
 /// stays small.
@@ -65,8 +65,10 @@ pub(crate) fn answer(
     let snapshot = state.snapshot.load();
     let version = request.version();
     let is_grpc = grpc::is_call(&request);
+
     let address = snapshot.addresses.find(peer, request.headers());
     let network = snapshot.addresses.key(address);
+
     // Behind a trusted proxy, each client has its own account.
     let forwarded = (address != peer.address).then(|| state.budget.account(network.clone()));
     let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
@@ -79,21 +81,25 @@ pub(crate) fn answer(
     let is_head = request.method() == Method::HEAD;
     let wants_page = error_page::is_wanted(request.headers());
     let is_idempotent = request.method().is_idempotent();
+
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
     let mut finish = None;
     let mut is_transcoded = false;
     let mut buffers_responses = true;
     let download_rate = snapshot.bounds.download_rate;
+
     let next = admitted.and_then(|running| {
         let running = Arc::new(running);
         record.running = Some(Arc::clone(&running));
         request.body_mut().reserve()?;
         check_head(&request, snapshot.bounds.head)?;
+
         let is_trusted = snapshot.addresses.trusts(peer);
         let websocket = rewrite::prepare(&state.own_host, peer, is_trusted, &mut request)?;
         if let Some(response) = snapshot.direct_responses.find(&request) {
             return Ok((Next::Response(Box::pin(ok(response))), None));
         }
+
         let route = snapshot.route(&request)?;
         record.note_route(&route.metrics);
         buffers_responses = route.config.buffer_responses;
@@ -101,6 +107,7 @@ pub(crate) fn answer(
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
         running.memory.add(memory_costs::upstream_window(route), Priority::New)?;
+
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
         } else if let Some(renewal) = snapshot.auth.renewal(&route.config, request.headers()) {
@@ -110,6 +117,7 @@ pub(crate) fn answer(
         };
         Ok((next, websocket))
     });
+
     record.running.get_or_insert_with(|| Arc::new(slot.begin_rejection()));
 
     async move {
@@ -123,23 +131,28 @@ pub(crate) fn answer(
                     send(&snapshot, &route, address, account, *request, &mut record)?
                 }
             };
+
             let response = response.await?;
             record.entry.cached = cache::is_stored(&response);
             charge_response(&response_memory, &response, is_idempotent)?;
             accept(response, websocket)
         };
-        // If the client leaves here, the attempts are dropped before the record, so the record contains them.
+
+        // If the client disconnects here, the attempts are dropped before the record, so the record contains them.
         let (mut response, tunnel, problem) = match forward.await {
             Ok((response, tunnel)) => (response, tunnel, None),
             Err(problem) => (problem.response().map(Content::from), None, Some(problem)),
         };
+
         let problem = problem.or_else(|| explain_refusal(&mut response));
         let problem =
             if is_transcoded { transcode::explain(&mut response, problem) } else { problem };
         record.note_head(&response, problem);
+
         if record.entry.is_refused {
             Box::pin(record.state.tarpit.hold(&network)).await;
         }
+
         if is_grpc {
             if let Some(problem) = problem {
                 grpc::translate(&mut response, problem);
@@ -148,17 +161,20 @@ pub(crate) fn answer(
         } else if let Some(problem) = problem.filter(|_| wants_page && !is_transcoded) {
             error_page::show(&mut response, problem);
         }
+
         response.headers_mut().insert(REQUEST_ID, id);
         if let Some((finish, route)) = finish {
             response = Box::pin(finish.apply(&route.config, account, response)).await;
         }
         if problem.is_some() {
-            // `response_headers` could let browsers keep a refusal for a year.
+            // `response_headers` could let browsers keep a rejection for a year.
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
+
         if let Some(client) = tunnel {
             return websocket::start(client, response, record);
         }
+
         if record.state.shutdown.connections.is_closed() && version != Version::HTTP_2 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -214,14 +230,14 @@ fn charge_response(
     charged.map_err(|problem| if is_idempotent { problem } else { Problem::ResponseDropped })
 }
 
-/// Checks the size of a head. With HTTP/1.1, the parser has done so.
+/// Checks the size of the request headers. With HTTP/1.1, the parser has already done so.
 fn check_head<B>(request: &Request<B>, largest: usize) -> Result<(), Problem> {
     let sizes = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len());
     let fits = request.version() != Version::HTTP_2 || sizes.sum::<usize>() <= largest;
     if fits { Ok(()) } else { Err(Problem::HeadTooLarge) }
 }
 
-/// Checks who the client is, and passes the request to the layers of its route.
+/// Authenticates the client, and passes the request to the middleware of its route.
 fn send(
     snapshot: &Snapshot,
     route: &Route,
@@ -233,6 +249,7 @@ fn send(
     if request.body().is_too_large() {
         return Err(Problem::TooLarge);
     }
+
     let network = snapshot.addresses.key(address);
     let identified = snapshot.auth.identify(&route.config, &network, request.headers_mut());
     let identity = identified.clone().unwrap_or_default();
@@ -252,6 +269,7 @@ fn send(
         attempts: Mutex::default(),
     });
     record.context = Some(Arc::clone(&context));
+
     match authorized {
         Ok(()) => route.send(request, context),
         Err(problem) => Ok(route.reject(request, context, problem)),
@@ -266,18 +284,20 @@ fn accept(
     // The gateway speaks its own version of HTTP, whatever the upstream speaks (RFC 9110 §6.2).
     *response.version_mut() = Version::HTTP_11;
     headers::remove_hop_by_hop(response.headers_mut(), |_| false);
+
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let tunnel = is_upgrade.then(|| websocket.ok_or(Problem::BadResponse)).transpose()?;
     Ok((response.map(Content::Route), tunnel))
 }
 
-/// Adds a body to the response if the limiter refused the request.
+/// Adds a body to the response if the limiter rejected the request.
 fn explain_refusal(response: &mut Response<Content>) -> Option<Problem> {
     let refusal = response.extensions().get::<Refusal>()?;
     if refusal.reason() != RefusalReason::RateLimited {
         return None;
     }
-    // Clients of gRPC get a status in the headers instead.
+
+    // gRPC clients get a status in the headers instead.
     if response.status() == refusal.status() {
         let (head, body) = Problem::RateLimited.response().into_parts();
         *response.body_mut() = body.into();

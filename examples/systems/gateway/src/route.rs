@@ -1,4 +1,4 @@
-//! A route: a stack of layers that limits, repeats, and distributes the requests that match it.
+//! A route: a stack of tower middleware that rate limits, retries, and load balances the requests that match it.
 
 mod buffering;
 pub(crate) mod cache;
@@ -43,8 +43,7 @@ use crate::upstream::classifier::Classifier;
 use crate::upstream::cluster::Cluster;
 use crate::upstream::context::RequestContext;
 
-/// Limits the requests to mirrors at the same time. Without this, a mirror that hangs would use up all file
-/// descriptors.
+/// Limits the concurrent requests to mirrors. Without this, a mirror that hangs would use up all file descriptors.
 static COPIES: Semaphore = Semaphore::const_new(1000);
 
 /// The memory for the connection to a mirror, in bytes.
@@ -62,7 +61,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// Creates a route, which takes over the state of the `old` one. `path` is its place in the file.
+    /// Creates a route, which takes over the state of the `old` one. `path` is its position in the file.
     pub(crate) fn new(
         path: &str,
         route: &config::Route,
@@ -100,24 +99,29 @@ impl Route {
             let message = "nothing would be stored: expected a cluster without `balance.cookie`";
             return Err(InvalidOption::new(format!("{path}.cache"), message));
         }
+
         let buffering = Buffering::new(route, config)
             .map_err(|error| InvalidOption::option(&format!("{path}.faults"), &error))?;
+
         let mirror = route
             .mirror
             .as_ref()
             .map(|name| Cluster::find(all_clusters, &format!("{path}.mirror"), name));
         let mirror = mirror.transpose()?.map(balanced).map(Arc::new);
+
         let split = split(route, &clusters, path)?;
         let transcoder = route.transcode.as_ref().map(|options| {
             Transcoder::new(&format!("{path}.transcode"), options, config).map(Arc::new)
         });
         let transcoder = transcoder.transpose()?;
+
         let policy_layer = PolicyLayer::new(policy.clone())
             .classify(Classifier::Retry)
             // The layer would also trust `Idempotency-Key`, but a client's header does not prove that the server knows it.
             .idempotent(|request| request.method.is_idempotent())
             .key(|request| RequestContext::of(request).map(|context| context.client.clone()))
             .body_timeout(config.timeouts.response_body);
+
         Ok(Self {
             stack: stack(
                 &limits,
@@ -140,7 +144,7 @@ impl Route {
         })
     }
 
-    /// Sends a request through the layers.
+    /// Sends a request through the middleware stack.
     pub(crate) fn send(
         &self,
         mut request: Request<RequestBody>,
@@ -151,7 +155,7 @@ impl Route {
         Ok(self.stack.send(request))
     }
 
-    /// Rejects a request, which still counts for the rate limit of its client.
+    /// Rejects a request, which still counts toward the rate limit of its client.
     pub(crate) fn reject(
         &self,
         mut request: Request<RequestBody>,
@@ -175,8 +179,8 @@ impl fmt::Debug for Route {
     }
 }
 
-/// Creates the layers of a route. A request passes through the rate limit, the cache, and then the others from the top to
-/// the bottom.
+/// Creates the middleware stack of a route. A request passes through the rate limit, the cache, and then the other layers
+/// from top to bottom.
 fn stack(
     limits: &Arc<RateLimits>,
     buffering: Buffering,
@@ -218,6 +222,7 @@ fn send_copy(mirror: &Balanced<Upstream>, request: &Request<RequestBody>) {
     if !request.body().is_end_stream() {
         return;
     }
+
     // The copy can outlive its request, so it needs a charge of its own.
     let size = COPY_MEMORY
         + 2 * (request.uri().to_string().len() as u64 + headers::memory(request.headers()));
@@ -230,12 +235,13 @@ fn send_copy(mirror: &Balanced<Upstream>, request: &Request<RequestBody>) {
     *copy.method_mut() = request.method().clone();
     *copy.uri_mut() = request.uri().clone();
     *copy.headers_mut() = request.headers().clone();
+
     let answer = mirror.clone().oneshot(copy);
     tokio::spawn(async move {
         let _memory = memory;
         let Ok(_permit) = COPIES.try_acquire() else { return };
         if let Ok(response) = answer.await {
-            // The connection can be used again after the end.
+            // The connection can be reused only after the end of the body.
             discard(response.into_body()).await;
         }
     });

@@ -28,8 +28,7 @@ use crate::protocol::client::Peer;
 use crate::proxy::state::{Change, Listeners, State};
 use crate::telemetry::request_metrics::Calls;
 
-/// How long idle connections stay open when the gateway stops, because a request may already be on its
-/// way.
+/// How long idle connections stay open when the gateway stops, because a request may already be in transit.
 const IDLE_TIME: Duration = Duration::from_secs(1);
 
 /// A running gateway. It runs until you call [`stop`](Self::stop), even if you drop this value.
@@ -76,6 +75,7 @@ impl Gateway {
         if config.console.token.is_none() {
             config.console.token = Some(Base62::encode_fixed(rand::random()));
         }
+
         let mut copies = Vec::new();
         let (listener, address) = listen(config.listen, "listen", &mut copies).await?;
         let (console, console_address) =
@@ -99,6 +99,7 @@ impl Gateway {
         if let Some(demo) = &state.demo {
             demo::clients::start(address, &demo.traffic, &state.timeouts, &state.shutdown);
         }
+
         let closing =
             Shutdown { connections: state.shutdown.connections.clone(), ..Shutdown::default() };
         // Its connections do not count as those of clients.
@@ -123,10 +124,12 @@ impl Gateway {
                 connections.accept(listener, protocol, &shutdown, &serve).await;
             });
         };
+
         accept(listener, "http");
         if let Some((listener, _)) = tls {
             accept(listener, "https");
         }
+
         Ok(Self { address, tls_address, console_address, listeners: copies, closing, state })
     }
 
@@ -150,14 +153,14 @@ impl Gateway {
         self.state.console.token.as_deref().unwrap_or_default()
     }
 
-    /// Returns the name of each route, and the requests that it has answered so far.
+    /// Returns the name of each route, and the requests that it has handled so far.
     pub fn routes(&self) -> Vec<(String, Calls)> {
         let snapshot = self.state.snapshot.load();
         snapshot.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
     }
 
     /// Reads the configuration file again, without interrupting a request. The addresses, the console, and
-    /// the timeouts for clients stay as they are. Returns those of these options that the file has changed.
+    /// the timeouts for clients stay as they are. Returns the names of any of these options that the file has changed.
     ///
     /// # Errors
     ///
@@ -166,18 +169,21 @@ impl Gateway {
         self.state.reload()
     }
 
-    /// Stops the gateway, and returns whether all running requests ended in the configured time. The
+    /// Stops the gateway gracefully, and returns whether all in-flight requests finished in the configured time. The
     /// others are canceled.
     pub async fn stop(self) -> bool {
-        // A balancer in front may not know yet that the gateway stops.
+        // A load balancer in front may not know yet that the gateway is stopping.
         tokio::time::sleep(self.state.timeouts.shutdown_delay).await;
+
         drop(self.listeners);
         self.closing.draining.cancel();
         // From now on, responses close their connections.
         let Shutdown { connections, .. } = &self.state.shutdown;
         connections.close();
-        // Closing idle connections at once would lose requests that are on their way.
+
+        // Closing idle connections immediately would lose requests that are in transit.
         let _ = timeout(IDLE_TIME.min(self.state.timeouts.shutdown), connections.wait()).await;
+
         self.state.shutdown.run(self.state.timeouts.shutdown).await
     }
 }
@@ -190,6 +196,7 @@ async fn listen(
     let error = |error| format!("cannot listen on {address} (option `{option}`): {error}");
     let listener = listener::listen(address).await.map_err(error)?;
     let address = listener.local_addr().map_err(error)?;
+
     copies.push(listener.try_clone().map_err(error)?);
     Ok((TcpListener::from_std(listener).map_err(error)?, address))
 }

@@ -1,7 +1,7 @@
 //! Transcoding: turns a REST request into a gRPC call, and the call's messages into JSON. The rules are those of
 //! [`google/api/http.proto`](https://github.com/googleapis/googleapis/blob/master/google/api/http.proto).
 //!
-//! This is a layer in the middle of a route. Authentication, rate limits, the cache, and buffering come before it, and
+//! This is middleware in the middle of a route. Authentication, rate limits, the cache, and buffering come before it, and
 //! see the REST request. Retries and load balancing come after it, and see an ordinary gRPC call. So an invalid request
 //! never reaches a server, and a retry translates nothing twice.
 //!
@@ -77,7 +77,7 @@ pub(crate) struct Transcoder {
 }
 
 impl Transcoder {
-    /// Reads the descriptor set. `section` is the place of the options in the file.
+    /// Reads the descriptor set. `section` is the position of the options in the file.
     pub(crate) fn new(
         section: &str,
         options: &Transcode,
@@ -165,7 +165,7 @@ where
     Either::Right(answer.map(|result| Ok(result.unwrap_or_else(Status::into_response))).boxed())
 }
 
-/// Lets a policy retry and hedge a call by the rules for its REST request. As a `POST`, it would hardly ever be repeated.
+/// Lets a policy retry and hedge a call by the rules for its REST request. As a `POST`, it would hardly ever be retried.
 pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
     fn method(call: &Parts) -> &Method {
         call.extensions.get().map_or(&call.method, |rest: &RestRequest| &rest.method)
@@ -174,7 +174,7 @@ pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
     policy.idempotent(|call| method(call).is_idempotent()).hedge_if(|call| method(call).is_safe())
 }
 
-/// Gives an error of an earlier layer, such as the rate limiter, the format of the API's other errors. Returns the
+/// Gives an error of earlier middleware, such as the rate limiter, the format of the API's other errors. Returns the
 /// problem of any response that the gateway has written itself.
 pub(crate) fn explain<B: From<Bytes>>(
     response: &mut Response<B>,
@@ -186,7 +186,7 @@ pub(crate) fn explain<B: From<Bytes>>(
     response.extensions().get::<Status>()?.problem
 }
 
-/// One request that has found its binding.
+/// One request that has matched a binding.
 #[derive(Clone, Debug)]
 struct Call {
     transcoder: Arc<Transcoder>,
@@ -275,13 +275,13 @@ impl Call {
         self.context.account.charge(Resource::Memory, bytes as u64)
     }
 
-    /// Like `charge`, after the server has run the call. The request has paid for a small response in advance.
+    /// Like `charge`, after the server has run the call. The request was charged for a small response in advance.
     fn charge_response(&self, bytes: usize) -> Result<Charge, Problem> {
         self.charge(if bytes > offload::SMALL { bytes } else { 0 })
             .map_err(|it| self.after_call(it))
     }
 
-    /// Status 429 and 503 would tell the client to repeat a call that has run.
+    /// Status 429 and 503 would tell the client to retry a call that has run.
     fn after_call(&self, problem: Problem) -> Problem {
         if self.is_idempotent { problem } else { Problem::ResponseDropped }
     }

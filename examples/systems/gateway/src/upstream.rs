@@ -113,6 +113,7 @@ impl Upstream {
             _ if backend.ejected => ("ejected", self.ejection_reason()),
             _ => ("healthy", self.health_reason()),
         };
+
         UpstreamStatus {
             id: self.id().to_owned(),
             cluster: self.0.config.cluster.clone(),
@@ -142,6 +143,7 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
         if context.as_ref().is_some_and(|context| context.has_timed_out_at(self.id())) {
             return Box::pin(ready(Err(Problem::AlreadyTimedOut)));
         }
+
         let cookie = affinity.as_ref().and_then(|it| it.new_cookie(self.id(), request.headers()));
         let mut attempt = RunningAttempt::start(self.clone(), context);
         let server = Arc::clone(&self.0);

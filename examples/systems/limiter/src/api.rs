@@ -28,7 +28,7 @@ pub(crate) fn routes(app: &Arc<App>, resp_port: u16) -> Routes {
     ]);
 
     Routes::new()
-        // Only trusted proxies may ask, and they ask for all of their clients. The body is never read.
+        // Only trusted proxies may call this, and they do so for all of their clients. The body is never read.
         .route("/check", any(forward_auth::check).unlimited().max_body(u64::MAX))
         .route("/rules", get(status::show))
         .route("/resp", get(async move || Json(resp_port)))
@@ -37,7 +37,7 @@ pub(crate) fn routes(app: &Arc<App>, resp_port: u16) -> Routes {
         .with_state(Arc::clone(app))
 }
 
-/// Describes why a stranger is refused.
+/// Describes why an untrusted client is rejected.
 fn untrusted(status: StatusCode, detail: String) -> Problem {
     Problem::new(status, "limiter:untrusted", detail)
 }

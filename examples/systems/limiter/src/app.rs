@@ -21,7 +21,7 @@ pub(crate) struct App {
     pub(crate) throttle: Throttle,
     pub(crate) pipelines: Pipelines,
     clients: ClientSource,
-    /// Any stranger can cause a warning, so they have a limit.
+    /// Any untrusted client can cause a warning, so warnings are rate limited.
     warnings: RateLimiter,
 }
 
@@ -42,9 +42,9 @@ impl App {
         })
     }
 
-    /// Refuses strangers, who could use up the limits of others.
+    /// Rejects untrusted clients, which could use up the limits of others.
     ///
-    /// The log says so too, because a proxy that `--trust` lacks may not show the reason to anybody.
+    /// The log says so too, because a proxy that `--trust` lacks may not show the reason to anyone.
     pub(crate) fn authorize(&self, peer: IpAddr) -> Result<(), String> {
         if self.clients.trusts(peer) {
             return Ok(());

@@ -1,6 +1,6 @@
 //! Design 1: the same limiters count in the memory of a node, or in Redis for all nodes.
 //!
-//! Without an answer of Redis, a node fails open, fails closed, or falls back to local counts, as `--when-down` says.
+//! If Redis does not respond, a node fails open, fails closed, or falls back to local counts, as `--when-down` says.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use voussoir::redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::options::Options;
 
-/// The time between two health checks, and the least that one of them waits for Redis.
+/// The time between two health checks, and the minimum time that one of them waits for Redis.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -31,7 +31,7 @@ impl Backend {
         Ok(Self::Redis { redis, timeout, when_down: options.when_down })
     }
 
-    /// Creates a limiter. In Redis, all nodes count together for the same `name` and plan.
+    /// Creates a limiter. In Redis, all nodes share one count for the same `name` and plan.
     pub(crate) fn limiter(
         &self,
         name: &str,
@@ -46,7 +46,7 @@ impl Backend {
         })
     }
 
-    /// Returns a task that calls Redis regularly, so that even an idle node shows a silent Redis as down.
+    /// Returns a task that calls Redis regularly, so that even an idle node shows an unresponsive Redis as down.
     pub(crate) fn health_checks(&self) -> Result<impl Future<Output = ()> + use<>, ConfigError> {
         let limiter = match self {
             Self::Memory => None,

@@ -4,10 +4,10 @@
 //!
 //! 1. `backend`: the same limiters count in the memory of a node, or in Redis for all nodes.
 //! 2. `rule_file`: the rules for proxies come from a file, and a reload gives nobody a second burst.
-//! 3. `throttle`: a Redis client brings its limit with each call, and each key has one count.
+//! 3. `throttle`: a Redis client sends its limit with each call, and each key has one count.
 //! 4. `pipeline`: a client that sends faster than Redis counts is slowed down (backpressure), and the others are not.
 //!
-//! `api` has both protocols. To follow the question of a proxy, start in `api/forward_auth.rs`. To follow a command of a
+//! `api` has both protocols. To follow the check of a proxy, start in `api/forward_auth.rs`. To follow a command of a
 //! Redis client, start in `api/resp.rs`.
 
 #![forbid(unsafe_code)]

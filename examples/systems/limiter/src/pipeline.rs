@@ -19,13 +19,13 @@ use voussoir::breaker::{Bulkhead, BulkheadError, BulkheadPermit};
 
 use crate::backend::Backend;
 
-/// The bytes of the commands of one connection that have no reply yet.
+/// The maximum bytes of the commands of one connection that have no reply yet.
 const WINDOW: u32 = 64 << 10;
 
-/// The most commands in a window.
+/// The maximum number of commands in a window.
 pub(crate) const MAX_COMMANDS: u32 = 256;
 
-/// About what an argument takes in memory, in addition to its bytes.
+/// The approximate memory of an argument, in addition to its bytes.
 const ARGUMENT_OVERHEAD: usize = 40;
 
 /// Twice what the connection to Redis has in flight, so that it never runs empty.

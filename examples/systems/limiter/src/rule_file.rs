@@ -1,7 +1,7 @@
 //! Design 2: the rules for proxies come from a file, and a reload gives nobody a second burst.
 //!
-//! A rule keeps its counts as long as it keeps its name. A file that is invalid, or that would lose counts, is refused as
-//! a whole.
+//! A rule keeps its counts as long as it keeps its name. A file that is invalid, or that would lose counts, is rejected
+//! as a whole.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,4 @@
-//! Design 3: a Redis client brings its limit with each call, and each key has one count.
+//! Design 3: a Redis client sends its limit with each call, and each key has one count.
 //!
 //! This is `CL.THROTTLE key max_burst count period [quantity]` of redis-cell. One table holds all keys, so any number of
 //! different limits costs nothing, and a changed limit grants no new burst.
@@ -24,7 +24,7 @@ impl Throttle {
         backend.limiter("throttle", Limit::Blocked.into()).map(Self)
     }
 
-    /// Answers `CL.THROTTLE`.
+    /// Handles `CL.THROTTLE`.
     pub(crate) async fn run(&self, arguments: &[Bytes]) -> Result<Reply, Error> {
         let ([key, max_burst, count, period] | [key, max_burst, count, period, _]) = arguments
         else {
@@ -50,7 +50,7 @@ impl Throttle {
         Ok(Reply::Array(numbers.map(Reply::Integer).into()))
     }
 
-    /// Answers `DEL key [key ...]`: gives each key its whole limit, and returns how many of them had a count.
+    /// Handles `DEL key [key ...]`: gives each key its whole limit, and returns how many of them had a count.
     pub(crate) async fn remove(&self, keys: &[Bytes]) -> Result<Reply, Error> {
         let mut removed = 0;
         for key in keys {

@@ -1,4 +1,4 @@
-//! The HTTP API. A handler validates its request, calls the design, and describes the result.
+//! The HTTP API. A handler validates its request, calls a module of the design, and serializes the result.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
 //! units of a keystroke.

@@ -41,7 +41,7 @@ impl App {
         let retention = Arc::new(Retention::new(&db, &options, registry));
         let refresh = Refresh::open(&db, &secret, &suggestions, &options, registry).await?;
 
-        // An upgrade deletes texts, and a crash may have interrupted an erasure.
+        // An upgrade deletes phrases, and a crash may have interrupted an erasure.
         db::truncate_log(&db).await?;
 
         Ok(Self {
@@ -57,7 +57,7 @@ impl App {
         })
     }
 
-    /// Runs the work in the background. Never returns.
+    /// Runs the background tasks. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         tokio::join!(self.refresh.run(), self.retention.run());
     }

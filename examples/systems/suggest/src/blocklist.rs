@@ -1,7 +1,7 @@
-//! Design 6: a blocked text is stored as a hash and a length, so the list does not keep what it hides.
+//! Design 6: a blocked phrase is stored as a hash and a length, so the list does not keep what it hides.
 //!
 //! Operators often block a name or a leaked secret. To check a phrase, a node hashes those of its parts that consist of
-//! whole words and have the length of a blocked text.
+//! whole words and have the length of a blocked phrase.
 
 use std::collections::HashSet;
 
@@ -32,7 +32,7 @@ impl Blocklist {
         text::is_publishable(search) && !self.hides(search)
     }
 
-    /// Returns whether a word of the phrase is blocked, or several words that follow each other.
+    /// Returns whether a word of the phrase is blocked, or several words in a row.
     pub(crate) fn hides(&self, phrase: &str) -> bool {
         if self.forms.is_empty() {
             return false;

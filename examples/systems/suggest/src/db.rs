@@ -22,12 +22,12 @@ pub(crate) const SCHEMA: Schema = Schema::new(
     ],
 );
 
-/// The most searches that one statement returns or deletes.
+/// The maximum number of searches that one statement returns or deletes.
 pub(crate) const BATCH: u64 = 2_000;
 
 type Result<T> = std::result::Result<T, DbError>;
 
-/// Empties the write-ahead log of SQLite, which still contains deleted texts.
+/// Empties the write-ahead log of SQLite, which still contains deleted phrases.
 pub(crate) async fn truncate_log(db: &Db) -> Result<()> {
     let is_busy = db.one(Sql::per_dialect("pragma wal_checkpoint(truncate)", "select 0")).await?;
     if is_busy {

@@ -12,7 +12,7 @@ use crate::db::searches::RowKey;
 use crate::secret::{PhraseId, Secret};
 use crate::text;
 
-/// The most phrases in one transaction. Each of them takes four round trips.
+/// The maximum number of phrases in one transaction. Each of them takes four round trips.
 const PHRASES_PER_BATCH: usize = 100;
 
 pub(crate) struct Erasure {
@@ -38,10 +38,10 @@ impl Erasure {
         Ok(is_found)
     }
 
-    /// Deletes the searches of a cookie or a network, and the texts of the phrases that then have too few users. Returns
+    /// Deletes the searches of a cookie or a network, and the text of the phrases that then have too few users. Returns
     /// whether anything was stored.
     ///
-    /// A user has another pseudonym for each phrase, so no index can find these searches. That is the purpose of the
+    /// A user has a different pseudonym for each phrase, so no index can find these searches. That is the purpose of the
     /// pseudonyms, and the price is a scan, one page at a time.
     pub(crate) async fn erase_user(&self, user: &str) -> Result<bool, DbError> {
         let mut is_found = false;
@@ -108,6 +108,7 @@ impl Erasure {
                 .await?;
             db::phrases::withdraw_if_rare(&mut tx, phrase, self.min_users).await?;
         }
+
         db::state::raise_version(&mut tx).await?;
         tx.commit().await
     }

@@ -26,7 +26,7 @@ pub(crate) struct Indexes {
     pub(crate) phrases: Index<Vec<u8>, DecayedWeight>,
     /// The words of all phrases, for correcting typos.
     pub(crate) words: Index<Vec<u8>, DecayedWeight>,
-    /// The last command that the indexes follow.
+    /// The last command that the indexes reflect.
     pub(crate) version: Version,
     pub(crate) built_at: Nanos,
 }
@@ -77,6 +77,7 @@ pub(crate) fn build(
             phrases.add(phrase, decay().weight(now, popularity as f64 * f64::from(TYPED)))?;
         }
     }
+
     for phrase in learned {
         phrases.add_with_payload(&phrase.text, phrase.weight, phrase.total)?;
     }
@@ -86,6 +87,7 @@ pub(crate) fn build(
     for phrase in phrases.iter() {
         words(&phrase.key()).try_for_each(|word| known.add(word, phrase.weight()))?;
     }
+
     Ok(Indexes { phrases, words: known.build()?, version: blocklist.version, built_at: now })
 }
 

@@ -2,12 +2,12 @@
 //!
 //! Its design has eight ideas, and each of them is one file:
 //!
-//! 1. `suggestions`: all answers come from a trie in memory, so a keystroke never waits for the database.
+//! 1. `suggestions`: all suggestions come from a trie in memory, so a keystroke never waits for the database.
 //! 2. `searches`: the text of a search is stored only after enough users have searched for it (k-anonymity).
 //! 3. `secret`: until then, the database has only keyed hashes of the phrase and of its users (pseudonymization).
 //! 4. `index`: popularity decays exponentially, and a new index is built from scratch.
 //! 5. `refresh`: nodes share only the database, which they poll for new phrases and commands.
-//! 6. `blocklist`: a blocked text is stored as a hash, so the list does not keep what it hides.
+//! 6. `blocklist`: a blocked phrase is stored as a hash, so the list does not keep what it hides.
 //! 7. `erasure`: a phrase or a user is deleted in small batches, while the service runs.
 //! 8. `retention`: nothing that anonymous clients send is stored without a bound.
 //!

@@ -2,7 +2,7 @@
 //!
 //! Each command of the operator raises a version. A node that sees a new version reads the blocklist, which applies
 //! immediately, and then builds a new index. Only the loops of this file do so, which needs no lock: a command wakes
-//! them, and waits for their result. Polling goes on during a build, and answers wait for neither.
+//! them, and waits for their result. Polling continues during a build, and requests wait for neither.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ use crate::options::Options;
 use crate::secret::{PhraseId, Secret};
 use crate::suggestions::Suggestions;
 
-/// A phrase becomes visible some time after the time in its row, so each poll overlaps with the one before.
+/// A polling schedule. A phrase becomes visible some time after the time in its row, so each poll overlaps with the one
+/// before.
 struct Poll {
     interval: Duration,
     overlap_ms: i64,
@@ -43,7 +44,7 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// The age at which an index is replaced.
 const MAX_AGE: Duration = Duration::from_mins(15);
 
-/// The number of changed phrases at which an index is replaced earlier, because they slow down answers.
+/// The number of changed phrases at which an index is replaced earlier, because they slow down queries.
 const MAX_CHANGES: usize = 10_000;
 
 /// How long a command waits for the next index.
@@ -81,6 +82,7 @@ impl Refresh {
     ) -> Result<Self, Error> {
         let metrics = registry.sub_registry_with_prefix("suggest");
         let none = Build { version: Version::NONE, ended: Instant::now(), error: None };
+
         let refresh = Self {
             db: db.clone(),
             secret: secret.clone(),
@@ -108,7 +110,7 @@ impl Refresh {
         );
     }
 
-    /// Waits until the answers of this node follow all commands so far.
+    /// Waits until the suggestions of this node reflect all commands so far.
     pub(crate) async fn catch_up(&self) -> Result<(), Error> {
         let version = db::state::version(&self.db).await?;
         self.poll_now.notify_one();
@@ -207,7 +209,7 @@ impl Refresh {
         spawn_blocking(build).await?
     }
 
-    /// Returns all public phrases, and deletes the texts that must no longer be public.
+    /// Returns all public phrases, and deletes the text of those that must no longer be public.
     async fn read_phrases(&self, blocklist: &Blocklist, now: Nanos) -> Result<Vec<Learned>, Error> {
         let mut learned = Vec::new();
         let mut start = Some(PhraseId(i64::MIN));

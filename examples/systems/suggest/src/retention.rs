@@ -50,7 +50,7 @@ impl Retention {
         }
     }
 
-    /// Charges a network for a search, or refuses it.
+    /// Charges a network for a search, or rejects it.
     pub(crate) fn admit(&self, network: &str) -> Result<(), Problem> {
         within_limit(self.budgets.check(network), "searches")
     }

@@ -16,7 +16,7 @@ use crate::secret::Secret;
 use crate::suggestions::Suggestions;
 use crate::text;
 
-/// The two signs by which users are told apart.
+/// The two identifiers by which users are told apart.
 pub(crate) struct User<'a> {
     /// Empty for all clients without a cookie, so they count as one user.
     pub(crate) cookie: &'a str,
@@ -48,7 +48,7 @@ impl Searches {
         }
     }
 
-    /// Stores what a user has searched for, and returns when it is durable. Ignores a text that is never suggested.
+    /// Stores what a user has searched for, and returns when it is durable. Ignores a phrase that is never suggested.
     pub(crate) async fn add(
         &self,
         text: &str,
@@ -86,6 +86,7 @@ impl Searches {
         } else {
             None
         };
+
         tx.commit().await?;
         Ok(total)
     }

@@ -1,7 +1,7 @@
 //! Design 3: the database has only keyed hashes of users and of rare phrases (pseudonymization).
 //!
-//! The key is not in the database. So whoever gets a copy of the database cannot find a phrase or an address by trying.
-//! The same secret is the API key of the operator.
+//! The key is not in the database. So whoever gets a copy of the database cannot find a phrase or an address by brute
+//! force. The same secret is the API key of the operator.
 
 use std::fs;
 use std::io::Write;
@@ -34,7 +34,7 @@ db::id!(
     pub(crate) Pseudonym
 );
 
-/// All that is stored of a blocked text.
+/// All that is stored of a blocked phrase.
 pub(crate) struct Block {
     pub(crate) form: FormId,
     /// The bytes of the form.

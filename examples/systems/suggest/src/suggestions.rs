@@ -1,4 +1,4 @@
-//! Design 1: all answers come from a trie in memory, so a keystroke never waits for the database.
+//! Design 1: all suggestions come from a trie in memory, so a keystroke never waits for the database.
 //!
 //! Between two indexes, the trie learns the totals of phrases. A total only grows, so it can arrive twice or late
 //! without counting twice. It carries the version at which it was read, because a total from before an erasure must not
@@ -20,16 +20,16 @@ use crate::secret::Secret;
 use crate::spelling::correct;
 use crate::text::{FOLD, MAX_LEN};
 
-/// The number of suggestions in an answer.
+/// The number of suggestions in a response.
 const SUGGESTIONS: usize = 8;
 
 /// If there are fewer suggestions, the query may have a typo.
 const FEW: usize = 3;
 
-/// The most phrases that an answer looks at. Until the next index, a blocked word may hide thousands.
+/// The maximum number of phrases that a query looks at. Until the next index, a blocked word may hide thousands.
 const MAX_READ: usize = 200;
 
-/// How much more popular the phrases are that this user has searched for, in percent.
+/// The boost for the phrases that this user has searched for, in percent.
 const RECENT: u32 = 500;
 
 pub(crate) struct Suggestions {
@@ -73,6 +73,7 @@ impl Suggestions {
         if typed.chars().count() > MAX_LEN {
             return Vec::new();
         }
+
         let typed = typed.trim_start();
         let recent: Vec<_> = recent.iter().map(|phrase| (phrase.as_str(), RECENT)).collect();
         let phrases = self.phrases.reader();
@@ -98,7 +99,7 @@ impl Suggestions {
         totals.into_iter().try_for_each(|total| self.apply(&mut self.learning.lock(), total))
     }
 
-    /// Says that a build begins to read the database, where it finds all that has been learned so far.
+    /// Records that a build begins to read the database, where it finds all that has been learned so far.
     pub(crate) fn begin_build(&self) {
         self.learning.lock().journal.clear();
     }

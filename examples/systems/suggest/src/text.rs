@@ -1,4 +1,4 @@
-//! Normalization: which searches may be published, how they are shown, and how they are compared with blocked texts.
+//! Normalization: which searches may be published, how they are shown, and how they are compared with blocked phrases.
 
 use voussoir::trie::Fold;
 
@@ -19,7 +19,7 @@ pub(crate) fn clean(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Returns whether a [clean] text may be suggested, unless it is blocked.
+/// Returns whether a [clean] phrase may be suggested, unless it is blocked.
 pub(crate) fn is_publishable(text: &str) -> bool {
     let folded = FOLD.fold(text);
     text.chars().count() <= MAX_LEN
@@ -54,7 +54,7 @@ fn has_long_number(text: &str) -> bool {
     numbers.any(|number| number.matches(char::is_numeric).count() >= MANY_DIGITS)
 }
 
-/// A text without case, accents, punctuation, and spaces.
+/// A string without case, accents, punctuation, and spaces.
 pub(crate) struct Form {
     pub(crate) letters: String,
     /// The positions in `letters` at which a word starts or ends, in ascending order.
@@ -64,7 +64,7 @@ pub(crate) struct Form {
 impl Form {
     pub(crate) fn of(text: &str) -> Self {
         let text = FOLD.fold(text);
-        // A text of symbols alone, such as an emoji, keeps them.
+        // A string of symbols alone, such as an emoji, keeps them.
         let has_words = text.contains(char::is_alphanumeric);
 
         let mut letters = String::new();
@@ -80,6 +80,7 @@ impl Form {
                 borders.extend([start, letters.len()]);
             }
         }
+
         borders.dedup();
         Self { letters, borders }
     }
@@ -110,7 +111,7 @@ mod tests {
     fn no_character_that_controls_the_direction_is_published() {
         let marks = ['\u{61c}', '\u{200e}', '\u{200f}'].into_iter();
         let controls = marks.chain('\u{202a}'..='\u{202e}').chain('\u{2066}'..='\u{2069}');
-        // A soft hyphen, a space without width, and a tag.
+        // A soft hyphen, a zero-width space, and a tag.
         for hidden in controls.chain(['\u{ad}', '\u{200b}', '\u{e0041}']) {
             let text = format!("{hidden}invoice {hidden} fdp{hidden}.exe");
             assert_eq!(clean(&text), "invoice fdp.exe", "{hidden:?}");

@@ -1,4 +1,4 @@
-//! Clients that others wrote pass through a gateway, and a browser uses the page.
+//! Third-party clients pass through a gateway, and a browser uses the page.
 
 use gateway::{Config, Gateway};
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use testing::{client, eventually, has_clients, has_python, installed, ok, progra
 
 use crate::support::{Arcade, PASSWORD};
 
-/// Starts a gateway with one route for everything, for clients that cannot find `SYSTEM.localhost`. Returns its URL.
+/// Starts a gateway with one route for everything, for clients that cannot resolve `SYSTEM.localhost`. Returns its URL.
 async fn gateway_to(arcade: &Arcade, system: &str) -> String {
     // An upload with tus can only resume if the server gets the part that has arrived.
     let buffers = system != "video";
@@ -79,10 +79,12 @@ async fn centrifuge_recovers_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
     let url = gateway_to(&arcade, "chat").await;
     let ada = arcade.token("chat").await;
+
     let post = |line, body| ok(arcade.request("chat", line).bearer_auth(&ada).json(&body));
     let other = post("POST /accounts", json!({ "name": "p0" })).await;
     let group = post("POST /conversations", json!({ "title": "Group", "members": ["p0"] })).await;
     let [other, group] = [&other["token"], &group["id"]].map(|text| text.as_str().unwrap());
+
     client("chat.mjs", &[&url, &url, &ada, other, group]);
 }
 
@@ -106,12 +108,14 @@ async fn litmus_and_rclone_store_files_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
     let url = gateway_to(&arcade, "files").await + "/dav/";
     let home = arcade.path("");
+
     let in_home =
         |command: &[&str]| program("env", &[&["-C", home.to_str().unwrap()], command].concat());
     // It fails if one of its tests does.
     if installed("litmus") {
         in_home(&["litmus", &url, "ada", PASSWORD]);
     }
+
     if let Some(password) = program("rclone", &["obscure", PASSWORD]) {
         let server = format!(":webdav,url='{url}',user=ada,pass={}:copy", password.trim());
         in_home(&["rclone", "copy", "arcade/secrets", &server]);
@@ -123,11 +127,13 @@ async fn litmus_and_rclone_store_files_through_a_gateway() {
 async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     let arcade = Arcade::start(&[]).await;
     let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
+
     // A box that players skip makes the file large enough for the script to cut its connection.
     let path = arcade.path("large.mp4");
     let size = 10_000_000_u32;
     clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
     std::fs::write(&path, clip).unwrap();
+
     let url = gateway_to(&arcade, "video").await;
     let token = arcade.token("video").await;
     client("video-tus.mjs", &[&url, &token, path.to_str().unwrap()]);
@@ -136,6 +142,7 @@ async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     let posts = || ok(arcade.request("feed", "GET /api/v1/timelines/home").bearer_auth(&token));
     eventually("the feed has the video", async || posts().await.to_string().contains("Grüße"))
         .await;
+
     let newest = async || ok(arcade.request("video", "GET /videos")).await[0]["id"].take();
     until("the video is listed", async || newest().await != "sample").await;
     client("video-players.mjs", &[&url, newest().await.as_str().unwrap()]);
@@ -152,6 +159,7 @@ async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
     let token = arcade.token("chat").await;
     arcade.create_chat_with_bob(&token).await;
     arcade.write_to_bob(&token, "Are you there?").await;
+
     let deliveries = async || {
         let request = arcade.request("notify", "GET /people/bob/deliveries");
         ok(request.basic_auth("bob", Some(PASSWORD))).await.to_string()
@@ -165,10 +173,12 @@ async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
         let line = requests.lines().find(|line| line.contains(path))?;
         Some(serde_json::from_str::<Value>(line).ok()?["trace"].as_str()?.to_owned())
     };
+
     until("the gateway logs the WebSocket", async || trace("/websocket").is_some()).await;
     let id = trace("/websocket").unwrap();
     until("the gateway logs the call of notify", async || trace("/events") == Some(id.clone()))
         .await;
+
     for system in ["chat |", "notify |"] {
         let has_trace = |line: &str| line.trim_start().starts_with(system) && line.contains(&id);
         until(system, async || arcade.read("log").lines().any(has_trace)).await;

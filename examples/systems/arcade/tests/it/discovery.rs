@@ -26,9 +26,11 @@ async fn gets_requests(arcade: &Arcade, node: &Program) -> Value {
         let calls = upstream(arcade, &url).await.unwrap_or_default()["calls"].take();
         calls["requests"].as_u64() > calls["failures"].as_u64().map(|failures| failures + count)
     };
+
     until("the node gets a request", async || has_answered(0).await).await;
     println!("the node got requests after {:?}", start.elapsed());
     assert!(start.elapsed() < Duration::from_secs(2));
+
     until("the node has load", async || has_answered(100).await).await;
     upstream(arcade, &url).await.unwrap()["id"].take()
 }
@@ -52,6 +54,7 @@ async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;
     let visit = format!("GET /{}", link["code"].as_str().unwrap());
+
     let is_done = Arc::new(AtomicBool::new(false));
     let clients = [(); 8].map(|()| {
         let arcade = Arc::clone(&arcade);

@@ -1,4 +1,4 @@
-//! Crashes, ports that are in use, and strangers.
+//! Crashes, ports that are in use, and unauthorized clients.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -14,16 +14,19 @@ use crate::usage::{family, runs};
 async fn each_system_stops_and_starts_while_the_others_answer() {
     let arcade = Arcade::start(&[]).await;
     let processes = family(arcade.program.id());
+
     for stopped in SYSTEMS {
         arcade.press(&format!("{stopped}/stop")).await;
         for name in SYSTEMS {
             assert_eq!(arcade.answers(name).await, name != stopped, "{name} without {stopped}");
         }
-        // Two people press the button at once.
+
+        // Two users press the button concurrently.
         let button = format!("{stopped}/start");
         join_all([arcade.press(&button), arcade.press(&button)]).await;
         arcade.until_all_answer().await;
     }
+
     let restarted = family(arcade.program.id());
     assert_eq!(restarted.len(), processes.len());
 
@@ -37,6 +40,7 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     let mut arcade = Arcade::start(&[]).await;
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;
+
     let second = Command::new(ARCADE).arg("--data").arg(arcade.path("")).output().unwrap();
     assert!(String::from_utf8_lossy(&second.stderr).contains("another arcade runs in it"));
 
@@ -44,6 +48,7 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     assert!(Command::new("kill").args(["-KILL", &process]).status().unwrap().success());
     until("the crash is shown", async || arcade.state("shortener").await["state"] == "failed")
         .await;
+
     for name in SYSTEMS {
         assert_eq!(arcade.answers(name).await, *name != "shortener", "{name}");
     }
@@ -51,6 +56,7 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     let processes = family(arcade.program.id());
     arcade.program.kill();
     eventually("all processes end", async || !processes.iter().copied().any(runs)).await;
+
     arcade.program.restart();
     arcade.until_all_answer().await;
     let visit = format!("GET /{}", link["code"].as_str().unwrap());
@@ -63,6 +69,7 @@ async fn strangers_stop_no_system_and_take_over_no_cluster() {
     let arcade = Arcade::start(&[]).await;
     let operator = arcade.secret("operator");
     let of_feed = arcade.secret("register-feed");
+
     for path in ["/systems/chat/stop", "/systems/chat/start", "/systems/chat/ticket", "/traffic"] {
         let request = || arcade.http.post(arcade.program.url(path));
         for request in [
@@ -75,12 +82,14 @@ async fn strangers_stop_no_system_and_take_over_no_cluster() {
             assert_eq!(status(request).await, 403, "{path}");
         }
     }
+
     for cluster in ["chat", "arcade"] {
         for token in ["", &of_feed, &operator] {
             let request = arcade.http.put(arcade.console(&format!("/services/{cluster}/evil")));
             assert_eq!(status(request.bearer_auth(token).json(&json!({ "port": 1 }))).await, 401);
         }
     }
+
     assert!(arcade.answers("chat").await);
     for process in family(arcade.program.id()) {
         let command_line = std::fs::read_to_string(format!("/proc/{process}/cmdline")).unwrap();
@@ -98,11 +107,13 @@ fn error_with(option: &str, value: &str) -> String {
     let mut options = Ports::free().options();
     options.push("--listen=127.0.0.1:0".to_owned());
     options.retain(|other| !other.starts_with(option));
+
     let mut command = Command::new(ARCADE);
     let output =
         command.args(data.options()).args(options).arg(format!("{option}={value}")).output();
     let (status, log) =
         output.map(|it| (it.status, String::from_utf8(it.stderr).unwrap())).unwrap();
+
     assert!(!status.success());
     log.lines().find(|line| line.starts_with("error: ")).unwrap().to_owned()
 }

@@ -26,6 +26,7 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     if !is_long() {
         return testing::skip("set VOUSSOIR_LONG=1");
     }
+
     let seconds = std::env::var("ARCADE_SECONDS").map_or(1200, |text| text.parse().unwrap());
     let duration = Duration::from_secs(seconds);
     let limits =
@@ -33,6 +34,7 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     let mut options: Vec<_> = limits.iter().map(String::as_str).collect();
     // This load would fill the default of 128 MB only in the last quarter.
     options.push("--set=files.cache=16MB");
+
     let arcade = Arcade::start(&options).await;
     let before = idle(&arcade, duration / 40).await;
 
@@ -61,6 +63,7 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
             growing.push(system);
         }
     }
+
     assert!(growing.is_empty(), "still growing: {growing:?}");
     for (megabytes, percent) in [before, after] {
         assert!(megabytes < 1000);
@@ -72,10 +75,12 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
 async fn idle(arcade: &Arcade, duration: Duration) -> (u64, f64) {
     // Lets the work of the start or of the load end.
     sleep(duration).await;
+
     let all = family(arcade.program.id());
     let start = Instant::now();
     let before = cpu(&all);
     sleep(duration).await;
+
     let percent = 100.0 * cpu(&all).saturating_sub(before).div_duration_f64(start.elapsed());
     println!("idle: {} processes, {} MB, {percent:.1}% of a core", all.len(), megabytes(&all));
     (megabytes(&all), percent)
@@ -95,6 +100,7 @@ async fn sample(arcade: &Arcade) -> Sample {
         // The children of `video` are runs of ffmpeg, which only some samples meet.
         places.push((name, if *name == "video" { vec![process] } else { family(process) }, urls));
     }
+
     let mut sample = Sample::new();
     for (name, processes, urls) in places {
         let tasks = join_all(urls.iter().map(|url| tasks(arcade, url))).await.iter().sum();
@@ -113,6 +119,7 @@ async fn tasks(arcade: &Arcade, url: &str) -> u64 {
 async fn use_until(arcade: &Arcade, system: &str, end: Instant) {
     let has_accounts = !["shortener", "suggest", "limiter", "kv"].contains(&system);
     let token = if has_accounts { arcade.token(system).await } else { String::new() };
+
     let mut rounds = 0;
     while Instant::now() < end {
         round(arcade, system, &token, rounds).await;
@@ -128,6 +135,7 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
         if token.is_empty() { request } else { request.bearer_auth(token) }
     };
     let text = format!("number{number}");
+
     match system {
         "shortener" => {
             let url = format!("https://example.com/{text}");
@@ -159,7 +167,7 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
         "chat" if number == 0 => arcade.create_chat_with_bob(token).await,
         "chat" => {
             arcade.write_to_bob(token, &text).await;
-            // A person may send 20 commands per second.
+            // A user may send 20 commands per second.
             sleep(PAUSE).await;
         }
         "feed" => {
@@ -191,7 +199,7 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
     }
 }
 
-/// Uploads a video with the protocol tus.
+/// Uploads a video with the tus protocol.
 async fn upload(request: impl Fn(&str) -> RequestBuilder, clip: Vec<u8>) {
     let tus = |line: &str| request(line).header("tus-resumable", "1.0.0");
     let created = tus("POST /uploads").header("upload-length", clip.len()).send().await.unwrap();
@@ -200,7 +208,7 @@ async fn upload(request: impl Fn(&str) -> RequestBuilder, clip: Vec<u8>) {
     ok(append.header("upload-offset", 0).body(clip)).await;
 }
 
-/// Sends a command of Redis over a new connection, and checks the first line of the reply.
+/// Sends a Redis command over a new connection, and checks the first line of the reply.
 async fn resp(port: u16, words: &[&str], expected: &str) {
     let mut stream = BufReader::new(TcpStream::connect(("127.0.0.1", port)).await.unwrap());
     let parts: Vec<_> = words.iter().map(|word| format!("${}\r\n{word}\r\n", word.len())).collect();

@@ -71,13 +71,16 @@ impl Arcade {
         let secrets = data.folder().join("arcade/secrets");
         fs::create_dir_all(&secrets).unwrap();
         fs::write(secrets.join("password"), PASSWORD).unwrap();
+
         let log = data.folder().join("log");
         let options = ports.options();
         let script = r#"cd "${0%/*}"; RUST_LOG=info exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.to_str().unwrap(), ARCADE];
         let options: Vec<_> = options.iter().map(String::as_str).chain(more.to_vec()).collect();
+
         let program = Program::start_command(&command, &data, &options);
         let http = Client::builder().tls_certs_only([]).no_proxy().redirect(Policy::none());
+
         let arcade = Self { program, ports, data, http: http.build().unwrap() };
         arcade.until_all_answer().await;
         arcade
@@ -89,7 +92,7 @@ impl Arcade {
         }
     }
 
-    /// Returns a path in the folder of the test, in which the arcade runs.
+    /// Returns a path in the directory of the test, in which the arcade runs.
     pub(crate) fn path(&self, path: &str) -> PathBuf {
         self.data.folder().join(path)
     }
@@ -160,6 +163,7 @@ impl Arcade {
         let gateway = TcpStream::connect(self.program.url("").replace("http://", "")).await;
         let url = "ws://chat.localhost/connection/websocket";
         let (mut socket, _) = client_async(url, gateway.unwrap()).await.unwrap();
+
         let message =
             json!({ "channel": "chat:ada.bob", "data": { "client_id": text, "text": text } });
         for (method, parameters) in [("connect", json!({ "token": token })), ("publish", message)] {
@@ -167,6 +171,7 @@ impl Arcade {
             let reply = socket.next().await.unwrap().unwrap().into_text().unwrap();
             assert!(reply.contains(&format!("\"{method}\"")), "{reply}");
         }
+
         socket.close(None).await.unwrap();
     }
 }

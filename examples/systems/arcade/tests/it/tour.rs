@@ -1,4 +1,4 @@
-//! One sign-in opens all systems, and each page leads to the code and back.
+//! Single sign-on opens all systems, and each page links to the code and back.
 
 use std::path::Path;
 

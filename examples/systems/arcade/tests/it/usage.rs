@@ -22,7 +22,7 @@ pub(crate) fn family(process: u32) -> Vec<u32> {
     children.flat_map(family).chain([process]).collect()
 }
 
-/// Returns how much time of all cores some processes have used.
+/// Returns the CPU time that some processes have used, on all cores together.
 pub(crate) fn cpu(processes: &[u32]) -> Duration {
     let ticks = processes.iter().filter_map(|process| stat(*process)).map(|it| it[11] + it[12]);
     Duration::from_millis(10 * ticks.sum::<u64>())

@@ -61,6 +61,7 @@ pub(crate) async fn run(
         (_, None) => return Err(unknown("command", &command, "drain or undrain")),
         _ => return Err(unknown("command", &command, "drain, undrain, kill, or revive")),
     }
+
     tracing::info!(upstream = id, command, "command from the console");
     Ok(Json(json!({ "upstream": id, "done": command })))
 }
@@ -89,6 +90,7 @@ pub(crate) async fn set_traffic(
     let Some(demo) = &state.demo else {
         return Err(refuse(StatusCode::NOT_FOUND, "only the demo has its own traffic"));
     };
+
     let traffic = Traffic::from_str(&level, false);
     let traffic = traffic.map_err(|_| unknown("traffic", &level, "off, calm, or busy"))?;
     demo.traffic.send_replace(traffic);
@@ -99,7 +101,7 @@ fn unknown(kind: &str, name: &str, expected: &str) -> Problem {
     refuse(StatusCode::NOT_FOUND, format!("unknown {kind} `{name}`: expected {expected}"))
 }
 
-/// Creates the response to a request that the console refuses.
+/// Creates the response to a request that the console rejects.
 pub(crate) fn refuse(status: StatusCode, detail: impl Into<String>) -> Problem {
     Problem::new(status, "gateway:console", detail)
 }

@@ -45,6 +45,7 @@ pub(crate) async fn take_samples(state: Arc<State>) {
     let started = Instant::now();
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         ticks.tick().await;
         let snapshot = state.snapshot.load_full();
@@ -54,6 +55,7 @@ pub(crate) async fn take_samples(state: Arc<State>) {
             let breaker = route.policy.breaker().map(|breaker| breaker.state().name());
             json!({ "id": id, "breaker": breaker, "in_flight": metrics.in_flight.get(), "calls": metrics.counts() })
         });
+
         let sample = json!({
             "at": started.elapsed().as_millis(),
             "limits": BUCKETS,
@@ -71,6 +73,7 @@ pub(crate) async fn take_samples(state: Arc<State>) {
             "routes": routes.collect::<Vec<_>>(),
             "traffic": state.demo.as_ref().map(|demo| *demo.traffic.borrow()),
         });
+
         state.history.push(sample.to_string().into());
     }
 }

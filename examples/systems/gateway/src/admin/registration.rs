@@ -18,7 +18,7 @@ use crate::auth::has_token;
 use crate::proxy::state::State;
 use crate::upstream::leases::registered_server;
 
-/// The time between two searches for leases that have ended.
+/// How often to look for expired leases.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 const MAX_ID_LEN: usize = 64;
@@ -42,18 +42,21 @@ pub(crate) async fn register(
     if !state.token(&cluster).is_some_and(|token| has_token(&headers, &token)) {
         return Err(refuse(StatusCode::UNAUTHORIZED, "the cluster has a new token"));
     }
+
     let address = SocketAddr::new(peer.ip().to_canonical(), port.get());
     let url = format!("http://{address}").parse().map_err(Problem::unavailable)?;
     let id = upstream_id(&cluster, &id)?;
     let server = registered_server(cluster, id, url);
+
     if !state.register(&server).map_err(|error| refuse(StatusCode::CONFLICT, error.to_string()))? {
         return Ok(StatusCode::NO_CONTENT);
     }
+
     tracing::info!("`{}` has registered at {address}", server.id);
     Ok(StatusCode::CREATED)
 }
 
-/// Sends no new requests to a server. Its running requests continue.
+/// Sends no new requests to a server. Its in-flight requests continue.
 pub(crate) async fn leave(
     state: extract::State<Arc<State>>,
     Path((cluster, id)): Path<(String, String)>,

@@ -1,4 +1,4 @@
-//! The current keys for tokens: from a file, or from an identity provider that publishes and replaces them
+//! The current keys for tokens: from a file, or from an identity provider that publishes and rotates them
 //! (OIDC Discovery).
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::config::{Auth, Config, Timeouts, Upstream};
 use crate::protocol::problem::Problem;
 use crate::upstream::pool::Pool;
 
-/// The least time between two downloads, because every client can invent the id of a key.
+/// The minimum time between two downloads, because every client can invent the id of a key.
 const PAUSE: Duration = Duration::from_secs(2);
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -37,6 +37,7 @@ impl Issuer {
         let read = |file| TokenKeys::new(&serde_json::from_slice(&std::fs::read(file)?)?, config);
         let (sender, keys) = watch::channel(config.jwks.as_ref().map(read).transpose()?);
         let renew = Arc::new(Notify::new());
+
         if let (None, Ok(runtime)) = (&config.jwks, Handle::try_current()) {
             let config = config.clone();
             let renew = Arc::clone(&renew);
@@ -47,10 +48,11 @@ impl Issuer {
                 }
             });
         }
+
         Ok(Self { keys, renew })
     }
 
-    /// Asks for a download if the key of a token is unknown. The future waits for its end.
+    /// Requests a download if the key of a token is unknown. The future waits until the download ends.
     pub(crate) fn renewal(
         &self,
         token: &str,
@@ -78,6 +80,7 @@ async fn keep_renewing(config: &Auth, keys: &watch::Sender<Option<TokenKeys>>, r
         let new = new.unwrap_or_else(|_| Err("no answer in time".into())).inspect_err(|error| {
             tracing::warn!(issuer = config.issuer, "cannot get the keys for tokens: {error}");
         });
+
         // The old keys stay in use while the provider is down.
         keys.send_modify(|keys| *keys = new.ok().or(keys.take()));
         sleep(PAUSE).await;
@@ -91,9 +94,11 @@ async fn download(config: &Auth) -> Result<TokenKeys, Error> {
     if about["issuer"].as_str().map(|name| name.trim_end_matches('/')) != Some(issuer) {
         return Err(format!("the provider calls itself {}", about["issuer"]).into());
     }
+
     let is_safe = |url: &&str| url.starts_with("https:") || issuer.starts_with("http:");
     let url =
         about["jwks_uri"].as_str().filter(is_safe).ok_or("expected a `jwks_uri` with https")?;
+
     TokenKeys::new(&get(url.parse()?).await?, config)
 }
 
@@ -102,10 +107,12 @@ async fn get(url: Uri) -> Result<Value, Error> {
     let request = Request::get(url.path_and_query().map_or("/", PathAndQuery::as_str))
         .header(HOST, server.host())
         .header(USER_AGENT, "voussoir-gateway");
+
     let timeouts = Timeouts { connect: DOWNLOAD_TIMEOUT, ..Config::default().timeouts };
     // Reads the certificates of the system.
     let pool = tokio::task::spawn_blocking(move || Pool::new(&server, &timeouts)).await??;
     let response = Arc::new(pool).fetch(request, &[]).await?;
+
     if !response.status().is_success() {
         return Err(format!("GET {url} → {}", response.status()).into());
     }

@@ -12,20 +12,20 @@ use serde_json::Value;
 
 use crate::config::{Auth, NAME_PREFIX};
 
-/// Begins the scopes that stand for roles.
+/// The prefix of the scopes that represent roles.
 const ROLE_PREFIX: &str = "role:";
 
-/// A client that has proved its name.
+/// An authenticated client.
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) name: Arc<str>,
-    /// Decides about the limit.
+    /// Selects the rate limit.
     pub(crate) plan: Option<Arc<str>>,
     pub(crate) scopes: Vec<String>,
 }
 
 /// The keys by their ids. Each has its own algorithms. Otherwise, an attacker could use a public key as the
-/// secret of another algorithm.
+/// secret of another algorithm (algorithm confusion).
 #[derive(Debug)]
 pub(crate) struct TokenKeys(HashMap<String, (DecodingKey, Validation)>);
 
@@ -51,14 +51,17 @@ impl TokenKeys {
             None => self.0.values().next().filter(|_| self.0.len() == 1),
         };
         let (key, validation) = key.ok_or("The token is signed with an unknown key.")?;
+
         let claims: Value = decode(token, key, validation).map_err(|it| reason(it.kind()))?.claims;
         // Servers trim headers, so `ada ` would become `ada`.
         let is_name = |it: &&str| it.trim() == *it && !it.contains(char::is_control);
         let name = claims["sub"].as_str().filter(is_name).ok_or("The token has no valid `sub`.")?;
+
         // Some providers grant any scope that a client asks for, so scopes must not look like roles.
         let scopes = ["scope", "scp", "permissions"].into_iter().flat_map(|it| words(&claims[it]));
         let scopes = scopes.filter(|scope| !scope.starts_with(ROLE_PREFIX)).map(str::to_owned);
         let roles = words(&claims["roles"]).chain(words(&claims["realm_access"]["roles"]));
+
         Ok(Identity {
             name: [NAME_PREFIX, name].concat().into(),
             plan: claims["plan"].as_str().map(Arc::from),
@@ -76,15 +79,17 @@ pub(crate) fn names_issuer(token: &str, config: &Auth) -> bool {
 
 fn read_key(json: &Value, config: &Auth) -> Option<(DecodingKey, Validation)> {
     let jwk = Jwk::deserialize(json).ok().filter(|_| json["use"] != "enc")?;
-    // Everybody can sign with a secret that an issuer publishes.
+    // Anyone can sign with a secret that an issuer publishes.
     let is_safe =
         |key: &DecodingKey| config.jwks.is_some() || key.family() != AlgorithmFamily::Hmac;
     let key = DecodingKey::from_jwk(&jwk).ok().filter(is_safe)?;
+
     let mut validation = match jwk.common.key_algorithm {
         Some(algorithm) => Validation::new(Algorithm::try_from(algorithm).ok()?),
         // The keys of Entra name no algorithm.
         None => Validation::new_for_family(key.family()),
     };
+
     validation.validate_nbf = true;
     validation.validate_aud = config.audience.is_some();
     if let Some(audience) = &config.audience {
@@ -97,10 +102,11 @@ fn read_key(json: &Value, config: &Auth) -> Option<(DecodingKey, Validation)> {
         validation.set_issuer(&[issuer, &format!("{issuer}/"), short]);
         validation.required_spec_claims.insert("iss".into());
     }
+
     Some((key, validation))
 }
 
-/// Returns the items of a list, or the words of a text.
+/// Returns the items of a list, or the words of a string.
 fn words(claim: &Value) -> impl Iterator<Item = &str> {
     let items = claim.as_array().into_iter().flatten().filter_map(Value::as_str);
     items.chain(claim.as_str().unwrap_or_default().split_whitespace())

@@ -30,10 +30,10 @@ pub(crate) enum Resource {
     Disk,
 }
 
-/// How much of a bound a charge may use. The steps let work that has begun finish, and leave capacity for rejections.
+/// How much of a bound a charge may use. The tiers let work that has begun finish, and leave capacity for rejections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Priority {
-    /// Work that can be left out, such as compression: three quarters.
+    /// Work that can be skipped, such as compression: three quarters.
     Optional,
     /// New requests: seven eighths.
     New,
@@ -111,7 +111,8 @@ impl Budget {
         account
     }
 
-    /// Returns an account for the connection of a trusted proxy. It speaks for many clients, so only the totals apply.
+    /// Returns an account for the connection of a trusted proxy. It carries the requests of many clients, so only the
+    /// totals apply.
     pub(crate) fn proxy_account(self: &Arc<Self>) -> Account {
         self.open_account(None)
     }
@@ -156,7 +157,7 @@ impl Account {
         Ok(charge)
     }
 
-    /// Charges memory for work that can be left out.
+    /// Charges memory for work that can be skipped.
     pub(crate) fn charge_optional(&self, bytes: u64) -> Option<Charge> {
         let charge = self.empty_charge(Resource::Memory);
         charge.add(bytes, Priority::Optional).ok()?;
@@ -199,6 +200,7 @@ impl Account {
                 return Err(problem);
             }
         }
+
         Ok(())
     }
 
@@ -222,6 +224,7 @@ impl Account {
             own.fetch_sub(bytes, Relaxed);
             return Err(Exceeded::Total);
         }
+
         Ok(())
     }
 
@@ -246,7 +249,7 @@ impl Drop for Usage {
     }
 }
 
-/// Bytes that count for a client until this guard is dropped.
+/// Bytes that are charged to a client until this guard is dropped.
 #[derive(Debug)]
 pub(crate) struct Charge {
     account: Account,

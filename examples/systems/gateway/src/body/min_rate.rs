@@ -1,4 +1,4 @@
-//! The lowest speed of a body. Only the time in which the gateway waits for the sender counts.
+//! The minimum transfer rate of a body. Only the time in which the gateway waits for the sender counts.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -24,7 +24,8 @@ impl MinRate {
         Self { longest_pause, per_byte, left: longest_pause, timer: None }
     }
 
-    /// Notes that the next bytes are missing, and returns whether the time is over. If not, wakes the task then.
+    /// Records that the gateway is waiting for bytes, and returns whether the time is up. If not, wakes the task when
+    /// it is.
     pub(crate) fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
         self.timer.get_or_insert_with(|| Box::pin(sleep(self.left))).as_mut().poll(cx).is_ready()
     }
@@ -33,6 +34,7 @@ impl MinRate {
         if let Some(timer) = self.timer.take() {
             self.left = timer.deadline().saturating_duration_since(Instant::now());
         }
+
         let earned = self.per_byte.saturating_mul(bytes.try_into().unwrap_or(u32::MAX));
         self.left = self.left.saturating_add(earned).min(self.longest_pause);
     }

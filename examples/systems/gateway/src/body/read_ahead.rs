@@ -30,10 +30,10 @@ const STREAMS: [&str; 2] = ["text/event-stream", grpc::MEDIA_TYPE];
 /// A client that reads this many bytes per second is about as fast as the disk, so the server waits for it instead.
 const FAST_CLIENT: u32 = 100_000_000;
 
-/// The time that a fast client has in addition, so that its task can begin to run.
+/// The extra time that a fast client gets, so that its task can start running.
 const FAST_HEAD_START: Duration = Duration::from_millis(5);
 
-/// The time that a client has in addition if there is no disk space, so that TCP can speed up or repeat a packet.
+/// The extra time that a client gets if there is no disk space, so that TCP can speed up or retransmit a packet.
 const HEAD_START: Duration = Duration::from_secs(1);
 
 /// What happens to the bytes that do not fit into memory.
@@ -64,7 +64,7 @@ pub(crate) enum ReadAhead {
     Spooled(SpoolReader, ReadTask),
 }
 
-/// Cancels the reading when it is dropped, which closes the connection to the server.
+/// Cancels the read task when it is dropped, which closes the connection to the server.
 #[derive(Debug)]
 pub(crate) struct ReadTask(AbortHandle);
 
@@ -117,7 +117,7 @@ where
 struct Pump {
     writer: SpoolWriter,
     overflow: Overflow,
-    /// How long the server has waited for the client, in all.
+    /// How long the server has waited for the client, in total.
     waited: Duration,
     disk_failure: Option<Problem>,
 }
@@ -188,7 +188,7 @@ impl Pump {
         spilled
     }
 
-    /// Waits for the client to read, but in all no longer than the bytes that it has read take at this `rate`.
+    /// Waits for the client to read. The total wait is limited to the time that the bytes read so far take at this `rate`.
     async fn client_keeps_up(&mut self, rate: u32, head_start: Duration) -> bool {
         let earned = Duration::from_secs(self.writer.bytes_read()).checked_div(rate);
         let left =

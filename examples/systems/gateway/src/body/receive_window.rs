@@ -4,8 +4,8 @@
 //! between other frames keeps 16 kB alive. An upload can therefore hold all that the connection has received since it was
 //! last read to its end, and that is what the client is charged for.
 //!
-//! If that gets too much, the gateway copies the frames, which frees the buffers. It does not always do so, because
-//! taking a frame also lets the client send another one, and that would be the end of backpressure.
+//! If that grows too large, the gateway copies the frames, which frees the buffers. It does not always do so, because
+//! taking a frame also lets the client send another one, and that would defeat backpressure.
 
 use std::mem;
 use std::pin::Pin;
@@ -40,7 +40,7 @@ pub(super) const BROKE_OFF: Problem = Problem::BadRequest("The body of the reque
 
 type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
 
-/// The running uploads of one connection. It exists as long as they do.
+/// The active uploads of one connection. It exists as long as they do.
 #[derive(Debug)]
 pub(crate) struct ReceiveWindow {
     /// The number of bytes that the connection has received.
@@ -61,7 +61,7 @@ impl ReceiveWindow {
         }
     }
 
-    /// Notes bytes from the socket of the connection.
+    /// Records bytes that were read from the connection's socket.
     pub(crate) fn note_read(&self, bytes: u64) {
         let before = self.received.fetch_add(bytes, Relaxed);
         let received = before + bytes;
@@ -90,7 +90,7 @@ pub(super) struct Http2Body {
     window: Arc<ReceiveWindow>,
 }
 
-/// The unread parts of a body, in their order.
+/// The unread parts of a body, in order.
 #[derive(Debug)]
 struct Queue {
     copy: Vec<u8>,
@@ -128,6 +128,7 @@ impl Http2Body {
         let mut uploads = uploads.lock();
         uploads.retain(|upload| upload.strong_count() > 0);
         uploads.push(Arc::downgrade(&self.queue));
+
         Ok(())
     }
 }

@@ -54,7 +54,7 @@ struct Upload {
     max_length: u64,
     memory: Arc<Charge>,
     is_reserved: bool,
-    /// Whether the client waits for `100 Continue`, which reading the body would send.
+    /// Whether the client is waiting for `100 Continue`, which reading the body would send.
     needs_permission: bool,
 }
 
@@ -94,6 +94,7 @@ impl RequestBody {
             Version::HTTP_2 => ClientBody::Http2(Http2Body::new(body, window(), account)),
             _ => ClientBody::Http1(body),
         };
+
         let upload = Upload {
             body,
             progress: Arc::default(),
@@ -103,6 +104,7 @@ impl RequestBody {
             is_reserved: false,
             needs_permission: parts.headers.contains_key(EXPECT),
         };
+
         parts.extensions.insert(Arc::clone(&upload.progress));
         Request::from_parts(parts, Self(Source::Client(Box::new(upload))))
     }
@@ -116,6 +118,7 @@ impl RequestBody {
         if let ClientBody::Http2(body) = &upload.body {
             body.reserve(length.upper().is_some_and(|length| length <= BLOCK as u64))?;
         }
+
         upload.is_reserved = true;
         Ok(())
     }
@@ -215,11 +218,12 @@ impl Upload {
         if self.received > self.max_length {
             return Err(Problem::TooLarge);
         }
+
         self.memory.grow_to(memory_for(self.received))?;
         Ok(frame)
     }
 
-    /// Returns whether the client is probably still sending, and the gateway can afford to listen.
+    /// Returns whether the client is probably still sending, and the gateway can afford to read the rest.
     fn is_worth_discarding(&self) -> bool {
         !self.body.is_end_stream()
             && !self.needs_permission
@@ -320,7 +324,7 @@ impl Drop for RequestBody {
     }
 }
 
-/// Reads a body up to its end or one of the limits.
+/// Reads and drops a body, up to its end or one of the limits.
 pub(crate) async fn discard(mut body: impl Body<Data = Bytes> + Unpin) {
     let mut read = 0;
     let end = Instant::now() + DISCARD_TIME;

@@ -71,7 +71,7 @@ pub(crate) enum End {
     Error(BoxError),
 }
 
-/// The side of a spool that gets the data.
+/// The writing half of a spool.
 pub(crate) struct SpoolWriter {
     shared: Arc<Shared>,
     file_length: u64,
@@ -99,6 +99,7 @@ impl SpoolWriter {
                 state.end = End::Nothing;
             }
         });
+
         data.advance(count);
         Ok(())
     }
@@ -195,7 +196,7 @@ impl Drop for SpoolWriter {
     }
 }
 
-/// The side of a spool that returns the body.
+/// The reading half of a spool.
 pub(crate) struct SpoolReader {
     shared: Arc<Shared>,
     /// The offset and the future content of the block that is being read from the file.

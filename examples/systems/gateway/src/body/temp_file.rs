@@ -16,10 +16,10 @@ use tokio::time::timeout;
 use crate::body::budget::{Account, Charge, Resource};
 use crate::protocol::problem::Problem;
 
-/// Limits the threads that wait for the disk. Otherwise, a slow disk would take all that name lookups and logs need.
+/// Limits the threads that wait for the disk. Otherwise, a slow disk would take those that DNS lookups and logs need.
 static THREADS: Semaphore = Semaphore::const_new(16);
 
-/// The time after which a disk counts as hanging.
+/// The time after which a disk counts as hung.
 const DISK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A file whose length is charged to a client. Clones share it.
@@ -57,6 +57,7 @@ impl TempFile {
             if this.length().account().used(Resource::Disk) > free {
                 return Err(ErrorKind::StorageFull.into());
             }
+
             write_at(this.file(), &data, offset)
         })
         .await
@@ -93,7 +94,7 @@ impl Drop for Shared {
     }
 }
 
-/// Returns the permits for a thread. A client first waits for its own share, so that its flood queues in front of nobody else.
+/// Returns the permits for a thread. A client first waits for its own share, so that its flood does not delay other clients.
 async fn wait_for_thread(account: &Account) -> impl Send + use<> {
     let share = account.disk_threads().acquire_owned().await;
     (share, THREADS.acquire().await)

@@ -38,7 +38,7 @@ impl UploadProgress {
         self.problem.get().copied()
     }
 
-    /// Returns the rest of a timeout that began with the last part, or the problem of the side that is late.
+    /// Returns the remainder of a timeout that started with the last part, or the error for the side that is late.
     pub(crate) fn time_left(&self, timeout: Duration) -> Result<Duration, Problem> {
         let Progress { last_part, is_stalled } = *self.progress.lock();
         let left = last_part.and_then(|last_part| timeout.checked_sub(last_part.elapsed()));

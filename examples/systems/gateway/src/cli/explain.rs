@@ -1,4 +1,4 @@
-//! `--explain`: says what would happen to a request. It asks the code that handles real requests.
+//! `--explain`: reports what would happen to a request, using the code that handles real requests.
 
 use common::Error;
 use http::header::LOCATION;
@@ -30,6 +30,7 @@ fn parse(lines: &[String]) -> Option<Request<String>> {
         let (name, value) = line.split_once(':')?;
         request = request.header(name, value.trim());
     }
+
     request.body(String::new()).ok()
 }
 
@@ -37,10 +38,12 @@ fn follow(config: &Config, mut request: Request<String>) -> Result<String, Probl
     let scheme = if request.uri().scheme_str() == Some("http") { "http" } else { "https" };
     let peer = Peer::new([127, 0, 0, 1].into(), scheme);
     rewrite::prepare(&HeaderValue::from_static("localhost"), &peer, false, &mut request)?;
+
     if let Some(response) = DirectResponses::new(config).find::<_, ()>(&request) {
         let target = response.headers().get(LOCATION).and_then(|url| url.to_str().ok());
         return Ok(format!("answer  {}: {}", response.status(), target.unwrap_or("health page")));
     }
+
     let route = &config.routes[Router::new(&config.routes).find(&request)?];
     let Route { name, path, scopes, .. } = route;
     let auth = match preflight(&request) {
@@ -52,6 +55,7 @@ fn follow(config: &Config, mut request: Request<String>) -> Result<String, Probl
         _ if route.auth => "a key or token",
         _ => "none",
     };
+
     let mut lines = vec![format!("route   {name} ({path})"), format!("auth    {auth}")];
     let limit = route.limit.as_ref().unwrap_or(&config.limit);
     if limit.enabled {
@@ -61,6 +65,7 @@ fn follow(config: &Config, mut request: Request<String>) -> Result<String, Probl
     } else {
         lines.push("limit   none".into());
     }
+
     rewrite::apply_route(route, &mut request)?;
     if let Some(options) = &route.transcode {
         let Ok(transcoder) = Transcoder::new("transcode", options, config) else {
@@ -71,6 +76,7 @@ fn follow(config: &Config, mut request: Request<String>) -> Result<String, Probl
     } else {
         lines.push(format!("sends   {} {}", request.method(), request.uri()));
     }
+
     lines.extend(
         route.to.iter().map(|(cluster, share)| format!("to      {cluster}, share {share}")),
     );

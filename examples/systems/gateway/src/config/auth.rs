@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-/// Begins the names of clients with tokens, so that no subject can take the name of an API key.
+/// The prefix of the names of clients with tokens, so that no subject can take the name of an API key.
 pub(crate) const NAME_PREFIX: &str = "token:";
 
 /// `[auth]`: the keys and tokens of clients.
@@ -36,7 +36,7 @@ pub struct ApiKey {
     /// The SHA-256 hash of the key, in hexadecimal digits.
     #[serde(deserialize_with = "super::value::sha256")]
     pub sha256: [u8; 32],
-    /// The plan, which decides about the limit.
+    /// The plan, which selects the rate limit.
     pub plan: Option<Arc<str>>,
     /// The permissions of the client.
     #[serde(default)]
@@ -48,7 +48,7 @@ impl Auth {
         self.jwks.is_some() || self.issuer.is_some()
     }
 
-    /// Returns the issuer without a slash at its end.
+    /// Returns the issuer without a trailing slash.
     pub(crate) fn issuer(&self) -> Option<&str> {
         self.issuer.as_deref().map(|issuer| issuer.trim_end_matches('/'))
     }

@@ -15,7 +15,9 @@ pub(crate) fn add(config: &mut Value) {
     if config["route"].is_null() {
         config["route"] = json!([{}]);
     }
+
     add_missing(config, &DEFAULTS);
+
     // Anything but a table stays, and is reported as an unknown option.
     let is_table = config["all_routes"].is_object();
     if let Some(all) =
@@ -24,6 +26,7 @@ pub(crate) fn add(config: &mut Value) {
         let routes = config["route"].as_array_mut().into_iter().flatten();
         routes.for_each(|route| add_missing(route, &all));
     }
+
     for (name, section) in config.as_object_mut().into_iter().flatten() {
         match (name.as_str(), section) {
             ("policy", policy) => add_no_timeouts(policy),
@@ -47,7 +50,8 @@ pub(crate) fn add(config: &mut Value) {
     }
 }
 
-/// The parts of a policy that are left out do not exist, not even timeouts, because `[timeouts]` limits each attempt.
+/// Turns off the timeouts that a policy leaves out, like its other missing parts, because `[timeouts]` limits each
+/// attempt.
 fn add_no_timeouts(policy: &mut Value) {
     add_missing(policy, &json!({ "timeout": "none", "attempt_timeout": "none" }));
 }

@@ -1,4 +1,4 @@
-//! The error of options that cannot work.
+//! The error for options that cannot work.
 
 use thiserror::Error;
 use voussoir::ConfigError;

@@ -26,6 +26,7 @@ impl Faults {
                 return Err(ConfigError::new(option, share, "0 to 1"));
             }
         }
+
         if self.min_delay > self.max_delay {
             return Err(ConfigError::new(
                 "min_delay",
@@ -33,6 +34,7 @@ impl Faults {
                 "at most `max_delay`",
             ));
         }
+
         Ok(self)
     }
 }

@@ -25,8 +25,10 @@ pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     let mut document: Value = toml::from_str(text)
         .map_err(|error| describe(file, text, error.span().unwrap_or_default(), error.message()))?;
     defaults::add(&mut document);
+
     let value = |option: &str| option.split('.').fold(&document, |it, key| &it[key]).to_string();
     let fixed = FIXED.split(' ').map(|option| (option, value(option))).collect();
+
     let config = serde_path_to_error::deserialize(document).map_err(|error| {
         at_option(file, text, &error.path().to_string(), &reword(&error.inner().to_string()))
     })?;
@@ -40,15 +42,17 @@ pub(crate) fn resolve_paths(config: &mut Config, directory: &Path) {
     let transcoders = routes.iter_mut().flat_map(|route| &mut route.transcode);
     let descriptor_sets = transcoders.map(|options| &mut options.descriptor_set);
     let others = auth.jwks.iter_mut().chain(&mut bounds.temp_directory);
+
     for path in certificates.chain(issuers).chain(descriptor_sets).chain(others) {
         *path = directory.join(&path);
     }
+
     if let Some(path) = log.requests.as_mut().filter(|path| *path != "-") {
         *path = directory.join(&path).display().to_string();
     }
 }
 
-/// Replaces the words of Rust in an error of serde, and suggests an option for one that is misspelled.
+/// Replaces the Rust terms in a serde error, and suggests the intended option for a typo.
 fn reword(message: &str) -> String {
     let mut names = message.split('`').skip(1).step_by(2);
     if let Some(wrong) = names.next().filter(|_| message.starts_with("unknown field")) {
@@ -58,6 +62,7 @@ fn reword(message: &str) -> String {
             _ => message.replacen("field", "option", 1),
         };
     }
+
     let Some((found, expected)) = message.rsplit_once(", expected ") else { return message.into() };
     let expected = match expected {
         "u8" => "a whole number from 0 to 255",
@@ -80,6 +85,7 @@ pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> St
     let mut value = &DeValue::Table(document.get_ref().clone());
     let inherited = value.get("all_routes").and_then(|all| all.get_ref().as_table());
     let inherited = inherited.filter(|_| path.starts_with("route"));
+
     for step in path.split(['.', '[', ']']).filter(|step| !step.is_empty()) {
         let mut tables = value.as_table().into_iter().chain(inherited);
         if let Some((key, next)) = tables.find_map(|table| table.get_key_value(step)) {
@@ -89,6 +95,7 @@ pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> St
             (span, value) = (next.span(), next.get_ref());
         }
     }
+
     describe(file, text, span, message)
 }
 
@@ -100,6 +107,7 @@ fn describe(file: &str, text: &str, span: Range<usize>, message: &str) -> String
     let line = text[start..].lines().next().unwrap_or_default().replace('\t', " ");
     // Marks only the first line of a section.
     let width = text[span].lines().next().unwrap_or_default().chars().count().max(1);
+
     let place = format!("{file}:{}:{}", row + 1, column + 1);
     let marks = "^".repeat(width);
     format!("{message}\n  --> {place}\n  | {line}\n  | {:column$}{marks}", "")

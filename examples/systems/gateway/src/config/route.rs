@@ -18,7 +18,7 @@ pub struct Route {
     pub name: String,
     /// The paths, such as `/orders/*`. By default, all.
     pub path: PathPattern,
-    /// Whether `path` also matches with other upper and lower case.
+    /// Whether `path` is case-insensitive.
     pub ignore_case: bool,
     /// Whether paths may contain `%2F` and `%5C`.
     pub encoded_slashes: bool,
@@ -30,7 +30,7 @@ pub struct Route {
     /// The values that headers must have.
     #[serde(default, deserialize_with = "value::headers")]
     pub headers: HeaderMap,
-    /// The cluster, or several clusters with the shares of requests that they get.
+    /// The cluster, or several clusters with the shares of requests that they get (traffic splitting).
     #[serde(deserialize_with = "value::shares")]
     pub to: BTreeMap<String, u32>,
     /// A cluster that gets a copy of each request without a body. Its responses are ignored.
@@ -43,15 +43,15 @@ pub struct Route {
     /// Headers to set in responses. An empty value removes the header.
     #[serde(default, deserialize_with = "value::header_changes")]
     pub response_headers: HeaderMap,
-    /// The other websites whose pages may call the route.
+    /// The other origins whose pages may call the route (CORS).
     pub cors: Option<Cors>,
-    /// Whether the upstream answers the preflight requests of CORS, which then need no key or token.
+    /// Whether the upstream answers CORS preflight requests, which then need no key or token.
     pub forward_preflight: bool,
-    /// Whether responses with text are compressed.
+    /// Whether text responses are compressed.
     pub compress: bool,
-    /// The limit of each client on this route. By default, the route counts for `[limit]`.
+    /// The rate limit of each client on this route. By default, its requests count toward `[limit]`.
     pub limit: Option<ClientLimit>,
-    /// Whether clients without credentials get stored responses, as far as `Cache-Control` allows it.
+    /// Whether clients without credentials get cached responses, as far as `Cache-Control` allows it.
     #[serde(default)]
     pub cache: bool,
     /// Whether only clients with a valid key or token may use the route.
@@ -64,19 +64,19 @@ pub struct Route {
     pub buffer_requests: bool,
     /// Whether the unread part of a response goes to a temporary file. Otherwise, the upstream waits for the client.
     pub buffer_responses: bool,
-    /// Translates JSON requests into calls of gRPC.
+    /// Transcodes JSON requests into gRPC calls.
     pub transcode: Option<Transcode>,
     /// Replaces `[policy]`.
     pub policy: Option<PolicyBuilder>,
-    /// Delays and errors, to test how clients deal with them.
+    /// Fault injection: delays and errors, to test how clients deal with them.
     pub faults: Option<Faults>,
 }
 
-/// The other websites whose pages may call a route.
+/// The other origins whose pages may call a route (CORS).
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Cors {
-    /// The websites, such as `https://shop.example`, or `*` for all.
+    /// The origins, such as `https://shop.example`, or `*` for all.
     pub origins: Vec<String>,
     /// Whether the pages may send cookies.
     #[serde(default)]
@@ -88,7 +88,7 @@ impl Route {
         self.auth || !self.scopes.is_empty()
     }
 
-    /// `GET` includes `HEAD`, because servers answer both with the same code.
+    /// `GET` includes `HEAD`, because servers handle both with the same code.
     pub(crate) fn has_method(&self, method: &str) -> bool {
         let has = |method| self.methods.iter().any(|it| it.eq_ignore_ascii_case(method));
         self.methods.is_empty() || has(method) || method == "HEAD" && has("GET")

@@ -29,7 +29,7 @@ pub struct Transcode {
     /// The largest request body, and the largest message in each direction, in bytes.
     #[serde(default = "default_max_message")]
     pub max_message: usize,
-    /// The most JSON values in a request body.
+    /// The maximum number of JSON values in a request body.
     #[serde(default = "default_max_values")]
     pub max_values: usize,
 }

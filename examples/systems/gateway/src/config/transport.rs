@@ -10,7 +10,7 @@ use voussoir::duration;
 
 use super::value;
 
-/// `[health]`: the health checks.
+/// `[health]`: the active health checks.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Health {
@@ -43,7 +43,7 @@ pub enum CheckType {
     Http,
     /// A new connection.
     Tcp,
-    /// The health protocol of gRPC.
+    /// The gRPC health checking protocol.
     Grpc,
     /// No check.
     Off,
@@ -56,7 +56,7 @@ pub struct Timeouts {
     /// The time to connect to an upstream.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub connect: Duration,
-    /// The time from the end of a request to the head of its response.
+    /// The time from the end of a request to its response headers.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response: Duration,
     /// The longest pause in the body of a response.
@@ -65,7 +65,7 @@ pub struct Timeouts {
     /// The silence after which a busy HTTP/2 connection to an upstream gets a ping.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub ping: Duration,
-    /// The time in which a client must send the head of its next request.
+    /// The time in which a client must send the headers of its next request.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub request_head: Duration,
     /// The time by which the body of a request may fall behind `bounds.upload_rate`.
@@ -74,7 +74,7 @@ pub struct Timeouts {
     /// The time in which a client must accept more data of a response.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub send: Duration,
-    /// The time that running requests have when the gateway stops.
+    /// The time that in-flight requests have to finish when the gateway stops (graceful shutdown).
     #[serde(with = "duration")]
     pub shutdown: Duration,
     /// The time in which the gateway still accepts connections after it was asked to stop.
@@ -88,11 +88,11 @@ pub struct Timeouts {
 pub struct Bounds {
     /// The number of open connections.
     pub connections: usize,
-    /// The number of open connections, and of running requests, of one address.
+    /// The number of open connections, and of in-flight requests, of one address.
     pub per_client: NonZero<usize>,
-    /// The lowest speed of a request body, in bytes per second.
+    /// The minimum rate of a request body, in bytes per second.
     pub upload_rate: u32,
-    /// The number of bytes in the head of a request.
+    /// The number of bytes in the line and headers of a request.
     pub head: usize,
     /// The number of bytes in the body of a request.
     pub body: u64,
@@ -104,7 +104,7 @@ pub struct Bounds {
     pub disk: u64,
     /// The bytes in temporary files for one address.
     pub disk_per_client: u64,
-    /// The lowest speed of a response that fits into no temporary file, in bytes per second.
+    /// The minimum rate of a response that fits into no temporary file, in bytes per second.
     pub download_rate: u32,
     /// The directory for temporary files. By default, `TMPDIR`, or else `/var/tmp` or `/tmp`.
     pub temp_directory: Option<PathBuf>,

@@ -21,7 +21,7 @@ const METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS TRACE QUERY PURGE 
 /// These providers sign the tokens for the applications of all their customers.
 const SHARED_ISSUERS: [&str; 3] = ["google.com", "login.microsoftonline.", "sts.windows.net"];
 
-/// Returns an error for an option unless a condition holds. Both texts are formats.
+/// Returns an error for an option unless a condition holds. Both literals are format strings.
 macro_rules! require {
     ($holds:expr, $option:literal, $message:literal) => {
         if !$holds {
@@ -34,19 +34,24 @@ pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
     let Config { upstreams, routes, tls, .. } = config;
     let has_servers = !upstreams.is_empty() || config.open_clusters().next().is_some();
     require!(has_servers, "upstream", "missing `[[upstream]]`: expected one or more");
+
     check_unique("upstream", "id", upstreams, |upstream| &upstream.id)?;
     check_unique("route", "name", routes, |route| &route.name)?;
     check_unique("auth.key", "sha256", &config.auth.keys, |key| &key.sha256)?;
+
     let is_long = config.console.token.as_ref().is_none_or(|token| token.len() >= 8);
     require!(is_long, "console.token", "invalid token: expected 8 or more characters");
+
     let head = config.bounds.head;
     require!(head >= MIN_HEAD, "bounds.head", "invalid size {head}: expected {MIN_HEAD} or more");
     require!(config.bounds.connections > 0, "bounds.connections", "expected 1 or more");
     check_memory_and_disk(&config.bounds)?;
+
     let are_used = tls.certificates.is_empty() || tls.listen.is_some();
     require!(are_used, "tls.certificate.0", "unused certificate: expected `tls.listen`");
     let is_path = config.health_page.as_deref().is_none_or(is_path);
     require!(is_path, "health_page", "invalid path: expected a path such as /up");
+
     if let Some(file) = &config.log.requests {
         let exists = Path::new(".").join(file).parent().is_some_and(Path::is_dir);
         require!(
@@ -55,6 +60,7 @@ pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
             "cannot create `{file}`: expected a directory that exists"
         );
     }
+
     check_auth(config)?;
     check_clusters(config)?;
     routes.iter().enumerate().try_for_each(|(index, route)| {
@@ -70,6 +76,7 @@ fn check_clusters(Config { clusters, console, .. }: &Config) -> Result<(), Inval
             require!(lease.is_none(), "cluster.{name}.lease", "unused lease: expected `token`");
             continue;
         };
+
         let is_long = text.len() >= 16;
         require!(is_long, "cluster.{name}.token", "invalid token: expected 16 or more characters");
         let is_own = *token != console.token;
@@ -77,6 +84,7 @@ fn check_clusters(Config { clusters, console, .. }: &Config) -> Result<(), Inval
         let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
         require!(is_plain, "cluster.{name}", "invalid name: expected letters, digits, - and _");
     }
+
     Ok(())
 }
 
@@ -105,8 +113,10 @@ fn check_auth(Config { auth, limit, routes, .. }: &Config) -> Result<(), Invalid
             auth.audience.is_some() || !SHARED_ISSUERS.iter().any(|it| issuer.contains(it));
         require!(is_own, "auth.issuer", "tokens of other apps would pass: expected `audience`");
     }
+
     let is_used = auth.audience.is_none() || auth.has_tokens();
     require!(is_used, "auth.audience", "unused audience: expected `issuer` or `jwks`");
+
     for (at, key) in auth.keys.iter().enumerate() {
         let is_name = !key.name.starts_with(NAME_PREFIX) && !key.name.contains(char::is_control);
         require!(is_name, "auth.key.{at}.name", "expected one line without `{NAME_PREFIX}`");
@@ -115,6 +125,7 @@ fn check_auth(Config { auth, limit, routes, .. }: &Config) -> Result<(), Invalid
         let exists = limits.any(|limit| limit.name == plan || limit.plans.contains_key(plan));
         require!(exists, "auth.key.{at}.plan", "unknown plan `{plan}`: expected one of `plans`");
     }
+
     Ok(())
 }
 
@@ -124,15 +135,18 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
         let name = &other.name;
         require!(!is_hidden, "name", "this route gets no requests: expected it before `{name}`");
     }
+
     if let Some(host) = &route.host {
         let is_plain = host.parse::<Authority>().is_ok_and(|it| it.host() == host);
         let is_name = is_plain && !host.contains('*') && host.trim_matches('.') == host;
         require!(is_name, "host", "invalid host `{host}`: expected a name without `*` and port");
     }
+
     for method in &route.methods {
         let exists = METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(method));
         require!(exists, "methods", "unknown method `{method}`: expected one of {METHODS}");
     }
+
     let keys = &config.auth.keys;
     let has_tokens = config.auth.has_tokens();
     let is_open = !route.auth || has_tokens || !keys.is_empty();
@@ -141,6 +155,7 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
         let exists = has_tokens || keys.iter().any(|key| key.scopes.contains(scope));
         require!(exists, "scopes", "unknown scope `{scope}`: expected one that a key has");
     }
+
     let is_path = route.replace_prefix.as_deref().is_none_or(is_path);
     require!(is_path, "replace_prefix", "invalid prefix: expected a path such as /v2");
     check_transcode(route, config)?;
@@ -163,6 +178,7 @@ fn check_route(route: &Route, earlier: &[Route], config: &Config) -> Result<(), 
         let is_ascii = origin.bytes().all(|byte| byte.is_ascii_graphic());
         require!(is_ascii, "cors.origins", "`{origin}` never matches: expected ASCII (Punycode)");
     }
+
     Ok(())
 }
 
@@ -179,6 +195,7 @@ fn check_transcode(route: &Route, config: &Config) -> Result<(), InvalidOption> 
             "gRPC needs HTTP/2: expected `http2 = true` in `{id}`"
         );
     }
+
     let has_registered = config.open_clusters().any(|name| route.to.contains_key(name));
     require!(!has_registered, "transcode", "gRPC needs HTTP/2: expected a cluster without `token`");
     require!(route.mirror.is_none(), "mirror", "expected either this or `transcode`");

@@ -50,7 +50,7 @@ pub(super) fn headers<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderMap, D
     HeaderMap::try_from(&HashMap::<String, String>::deserialize(from)?).map_err(D::Error::custom)
 }
 
-/// Refuses the headers that say where a message ends.
+/// Reads header changes. Rejects the headers that frame a message or control the connection.
 pub(super) fn header_changes<'de, D: Deserializer<'de>>(from: D) -> Result<HeaderMap, D::Error> {
     let changes = headers(from)?;
     let own = ["connection", "content-length", "transfer-encoding", "upgrade"];
@@ -76,7 +76,7 @@ pub(super) fn algorithm<'de, D: Deserializer<'de>>(from: D) -> Result<Algorithm,
     Err(D::Error::custom(format!("invalid algorithm {name}: expected `hash = \"{key}\"` instead")))
 }
 
-/// Refuses a lease that could end between two renewals of `--register`, which are a second apart.
+/// Reads a lease. Rejects one that could expire between two renewals of `--register`, which are a second apart.
 pub(super) fn lease<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Duration>, D::Error> {
     let lease = voussoir::duration::positive::deserialize(from)?;
     if lease < Duration::from_secs(2) {

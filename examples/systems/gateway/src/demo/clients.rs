@@ -32,6 +32,7 @@ pub(crate) fn start(
     let url = format!("http://{gateway}").parse().expect("a valid URL");
     let server = Upstream { url, ..Upstream::default() };
     let gateway = Arc::new(Pool::new(&server, timeouts).expect("no TLS"));
+
     for (number, (rate, key)) in (1..).zip(CLIENTS) {
         shutdown.spawn(run(Arc::clone(&gateway), traffic.subscribe(), number, rate, key));
     }
@@ -48,6 +49,7 @@ async fn run(
     let started = Instant::now();
     // The rate rises and falls once within this time.
     let period = Duration::from_secs(11 + 6 * number);
+
     for path in PATHS.into_iter().cycle() {
         let level = traffic.wait_for(|level| *level != Traffic::Off).await.map(|level| *level);
         let Ok(level) = level else { return };
@@ -62,6 +64,7 @@ async fn run(
         if let Some(key) = key {
             request = request.header("x-api-key", key);
         }
+
         tokio::spawn(Arc::clone(&gateway).fetch(request, &[]));
     }
 }

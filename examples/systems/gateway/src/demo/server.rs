@@ -70,12 +70,14 @@ fn app(id: &'static str, delay: u64) -> Router {
         sleep(Duration::from_millis(rand::random_range(delay..3 * delay))).await;
         let is_failing = (12..19).contains(&(started.elapsed().as_secs() % 30));
         let failures = if is_failing { 0.67 } else { 0.02 };
+
         let (status, message) =
             if id == "flaky" && uri.path() != "/hello" && rand::random_bool(failures) {
                 (StatusCode::INTERNAL_SERVER_ERROR, "sorry")
             } else {
                 (StatusCode::OK, "hello")
             };
+
         let answer = json!({ "upstream": id, "path": uri.path(), "message": message });
         (status, [(CONTENT_TYPE, "application/json")], format!("{answer}\n"))
     };

@@ -1,4 +1,4 @@
-//! Identifies the client that a request counts for.
+//! Identifies the client that a request is attributed to.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -27,16 +27,16 @@ impl Peer {
     }
 }
 
-/// The client that a request counts for.
+/// The client that a request is attributed to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum ClientKey {
     Address(Network),
-    /// The name of a client that proved it.
+    /// The name of an authenticated client.
     Name(Arc<str>),
 }
 
 impl ClientKey {
-    /// Returns the key for the limiter. No name has the text of an address.
+    /// Returns the key for the limiter. The key of a name never equals that of an address.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Address(network) => network.to_string(),
@@ -57,7 +57,7 @@ impl ClientAddresses {
         Ok(Self { source: ClientSource::new(trusted).ipv6_prefix(config.ipv6_prefix)? })
     }
 
-    /// Returns whether the headers of a peer tell the truth about the client.
+    /// Returns whether a peer is a trusted proxy, whose headers identify the client.
     pub(crate) fn trusts(&self, peer: &Peer) -> bool {
         self.source.trusts(peer.address)
     }

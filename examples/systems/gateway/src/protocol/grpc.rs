@@ -1,4 +1,4 @@
-//! The little that a proxy must know about gRPC.
+//! The parts of gRPC that a proxy must know.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ pub(crate) struct RestRequest {
     pub(crate) uri: Uri,
 }
 
-/// Returns whether a request is a call of gRPC.
+/// Returns whether a request is a gRPC call.
 pub(crate) fn is_call<B>(request: &Request<B>) -> bool {
     let is_grpc = |value: &HeaderValue| value.as_bytes().starts_with(MEDIA_TYPE.as_bytes());
     request.version() == Version::HTTP_2
@@ -49,19 +49,19 @@ pub(crate) fn is_call<B>(request: &Request<B>) -> bool {
         && request.headers().get(CONTENT_TYPE).is_some_and(is_grpc)
 }
 
-/// Returns the status in the head or the trailers of a response.
+/// Returns the status in the headers or the trailers of a response.
 pub(crate) fn status(headers: &HeaderMap) -> Option<u8> {
     headers.get(STATUS)?.to_str().ok()?.parse().ok()
 }
 
-/// Describes the status in the head or the trailers, if it means that the server has failed.
+/// Describes the status in the headers or the trailers, if it means that the server has failed.
 pub(crate) fn failure(headers: &HeaderMap) -> Option<String> {
     let code = status(headers)?;
     let class = DefaultClassifier.response(StatusCode::OK, headers)?;
     class.outcome().is_failure().then(|| format!("gRPC status {code}"))
 }
 
-/// Returns the time that the client waits for the whole call.
+/// Returns the client's timeout for the whole call.
 pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Problem> {
     let parse = |value: &HeaderValue| {
         let (digits, unit) = value.to_str().ok()?.split_at(value.len().checked_sub(1)?);
@@ -96,10 +96,11 @@ pub(crate) fn code_of(problem: Problem) -> u8 {
     }
 }
 
-/// Turns the response for a problem into a status, because clients of gRPC cannot read JSON.
+/// Turns the response for a problem into a status, because gRPC clients cannot read JSON.
 pub(crate) fn translate<B: From<Bytes>>(response: &mut Response<B>, problem: Problem) {
     *response.status_mut() = StatusCode::OK;
     *response.body_mut() = Bytes::new().into();
+
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
     headers.insert(STATUS, u16::from(code_of(problem)).into());

@@ -26,7 +26,7 @@ const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection")
 /// The longest DNS name with a port. Servers copy `Host` into each URL of a response.
 const MAX_HOST: usize = 260;
 
-/// The headers that only concern one connection.
+/// The hop-by-hop headers, which only concern one connection.
 const HOP_BY_HOP: [HeaderName; 8] = [
     CONNECTION,
     KEEP_ALIVE,
@@ -38,7 +38,7 @@ const HOP_BY_HOP: [HeaderName; 8] = [
     UPGRADE,
 ];
 
-/// Returns whether upstreams would trust a header that the client may have made up.
+/// Returns whether upstreams would trust a header that the client may have spoofed.
 pub(crate) fn is_forged(name: &str, is_from_proxy: bool) -> bool {
     let is_of_proxies =
         |name: &str| name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "x-real-ip");
@@ -49,6 +49,7 @@ pub(crate) fn is_forged(name: &str, is_from_proxy: bool) -> bool {
     let is_checked = |name: &str| {
         matches!(name, "x-api-key" | "x-request-id" | "content-length" | "transfer-encoding")
     };
+
     match imitated(name) {
         Some(name) => is_forbidden(&name) || is_of_proxies(&name) || is_checked(&name),
         None => is_forbidden(name) || !is_from_proxy && is_of_proxies(name),
@@ -60,13 +61,13 @@ fn imitated(name: &str) -> Option<String> {
     name.bytes().any(|byte| matches!(byte, b'_' | b'.')).then(|| name.replace(['_', '.'], "-"))
 }
 
-/// Returns whether a server could read another value of a header than its first line.
+/// Returns whether a server could read a different value of a header than its first line.
 pub(crate) fn is_ambiguous(headers: &HeaderMap, name: &HeaderName) -> bool {
     headers.get_all(name).iter().nth(1).is_some()
         || headers.keys().any(|other| imitated(other.as_str()).is_some_and(|it| name == &*it))
 }
 
-/// Sets the headers in `changes`, and removes those whose value is empty there. Also removes imitations.
+/// Sets the headers in `changes`, and removes those whose value is empty there. Also removes spoofed variants.
 pub(crate) fn change(headers: &mut HeaderMap, changes: &HeaderMap) {
     for (name, value) in changes {
         remove_if(headers, |other| name == other || imitated(other).is_some_and(|it| name == &*it));
@@ -102,7 +103,7 @@ fn connection_options(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     lines.flat_map(|line| line.split(',')).map(str::trim)
 }
 
-/// Removes the headers that only concern one connection (RFC 9110 §7.6.1), and those that `is_unwanted`.
+/// Removes the hop-by-hop headers (RFC 9110 §7.6.1), and those for which `is_unwanted` returns `true`.
 pub(crate) fn remove_hop_by_hop(
     headers: &mut HeaderMap,
     is_unwanted: impl Fn(&HeaderName) -> bool,
@@ -116,22 +117,25 @@ pub(crate) fn remove_hop_by_hop(
     if headers.get_all(CONNECTION).iter().eq(["keep-alive"]) {
         headers.remove(CONNECTION);
     }
+
     let found = headers.keys().filter(|name| must_go(name));
     let mut found: Vec<HeaderName> = found.cloned().collect();
     if found.is_empty() {
         return;
     }
+
     let named = connection_options(headers).filter_map(|name| name.parse().ok());
     // Otherwise, clients could hide their requests from the logs of upstreams.
     found.extend(named.filter(|name| ![REQUEST_ID, TRACEPARENT].contains(name)));
     if found.contains(&TRANSFER_ENCODING) {
-        // The chunks decide about the length. A wrong length would cut the body (RFC 9112 §6.3).
+        // The chunks determine the length. A wrong length would truncate the body (RFC 9112 §6.3).
         found.push(CONTENT_LENGTH);
     }
     if found.contains(&TE) && headers.get_all(TE).iter().any(|te| te == "trailers") {
         // Trailers are forwarded.
         found.retain(|name| name != TE);
     }
+
     for name in found {
         headers.remove(name);
     }
@@ -199,6 +203,7 @@ pub(crate) fn set_host(
         (_, None, Some(target)) => target.as_str().rsplit('@').next(),
         (host, None, None) => host.unwrap_or(default).to_str().ok(),
     };
+
     let invalid = "The Host header is invalid.";
     let (name, port) = split_port(host.filter(|host| host.len() <= MAX_HOST).ok_or(invalid)?);
     let is_ipv6 = || name.strip_prefix('[')?.strip_suffix(']')?.parse::<Ipv6Addr>().ok();
@@ -207,6 +212,7 @@ pub(crate) fn set_host(
     if short.is_empty() || !is_name && is_ipv6().is_none() {
         return Err(invalid);
     }
+
     let is_normal = short == name && !name.bytes().any(|byte| byte.is_ascii_uppercase());
     if !is_normal || target.is_some() || version != Version::HTTP_11 {
         let host = short.to_ascii_lowercase() + port;
@@ -250,7 +256,7 @@ fn forwarded_element(peer: &Peer) -> HeaderValue {
     element.try_into().expect("an address and a scheme")
 }
 
-/// Returns the method that a browser asks about, if this is a preflight request of CORS.
+/// Returns the method that a browser asks about, if this is a CORS preflight request.
 pub(crate) fn preflight(request: &Request<impl Body>) -> Option<&str> {
     let is_preflight = request.method() == http::Method::OPTIONS
         && request.body().is_end_stream()

@@ -1,4 +1,4 @@
-//! Gives each path one spelling, so that routes, limits, the cache, and the upstream all read the same path.
+//! Normalizes paths, so that routes, limits, the cache, and the upstream all read the same path.
 
 use std::borrow::Cow;
 
@@ -11,21 +11,23 @@ const ENCODED_SLASHES: [&str; 4] = ["%2F", "%2f", "%5C", "%5c"];
 
 /// Removes empty and `.` segments, and decodes the characters that need no escape (RFC 3986 §6.2.2).
 ///
-/// Refuses `..` and `\`. Browsers never send them, and servers disagree about their meaning.
+/// Rejects `..` and `\`. Browsers never send them, and servers disagree about their meaning.
 pub(crate) fn normalize(uri: &mut Uri) -> Result<(), Problem> {
     let is_unusual = |pair: &[u8]| matches!(pair, [b'/', b'/' | b'.'] | [_, b'%' | b'\\']);
     if !uri.path().as_bytes().windows(2).any(is_unusual) {
         return Ok(());
     }
+
     let path = decode_unreserved(uri.path());
     let path = path.ok_or(Problem::BadRequest("The path contains an invalid escape."))?;
     let has_parent = |path: Cow<'_, str>| path.split('/').any(|segment| segment == "..");
     if path.contains('\\') || readings(&path)?.any(has_parent) {
         return Err(Problem::BadRequest("The path contains `..` or a backslash."));
     }
+
     let is_empty = |segment: &&str| matches!(*segment, "" | ".");
     let mut segments: Vec<_> = path.split('/').filter(|segment| !is_empty(segment)).collect();
-    // A slash at the end stays, because servers redirect to it.
+    // A trailing slash stays, because servers redirect to it.
     segments.extend(path.rsplit('/').next().filter(is_empty).map(|_| ""));
     replace(uri, format!("/{}", segments.join("/")))
 }
@@ -34,7 +36,7 @@ pub(crate) fn has_encoded_slash(path: &str) -> bool {
     path.contains('%') && ENCODED_SLASHES.iter().any(|code| path.contains(code))
 }
 
-/// Returns the ways in which servers read a path. Some decode slashes, for example, and others drop `;parameters`.
+/// Returns the ways in which servers interpret a path. Some decode slashes, for example, and others drop `;parameters`.
 pub(crate) fn readings(path: &str) -> Result<impl Iterator<Item = Cow<'_, str>>, Problem> {
     path_readings(path).ok_or(Problem::BadRequest("Servers can read the path in too many ways."))
 }
@@ -57,6 +59,7 @@ pub(crate) fn replace(uri: &mut Uri, mut path: String) -> Result<(), Problem> {
 fn decode_unreserved(path: &str) -> Option<String> {
     let mut parts = path.split('%');
     let mut decoded = parts.next()?.to_owned();
+
     for part in parts {
         let (digits, rest) = part.split_at_checked(2)?;
         match char::from(hex::FromHex::from_hex(digits).map(u8::from_be_bytes).ok()?) {
@@ -66,5 +69,6 @@ fn decode_unreserved(path: &str) -> Option<String> {
         }
         decoded.push_str(rest);
     }
+
     Some(decoded)
 }

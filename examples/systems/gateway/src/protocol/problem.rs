@@ -111,7 +111,7 @@ impl Problem {
         }
     }
 
-    /// Returns whether the body of the client has failed, and not an upstream.
+    /// Returns whether the failure is in the client's request body, and not in an upstream.
     pub(crate) fn is_of_client(self) -> bool {
         matches!(self, Self::BadRequest(_) | Self::RequestTimeout | Self::TooLarge)
             || matches!(
@@ -138,9 +138,11 @@ impl Problem {
             Self::RateLimited => "https://iana.org/assignments/http-problem-types#quota-exceeded",
             _ => &format!("urn:voussoir:gateway:{name}"),
         };
+
         let mut response =
             common::Problem { status, kind: kind.to_owned(), detail, headers: Vec::new() }
                 .response();
+
         if let Self::Guessing { seconds } = self {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
@@ -152,11 +154,12 @@ impl Problem {
             let challenge = HeaderValue::from_static("Bearer, ApiKey");
             response.headers_mut().insert(WWW_AUTHENTICATE, challenge);
         }
+
         response
     }
 }
 
-/// Returns the reason why the layers of a route did not get a response.
+/// Returns the reason why the middleware of a route did not get a response.
 impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
         match &error.cause {

@@ -1,5 +1,5 @@
-//! Numbers the requests. The number is in two headers, which name a request in the logs of all servers that
-//! it passes: `X-Request-Id`, and `traceparent` for tracing tools.
+//! Request ids. Each request gets a number, which identifies it in the logs of all servers that it passes through. The
+//! number is in two headers: `X-Request-Id`, and `traceparent` for distributed tracing.
 
 use std::time::Duration;
 
@@ -31,13 +31,14 @@ pub(crate) struct RequestNumber<'a> {
 
 impl RequestIds {
     pub(crate) fn new() -> Result<Self, ConfigError> {
-        // Requests never wait for the clock. Ids of the future do no harm.
+        // Requests never wait for the clock. Ids from the future do no harm.
         let borrow = ClockPolicy::Borrow { at_most: Duration::MAX };
         let ids = Snowflake::builder(Layout::TWITTER)
             .worker(0)
             .when_exhausted(borrow)
             .when_clock_behind(borrow)
             .build()?;
+
         let gateway = rand::random();
         Ok(Self { ids, gateway, gateway_text: Base62::encode_fixed(gateway) })
     }
@@ -51,7 +52,7 @@ impl RequestIds {
 
 impl RequestNumber<'_> {
     /// Returns the id of a request, which sorts by time, such as `1ptWyK4WgZU-5tXaP0kQz1b`. If the client
-    /// sent an id that belongs in a log, returns that one.
+    /// sent an id that is safe to log, returns that one.
     pub(crate) fn get_or_insert(self, headers: &mut HeaderMap) -> HeaderValue {
         let mut given = headers.get_all(REQUEST_ID).iter();
         if let (Some(id), None) = (given.next(), given.next())

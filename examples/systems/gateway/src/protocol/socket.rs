@@ -8,8 +8,8 @@ use tokio::net::TcpStream;
 /// The size of each buffer between an upstream and a client. A client that reads nothing fills about three.
 pub(crate) const BUFFER: u32 = 64 << 10;
 
-/// The silence after which the kernel asks whether the other end still exists. This also keeps firewalls from
-/// forgetting the connection.
+/// The idle time after which the kernel sends TCP keepalive probes. They also keep firewalls from dropping the
+/// connection.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Sets the options. On Linux, the connection ends if the other end accepts no data for `send_timeout`.
@@ -17,6 +17,7 @@ const KEEPALIVE: Duration = Duration::from_secs(15);
 pub(crate) fn configure(stream: &TcpStream, send_timeout: Option<Duration>) {
     // The connection also works if the kernel lacks an option.
     let _ = stream.set_nodelay(true);
+
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3);
     let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
     #[cfg(target_os = "linux")]

@@ -1,4 +1,4 @@
-//! TLS for clients, with the certificate that belongs to the host name, and TLS to upstreams.
+//! TLS termination for clients, with the certificate for the requested host name (SNI), and TLS to upstreams.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ use tokio_util::either::Either;
 use crate::config::error::InvalidOption;
 use crate::config::{Certificate, Tls, Upstream};
 
-/// A connection without or with TLS. With one type for both, the compiler creates the code for HTTP once.
+/// A connection without or with TLS. With one type for both, the compiler generates the HTTP code only once.
 pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
 
 /// The certificates by their host names. The first one also has the name "", for clients that name no
@@ -45,6 +45,7 @@ pub(crate) fn server_config(config: &Tls) -> Result<Option<Arc<ServerConfig>>, I
         let missing = "missing `[[tls.certificate]]`: expected one or more";
         return config.listen.map_or(Ok(None), |_| Err(InvalidOption::new("tls.listen", missing)));
     }
+
     let provider = Arc::new(aws_lc_rs::default_provider());
     let mut by_name = HashMap::new();
     for (index, certificate) in config.certificates.iter().enumerate() {
@@ -56,6 +57,7 @@ pub(crate) fn server_config(config: &Tls) -> Result<Option<Arc<ServerConfig>>, I
         }
         by_name.entry(String::new()).or_insert(key);
     }
+
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| InvalidOption::new("tls", error.to_string()))?
@@ -70,11 +72,13 @@ pub(crate) fn client_config(upstream: &Upstream) -> Result<Option<Arc<ClientConf
     if upstream.url.scheme() != Some(&Scheme::HTTPS) {
         return Ok(None);
     }
+
     let mut issuers = RootCertStore::empty();
     issuers.add_parsable_certificates(match &upstream.issuers {
         Some(file) => read_certificates(file)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
+
     let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
@@ -91,13 +95,14 @@ pub(crate) fn find_expired(config: &Tls) -> Option<InvalidOption> {
     Some(InvalidOption::new(format!("tls.certificate.{index}.chain"), message))
 }
 
-/// Returns the end and the index of the certificate that expires first.
+/// Returns the expiry time and the index of the certificate that expires first.
 pub(crate) fn first_expiry(config: &Tls) -> Option<(UnixTime, usize)> {
     let ends = config.certificates.iter().enumerate().filter_map(|(index, certificate)| {
         let chain = read_certificates(&certificate.chain).ok()?;
         let own = chain.first()?.try_into().ok()?;
         let nobody = RootCertStore::empty();
-        // rustls tells the date only in this error. It checks the dates before it looks for an issuer.
+
+        // rustls reveals the date only in this error. It checks the dates before it looks for an issuer.
         let too_late = UnixTime::since_unix_epoch(Duration::MAX);
         match verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], too_late, &[]) {
             Err(InvalidCertificate(ExpiredContext { not_after, .. })) => Some((not_after, index)),

@@ -33,7 +33,7 @@ struct Client {
     requests: Arc<AtomicUsize>,
 }
 
-/// The use of one connection.
+/// The activity of one connection.
 #[derive(Debug)]
 struct Activity {
     client: ClientKey,
@@ -68,7 +68,7 @@ pub(crate) struct Slot {
 pub(crate) struct Running {
     slot: Arc<Slot>,
     pub(crate) memory: Charge,
-    /// Whether it counts for `bounds.per_client`, which a rejection does not.
+    /// Whether it counts toward `bounds.per_client`, which a rejection does not.
     is_admitted: bool,
     has_ended: AtomicBool,
 }
@@ -223,7 +223,7 @@ impl Slot {
         })
     }
 
-    /// Notes bytes from the socket.
+    /// Records bytes that were read from the socket.
     pub(crate) fn note_read(&self, bytes: usize) {
         let window = self.window.lock().upgrade();
         if let Some(window) = window {
@@ -231,12 +231,12 @@ impl Slot {
         }
     }
 
-    /// Notes that the socket accepts no more data.
+    /// Records that the socket accepts no more data.
     pub(crate) fn note_blocked(&self) {
         self.activity.is_blocked.store(true, Relaxed);
     }
 
-    /// Notes that the socket has accepted all data.
+    /// Records that the socket has accepted all data.
     pub(crate) fn note_flushed(&self) {
         if self.activity.is_blocked.load(Relaxed) {
             *self.activity.last_use.lock() = Instant::now();
@@ -270,6 +270,7 @@ impl Slot {
                 Some(time)
             }
         };
+
         while let Some(left) = left() {
             tokio::time::sleep(left).await;
         }
@@ -293,7 +294,7 @@ impl Drop for Slot {
 }
 
 impl Running {
-    /// Notes that the response has ended. Call it only once.
+    /// Records that the response has ended. Call it only once.
     pub(crate) fn note_end(&self, now: Instant) {
         *self.slot.activity.last_use.lock() = now;
         self.has_ended.store(true, Relaxed);

@@ -1,6 +1,6 @@
 //! The memory that hyper, rustls, and the gateway hold for connections and requests, in bytes.
 //!
-//! The allocator cannot tell for which client it works, so these are estimates for a client that tries to take as much as
+//! The allocator cannot attribute memory to a client, so these are estimates for a client that tries to take as much as
 //! it can. The tests in `memory.rs` check them against the memory of the process. Bodies have
 //! [their own estimate](memory_for).
 
@@ -33,7 +33,8 @@ const REQUEST: u64 = 20 << 10;
 /// The part of it that a response may use without a further charge, so that a small one never fails.
 const SMALL_RESPONSE: u64 = 8 << 10;
 
-/// The part of a response without a length that is charged before its status is sent. A later charge can only cut it off.
+/// The part of a response without a length that is charged before its status is sent. A later charge can only truncate
+/// it.
 const UNKNOWN_LENGTH: u64 = 4 << 10;
 
 /// Returns the memory of a request without its bodies. Retries and the upstream's connection copy the headers.
@@ -44,7 +45,7 @@ pub(super) fn request<B>(request: &Request<B>) -> u64 {
     REQUEST + 3 * (line as u64 + headers::memory(request.headers()))
 }
 
-/// Returns the receive window for a response, which an upstream with HTTP/2 can fill before anybody asks for it.
+/// Returns the receive window for a response, which an upstream with HTTP/2 can fill before anyone asks for it.
 pub(super) fn upstream_window(route: &Route) -> u64 {
     if route.has_http2_upstreams { BUFFER.into() } else { 0 }
 }

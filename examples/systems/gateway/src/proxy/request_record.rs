@@ -1,4 +1,4 @@
-//! Follows a request to its end. Dropping its record reports it to the metrics, the logs, and the console, so
+//! Tracks a request to its end. Dropping its record reports it to the metrics, the logs, and the console, so
 //! that no request is missing there, however it ends.
 
 use std::error::Error;
@@ -48,10 +48,11 @@ impl RequestRecord {
         self.route = Some(Arc::clone(route));
     }
 
-    /// Notes the head of the response. With a `problem`, the gateway has answered itself.
+    /// Records the response headers. With a `problem`, the gateway has generated the response.
     pub(crate) fn note_head<B>(&mut self, response: &Response<B>, problem: Option<Problem>) {
         let status = problem.map_or(response.status(), Problem::status);
         self.note_status(status.as_u16(), problem.is_some() && status.is_client_error());
+
         if let Some(limit) = response.headers().get(RATE_LIMIT) {
             self.entry.texts.push(limit, 160);
         }
@@ -65,7 +66,7 @@ impl RequestRecord {
         }
     }
 
-    /// Notes that the body of the response broke off.
+    /// Records that the response body ended prematurely.
     pub(crate) fn note_broken_body(&mut self, error: &(dyn Error + 'static)) {
         // The gateway has ended it, because it could not keep what the client had not read.
         if let Some(problem) = error.downcast_ref::<Problem>() {
@@ -84,7 +85,7 @@ impl RequestRecord {
         self.note_late_failure("incomplete-response", with_sources(error));
     }
 
-    /// Notes the status of gRPC in the head or the trailers.
+    /// Records the gRPC status in the headers or the trailers.
     pub(crate) fn note_grpc(&mut self, headers: &HeaderMap) {
         self.entry.grpc_status = grpc::status(headers);
         if let Some(cause) = grpc::failure(headers).filter(|_| self.entry.problem.is_none()) {
@@ -103,16 +104,19 @@ impl RequestRecord {
         let entry = &mut self.entry;
         let metrics = &self.state.metrics;
         let time = self.started.elapsed();
+
         (entry.status, entry.head_ms) = (status, (status != CLIENT_LEFT).then(|| millis(time)));
         if let Some(context) = self.context.take() {
             entry.attempts = take(&mut context.attempts.lock());
         }
+
         // An attempt that lost against a hedge ends after the one that answered.
         let answered = entry.attempts.iter().rfind(|attempt| attempt.status == Some(status));
         if let Some(attempt) = answered.or(entry.attempts.last()) {
             entry.upstream = Some(Arc::clone(&attempt.upstream));
             entry.reason = attempt.error.clone().filter(|_| !is_refused);
         }
+
         entry.is_refused = is_refused;
         if is_refused { &metrics.denied } else { &metrics.allowed }.inc();
         if let Some(route) = &self.route {
@@ -128,6 +132,7 @@ impl Drop for RequestRecord {
             self.entry.problem = Some("client-left");
             self.entry.reason = Some("The client left before the response.".to_owned());
         }
+
         let mut entry = take(&mut self.entry);
         let state = &self.state;
         let now = Instant::now();
@@ -138,15 +143,18 @@ impl Drop for RequestRecord {
         if let Some(route) = &self.route {
             route.in_flight.dec();
         }
+
         if let Some(problem) = entry.problem {
             state.metrics.count_problem(problem);
             if !entry.is_refused && entry.status != CLIENT_LEFT {
                 state.warnings.request_failed(problem, &entry);
             }
         }
+
         if state.log.load().as_ref().is_some_and(|log| !log.write(&entry)) {
             state.metrics.lost_lines.inc();
         }
+
         state.recent.push(entry);
     }
 }

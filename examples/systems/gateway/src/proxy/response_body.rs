@@ -1,4 +1,4 @@
-//! Responses on their way from an upstream to the client.
+//! The bodies of responses to clients.
 
 use std::mem;
 use std::pin::Pin;
@@ -124,6 +124,7 @@ impl ResponseBody {
                 Source::Complete(data)
             }
         };
+
         Self { source, record: Some(record) }
     }
 }
@@ -137,6 +138,7 @@ impl Body for ResponseBody {
             Source::Complete(data) => Poll::Ready(take_frame(data)),
             Source::Spooled { spool, .. } => Pin::new(spool).poll_frame(cx),
         };
+
         let is_http2 = send_timeout::note_poll(polled.is_ready());
         let has_ended = self.is_end_stream();
         let (Some(record), Poll::Ready(frame)) = (&mut self.record, &polled) else { return polled };

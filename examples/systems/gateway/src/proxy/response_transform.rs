@@ -1,7 +1,7 @@
-//! The last changes of a response: CORS, compression, and `response_headers`.
+//! The final changes to a response: CORS, compression, and `response_headers`.
 //!
-//! They are not layers of the route, because they also apply to refusals. Without the headers of CORS, a
-//! web page could not see that its token has expired.
+//! They are not middleware of the route, because they also apply to rejections. Without CORS headers, a web page could
+//! not see that its token has expired.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -25,7 +25,7 @@ type Answer = Response<Content>;
 
 /// Smaller bodies fit into one packet anyway.
 const MIN_COMPRESSED: u64 = 1000;
-/// How long browsers remember the answer to a preflight request.
+/// How long browsers cache the response to a preflight request.
 const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
 
 /// The headers of a request whose response needs changes.
@@ -37,7 +37,7 @@ impl ResponseTransform {
         (route.cors.is_some() || route.compress || !route.response_headers.is_empty()).then(|| {
             let mut copy = Request::new(());
             *copy.headers_mut() = request.headers().clone();
-            // The layer would take every request with `OPTIONS` for a preflight request.
+            // The layer would treat every `OPTIONS` request as a preflight request.
             *copy.method_mut() =
                 headers::preflight(request).map_or(Method::GET, |_| Method::OPTIONS);
             Self(Box::new(copy))
@@ -51,9 +51,11 @@ impl ResponseTransform {
         mut response: Answer,
     ) -> Answer {
         headers::change(response.headers_mut(), &route.response_headers);
+
         if route.compress {
             response = compress((*self.0).clone(), response, account).await;
         }
+
         if let Some(cors) = &route.cors {
             // Otherwise, an upstream could allow more origins than the route.
             headers::remove_if(response.headers_mut(), |name| name.starts_with("access-control-"));
@@ -64,6 +66,7 @@ impl ResponseTransform {
             Ok(response) = service.oneshot(*self.0).await;
             response.headers_mut().extend(own.unwrap_or_default());
         }
+
         response
     }
 }
@@ -96,7 +99,8 @@ async fn compress(request: Request<()>, response: Answer, account: &Account) -> 
         .quality(CompressionLevel::Fastest)
         .compress_when(SizeAbove::new(MIN_COMPRESSED).and(is_wanted));
     let Ok(mut response) = service.oneshot(request).await;
-    // The layer says 406 if the client accepts none of its encodings, but the upstream has done the work.
+
+    // The layer returns 406 if the client accepts none of its encodings, but the upstream has done the work.
     *response.status_mut() = status;
     // Caches replace their stored headers with these, and would then send gzip to all clients.
     if status == StatusCode::NOT_MODIFIED {
@@ -106,7 +110,7 @@ async fn compress(request: Request<()>, response: Answer, account: &Account) -> 
         return response.map(Content::boxed);
     }
 
-    // A strong tag promises the same bytes, on which clients rely to continue a download.
+    // A strong tag promises the same bytes, on which clients rely to resume a download.
     if let Some(tag) = response.headers_mut().get_mut(ETAG)
         && !tag.as_bytes().starts_with(b"W/")
         && let Ok(weak) = HeaderValue::try_from([b"W/", tag.as_bytes()].concat())

@@ -1,4 +1,4 @@
-//! The timeout for clients of HTTP/2 that read nothing. They can keep their connection alive meanwhile, so
+//! The timeout for HTTP/2 clients that read nothing. They can keep their connection alive meanwhile, so
 //! the timeout of the socket does not notice them.
 //!
 //! hyper does not poll a body while it waits for the client. So the timeout ends the whole task of the stream,
@@ -46,7 +46,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for SendTimeout {
     }
 }
 
-/// Notes that hyper has asked for the next frame of the response. Returns whether the client uses HTTP/2.
+/// Records that hyper has asked for the next frame of the response. Returns whether the client uses HTTP/2.
 pub(crate) fn note_poll(has_frame: bool) -> bool {
     let noted = READER.try_with(|reader| {
         let mut reader = reader.borrow_mut();

@@ -64,7 +64,7 @@ pub(crate) struct Listeners {
     pub(crate) console: SocketAddr,
 }
 
-/// The origins of the current snapshot.
+/// The inputs from which the current snapshot was built.
 #[derive(Debug)]
 struct Sources {
     /// The current configuration, but with the `fixed` options of the start.
@@ -96,6 +96,7 @@ impl State {
         let snapshot = Snapshot::new(&config, None, &metrics)?;
         snapshot.clusters.values().for_each(|cluster| health::start(cluster, &shutdown));
         metrics.note_certificates(&config.tls);
+
         Ok(Self {
             snapshot: ArcSwap::from_pointee(snapshot),
             log: ArcSwapOption::new(AccessLog::open(&config.log)?),
@@ -121,33 +122,39 @@ impl State {
         })
     }
 
-    /// Reads the configuration file again. Running requests end as they began. Limits, connections,
+    /// Reads the configuration file again. In-flight requests keep the old one. Limits, connections,
     /// registrations, and the health of upstreams are kept. Returns the changed options that need a restart.
     pub(crate) fn reload(&self) -> Result<Vec<&'static str>, Error> {
         // Before the file is read. Otherwise, an older version could replace a newer one.
         let mut sources = self.sources.lock();
         let current = &sources.config;
+
         // logrotate expects this, even if the configuration is invalid.
         match AccessLog::open(&current.log) {
             Ok(log) => self.log.store(log),
             Err(error) => tracing::error!("{error}"),
         }
+
         let file = current.file.as_deref().ok_or("no configuration file: start with --config")?;
         self.metrics.reload_failed.set(1);
         let config = Config { redis: current.redis.clone(), ..Config::load(file)? };
         loops::check_config(&config, &self.listeners.for_clients)?;
         config.expired.iter().for_each(|error| tracing::error!("{error}"));
+
         let leases = sources.leases.after_reload(current, &config);
         let snapshot =
             Snapshot::new(&leases.add_to(&config), Some(&self.snapshot.load()), &self.metrics)?;
         let log = AccessLog::open(&config.log)?;
+
         snapshot.limits.apply()?;
         snapshot.routes.iter().try_for_each(|route| route.limits.apply())?;
+
         self.metrics.note_reload();
         self.metrics.note_certificates(&config.tls);
         self.replace_snapshot(snapshot);
         self.budget.configure(&config.bounds);
         self.log.store(log);
+
         let ignored = config.fixed.iter().filter(|option| !current.fixed.contains(option));
         let ignored = ignored.map(|(name, _)| *name).collect();
         sources.config = Config { fixed: current.fixed.clone(), ..config };
@@ -162,6 +169,7 @@ impl State {
                 health::start(cluster, &self.shutdown);
             }
         }
+
         self.snapshot.store(Arc::new(snapshot));
     }
 
@@ -177,6 +185,7 @@ impl State {
                 statuses.push(upstream.status(backend, server.map(Server::is_running)));
             }
         }
+
         statuses
     }
 

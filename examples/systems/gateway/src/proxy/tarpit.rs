@@ -1,7 +1,7 @@
 //! Delays the rejections of a client that ignores them (a tarpit).
 //!
 //! A rejection costs almost as much CPU time as a request, and the runtime serves all tasks in turn. So a client that
-//! repeats hundreds of rejected requests immediately would make each step of everybody else wait for all of them.
+//! immediately retries hundreds of rejected requests would delay every step of all other requests.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! The steps between the limit and the policy of a route: injected faults, and the wait for the request body.
+//! The steps between the rate limit and the policy of a route: injected faults, and the wait for the request body.
 //! Both come before the choice of an upstream, so that they occupy no upstream and no bulkhead, and neither
-//! retries nor ejection notice them.
+//! retries nor outlier detection notice them.
 
 use std::time::Duration;
 
@@ -49,6 +49,7 @@ impl Buffering {
         if self.faults.is_none() && (is_stream || request.body().is_end_stream()) {
             return Either::Left(next.call(request));
         }
+
         let this = *self;
         let mut next = next.clone();
         let response = async move {
@@ -61,6 +62,7 @@ impl Buffering {
             }
             next.call(request).await
         };
+
         Either::Right(response.boxed())
     }
 }

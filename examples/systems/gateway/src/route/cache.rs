@@ -1,4 +1,4 @@
-//! The stored responses of a route with `cache = true`.
+//! The response cache of a route with `cache = true`.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -16,12 +16,12 @@ use crate::upstream::context::RequestContext;
 /// The memory for the responses of each route, in bytes.
 const CAPACITY: u64 = 64 << 20;
 
-/// A header whose name contains one of these words is taken for credentials, such as `Private-Token` or `X-Api-Key`.
+/// A header whose name contains one of these words is treated as credentials, such as `Private-Token` or `X-Api-Key`.
 /// The layer itself knows only `Authorization`.
 const CREDENTIALS: [&str; 8] =
     ["auth", "cookie", "jwt", "key", "password", "secret", "session", "token"];
 
-/// The layer that stores the responses of a route.
+/// The middleware that caches the responses of a route.
 #[derive(Clone)]
 pub(crate) struct RouteCache(Arc<Shared>);
 
@@ -46,7 +46,8 @@ impl RouteCache {
 }
 
 impl Shared {
-    /// Returns whether a request reads with credentials. Changes must always reach the layer, to remove old responses.
+    /// Returns whether a request reads with credentials. Writes must always reach the layer, to invalidate stale
+    /// responses.
     fn is_personal_read<A>(&self, request: &Request<A>) -> bool {
         let mut names = request.headers().keys().filter(|name| !self.own_headers.contains(name));
         request.method().is_safe()
@@ -97,7 +98,7 @@ where
     }
 }
 
-/// Returns whether the cache has answered in place of an upstream. The gateway's own responses have no `Age`.
+/// Returns whether a response is a cache hit. The gateway's own responses have no `Age`.
 pub(crate) fn is_stored<B: Body>(response: &Response<CachedBody<B>>) -> bool {
     response.body().get_ref().is_none() && response.headers().contains_key(AGE)
 }

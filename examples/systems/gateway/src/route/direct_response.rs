@@ -26,14 +26,17 @@ impl DirectResponses {
     pub(crate) fn find<A, B: Default>(&self, request: &Request<A>) -> Option<Response<B>> {
         let uri = request.uri();
         let all = request.headers();
+
         if self.health_page.as_ref().is_some_and(|page| page == uri.path()) {
             return Some(Response::default());
         }
+
         let port = self.redirect_to_port?.get();
-        // The header also knows whether a trusted proxy has ended TLS.
+        // The header also knows whether a trusted proxy has terminated TLS.
         if all.get(FORWARDED_PROTO)? != "http" || uri.path().starts_with(ACME) {
             return None;
         }
+
         let port = if port == 443 { String::new() } else { format!(":{port}") };
         let url = format!("https://{}{port}{uri}", headers::host(all));
         let response = Response::builder().status(StatusCode::PERMANENT_REDIRECT);

@@ -24,7 +24,7 @@ impl Config {
         Ok(Self { file: Some(path.into()), ..Self::parse(&path.display().to_string(), &text)? })
     }
 
-    /// Reads and checks the text of a file. Paths in the text begin at the directory of the file.
+    /// Reads and checks the text of a file. Relative paths start at the directory of the file.
     ///
     /// # Errors
     ///

@@ -16,7 +16,7 @@ use crate::upstream::context::RequestContext;
 pub(crate) struct RateLimits {
     config: ClientLimit,
     limiter: RateLimiter,
-    /// Replaces `limiter` if several gateways count together.
+    /// Replaces `limiter` if several gateways share their limits.
     shared: Option<SharedLimiter>,
 }
 

@@ -31,6 +31,7 @@ pub(crate) fn prepare(
     if request.uri().authority().is_some() && request.uri().scheme().is_none() {
         return Err(Problem::BadRequest("The request target is neither a path nor a URL."));
     }
+
     let version = request.version();
     let is_websocket = version == Version::HTTP_11
         && request.body().is_end_stream()
@@ -50,11 +51,13 @@ pub(crate) fn prepare(
     if is_websocket {
         headers::add_websocket(headers);
     }
+
     if target.is_some() {
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = path.map_or_else(Uri::default, Uri::from);
     }
     path::normalize(request.uri_mut())?;
+
     // For these methods, hyper sends a body of unknown length only if a header announces it.
     if !request.body().is_end_stream()
         && matches!(*request.method(), Method::GET | Method::HEAD)
@@ -62,6 +65,7 @@ pub(crate) fn prepare(
     {
         request.headers_mut().insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
+
     Ok(websocket)
 }
 
@@ -75,12 +79,14 @@ pub(crate) fn apply_route<B>(route: &Route, request: &mut Request<B>) -> Result<
         } else {
             path::replace(request.uri_mut(), new.clone())?;
         }
+
         // A trusted proxy may have removed another prefix before.
         let outer = request.headers().get(FORWARDED_PREFIX).map_or(&[][..], HeaderValue::as_bytes);
         if let Ok(prefix) = [outer, old.as_bytes()].concat().try_into() {
             request.headers_mut().insert(FORWARDED_PREFIX, prefix);
         }
     }
+
     headers::change(request.headers_mut(), &route.request_headers);
     Ok(())
 }

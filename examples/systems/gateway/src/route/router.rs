@@ -22,19 +22,23 @@ impl Router {
     pub(crate) fn find(&self, request: &Request<impl Body>) -> Result<usize, Problem> {
         let path = request.uri().path();
         let index = self.first(request, path, false).ok_or(Problem::NoRoute)?;
+
         // With `transcode`, no server reads the path.
         let Route { encoded_slashes, transcode, .. } = &self.0[index].0;
         if !encoded_slashes && transcode.is_none() && path::has_encoded_slash(path) {
             return Err(Problem::BadRequest("This route does not allow encoded slashes."));
         }
+
         let is_guarded = |route: &Route| route.needs_identity() || route.limit.is_some();
         if !self.0.iter().any(|(route, _)| is_guarded(route)) {
             return Ok(index);
         }
+
         let mut conditions = self.0.iter().flat_map(|(route, _)| route.headers.keys());
         if conditions.any(|name| headers::is_ambiguous(request.headers(), name)) {
             return Err(Problem::BadRequest("A header that chooses the route is ambiguous."));
         }
+
         // Express answers `/ADMIN` like `/admin`, and Tomcat does so for `/admin;x`.
         let evades = |reading: &str| {
             let others = [false, true].map(|any_case| self.first(request, reading, any_case));
@@ -48,6 +52,7 @@ impl Router {
         if readings.any(|reading| evades(&reading)) {
             return Err(Problem::BadRequest("The path is another spelling of a protected path."));
         }
+
         Ok(index)
     }
 
@@ -65,6 +70,7 @@ fn meets_other_conditions(route: &Route, request: &Request<impl Body>) -> bool {
     if route.host.as_ref().is_some_and(|host| !host.eq_ignore_ascii_case(headers::host(all))) {
         return false;
     }
+
     match headers::preflight(request).filter(|_| route.cors.is_some() || route.forward_preflight) {
         // A preflight request lacks the headers of the request that it announces.
         Some(method) => route.has_method(method),

@@ -68,6 +68,7 @@ impl Snapshot {
             let old = old.map(AsRef::as_ref);
             Route::new(&path, route, config, &clusters, &limits, old, metrics).map(Arc::new)
         });
+
         Ok(Self {
             routes: routes.collect::<Result<_, _>>()?,
             addresses,

@@ -48,12 +48,14 @@ pub(super) fn split(
         Balancer::builder(Algorithm::RoundRobin).backends(shares).ejection(no_ejection).build()
     });
     let shares = shares.transpose().map_err(|error| InvalidOption::option(path, &error))?;
+
     if route.to.values().all(|share| *share == 0) {
         return Err(InvalidOption::new(
             format!("{path}.to"),
             "no cluster: expected a share above 0",
         ));
     }
+
     let clusters = clusters.iter().map(|cluster| (Arc::clone(cluster), balanced(cluster)));
     Ok(Split { clusters: clusters.collect(), shares })
 }
@@ -69,12 +71,14 @@ impl Service<Request<ReplayBody<RequestBody>>> for Split {
 
     fn call(&mut self, request: Request<ReplayBody<RequestBody>>) -> Self::Future {
         let Some(shares) = &self.shares else { return self.clusters[0].1.clone().call(request) };
+
         let is_usable = |index: &usize| self.clusters[*index].0.is_usable();
         let kept = self.clusters.iter().position(|(cluster, _)| cluster.keeps(request.headers()));
         let index = kept.filter(is_usable).or_else(|| {
             let pick = shares.pick_if(|share| is_usable(share.value()));
             pick.or_else(|_| shares.pick()).ok().map(|pick| *pick.value())
         });
+
         self.clusters[index.unwrap_or(0)].1.clone().call(request)
     }
 }

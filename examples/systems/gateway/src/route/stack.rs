@@ -1,4 +1,4 @@
-//! The layers of a route, without their types.
+//! The middleware stack of a route, with its type erased.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -13,10 +13,10 @@ use crate::protocol::problem::Problem;
 use crate::transcode::TranscodedBody;
 use crate::upstream::response_body::UpstreamBody;
 
-/// The body that the layers of a route return.
+/// The body that the middleware of a route returns.
 pub(crate) type RouteBody = CachedBody<TranscodedBody<TrackedBody<TrackedBody<UpstreamBody>>>>;
 
-/// The future response of an upstream, or a refusal.
+/// The future response of an upstream, or a rejection.
 pub(crate) type RouteFuture = BoxFuture<'static, Result<Response<RouteBody>, Problem>>;
 
 /// A boxed service. Unlike that of tower, it can be called through a shared reference, and a clone allocates nothing.

@@ -42,7 +42,7 @@ use crate::telemetry::log_entry::{End, Texts};
 /// The time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The largest number of concurrent requests on an HTTP/2 connection, as RFC 9113 §6.5.2 recommends at least.
+/// The maximum number of concurrent requests on an HTTP/2 connection. RFC 9113 §6.5.2 recommends at least this many.
 const STREAMS: u32 = 100;
 
 /// The encrypted data that rustls keeps for a client that reads nothing, in bytes.
@@ -56,11 +56,11 @@ struct Inbound {
     state: Arc<State>,
     peer: Peer,
     slot: Arc<Slot>,
-    /// The largest size of a head.
+    /// The maximum size of a request's line and headers.
     head: usize,
 }
 
-/// Answers the requests of one connection. The scheme is `http` or `https`.
+/// Serves the requests of one connection. The scheme is `http` or `https`.
 pub(crate) async fn serve(
     stream: TcpStream,
     from: SocketAddr,
@@ -72,26 +72,31 @@ pub(crate) async fn serve(
     let client = snapshot.addresses.key(peer.address);
     let is_proxy = snapshot.addresses.trusts(&peer);
     let (task, abort) = AbortHandle::new_pair();
+
     let account =
         if is_proxy { state.budget.proxy_account() } else { state.budget.account(client.clone()) };
     let tls_memory = if scheme == "http" { 0 } else { memory_costs::TLS };
     let Ok(memory) = account.charge(Resource::Memory, memory_costs::CONNECTION + tls_memory) else {
         return state.connection_failed(Problem::TooManyBytes.name(), peer.address, OVER_BUDGET);
     };
+
     let Some(slot) = state.connections.admit(client, is_proxy, &snapshot.bounds, memory, task)
     else {
         let reason = "closed a new one: see `bounds.connections` and `bounds.per_client`";
         return state.connection_failed("too-many-connections", peer.address, reason);
     };
+
     let tls = match (scheme, &snapshot.tls) {
         ("http", _) => None,
         (_, Some(tls)) => Some(Arc::clone(tls)),
         // A reload has removed all certificates.
         (_, None) => return,
     };
+
     socket::configure(&stream, Some(state.timeouts.send));
     let inbound = Inbound { state, peer, slot, head: snapshot.bounds.head };
     drop(snapshot);
+
     let _ = Abortable::new(inbound.run(stream, tls), abort).await;
 
     if inbound.slot.is_over_budget() {
@@ -112,7 +117,7 @@ impl Inbound {
             Some(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
                 self.state.connection_failed("tls-failed", self.peer.address, error);
             }
-            // Browsers and the health checks of balancers open connections that they do not use.
+            // Browsers and the health checks of load balancers open connections that they do not use.
             _ => {}
         }
     }
@@ -124,11 +129,12 @@ impl Inbound {
         tls: Option<Arc<ServerConfig>>,
     ) -> io::Result<(Stream, bool)> {
         let Some(tls) = tls else {
-            // Without TLS, clients of gRPC simply begin with the preface of HTTP/2 (RFC 9113 §3.3).
+            // Without TLS, gRPC clients simply begin with the HTTP/2 preface (prior knowledge, RFC 9113 §3.3).
             let mut start = [0; 4];
             timeout(self.state.timeouts.request_head, stream.peek(&mut start)).await??;
             return Ok((Either::Left(stream), start == *b"PRI "));
         };
+
         let mut stream =
             timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await??;
         stream.get_mut().1.set_buffer_limit(Some(TLS_SEND_BUFFER));
@@ -148,6 +154,7 @@ impl Inbound {
             .writev(true)
             .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)))
             .with_upgrades();
+
         let finish = http1::UpgradeableConnection::graceful_shutdown;
 
         // Unlike the timeout of hyper, this one needs no new timer for each request.
@@ -156,6 +163,7 @@ impl Inbound {
             result = self.drive(connection, finish, pending()) => result,
             () = when_woken(self.slot.idle_for(self.state.timeouts.request_head)) => return,
         };
+
         if let Err(error) = result
             && error.is_parse()
         {
@@ -172,9 +180,10 @@ impl Inbound {
         let stream = WatchedStream::new(stream, |reason| {
             self.state.connection_failed("http2-violation", self.peer.address, reason);
         });
+
         let connection = http2::Builder::new(SendTimeout(send))
             .timer(TokioTimer::new())
-            // hyper refuses larger heads without a trace, so `proxy` checks the exact limit.
+            // hyper rejects larger headers without reporting it, so `proxy` checks the exact limit.
             .max_header_list_size(
                 self.head.saturating_add(self.head / 4).try_into().unwrap_or(u32::MAX),
             )
@@ -183,9 +192,10 @@ impl Inbound {
             .initial_connection_window_size(receive_window::SIZE)
             .initial_stream_window_size(receive_window::SIZE / 2)
             .max_send_buf_size(BUFFER as usize)
-            // Closes connections whose client has vanished.
+            // Closes connections whose client is gone.
             .keep_alive_interval(request_head)
             .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)));
+
         let finish = http2::Connection::graceful_shutdown;
         tokio::select! {
             // The requests report their errors themselves.
@@ -205,7 +215,7 @@ impl Inbound {
         proxy::answer(&self.state, &self.peer, &self.slot, request).map(Ok)
     }
 
-    /// Runs a connection. When it is `idle` or the gateway stops, asks it to `finish` after its running requests.
+    /// Runs a connection. When it is `idle` or the gateway stops, asks it to `finish` after its in-flight requests.
     async fn drive<C: Future<Output = hyper::Result<()>>>(
         &self,
         connection: C,
@@ -214,17 +224,19 @@ impl Inbound {
     ) -> hyper::Result<()> {
         let mut connection = pin!(connection);
         let shutdown = &self.state.shutdown;
+
         tokio::select! {
             biased;
             result = &mut connection => return result,
             () = when_woken(shutdown.draining.cancelled()) => {}
             () = idle => {}
         }
+
         finish(connection.as_mut());
         shutdown.canceled.run_until_cancelled(connection).await.unwrap_or(Ok(()))
     }
 
-    /// Records a request that hyper has refused.
+    /// Records a request that hyper has rejected.
     fn record_unreadable(&self, error: &hyper::Error) {
         let reason = error.to_string();
         let problem = match error.is_parse_too_large() {
@@ -233,6 +245,7 @@ impl Inbound {
             true => Problem::HeadTooLarge,
             false => Problem::BadRequest("The request is not valid HTTP."),
         };
+
         let mut record =
             RequestRecord::new(Arc::clone(&self.state), Texts::default(), self.peer.address);
         record.note_head(&Response::new(()), Some(problem));

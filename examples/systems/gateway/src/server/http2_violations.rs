@@ -1,4 +1,4 @@
-//! Notices the clients that violate HTTP/2.
+//! Detects clients that violate HTTP/2.
 //!
 //! hyper answers a malformed request with `RST_STREAM`, and does not report it. So this module reads the error codes in
 //! the frames that the gateway sends (RFC 9113 §4.1 and §7).

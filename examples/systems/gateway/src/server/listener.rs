@@ -35,6 +35,7 @@ pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         let index = all.iter().position(|other| other.local_addr().is_ok_and(fits));
         index.map(|index| all.swap_remove(index))
     };
+
     match inherited {
         Some(listener) => listener.set_nonblocking(true).map(|()| listener),
         None => tokio::net::TcpListener::bind(address).await?.into_std(),

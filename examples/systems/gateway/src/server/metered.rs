@@ -39,7 +39,7 @@ impl Metered {
 
 impl Drop for Metered {
     fn drop(&mut self) {
-        // With HTTP/1.0, a body can end with its connection. Only a reset shows that it was cut off.
+        // With HTTP/1.0, a body can end with its connection. Only a reset shows that it was truncated.
         if self.slot.speaks_http10() && !self.is_shut_down {
             let socket = match &self.stream {
                 Either::Left(socket) => socket,

@@ -1,4 +1,4 @@
-//! Restarts without a gap. The process starts its program again, and hands over its listeners and its state. As soon as
+//! Zero-downtime restarts. The process starts its program again, and hands over its listeners and its state. As soon as
 //! the new process accepts connections, it stops the old one.
 //!
 //! The state is a stream of [`Change`]s on the standard input of the new process, one line of JSON for each. An empty line
@@ -35,7 +35,7 @@ const FIRST_LISTENER: i32 = 3;
 /// The time in which the old process must send its state.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The link of a process to its predecessor and its successors.
+/// The link between a process and its predecessor and successors.
 pub(crate) struct Restarts {
     signals: Signals,
     /// The lines of the process that this one replaces.
@@ -45,7 +45,7 @@ pub(crate) struct Restarts {
 }
 
 impl Restarts {
-    /// Begins to catch the signal that asks for a restart. Until this call, it ends the process.
+    /// Installs the handler for the restart signal. Until this call, the signal terminates the process.
     pub(crate) fn new() -> io::Result<Self> {
         let (sender, inherited) = mpsc::channel(64);
         if replaced_process().is_some() {
@@ -55,6 +55,7 @@ impl Restarts {
                 lines.try_for_each(|line| sender.blocking_send(line))
             });
         }
+
         Ok(Self { signals: signal(SignalKind::user_defined2())?, inherited, handover: None })
     }
 
@@ -136,7 +137,7 @@ async fn send_state(
     Ok(())
 }
 
-/// Skips a change that this version of the program does not know.
+/// Parses a change. Skips one that this version of the program does not know.
 fn parse(line: &str) -> Option<Change> {
     let change = serde_json::from_str(line);
     change.inspect_err(|error| tracing::warn!("cannot take over a change: {error}")).ok()
@@ -151,15 +152,17 @@ fn start_again(listeners: &[TcpListener]) -> io::Result<Child> {
         .stdin(Stdio::piped())
         .env("LISTEN_FDS", listeners.len().to_string())
         .env(REPLACED, std::process::id().to_string());
+
     let mut mappings = Vec::new();
     for (listener, child_fd) in listeners.iter().zip(FIRST_LISTENER..) {
         mappings.push(FdMapping { parent_fd: listener.try_clone()?.into(), child_fd });
     }
     command.fd_mappings(mappings).map_err(io::Error::other)?;
+
     tokio::process::Command::from(command).spawn()
 }
 
-/// Returns the process that this one replaces. Another parent means that it has ended by itself.
+/// Returns the process that this one replaces. A different parent means that it has already exited.
 fn replaced_process() -> Option<Pid> {
     let replaced = Pid::from_raw(env::var(REPLACED).ok()?.parse().ok()?);
     (getppid() == replaced).then_some(replaced)

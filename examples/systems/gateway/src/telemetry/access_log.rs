@@ -1,4 +1,4 @@
-//! The log of requests: one line of JSON for each.
+//! The access log: one line of JSON for each request.
 
 use std::fs::OpenOptions;
 use std::io::{Write, stdout};
@@ -20,6 +20,7 @@ impl AccessLog {
     /// Opens the file, or the standard output if the path is `-`.
     pub(crate) fn open(config: &Log) -> Result<Option<Arc<Self>>, String> {
         let Some(path) = &config.requests else { return Ok(None) };
+
         let mut file: Box<dyn Write + Send> = if path == "-" {
             Box::new(stdout())
         } else {
@@ -27,6 +28,7 @@ impl AccessLog {
             let error = |error| format!("cannot open `{path}` (option `log.requests`): {error}");
             Box::new(file.map_err(error)?)
         };
+
         let (sender, lines) = sync_channel::<Vec<u8>>(MAX_LINES);
         // The runtime waits for the last line.
         tokio::task::spawn_blocking(move || {
@@ -39,6 +41,7 @@ impl AccessLog {
                 works = result.is_ok();
             }
         });
+
         Ok(Some(Arc::new(Self(sender))))
     }
 

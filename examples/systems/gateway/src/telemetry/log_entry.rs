@@ -15,12 +15,12 @@ use crate::protocol::request_id::REQUEST_ID;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct LogEntry {
-    /// The start of the request, in seconds since 1970.
+    /// The start of the request, in seconds since the Unix epoch.
     pub(crate) time: f64,
     #[serde(flatten)]
     pub(crate) texts: Texts,
     pub(crate) client: Option<IpAddr>,
-    /// The name that the client has proved.
+    /// The name of the authenticated client.
     pub(crate) user: Option<Arc<str>>,
     pub(crate) route: Option<Arc<str>>,
     /// The upstream that answered, or else the last one that was tried.
@@ -34,13 +34,13 @@ pub(crate) struct LogEntry {
     /// The name of the problem, if the gateway answered itself or the response is incomplete.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
-    /// Whether the gateway has refused the request because of its client.
+    /// Whether the gateway has rejected the request because of its client.
     #[serde(skip)]
     pub(crate) is_refused: bool,
     pub(crate) end: End,
     /// The number of bytes in the body of the response.
     pub(crate) bytes: u64,
-    /// The milliseconds until the head of the response.
+    /// The milliseconds until the response headers.
     pub(crate) head_ms: Option<f64>,
     /// The milliseconds until the end of the response.
     pub(crate) total_ms: f64,
@@ -70,7 +70,8 @@ pub(crate) enum End {
     Upstream,
 }
 
-/// Texts from the heads, one per line, so that they need one allocation. HTTP allows no line breaks in them.
+/// Strings from the request and response headers, one per line, so that they need one allocation. HTTP allows no line
+/// breaks in them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Texts(Vec<u8>);
 
@@ -82,11 +83,13 @@ impl Texts {
         let header = |name| request.headers().get(name).map_or(&[][..], HeaderValue::as_bytes);
         let uri = request.uri();
         let mut texts = Self(Vec::with_capacity(256));
+
         texts.push(header(REQUEST_ID), 128);
         texts.push(header(TRACEPARENT).get(3..).unwrap_or_default(), 32);
         texts.push(request.method().as_str(), 32);
         texts.push(uri.host().map_or_else(|| header(HOST), str::as_bytes), 256);
         texts.push(uri.path_and_query().map_or("", PathAndQuery::as_str), 1024);
+
         let version = match request.version() {
             Version::HTTP_10 => "HTTP/1.0",
             Version::HTTP_2 => "HTTP/2.0",
@@ -97,7 +100,7 @@ impl Texts {
         texts
     }
 
-    /// Adds the text with the next name. Cuts it, because the gateway keeps thousands of entries.
+    /// Adds the value for the next name. Truncates it, because the gateway keeps thousands of entries.
     pub(crate) fn push(&mut self, text: impl AsRef<[u8]>, longest: usize) {
         let text = text.as_ref();
         self.0.extend_from_slice(&text[..text.len().min(longest)]);

@@ -48,6 +48,7 @@ impl Metrics {
         let mut registry = common::process::registry();
         let all = registry.sub_registry_with_prefix("gateway");
         all.register("build", "The program", Info::new([("version", env!("CARGO_PKG_VERSION"))]));
+
         Self {
             upstreams: RequestFamilies::new(all, "upstream"),
             routes: RequestFamilies::new(all, "route"),
@@ -114,6 +115,7 @@ impl Metrics {
     ) -> Result<String, fmt::Error> {
         self.clients.set(clients.try_into().unwrap_or(i64::MAX));
         self.connections.set(connections.try_into().unwrap_or(i64::MAX));
+
         // Forget upstreams that are gone.
         self.states.clear();
         for status in upstreams {
@@ -124,6 +126,7 @@ impl Metrics {
                 self.states.get_or_create(&labels).set((state == status.state).into());
             }
         }
+
         let mut text = String::new();
         encode(&mut text, &self.registry)?;
         Ok(text)

@@ -14,10 +14,10 @@ const KEPT: usize = 5000;
 /// The memory for their paths and headers, whose lengths the clients choose.
 const TEXT_BYTES: usize = KEPT * 512;
 
-/// The number of rows in each answer.
+/// The number of rows in each result.
 const ROWS: usize = 10;
 
-/// One list for each kind of request, so that a flood of one kind does not push out the others.
+/// One list for each kind of request, so that a flood of one kind does not evict the others.
 #[derive(Debug, Default)]
 pub(crate) struct RecentRequests {
     failed: Mutex<List>,
@@ -78,17 +78,20 @@ impl RecentRequests {
         self.failed.lock().entries.iter().take(ROWS).map(row).collect()
     }
 
-    /// Returns the clients that were refused most often in the last minute, among the kept requests.
+    /// Returns the clients that were rejected most often in the last minute, among the kept requests.
     pub(crate) fn refused_clients(&self) -> Vec<Value> {
         let since = unix_time() - 60.0;
         let list = self.refused.lock();
+
         let mut clients = BTreeMap::new();
         for entry in list.entries.iter().filter(|entry| entry.time >= since) {
             let address = entry.client.filter(|_| entry.user.is_none());
             clients.entry((&entry.user, address, entry.problem)).or_insert((0, entry)).0 += 1;
         }
+
         let mut clients: Vec<(u32, &LogEntry)> = clients.into_values().collect();
         clients.sort_by_key(|(count, _)| Reverse(*count));
+
         let row = |(count, LogEntry { texts, client, user, problem, .. }): (u32, &LogEntry)| {
             json!({
                 "id": texts.id(), "client": client, "user": user, "problem": problem,

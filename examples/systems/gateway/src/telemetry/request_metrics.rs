@@ -16,10 +16,10 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use serde::Serialize;
 
-/// The status of a request whose client left before the response, as in nginx.
+/// The status of a request whose client disconnected before the response, as in nginx.
 pub(crate) const CLIENT_LEFT: u16 = 499;
 
-/// The upper limits of the buckets for latencies, in seconds. They are at most 50 % apart, so that the
+/// The upper bounds of the latency histogram's buckets, in seconds. They are at most 50 % apart, so that the
 /// quantiles in the dashboard are good estimates.
 pub(crate) const BUCKETS: [f64; 29] = [
     0.001, 0.0015, 0.002, 0.003, 0.004, 0.005, 0.007, 0.01, 0.015, 0.02, 0.03, 0.04, 0.05, 0.07,
@@ -43,7 +43,7 @@ pub(crate) struct RequestMetrics {
     pub(crate) last_failure: Mutex<String>,
     /// The responses by status, which has three digits.
     responses: [AtomicU64; 1000],
-    /// The requests without a complete response, or with a failure of gRPC in its place.
+    /// The requests without a complete response, or with a gRPC failure instead.
     unanswered: Counter,
     latencies: [AtomicU64; BUCKETS.len() + 1],
     total_micros: AtomicU64,
@@ -61,7 +61,7 @@ pub struct Calls {
 }
 
 impl Calls {
-    /// The upper limits of the buckets for latencies, in seconds.
+    /// The upper bounds of the latency histogram's buckets, in seconds.
     pub const BUCKETS: &[f64] = &BUCKETS;
 }
 
@@ -82,6 +82,7 @@ impl RequestFamilies {
             latencies: Default::default(),
             total_micros: 0.into(),
         };
+
         let mut members = self.members.lock();
         if !members.contains_key(name) {
             forget_unused(&mut members);
@@ -93,14 +94,17 @@ impl RequestFamilies {
 impl Collector for RequestFamilies {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         type Encode = fn(&RequestMetrics, MetricEncoder<'_>) -> fmt::Result;
+
         let mut members = self.members.lock();
         forget_unused(&mut members);
+
         let mut encode = |name, help, kind, encode: Encode| {
             let mut family = to.encode_descriptor(name, help, None, kind)?;
             members.values().try_for_each(|metrics| {
                 encode(metrics, family.encode_family(&[(self.label, &*metrics.name)])?)
             })
         };
+
         encode("in_flight", "Requests in flight", MetricType::Gauge, |it, to| {
             it.in_flight.encode(to)
         })?;
@@ -130,6 +134,7 @@ impl RequestMetrics {
         if status.is_none_or(|status| status == CLIENT_LEFT) {
             self.unanswered.inc();
         }
+
         let bucket = BUCKETS.partition_point(|limit| *limit < latency.as_secs_f64());
         self.latencies[bucket].fetch_add(1, Relaxed);
         self.total_micros.fetch_add(latency.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);

@@ -29,7 +29,7 @@ pub(super) struct Api {
     pub(super) bindings: Vec<Binding>,
 }
 
-/// An HTTP method and a path template that call a method of gRPC.
+/// An HTTP method and a path template that call a gRPC method.
 #[derive(Debug)]
 pub(super) struct Binding {
     pub(super) rpc: MethodDescriptor,
@@ -74,7 +74,7 @@ pub(super) struct Match {
 }
 
 impl Api {
-    /// Reads and checks a descriptor set. `section` is the place of the options in the file.
+    /// Reads and checks a descriptor set. `section` is the position of the options in the file.
     pub(super) fn load(options: &Transcode, section: &str) -> Result<Self, InvalidOption> {
         let invalid = |message| InvalidOption::new(format!("{section}.descriptor_set"), message);
         let file = options.descriptor_set.display();
@@ -103,6 +103,7 @@ impl Api {
     pub(super) fn find(&self, method: &Method, path: &str) -> Result<Match, Vec<&str>> {
         let mut allowed = Vec::new();
         let mut has_verb = false;
+
         for (index, binding) in self.bindings.iter().enumerate() {
             let Some(values) = binding.template.capture(path) else { continue };
             // A known verb with the wrong method must not become a part of a variable.

@@ -93,7 +93,8 @@ impl FieldPath {
     }
 }
 
-/// The JSON of protobuf accepts strings for numbers, bytes, timestamps, and durations, but not for these types.
+/// Converts a string from a URL to JSON. The protobuf JSON mapping accepts strings for numbers, bytes, timestamps, and
+/// durations, but not for the types that are handled here.
 fn to_json(kind: &Kind, text: &str) -> serde_json::Value {
     let is = |name| kind.as_message().is_some_and(|message| message.full_name() == name);
 

@@ -1,7 +1,8 @@
 //! Converts between messages and [their JSON](https://protobuf.dev/programming-guides/json/), with bounds for memory and
 //! recursion. `prost-reflect` has the rules.
 //!
-//! All conversions use the same deserializer and serializer, because the compiler repeats those rules for each type.
+//! All conversions use the same deserializer and serializer, because the compiler instantiates those rules for each
+//! type.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -17,8 +18,8 @@ use serde_path_to_error::Track;
 
 use crate::config::Transcode;
 
-/// The deepest nesting in a request. Servers refuse more than 100 nested messages, often with a status that blames
-/// themselves, and one level of a `Struct` takes three messages.
+/// The deepest nesting in a request. Servers reject more than 100 nested messages, often with a status that reports a
+/// server error, and one level of a `Struct` takes three messages.
 pub(super) const MAX_DEPTH: usize = 30;
 
 /// The deepest nesting in a response.
@@ -39,7 +40,7 @@ pub(super) struct InvalidField {
 }
 
 impl InvalidField {
-    /// Shortens both strings, because they can quote the request.
+    /// Truncates both strings, because they can quote the request.
     pub(super) fn new(field: &str, reason: &str) -> Self {
         Self { field: format!("{field:.200}"), reason: format!("{reason:.200}") }
     }
@@ -139,7 +140,7 @@ fn deserialize(
     })
 }
 
-/// Demands that `json` is exactly one value. Otherwise, returns the position of the error, and its field if it is known.
+/// Checks that `json` is exactly one value. Otherwise, returns the position of the error, and its field if it is known.
 fn check_syntax<T>(json: &[u8], parsed: Result<T, InvalidField>) -> Result<T, InvalidField> {
     let Err(error) = serde_json::from_slice::<IgnoredAny>(json) else { return parsed };
     let field = parsed.err().map(|invalid| invalid.field).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! The framing of gRPC: each message follows a flag for compression, and its length in four bytes.
+//! gRPC framing: each message follows a flag for compression, and its length in four bytes.
 
 use bytes::{Buf, BufMut, Bytes};
 use http::HeaderMap;

@@ -33,7 +33,7 @@ pub(super) async fn offload<T: Send + 'static>(
     }
 
     let permit = THREADS.for_key(client).acquire_async().await.map_err(|_| Problem::Overloaded)?;
-    // The thread holds the permit, because it goes on if the client disconnects.
+    // The thread holds the permit, because it keeps running if the client disconnects.
     let thread = spawn_blocking(move || {
         let _permit = permit;
         translate()

@@ -128,7 +128,7 @@ impl Input {
                 Err(reason) => return Err(invalid(reason)),
             };
 
-            // Of two values, a firewall and the server could each take another one.
+            // Of two values, a firewall and the server could each take a different one (parameter pollution).
             if !field.leaf().is_list() && !seen.insert((field.name(), key.map(str::to_owned))) {
                 return Err(invalid("expected only one value"));
             }
@@ -157,7 +157,8 @@ fn query_field(binding: &Binding, path: &str, has_key: bool) -> Result<FieldPath
     }
 }
 
-/// Unlike the usual parsers of queries, it does not replace invalid UTF-8, which would give two URLs the same meaning.
+/// Decodes a part of a query. Unlike the usual query parsers, it does not replace invalid UTF-8, which would give two
+/// URLs the same meaning.
 fn decode(text: &str) -> Option<String> {
     String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok()
 }

@@ -125,7 +125,7 @@ async fn write_stream<B>(
         Ok(None) | Err(_) => None,
     };
     response.headers_mut().insert(CONTENT_TYPE, content_type.unwrap_or(JSON_LINES));
-    // Like a stream of gRPC, it may never end. So it needs backpressure, here and in a proxy in front of the gateway.
+    // Like a gRPC stream, it may never end. So it needs backpressure, here and in a proxy in front of the gateway.
     response.headers_mut().insert("x-accel-buffering", HeaderValue::from_static("no"));
 
     let frames = payloads.flat_map(move |payload| {
@@ -146,7 +146,7 @@ async fn write_stream<B>(
     Ok(())
 }
 
-/// The name tells an error from a message that has similar fields.
+/// Wraps JSON in one line of a stream. The name distinguishes an error from a message that has similar fields.
 fn line(name: &str, json: &[u8]) -> Vec<u8> {
     [b"{\"", name.as_bytes(), b"\":", json, b"}\n"].concat()
 }

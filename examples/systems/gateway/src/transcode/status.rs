@@ -41,7 +41,7 @@ struct Details {
 }
 
 impl Status {
-    /// Creates an error of the gateway. The problem decides about the HTTP status.
+    /// Creates an error of the gateway. The problem determines the HTTP status.
     pub(super) fn new(problem: Problem, code: u8, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { code, message, details: Vec::new(), problem: Some(problem), retry_after: None }
@@ -110,7 +110,7 @@ impl Status {
 
 impl From<Problem> for Status {
     fn from(problem: Problem) -> Self {
-        // For a client of gRPC, an unknown path is a method that is not implemented.
+        // For a gRPC client, an unknown path is a method that is not implemented.
         let code =
             if problem == Problem::NoRoute { code::NOT_FOUND } else { grpc::code_of(problem) };
         Self::new(problem, code, problem.to_string())

@@ -9,7 +9,7 @@ const MESSAGE: usize = 800;
 /// A value in a list that may have grown to twice its length.
 const VALUE: usize = 112;
 
-/// The decoder refuses deeper messages.
+/// The decoder rejects deeper messages.
 const MAX_DEPTH: usize = 100;
 
 /// Returns the memory in bytes, without the content of strings. It ends at invalid data, as the decoder does.

@@ -1,4 +1,4 @@
-//! The cookie that keeps a browser at its upstream.
+//! Session affinity (sticky sessions): the cookie that keeps a browser at its upstream.
 
 use http::header::COOKIE;
 use http::{HeaderMap, HeaderValue};
@@ -31,6 +31,7 @@ impl Affinity {
         if self.upstream(request) == Some(id) {
             return None;
         }
+
         let has_tls = request.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
         let secure = if has_tls { "; Secure" } else { "" };
         format!("{}={id}; Path=/; HttpOnly; SameSite=Lax{secure}", self.0).try_into().ok()

@@ -1,4 +1,4 @@
-//! Follows each attempt to get a response from an upstream, also if the client gives up.
+//! Tracks each attempt to get a response from an upstream, even if the client disconnects.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -48,12 +48,14 @@ impl Drop for RunningAttempt {
             Some(Err(AttemptError { problem, cause })) => (None, Some(problem), Some(cause)),
             None => (None, None, Some(format!("given up after {time:.0?} without a response"))),
         };
+
         if problem.is_none_or(|problem| !problem.is_of_client()) {
             metrics.count(status, time);
             if let Some(error) = &error {
                 metrics.last_failure.lock().clone_from(error);
             }
         }
+
         if let Some(context) = &self.context {
             self.upstream.0.waiting.remove(context);
 

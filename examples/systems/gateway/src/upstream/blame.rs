@@ -1,8 +1,8 @@
-//! Decides which failures count against an upstream, so that only its own faults move traffic.
+//! Decides which failures count against an upstream in outlier detection, so that only its own faults move traffic.
 //!
 //! The balancer compares the failures of its backends, and assumes that all of them get the same kinds of requests. In
-//! a gateway, strangers choose the requests. One that causes status 500, takes forever, or is canceled says nothing about
-//! the server, and a standby that gets no such requests would always look better. So a failure needs evidence:
+//! a gateway, untrusted clients choose the requests. One that causes status 500, takes forever, or is canceled says nothing
+//! about the server, and a standby that gets no such requests would always look better. So a failure needs evidence:
 //!
 //! | Failure | Counts |
 //! |---|---|
@@ -31,7 +31,7 @@ use crate::protocol::problem::Problem;
 /// How long the result of one client is evidence about the failures of another.
 const MEMORY: Duration = Duration::from_secs(10);
 
-/// How long an upstream that has had two clients is not taken for one behind a proxy. After a shorter time, a client would
+/// How long an upstream that has had two clients is not treated as one behind a proxy. After a shorter time, a client would
 /// only have to wait for a quiet moment.
 const MEMORY_OF_CLIENTS: Duration = Duration::from_hours(1);
 
@@ -111,7 +111,7 @@ impl Attempt {
 
 /// Returns whether one client can be the reason why a health check has timed out: its slow requests occupy all workers.
 ///
-/// A server that hangs looks the same at first. So the excuse ends if the server has neither passed a check nor answered
+/// A server that hangs looks the same at first. So the exemption ends if the server has neither passed a check nor answered
 /// a request for `timeouts.response`.
 pub(super) fn one_client_explains_timeout(
     cluster: &Cluster,

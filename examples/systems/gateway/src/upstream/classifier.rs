@@ -15,14 +15,14 @@ use crate::protocol::problem::Problem;
 pub(crate) enum Classifier {
     /// For the balancer, which avoids upstreams with many failures.
     Balancer,
-    /// For retries. Another upstream would probably answer with status 500, too.
+    /// For retries. Another upstream would probably respond with status 500, too.
     Retry,
 }
 
 impl Classify for Classifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         let failed = match self {
-            // The errors of gRPC have status 200. Like status 429, an exhausted quota concerns only its client.
+            // gRPC errors have status 200. Like status 429, an exhausted quota concerns only its client.
             Self::Balancer if status == StatusCode::OK => {
                 let class = DefaultClassifier.response(status, headers);
                 return class.filter(|_| grpc::status(headers) != Some(code::RESOURCE_EXHAUSTED));
@@ -33,6 +33,7 @@ impl Classify for Classifier {
             }
             Self::Retry => matches!(status.as_u16(), 502..=504),
         };
+
         failed.then_some(ErrorClass::Transient)
     }
 
@@ -41,6 +42,7 @@ impl Classify for Classifier {
             Some(RequestError { cause: FailureCause::Inner(cause), .. }) => cause.downcast_ref(),
             _ => error.downcast_ref(),
         };
+
         match problem {
             Some(Problem::ConnectFailed | Problem::ConnectTimeout) => ErrorClass::Unsent,
             Some(Problem::ResponseTimeout) => ErrorClass::TimedOut,

@@ -59,6 +59,7 @@ impl Cluster {
             ejection: config.ejection,
             timeouts: config.timeouts.clone(),
         };
+
         // Servers that register themselves speak HTTP/1.1.
         if options.health.kind == config::CheckType::Grpc
             && (own.token.is_some() || wanted.clone().any(|it| !it.http2))
@@ -70,17 +71,20 @@ impl Cluster {
             );
             return Err(InvalidOption::new(format!("{section}.type"), message));
         }
+
         if let Some(old) = old
             && old.options == options
             && old.members.load().upstreams.iter().map(Upstream::config).eq(wanted.clone())
         {
             return Ok(Arc::clone(old));
         }
+
         let affinity = options.balance.cookie.as_ref().map(|cookie| Affinity::new(cookie, name));
         // Keep the connections.
         let kept =
             old.filter(|old| old.options.timeouts == options.timeouts && old.affinity == affinity);
         let kept = kept.map(|old| old.members.load_full());
+
         let upstreams = wanted.map(|upstream| {
             let kept = kept.as_ref().and_then(|old| old.find(&upstream.id));
             if let Some(kept) = kept.filter(|kept| kept.config() == upstream) {
@@ -92,15 +96,19 @@ impl Cluster {
                 InvalidOption::new(format!("upstream.{index}.issuers"), error)
             })
         });
+
         let members = Members::new(upstreams.collect::<Result<_, _>>()?, &options.balance)?;
         let members = Arc::new(ArcSwap::from_pointee(members));
+
         let balancer = balancer(&options, Arc::clone(&members), metrics).map_err(|error| {
             let section = if error.option() == "load_bound" { "balance" } else { "ejection" };
             InvalidOption::option(section, &error)
         })?;
+
         if let Some(old) = old {
             balancer.inherit(&old.balancer);
         }
+
         Ok(Arc::new(Self { options, balancer, members, affinity }))
     }
 
@@ -118,7 +126,7 @@ impl Cluster {
         Ok(upstream)
     }
 
-    /// Removes a server that has registered. Its running requests continue.
+    /// Removes a server that has registered. Its in-flight requests continue.
     pub(crate) fn remove(&self, id: &str) -> Result<(), Error> {
         self.balancer.remove(id)?;
         if let Some(upstream) = self.members.load().find(id) {
@@ -211,7 +219,7 @@ impl Cluster {
             && self.members.load().upstreams.iter().any(accepts_connections)
     }
 
-    /// Returns the other upstreams in service that are as much preferred as this one.
+    /// Returns the other upstreams in service that have the same preference as this one.
     pub(crate) fn equals_in_service(&self, upstream: &Upstream) -> Vec<Upstream> {
         let zone = self.options.balance.zone.as_ref();
         let rank = |it: &Upstream| {
@@ -251,6 +259,7 @@ fn balancer(
     let health = HealthPolicy::default()
         .unhealthy_after(health.unhealthy_after.get())
         .healthy_after(health.healthy_after.get());
+
     let mut builder = Balancer::builder(balance.algorithm).health(health).ejection(*ejection);
     if let Some(zone) = &balance.zone {
         builder = builder.zone(zone);

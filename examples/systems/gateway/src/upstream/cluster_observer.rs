@@ -11,7 +11,7 @@ use crate::upstream::members::Members;
 pub(crate) struct ClusterObserver {
     /// Also counts the ejections that are too short for `gateway_upstream_state` to show them.
     ejections: Counter,
-    /// An upstream that fails only some of its requests can leave and return several times per second.
+    /// An upstream that fails only some of its requests can be ejected and return (flap) several times per second.
     lines: RateLimiter,
 }
 

@@ -1,4 +1,4 @@
-//! The description of a request that the layers of its route use.
+//! The context of a request, which the middleware of its route uses.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,20 +16,20 @@ use crate::telemetry::log_entry::Attempt;
 pub(crate) struct RequestContext {
     /// The address of the client.
     pub(crate) address: IpAddr,
-    /// The hash of the address, or of its network if it is one of IPv6.
+    /// The hash of the address, or of its network for IPv6.
     pub(crate) network: u64,
-    /// The client whose limit counts.
+    /// The client whose rate limit applies.
     pub(crate) client: ClientKey,
     /// The memory and disk space of the address.
     pub(crate) account: Account,
-    /// The plan of the client, which decides about its limit.
+    /// The plan of the client, which selects its rate limit.
     pub(crate) plan: Option<Arc<str>>,
     /// The attempts that have ended.
     pub(crate) attempts: Mutex<Vec<Attempt>>,
 }
 
 impl RequestContext {
-    /// Returns the description of a request. Mirrored requests have none.
+    /// Returns the context of a request. Mirrored requests have none.
     pub(crate) fn of(request: &Parts) -> Option<&Self> {
         request.extensions.get::<Arc<Self>>().map(AsRef::as_ref)
     }

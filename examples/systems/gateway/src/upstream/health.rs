@@ -1,4 +1,4 @@
-//! Health checks: requests to each upstream at regular intervals.
+//! Active health checks: requests to each upstream at regular intervals.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -15,7 +15,7 @@ use crate::protocol::grpc;
 use crate::upstream::cluster::Cluster;
 use crate::upstream::{Upstream, blame};
 
-/// The method of gRPC's health protocol, its question about the whole server, and the good answer.
+/// The method of the gRPC health checking protocol, its request for the whole server, and the healthy response.
 const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
 const WHOLE_SERVER: &[u8] = &[0; 5];
 const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
@@ -31,8 +31,10 @@ pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
 pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutdown) {
     let mut checks = interval(cluster.options.health.interval);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     let cluster = Arc::downgrade(cluster);
     let removed = upstream.removed().clone();
+
     let task = removed.run_until_cancelled_owned(async move {
         let mut last_passed = Instant::now();
         loop {
@@ -49,10 +51,11 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
             let _ = cluster.balancer.report(upstream.id(), outcome);
         }
     });
+
     shutdown.spawn(task.map(drop));
 }
 
-/// Checks an upstream once, and notes the question and the answer for operators.
+/// Checks an upstream once, and records the request and its result for operators.
 async fn check(cluster: &Cluster, upstream: &Upstream, last_passed: Instant) -> Outcome {
     let config = &cluster.options.health;
     let mut is_stale = false;
@@ -71,16 +74,18 @@ async fn check(cluster: &Cluster, upstream: &Upstream, last_passed: Instant) -> 
         }
         Err(_) => (Outcome::Failure, late()),
     };
+
     let question = match config.kind {
         CheckType::Http => &format!("GET {}", config.path),
         CheckType::Grpc => GRPC_CHECK,
         CheckType::Tcp | CheckType::Off => "connection",
     };
+
     upstream.note_check(format!("{question} → {answer}"));
     outcome
 }
 
-/// Returns the answer of a healthy upstream. A server that does not know the check, or refuses it, still shows
+/// Returns the answer of a healthy upstream. A server that does not know the check, or rejects it, still shows
 /// that it works.
 async fn ask(
     upstream: &Upstream,
@@ -92,6 +97,7 @@ async fn ask(
     let request =
         Request::builder().header(HOST, host).header(USER_AGENT, "voussoir-gateway-health");
     let pool = upstream.pool();
+
     match config.kind {
         CheckType::Off => Ok("not checked".into()),
         CheckType::Tcp => Ok(pool.probe().await.map(|()| "accepted".into())?),
@@ -106,6 +112,7 @@ async fn ask(
             let request = request.method("POST").uri(GRPC_CHECK);
             let request = request.header(CONTENT_TYPE, grpc::MEDIA_TYPE).header(TE, "trailers");
             let response = pool.fetch_with(request, WHOLE_SERVER, may_reuse, is_stale).await?;
+
             let (head, body) = response.into_parts();
             match (grpc::status(body.trailers().unwrap_or(&head.headers)), body.to_bytes()) {
                 (Some(0), answer) if answer == SERVING => Ok("SERVING".into()),

@@ -1,6 +1,6 @@
 //! The servers that have registered themselves, and the times at which the gateway forgets them.
 //!
-//! A lease that ends says that its server is gone, or that renewals do not arrive: the console is unreachable, or the
+//! An expired lease means that its server is gone, or that renewals do not arrive: the console is unreachable, or the
 //! gateway was paused. So the last servers that pass their health checks stay.
 
 use std::time::{Duration, Instant};
@@ -29,7 +29,7 @@ struct Lease {
     renewed: Instant,
     /// The time since which the server has renewed without a lapse.
     unbroken_since: Instant,
-    /// Whether the lease has ended, but the server stays.
+    /// Whether the lease has expired, but the server stays.
     is_overdue: bool,
     /// Whether the server has been unhealthy since the last renewal. What answers at its address now may be another program.
     has_failed: bool,
@@ -82,11 +82,13 @@ impl Leases {
         if is_configured(server, config) {
             return Err(Refusal::Configured(server.id.clone()));
         }
+
         let is_peer = |known: &Upstream| known.cluster == server.cluster;
         let replaced = self.take(|it| is_peer(it) && (it.id == server.id || it.url == server.url));
         if self.servers().filter(|known| is_peer(known)).count() >= MAX_SERVERS {
             return Err(Refusal::Full);
         }
+
         let server = server.clone();
         self.0.push(Lease {
             server,
@@ -103,7 +105,8 @@ impl Leases {
         self.take(|known| known.id == id).pop()
     }
 
-    /// Removes the servers whose leases have ended, unless they are the last healthy ones. Returns those that it has removed.
+    /// Removes the servers whose leases have expired, unless they are the last healthy ones. Returns those that it has
+    /// removed.
     pub(crate) fn expire(
         &mut self,
         config: &Config,
@@ -143,10 +146,11 @@ impl Leases {
                 self.0[index].is_overdue = true;
             }
         }
+
         self.take(|server| gone.contains(&server.id))
     }
 
-    /// Returns the number of servers that stay although their leases have ended.
+    /// Returns the number of servers that stay although their leases have expired.
     pub(crate) fn overdue(&self) -> usize {
         self.0.iter().filter(|lease| lease.is_overdue).count()
     }
@@ -178,7 +182,7 @@ impl Leases {
 }
 
 impl Lease {
-    /// Returns `None` if the lease is too long to end.
+    /// Returns `None` if the lease is too long to ever expire.
     fn end(&self, config: &Config) -> Option<Instant> {
         let time = config.clusters.get(&self.server.cluster).and_then(|cluster| cluster.lease);
         self.renewed.checked_add(time.unwrap_or(DEFAULT_LEASE))

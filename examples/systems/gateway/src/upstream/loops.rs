@@ -1,4 +1,5 @@
-//! Keeps the gateway from proxying to itself, which would turn one request into thousands of connections.
+//! Loop detection: keeps the gateway from proxying to itself, which would turn one request into thousands of
+//! connections.
 //!
 //! Addresses are checked when they are configured or registered. A loop through a DNS name or through another proxy
 //! shows only in the requests.
@@ -21,6 +22,7 @@ pub(crate) fn check_config(config: &Config, listeners: &[SocketAddr]) -> Result<
     let Some(index) = config.upstreams.iter().position(|it| is_one_of(it, listeners)) else {
         return Ok(());
     };
+
     let host = config.upstreams[index].host();
     let message = format!("{host} is the gateway itself: expected the address of another server");
     Err(InvalidOption::new(format!("upstream.{index}.url"), message))

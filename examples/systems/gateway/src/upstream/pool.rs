@@ -1,9 +1,9 @@
-//! Connections to one upstream, which stay open between requests.
+//! A connection pool: connections to one upstream, which stay open between requests.
 //!
 //! This pool connects before it reads the request. If that fails, the complete request can go to another
 //! upstream, whatever its method and body.
 //!
-//! An open connection can be stale: after a failover, or when a NAT has forgotten it, the server is well but the
+//! An open connection can be stale: after a failover, or when a NAT has forgotten it, the server is healthy but the
 //! connection is dead. So a failure on a reused connection closes the others of its age, and does not count against
 //! the server.
 
@@ -59,7 +59,7 @@ impl Pool {
         &self.connector.timeouts
     }
 
-    /// Returns whether the upstream refuses connections. The pool notices its return even without requests.
+    /// Returns whether the upstream refuses connections. The pool notices its recovery even without requests.
     pub(crate) fn is_unreachable(&self) -> bool {
         self.connector.is_unreachable.load(Relaxed)
     }
@@ -101,6 +101,7 @@ impl Pool {
                     }
                     Err(error) => error,
                 };
+
                 let unsent = error.take_message();
                 let error = error.into_error();
                 if let Some(problem) = upload.as_ref().and_then(|upload| upload.problem()) {
@@ -146,6 +147,7 @@ impl Pool {
     ) -> Result<Response<Collected<Bytes>>, Error> {
         let request = request.body(Body::Right(body.into()))?;
         let (response, connection) = self.send(request, Lane::Modest, may_reuse, is_stale).await?;
+
         let (head, body) = response.into_parts();
         let body = Limited::new(body, MAX_FETCHED).collect().await?;
         connection.release();

@@ -17,7 +17,7 @@ use crate::upstream::pool::Connection;
 
 /// The data that an upstream sends.
 ///
-/// If the client leaves, it is dropped, which closes the connection and does not count against the
+/// If the client disconnects, it is dropped, which closes the connection and does not count against the
 /// upstream.
 #[derive(Debug, Default)]
 pub(crate) struct UpstreamBody(Option<Box<Unread>>);
@@ -40,6 +40,7 @@ impl UpstreamBody {
         {
             metrics.count_late_failure(cause);
         }
+
         if response.is_end_stream() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
             connection.release();
             return response.map(|_| Self(None));
@@ -59,12 +60,14 @@ impl Body for UpstreamBody {
         let Some(Unread { body, metrics, .. }) = self.0.as_deref_mut() else {
             return Poll::Ready(None);
         };
+
         let frame = ready!(Pin::new(&mut *body).poll_frame(cx).map_err(BoxError::from));
         if let Some(Ok(frame)) = &frame
             && let Some(cause) = frame.trailers_ref().and_then(grpc::failure)
         {
             metrics.count_late_failure(cause);
         }
+
         match &frame {
             Some(Err(error)) => metrics.count_late_failure(with_sources(&**error)),
             // hyper does not poll a body again after `is_end_stream`.
@@ -75,6 +78,7 @@ impl Body for UpstreamBody {
                 }
             }
         }
+
         Poll::Ready(frame)
     }
 

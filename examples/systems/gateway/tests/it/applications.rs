@@ -69,8 +69,10 @@ async fn visit(host: u8, command: &str) {
     certificate(folder.path(), "a.test");
     let routes =
         "[[route]]\nname = 'admin'\npath = '/admin/*'\nauth = true\n[[route]]\ncompress = true";
+
     let config = config(folder.path(), &["a.test"], address) + ONLY_CALLS + KEY + routes;
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
+
     for (scheme, version, address) in
         [("http", "1.1", gateway.address()), ("https", "2", gateway.tls_address().unwrap())]
     {
@@ -93,6 +95,7 @@ async fn visit(host: u8, command: &str) {
             assert_eq!(String::from_utf8_lossy(&output.stderr), version, "{path}");
             String::from_utf8(output.stdout).unwrap()
         };
+
         logs_in(curl, scheme);
         transfers_files(curl, folder.path());
         protects_its_admin_page(curl);
@@ -117,10 +120,12 @@ fn transfers_files(curl: impl Fn(&str, &[&str]) -> String, folder: &Path) {
         let options = ["--data-binary", "@file", "-H", BINARY];
         assert!(curl("/upload", &options) == text, "the upload of {} bytes differs", text.len());
     }
+
     assert_eq!(
         curl("/upload", &["-d", "chunk", "-H", BINARY, "-H", "Transfer-Encoding: chunked"]),
         "chunk"
     );
+
     for options in [&[][..], &["--compressed"]] {
         assert!(curl("/download", options) == "0123456789".repeat(300_000), "{options:?}");
     }

@@ -13,7 +13,7 @@ use serde_json::json;
 
 use crate::support::{Answer, Upstream, full, gateway, read, request, send, send_from};
 
-/// An upstream that answers with the name of the client and its API key.
+/// An upstream that responds with the name of the client and its API key.
 async fn who() -> Upstream {
     Upstream::start(|request: Request<Incoming>| async move {
         let header = |headers: &HeaderMap, name| match headers.get(name) {
@@ -59,6 +59,7 @@ const KEYS: &str = r#"
 async fn api_keys_open_the_routes_that_need_them() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
+
     for (path, key, status) in [
         ("/public", None, 200),
         ("/private", None, 401),
@@ -76,6 +77,7 @@ async fn api_keys_open_the_routes_that_need_them() {
         assert_eq!(answer.status, status, "{path} {key:?}: {}", answer.body);
         assert_eq!(answer.header("www-authenticate").is_some(), status == 401);
     }
+
     let answer = get(&gateway, "/private", "x-api-key", "ada-key").await;
     assert_eq!(answer.body, "ada -", "the upstream knows the name, but not the key");
     let spoofed = get(&gateway, "/public", "x-authenticated-client", "ada").await;
@@ -87,6 +89,7 @@ async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
     let server = who().await;
     let limit = "[limit]\nrate = \"1/h\"\nplans = { pro = \"3/h\" }\n";
     let gateway = gateway(&format!("{limit}{KEYS}"), &[server.address]).await;
+
     let mut allowed = Vec::new();
     for key in ["ada-key", "bob-key"] {
         let mut count = 0;
@@ -96,9 +99,11 @@ async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
         allowed.push(count);
     }
     assert_eq!(allowed, [3, 1]);
+
     // Keys that do not exist get no limit of their own.
     assert_eq!(get(&gateway, "/", "x-api-key", "new").await.status, 200);
     assert_eq!(get(&gateway, "/", "x-api-key", "newer").await.status, 429);
+
     let denied = get(&gateway, "/", "x-api-key", "ada-key").await;
     assert!(denied.header("ratelimit").unwrap().starts_with("\"pro\";r=0"), "{denied:?}");
 }
@@ -107,10 +112,12 @@ async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
 async fn an_address_that_guesses_keys_learns_nothing_more() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
+
     for _ in 0..30 {
         let webhook = get(&gateway, "/public", "x-api-key", "own").await;
         assert_eq!(webhook.body, "- own", "repeating one key is not guessing");
     }
+
     for guess in 0.. {
         assert!(guess < 100, "there is no limit");
         get(&gateway, "/private", "x-api-key", &guess.to_string()).await;
@@ -120,6 +127,7 @@ async fn an_address_that_guesses_keys_learns_nothing_more() {
             break;
         }
     }
+
     let other = request("/private").header("x-api-key", "ada-key").body(full("")).unwrap();
     assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
 }
@@ -189,23 +197,27 @@ async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
     let issuers = Issuer::all();
     let strangers = Issuer::all();
     write_keys(&file, &issuers);
+
     let options = format!(
         "[auth]\njwks = \"{}\"\nissuer = \"https://login.test\"\naudience = \"api\"\n\
          [[route]]\nname = \"write\"\npath = \"/write\"\nscopes = [\"write\"]\n\
          [[route]]\nname = \"all\"\nauth = true\n",
         file.display()
     );
+
     let server = who().await;
     let gateway = gateway(&options, &[server.address]).await;
     let send = async |path: &str, token: &str| {
         get(&gateway, path, "authorization", &format!("Bearer {token}")).await
     };
+
     for issuer in &issuers {
         let answer = send("/", &issuer.token(&json!({}))).await;
         assert_eq!(answer.body, "token:eve -", "{:?}", issuer.algorithm);
         let scoped = issuer.token(&json!({ "scope": "read write" }));
         assert_eq!(send("/write", &scoped).await.status, StatusCode::OK);
         assert_eq!(send("/write", &issuer.token(&json!({}))).await.status, StatusCode::FORBIDDEN);
+
         for wrong in [
             json!({ "exp": 1 }),
             json!({ "exp": null }),
@@ -217,16 +229,19 @@ async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
             let answer = send("/", &issuer.token(&wrong)).await;
             assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{wrong}");
         }
+
         let token = issuer.token(&json!({}));
         let (message, _) = token.rsplit_once('.').unwrap();
         for malformed in [message, &format!("{message}."), &format!("{token}="), "a.b.c", ".."] {
             assert_eq!(send("/", malformed).await.status, StatusCode::UNAUTHORIZED, "{malformed}");
         }
     }
+
     for stranger in &strangers[..2] {
         let answer = send("/", &stranger.token(&json!({}))).await;
         assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{:?}", stranger.algorithm);
     }
+
     // The algorithm belongs to the key, and the token cannot choose another one.
     let mut header = Header::new(Algorithm::HS256);
     header.kid = Some("ES256".to_owned());

@@ -1,4 +1,4 @@
-//! How requests are distributed, whatever happens to the upstreams.
+//! Load balancing, whatever happens to the upstreams.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -52,6 +52,7 @@ async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
         let a = Upstream::start(|_| async { status(StatusCode::INTERNAL_SERVER_ERROR) }).await;
         let b = Upstream::named("b").await;
         let gateway = gateway(&format!("[balance]\n{balance}\n"), &[a.address, b.address]).await;
+
         let visit = async |number: u8| {
             let request = request(&format!("/{number}")).header("cookie", "server=a");
             let client = [127, 0, 1, 1 + number];
@@ -59,6 +60,7 @@ async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
                 .await
                 .body
         };
+
         testing::until(balance, async || {
             join_all((0..20).map(visit)).await.iter().all(|body| body == "b")
         })
@@ -78,9 +80,11 @@ async fn upstreams_in_the_same_zone_are_preferred() {
         far.address, near.address
     );
     let gateway = gateway(&options, &[]).await;
+
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.body, "near");
     }
+
     drop(near);
     until(&gateway, "near", "state", "unhealthy").await;
     assert_eq!(get(&gateway, "/").await.body, "far");
@@ -95,14 +99,16 @@ async fn an_upstream_can_speak_http2() {
             let answer = format!("{:?} {}", request.version(), request.uri());
             Ok::<_, Infallible>(Response::new(full(answer)))
         });
-        // One connection is enough for these requests, also for those that are sent before it is open.
+        // One connection is enough for these requests, even for those that are sent before it is open.
         let (stream, _) = listener.accept().await.unwrap();
         let server = http2::Builder::new(TokioExecutor::new());
         server.serve_connection(TokioIo::new(stream), service).await
     });
+
     let upstream =
         format!("{ONLY_CALLS}[[upstream]]\nid = \"a\"\nhttp2 = true\nurl = \"http://{address}\"\n");
     let gateway = gateway(&upstream, &[]).await;
+
     for answer in join_all((0..8).map(|_| get(&gateway, "/x?y"))).await {
         assert_eq!(answer.body, "HTTP/2.0 http://gateway.test/x?y");
     }
@@ -118,6 +124,7 @@ async fn round_robin_honors_weights() {
         heavy.address
     );
     let gateway = gateway(&options, &[light.address]).await;
+
     join_all((0..20).map(|_| get(&gateway, "/"))).await;
     assert_eq!((heavy.requests(), light.requests()), (15, 5));
 }
@@ -127,6 +134,7 @@ async fn injected_faults_reach_clients_and_eject_no_upstream() {
     let server = Upstream::named("a").await;
     let options = "[[route]]\nname = 'test'\nfaults = { error_rate = 0.5 }\n";
     let gateway = gateway(options, &[server.address]).await;
+
     for _ in 0..100 {
         get(&gateway, "/").await;
     }
@@ -147,6 +155,7 @@ async fn a_browser_stays_at_one_upstream_of_each_cluster() {
         one.address, two.address
     );
     let gateway = gateway(&options, &[one.address, two.address]).await;
+
     let mut jar = BTreeMap::new();
     let mut servers = BTreeMap::new();
     for path in ["/", "/api"].repeat(4) {

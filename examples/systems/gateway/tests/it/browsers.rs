@@ -9,7 +9,7 @@ use crate::support::{KEY, Upstream, ask, full, gateway, read};
 const SHOP: (&str, &str) = ("origin", "https://shop.test");
 const GZIP: (&str, &str) = ("accept-encoding", "gzip");
 
-/// Answers with a long body whose type is the path, and allows all origins.
+/// Responds with a long body whose type is the path, and allows all origins.
 async fn files() -> Upstream {
     Upstream::start(async |request| {
         let response = Response::builder()
@@ -31,6 +31,7 @@ async fn chromium_calls_a_protected_route_only_from_an_allowed_site() {
     let route = "[[route]]\nmethods = ['PUT']\nauth = true\ncompress = true";
     let options = format!("{KEY}{route}\ncors.origins = ['{site}']");
     let gateway = gateway(&options, &[server.address]).await;
+
     testing::client("cors.mjs", &[&format!("http://{}", gateway.address()), &site, &stranger]);
     assert!(server.requests() <= 1, "only the allowed call reaches the upstream");
 }
@@ -61,6 +62,7 @@ async fn only_preflight_requests_need_no_key() {
         let server = files().await;
         let options = format!("{KEY}[[route]]\nauth = true\n{option}");
         let gateway = gateway(&options, &[server.address]).await;
+
         let preflight = [SHOP, ("access-control-request-method", "PUT")];
         let answer = ask(&gateway, "OPTIONS /", &preflight).await;
         assert_eq!(answer.status, status, "{option}");
@@ -76,18 +78,23 @@ async fn a_stored_response_gets_the_origin_and_the_encoding_of_each_client() {
     let server = files().await;
     let options = "[[route]]\ncache = true\ncompress = true\ncors.origins = ['https://shop.test']";
     let gateway = gateway(options, &[server.address]).await;
+
     let names = ["access-control-allow-origin", "content-encoding", "etag"];
     let first = ask(&gateway, "GET /text/html", &[SHOP, GZIP]).await;
     assert_eq!(names.map(|it| first.header(it)), [Some(SHOP.1), Some("gzip"), Some("W/\"1\"")]);
     assert!(first.body.len() < 1000);
+
     let second = ask(&gateway, "GET /text/html", &[("origin", "https://evil.test")]).await;
     assert_eq!(names.map(|it| second.header(it)), [None, None, Some("\"1\"")]);
     assert_eq!((second.body.len(), server.requests()), (5000, 1));
+
     for (answer, cached) in [(first, false), (second, true)] {
         assert_eq!(why(&gateway, answer.header("x-request-id").unwrap()).await["cached"], cached);
     }
+
     let same = ask(&gateway, "GET /text/html", &[GZIP, ("if-none-match", "W/\"1\"")]).await;
     assert_eq!((same.status.as_u16(), same.header("vary")), (304, Some("accept-encoding")));
+
     for line in ["GET /text/event-stream", "GET /video/mp4"] {
         assert_eq!(ask(&gateway, line, &[GZIP]).await.body.len(), 5000, "{line}");
     }
@@ -108,6 +115,7 @@ async fn a_refusal_of_head_has_no_body_with_http2() {
     let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
     let mut client = http2(gateway.address()).await;
     let mut request = target("/");
+
     *request.method_mut() = http::Method::HEAD;
     let answer = read(client.send_request(request).await.unwrap()).await;
     assert_eq!((answer.status.as_u16(), &*answer.body), (404, ""));

@@ -193,7 +193,7 @@ impl Client {
     }
 }
 
-/// Plays a case, and returns whether it was served. Whatever arrives must be right, and must not look complete unless it is.
+/// Runs a case, and returns whether it was served. Whatever arrives must be right, and must not look complete unless it is.
 ///
 /// With a `server`, no other case runs, and the server must be free whenever the client is slow.
 async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool {
@@ -217,7 +217,7 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
         () = sleep(Duration::from_millis(30)), if case.client == Behavior::DisconnectsInUpload => return true,
         () = watch_upload => unreachable!(),
     };
-    // A client of gRPC gets a rejection with status 200.
+    // A gRPC client gets a rejection with status 200.
     let Some(response) =
         response.ok().filter(|it| it.status() == 200 && !it.headers().contains_key("grpc-status"))
     else {
@@ -228,6 +228,7 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
     if case.client == Behavior::ReadsLate && server.is_some() {
         until(gateway, "a", "in_flight", 0).await;
     }
+
     let mut download = response.into_body();
     let mut received = 0;
     while let Some(frame) = download.frame().await {
@@ -444,6 +445,7 @@ async fn a_full_disk_fails_only_the_request_that_needs_it() {
     if !testing::require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {
         return;
     }
+
     let server = server().await;
     let directory = tempfile::tempdir().unwrap();
     let mount = r#"mkdir small && mount -t tmpfs -o size=1m small small && exec "$@""#;

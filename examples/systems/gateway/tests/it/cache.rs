@@ -18,7 +18,7 @@ const ROUTES: &str = r#"
     name = "plain"
 "#;
 
-/// Answers with the number of the request, and allows caches to store it.
+/// Responds with the number of the request, and allows caches to store it.
 async fn counting_server() -> Upstream {
     let next = AtomicU32::new(1);
     Upstream::start(move |_| {
@@ -32,6 +32,7 @@ async fn counting_server() -> Upstream {
 async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
     let server = counting_server().await;
     let gateway = gateway(ROUTES, &[server.address]).await;
+
     let anybody = ("accept", "*/*");
     let ada = ("x-api-key", "ada-key");
     for (method, path, (name, value), expected) in [
@@ -64,6 +65,7 @@ async fn keys_and_cookies_that_only_the_server_checks_bypass_the_cache() {
         "private-token",
         "apikey",
     ];
+
     for (number, name) in (1..).zip(names) {
         let request = request("/").header(name, "secret").body(full("")).unwrap();
         assert_eq!(read(send(&gateway, request).await).await.body, number.to_string(), "{name}");

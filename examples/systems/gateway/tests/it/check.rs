@@ -74,6 +74,7 @@ fn an_expired_certificate_next_to_the_file_fails_the_check() {
             "tls.listen = '127.0.0.1:0'\ntls.certificate = [{ chain = 'a.pem', key = 'a.pem' }]";
         run(folder.path(), &format!("{tls}\n{UPSTREAM}"), &["--check"])
     };
+
     check(2999).unwrap();
     let error = check(2020).unwrap_err();
     assert!(error.contains("has expired") && error.contains("gateway.toml:2:"), "{error}");
@@ -98,6 +99,7 @@ fn explain_prints_what_the_readme_shows() {
     let folder = tempfile::tempdir().unwrap();
     let config = examples().find(|example| example.contains("orders-next")).unwrap();
     let explain = |line| run(folder.path(), config, &["--explain", line, "Accept: */*"]);
+
     let text = explain("GET /orders/1").unwrap();
     assert!(README.contains(&format!("```text\n{text}```")), "{text}");
     assert!(explain("GET https://a.test/").unwrap().contains("auth    none"));

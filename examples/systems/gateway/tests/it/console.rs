@@ -15,6 +15,7 @@ async fn demo() -> Gateway {
 async fn clients_cannot_reach_the_console() {
     let server = Upstream::named("a").await;
     let gateway = gateway("", &[server.address]).await;
+
     for path in ["/_gateway/", "/_gateway/upstreams", "/metrics", "/upstreams/a/drain"] {
         assert_eq!(get(&gateway, path).await.body, "a", "{path} belongs to the upstream");
     }
@@ -24,6 +25,7 @@ async fn clients_cannot_reach_the_console() {
 async fn commands_need_the_token() {
     let server = Upstream::named("a").await;
     let gateway = gateway("", &[server.address]).await;
+
     let drain = console_request("POST", "/upstreams/a/drain");
     let answer = send_to_console(&gateway, drain).await;
     assert_eq!(answer.status, StatusCode::UNAUTHORIZED);
@@ -43,6 +45,7 @@ async fn websites_cannot_read_the_console_through_dns_rebinding() {
     let server = Upstream::named("a").await;
     let options = "[console]\nlisten = \"127.0.0.1:0\"\nhosts = [\"ops.example\"]\n";
     let gateway = gateway(options, &[server.address]).await;
+
     for (host, status) in [
         ("evil.example:9090", 403),
         ("localhost.evil.example", 403),
@@ -64,6 +67,7 @@ async fn websites_cannot_read_the_console_through_dns_rebinding() {
 async fn the_dashboard_loads_nothing_from_other_sites() {
     let server = Upstream::named("a").await;
     let page = console(&gateway("", &[server.address]).await, "/").await;
+
     assert_eq!(page.status, StatusCode::OK);
     assert_eq!(page.header("content-type"), Some("text/html; charset=utf-8"));
     assert!(page.body.starts_with("<!doctype html>") && page.body.contains("EventSource"));
@@ -76,9 +80,11 @@ async fn the_dashboard_loads_nothing_from_other_sites() {
 async fn metrics_count_requests() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[limit]\nrate = \"3/h\"\n", &[server.address]).await;
+
     for _ in 0..5 {
         get(&gateway, "/").await;
     }
+
     let metrics = console(&gateway, "/metrics").await;
     assert!(metrics.header("content-type").unwrap().starts_with("application/openmetrics-text"));
     for line in [
@@ -106,9 +112,11 @@ async fn the_servers_of_the_demo_can_be_killed_and_revived() {
     assert_eq!(command(&gateway, "/upstreams/good/kill").await.status, StatusCode::OK);
     until(&gateway, "good", "state", "unhealthy").await;
     assert_eq!(upstream(&gateway, "good").await["running"], false);
+
     for _ in 0..20 {
         assert!(!get(&gateway, "/").await.body.contains("\"good\""));
     }
+
     assert_eq!(command(&gateway, "/upstreams/good/revive").await.status, StatusCode::OK);
     until(&gateway, "good", "state", "healthy").await;
     assert_eq!(upstream(&gateway, "good").await["running"], true);
@@ -119,6 +127,7 @@ async fn unknown_commands_say_what_is_expected() {
     let demo = demo().await;
     let server = Upstream::named("a").await;
     let real = gateway("", &[server.address]).await;
+
     for (gateway, path, expected) in [
         (&demo, "/upstreams/best/kill", "flaky"),
         (&demo, "/upstreams/best/drain", "`best`"),

@@ -23,10 +23,12 @@ async fn a_browser_shows_live_figures_of_every_upstream() {
     let browser = browser();
     testing::require(browser.is_some(), "chromium is not installed");
     let Some(browser) = browser else { return };
+
     let mut config = Config { listen: ([127, 0, 0, 1], 0).into(), ..Config::default() };
     config.console.listen = config.listen;
     let demo = Demo::start(Traffic::Calm).await.unwrap();
     let gateway = Gateway::start_demo(config, demo).await.unwrap();
+
     // In addition to the clients of the demo, which may not have started yet.
     for _ in 0..30 {
         get(&gateway, "/hello").await;
@@ -60,6 +62,7 @@ async fn a_browser_shows_live_figures_of_every_upstream() {
         let reason = if is_ejected { "status 500" } else { "GET /healthz → " };
         assert!(card.contains(reason), "{card}");
     }
+
     let total = dom.split("id=\"since\">").nth(1).and_then(|rest| rest.split(' ').next());
     let total: u64 = total.unwrap().replace(',', "").parse().unwrap();
     assert!(total >= 30, "{total} requests were counted");
@@ -76,22 +79,25 @@ async fn a_browser_shows_the_reasons_with_40_upstreams() {
         };
         format!("{{ id = '{cluster}-{n}', cluster = '{cluster}', url = 'http://{address}' }}")
     });
+
     let config = format!(
         "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '1/h'\n\
          health.timeout = '1m'\ntimeouts.connect = '1m'\n\
          route = [{{ name = 'orders', to = 'orders' }}]\nupstream = [{}]",
         upstreams.collect::<Vec<_>>().join(",")
     );
+
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, config).unwrap();
     let gateway = Gateway::start(Config::load(file.path()).unwrap()).await.unwrap();
+
     let [console, clients] =
         [gateway.console_address(), gateway.address()].map(|it| format!("http://{it}"));
     let file = file.path().to_str().unwrap();
     testing::client("gateway-page.mjs", &[&console, gateway.console_token(), &clients, file]);
 }
 
-/// Returns the text of a figure without its unit.
+/// Returns the text of a metric without its unit.
 fn figure<'a>(card: &'a str, field: &str) -> &'a str {
     let from = card.split(&format!("data-f=\"{field}\"")).nth(1).unwrap_or_default();
     from.split('>').nth(1).and_then(|rest| rest.split('<').next()).unwrap_or_default()

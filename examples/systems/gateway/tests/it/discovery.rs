@@ -63,6 +63,7 @@ async fn a_server_registers_and_leaves_without_losing_a_request() {
     let server = server.await;
     let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
+
     assert_eq!(get(gateway, "/").await.status, 503);
     assert_eq!(register(gateway, "a", server.address.port()).await, 201);
     assert_eq!(register(gateway, "a", server.address.port()).await, 204);
@@ -86,6 +87,7 @@ async fn invalid_registrations_change_nothing() {
     let configured = Configured::start(&config(&format!("{OPEN}{fixed}"), &[])).await;
     let gateway = &configured.gateway;
     let long = "a".repeat(65);
+
     for (id, body, status, hint) in [
         ("a", r#"{"port":0}"#, 400, "nonzero"),
         ("a", r#"{"port":65536}"#, 400, "65536"),
@@ -97,6 +99,7 @@ async fn invalid_registrations_change_nothing() {
         let answer = call(gateway, &format!("PUT default/{id}"), TOKEN, body.into()).await;
         assert!(answer.status == status && answer.body.contains(hint), "{id} {body}: {answer:?}");
     }
+
     call(gateway, "DELETE default/fixed", TOKEN, String::new()).await;
     assert_eq!(ids(gateway).await, ["default.fixed"]);
 }
@@ -105,9 +108,11 @@ async fn invalid_registrations_change_nothing() {
 async fn a_full_cluster_only_takes_a_new_process_at_a_known_address() {
     let options = format!("health.type = 'off'\n{OPEN}lease = '1h'");
     let configured = Configured::start(&config(&options, &[])).await;
+
     for port in 1..=256 {
         assert_eq!(register(&configured.gateway, &port.to_string(), port).await, 201);
     }
+
     assert_eq!(register(&configured.gateway, "new", 257).await, 409);
     assert_eq!(register(&configured.gateway, "new", 1).await, 201);
     assert_eq!(ids(&configured.gateway).await[0], "default.2");
@@ -120,6 +125,7 @@ async fn servers_that_come_and_go_disturb_no_other_and_leave_nothing_behind() {
     let options = format!("{checks}\n{OPEN}lease = '1h'");
     let configured = Configured::start(&config(&options, &[])).await;
     let gateway = &configured.gateway;
+
     register(gateway, "hangs", listener.local_addr().unwrap().port()).await;
     let (mut check, _) = listener.accept().await.unwrap();
     for id in 0..10 {
@@ -130,6 +136,7 @@ async fn servers_that_come_and_go_disturb_no_other_and_leave_nothing_behind() {
     for id in ["brief9", "hangs"] {
         call(gateway, &format!("DELETE default/{id}"), TOKEN, String::new()).await;
     }
+
     let has_metrics = async || console(gateway, "/metrics").await.body.contains("\"default.");
     until("the metrics are gone", async || !has_metrics().await).await;
     check.read_to_end(&mut Vec::new()).await.unwrap();
@@ -141,6 +148,7 @@ async fn a_lease_ends_unless_it_is_renewed() {
     let gateway = &configured.gateway;
     register(gateway, "renewed", 1).await;
     register(gateway, "silent", 2).await;
+
     until("the lease ends", async || {
         assert_eq!(register(gateway, "renewed", 1).await, 204);
         ids(gateway).await == ["default.renewed"]
@@ -181,6 +189,7 @@ async fn registrations_survive_a_reload_but_not_a_new_token() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
+
     register(gateway, "a", server.address.port()).await;
     let changed = config(&format!("balance.hash = 'path'\n{OPEN}"), &[]);
     configured.reload(&changed);
@@ -197,9 +206,11 @@ async fn a_slow_client_cannot_claim_grpc_to_occupy_a_registered_server() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config(&options, &[])).await;
     register(&configured.gateway, "a", server.address.port()).await;
+
     let silent = StreamBody::new(futures_util::stream::pending());
     let liar = Request::post("http://a/").header("content-type", "application/grpc");
     let mut client = http2(configured.gateway.address()).await;
+
     client.send_request(liar.body(BodyExt::boxed(silent)).unwrap()).await.unwrap();
     assert_eq!(server.requests(), 0);
 }
@@ -209,6 +220,7 @@ async fn a_registration_keeps_the_limits_and_the_caches() {
     let calls = Arc::new(AtomicU32::new(0));
     let count =
         async move || ([("cache-control", "max-age=600")], calls.fetch_add(1, Relaxed).to_string());
+
     let more = "[cluster.other]\ntoken = 'the-token-of-the-other'\n\
         [[route]]\nname = 'other'\npath = '/other'\nto = 'other'\nlimit = { rate = '1/h' }\n\
         [[route]]\ncache = true";
@@ -216,10 +228,13 @@ async fn a_registration_keeps_the_limits_and_the_caches() {
     let gateway = &configured.gateway;
     let app = Router::new().route("/", axum::routing::get(count));
     let _system = system(gateway.console_address(), app).await;
+
     assert_eq!(get(gateway, "/").await.body, "0");
     assert_eq!(get(gateway, "/other").await.status, 503);
+
     call(gateway, "PUT other/a", "the-token-of-the-other", r#"{"port":1}"#.into()).await;
     register(gateway, "a", 1).await;
+
     assert_eq!(get(gateway, "/").await.body, "0");
     assert_eq!(get(gateway, "/other").await.status, 429);
 }
@@ -230,6 +245,7 @@ async fn a_system_waits_for_the_gateway_returns_after_its_restart_and_leaves() {
     let text = config(&format!("{OPEN}lease = '1h'"), &[]);
     let mut config = Config::parse("test.toml", &text).unwrap();
     config.console.listen = address;
+
     let running = system(address, Router::new().fallback(async || "here")).await;
     let start = async || {
         until("the port is free", async || std::net::TcpListener::bind(address).is_ok()).await;
@@ -237,6 +253,7 @@ async fn a_system_waits_for_the_gateway_returns_after_its_restart_and_leaves() {
         until("the system registers", async || get(&gateway, "/").await.body == "here").await;
         gateway
     };
+
     start().await.stop().await;
     let gateway = start().await;
     running.stop().await;

@@ -1,4 +1,4 @@
-//! Nobody changes a cluster without its current token.
+//! Nobody can change a cluster without its current token.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -14,6 +14,7 @@ async fn only_the_token_of_a_cluster_changes_it() {
     let configured = Configured::start(&config(&format!("{OPEN}{others}"), &[])).await;
     let gateway = &configured.gateway;
     register(gateway, "a", 1).await;
+
     let other = "the-token-of-the-other";
     let of_console = gateway.console_token();
     for (path, token) in [
@@ -34,6 +35,7 @@ async fn only_the_token_of_a_cluster_changes_it() {
             assert!(answer.status.is_client_error(), "{line} with {token:?}: {answer:?}");
         }
     }
+
     // The same id and address in another cluster replace nothing.
     assert_eq!(call(gateway, "PUT other/a", other, r#"{"port":1}"#.into()).await.status, 201);
     assert_eq!(ids(gateway).await, ["closed.a", "default.a", "other.a"]);
@@ -52,10 +54,13 @@ async fn a_late_body_does_not_outlast_its_token() {
         "PUT /services/default/a HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {TOKEN}\r\n\
          expect: 100-continue\r\nconnection: close\r\ncontent-length: 10\r\n\r\n"
     );
+
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.read_exact(&mut [0; "HTTP/1.1 100 Continue\r\n\r\n".len()]).await.unwrap();
+
     configured.reload(&config(&OPEN.replace(TOKEN, "a-token-that-nobody-stole"), &[]));
     stream.write_all(br#"{"port":1}"#).await.unwrap();
+
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await.unwrap();
     assert!(answer.starts_with("HTTP/1.1 401"), "{answer}");

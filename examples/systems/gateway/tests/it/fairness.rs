@@ -48,7 +48,7 @@ async fn assert_closed(stream: &mut TcpStream) {
     assert!(end.is_ok(), "the connection stays open");
 }
 
-/// An upstream that answers with the length of the request body, but never for `/hang`.
+/// An upstream that responds with the length of the request body, but never for `/hang`.
 async fn counting() -> Upstream {
     Upstream::start(|request| async {
         if request.uri() == "/hang" {
@@ -66,14 +66,17 @@ async fn counting() -> Upstream {
 async fn the_longest_idle_connection_makes_room_and_busy_ones_stay() {
     let server = counting().await;
     let gateway = gateway("[bounds]\nconnections = 3\n", &[server.address]).await;
+
     let _busy = connect(2, &gateway, HANG).await;
     until(&gateway, "a", "in_flight", 1).await;
+
     let mut older = connect(3, &gateway, "").await;
     let mut newer = connect(4, &gateway, "").await;
     let _next = connect(5, &gateway, HANG).await;
     assert_closed(&mut older).await;
     newer.write_all(HANG.as_bytes()).await.unwrap();
     until(&gateway, "a", "in_flight", 3).await;
+
     assert_closed(&mut connect(6, &gateway, "").await).await;
     until_metric(&gateway, "gateway_problems_total{type=\"too-many-connections\"} 1").await;
 }
@@ -95,12 +98,15 @@ async fn the_running_requests_of_an_address_are_limited_unless_it_is_a_proxy() {
         let options =
             format!("[bounds]\nper_client = 2\n[client]\ntrusted_proxies = [{proxies}]\n");
         let gateway = gateway(&options, &[server.address]).await;
+
         let mut client = http2(gateway.address()).await;
         let running = [(); 2].map(|()| client.send_request(target("/hang")));
         until(&gateway, "a", "in_flight", 2).await;
         assert_eq!(client.send_request(target("/")).await.unwrap().status(), status);
+
         let other = request("/").body(full("")).unwrap();
         assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
+
         drop(running);
         until(&gateway, "a", "in_flight", 0).await;
         assert_eq!(client.send_request(target("/")).await.unwrap().status(), 200);
@@ -111,16 +117,19 @@ async fn the_running_requests_of_an_address_are_limited_unless_it_is_a_proxy() {
 async fn the_unread_end_of_a_response_counts_as_a_running_request() {
     let server = Upstream::named("more than one byte").await;
     let gateway = gateway("[bounds]\nper_client = 2\n", &[server.address]).await;
+
     let stream = TokioIo::new(TcpStream::connect(gateway.address()).await.unwrap());
     let mut options = Builder::new(TokioExecutor::new());
     let (mut client, connection) =
         options.initial_stream_window_size(1).handshake(stream).await.unwrap();
     tokio::spawn(connection);
+
     let mut unread = Vec::new();
     for status in [200, 200, 429] {
         unread.push(client.send_request(target("/")).await.unwrap());
         assert_eq!(unread.last().unwrap().status(), status);
     }
+
     drop(unread);
     testing::until("room", || async { get(&gateway, "/").await.status == 200 }).await;
 }
@@ -139,6 +148,7 @@ async fn an_idle_http2_connection_is_closed_although_it_answers_pings() {
 async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
     let server = counting().await;
     let gateway = gateway("[policy]\nbulkhead = { limit = 1 }\n", &[server.address]).await;
+
     let head = "POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n";
     let known = connect(2, &gateway, &format!("{head}content-length: 2\r\n\r\nx")).await;
     let chunked =
@@ -147,9 +157,11 @@ async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
     let liar = Request::post("http://a/").header("content-type", "application/grpc").body(silent);
     let mut client = http2(gateway.address()).await;
     let _liar = client.send_request(liar.unwrap());
+
     until_metric(&gateway, "gateway_route_in_flight{route=\"default\"} 3").await;
     assert_eq!(get(&gateway, "/").await.status, 200);
     assert_eq!(server.requests(), 1);
+
     for (mut client, rest) in [(known, "x"), (chunked, "x\r\n0\r\n\r\n")] {
         client.write_all(rest.as_bytes()).await.unwrap();
         let mut answer = String::new();
@@ -163,6 +175,7 @@ async fn uploads_must_keep_the_lowest_speed() {
     let server = counting().await;
     let options = "[timeouts]\nrequest_body = '2s'\n";
     let gateway = &gateway(options, &[server.address]).await;
+
     // A fast start earns no time for later.
     let uploads = [("small", 0, 1, 408), ("large", 200_000, 1, 408), ("steady", 0, 5000, 200)];
     join_all(uploads.map(|(id, start, part, status)| async move {
@@ -187,9 +200,11 @@ async fn an_unread_stream_needs_little_memory() {
     // Buffered, these responses would exceed the client's share of the disk.
     let options = "all_routes.buffer_responses = false";
     let process = Process::start(&[], directory.path(), options, server.address);
+
     let memory = || process.metric("process_resident_memory_bytes");
     let before = memory().await;
     let mut client = http2(process.address).await;
+
     let mut unread = Vec::new();
     for _ in 0..100 {
         let mut body = client.send_request(target("/")).await.unwrap().into_body();
@@ -199,6 +214,7 @@ async fn an_unread_stream_needs_little_memory() {
         }
         unread.push(body);
     }
+
     let each = (memory().await - before) / 100.0;
     println!("{each} bytes for each response");
     assert!(each < 500_000.0);
@@ -214,16 +230,19 @@ async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
     .await;
     let folder = tempfile::tempdir().unwrap();
     let process = Process::start(&[], folder.path(), "all_routes.cache = true", server.address);
+
     process.get("/").await;
     let memory = || process.metric("process_resident_memory_bytes");
     let before = memory().await;
     let mut unread = Vec::new();
+
     for _ in 0..50 {
         let mut client = TcpStream::connect(process.address).await.unwrap();
         client.write_all(b"GET / HTTP/1.1\r\nhost: gateway.test\r\n\r\n").await.unwrap();
         client.read_u8().await.unwrap();
         unread.push(client);
     }
+
     assert_eq!(server.requests(), 1);
     let each = (memory().await - before) / 50.0;
     assert!(each < 1_000_000.0, "{each} bytes for each client");

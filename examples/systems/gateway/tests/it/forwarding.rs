@@ -7,7 +7,7 @@ use http_body_util::BodyExt;
 use crate::reload::{Configured, config};
 use crate::support::{KEY, Upstream, ask, full, gateway, get, send_raw};
 
-/// Starts a gateway whose upstream answers with the target and the body, and with `seen-NAME` for each header.
+/// Starts a gateway whose upstream responds with the target and the body, and with `seen-NAME` for each header.
 async fn echo(options: &str) -> (Gateway, Upstream) {
     let server = Upstream::start(async |request| {
         let (head, body) = request.into_parts();
@@ -41,6 +41,7 @@ async fn no_spelling_of_a_path_evades_authentication() {
         /admin%2fx /x/..%2Fadmin /x%5c..%5Cadmin /%2Fadmin /ADMIN/x /%41dmin /admin;a=b/x /;/Admin
         /.;/admin /admin%00 /x/%%32%65%%32%65/admin /x%2
         /%2561dmin /x/%252e%252e/admin /admin%20 /admin%3Fx /%C1%A1dmin /%EF%BD%81dmin";
+
     for option in ["", "encoded_slashes = true"] {
         let (gateway, server) = echo(&format!("{ROUTES}{option}")).await;
         for (paths, status) in [(refused, 400), ("//admin /./admin/x /%61dmin /sTAFF/x", 401)] {
@@ -48,9 +49,11 @@ async fn no_spelling_of_a_path_evades_authentication() {
                 assert_eq!(get(&gateway, path).await.status, status, "{path} {option}");
             }
         }
+
         assert_eq!(ask(&gateway, "HEAD /admin", &[]).await.status, 401);
         assert_eq!(ask(&gateway, "get /", &[]).await.status, 400);
         assert_eq!(server.requests(), 0);
+
         let package = get(&gateway, "/@shop%2fcart").await;
         assert!(if option.is_empty() {
             package.status == 400
@@ -72,6 +75,7 @@ async fn the_upstream_gets_the_path_and_the_host_that_were_matched() {
     ] {
         assert_eq!(get(&gateway, sent).await.body, seen);
     }
+
     for (host, expected) in [
         ("SHOP.test.:80", "seen-host: shop.test:80\r"),
         ("[::1]:80", "seen-host: [::1]:80\r"),
@@ -119,9 +123,11 @@ async fn routes_set_and_remove_headers() {
         replace_prefix = '/'
         request_headers = { Host = 'other.test', x-tenant = '7', cookie = '' }";
     let (gateway, _server) = echo(options).await;
+
     let sent = ["x-tenant", "x_tenant", "cookie", "x-forwarded-prefix"].map(|name| (name, "1"));
     let answer = ask(&gateway, "GET /shop/cart", &sent).await;
     assert_eq!(answer.body, "/cart");
+
     for (name, value) in [
         ("seen-host", Some("other.test")),
         ("seen-x-tenant", Some("7")),
@@ -140,6 +146,7 @@ async fn requests_without_tls_are_redirected_except_for_the_health_page_and_acme
     let server = Upstream::named("a").await;
     let options = "health_page = '/up'\ntls.redirect_to_port = 443";
     let configured = Configured::start(&config(options, &[&server])).await;
+
     let moved = ask(&configured.gateway, "POST /a?b=c", &[("x-forwarded-proto", "https")]).await;
     assert_eq!(moved.status, 308);
     assert_eq!(moved.header("location"), Some("https://gateway.test/a?b=c"));
@@ -156,6 +163,7 @@ async fn requests_without_tls_are_redirected_except_for_the_health_page_and_acme
 async fn no_spelling_of_a_header_evades_authentication() {
     let routes = "[[route]]\nname = 'staff'\nheaders.x-site = 'staff'\nauth = true\n[[route]]";
     let (gateway, _server) = echo(routes).await;
+
     let shop = ("x-site", "shop");
     let staff = ("x-site", "staff");
     assert_eq!(ask(&gateway, "GET /", &[shop]).await.status, 200);
@@ -170,6 +178,7 @@ async fn trailers_cannot_name_the_client() {
         Response::new(full(format!("{:?}", request.collect().await.unwrap().trailers())))
     })
     .await;
+
     let request = "POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\
         trailer: x-sum, x-authenticated-client\r\ntransfer-encoding: chunked\r\n\r\n\
         1\r\na\r\n0\r\nx-sum: 7\r\nx-authenticated-client: ada\r\n\r\n";

@@ -1,4 +1,4 @@
-//! A client of tonic, the gateway, and a server of tonic.
+//! A tonic client, the gateway, and a tonic server.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -45,6 +45,7 @@ async fn start(server: Server, options: &str) -> (Gateway, Channel) {
     let address = listener.local_addr().unwrap();
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     tokio::spawn(server.serve_with_incoming(service_fn(serve), incoming));
+
     let options =
         format!("{options}\n[[upstream]]\nid = 'a'\nhttp2 = true\nurl = 'http://{address}'\n");
     let gateway = gateway(&options, &[]).await;
@@ -64,9 +65,11 @@ async fn call(channel: &Channel, method: &str, message: Bytes) -> Result<Bytes, 
 #[tokio::test]
 async fn single_calls_return_messages_and_statuses() {
     let (gateway, channel) = start(Server::builder(), STRICT).await;
+
     let large = Bytes::from(vec![7; 1 << 20]);
     assert_eq!(call(&channel, "Echo", large.clone()).await.unwrap(), large);
     assert_fields(&why(&gateway, "Echo").await, &json!({ "grpc_status": 0, "end": "complete" }));
+
     let status = call(&channel, "Order", "7".into()).await.unwrap_err();
     assert_eq!((status.code(), status.message()), (Code::NotFound, "no such order"));
     until(&gateway, "a", "state", "healthy").await;
@@ -84,17 +87,20 @@ async fn single_calls_return_messages_and_statuses() {
 async fn streams_run_in_both_directions_and_may_pause() {
     let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'\n[[route]]\nbuffer_requests = false";
     let (_gateway, channel) = start(Server::builder(), options).await;
+
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);
     let messages = Request::new(stream::poll_fn(move |cx| receiver.poll_recv(cx)));
     let mut client = Grpc::new(channel);
     client.ready().await.unwrap();
     let answers = client.streaming(messages, PathAndQuery::from_static("/test/Echo"), Raw).await;
     let mut answers = answers.unwrap().into_inner();
+
     for message in ["one", "two", "three"] {
         tokio::time::sleep(Duration::from_millis(200)).await;
         sender.send(message.into()).await.unwrap();
         assert_eq!(answers.message().await.unwrap().unwrap(), message);
     }
+
     drop(sender);
     assert_eq!(answers.message().await.unwrap(), None);
 }
@@ -102,6 +108,7 @@ async fn streams_run_in_both_directions_and_may_pause() {
 #[tokio::test]
 async fn refusals_of_the_gateway_are_statuses() {
     let (gateway, channel) = start(Server::builder(), "[limit]\nrate = '1/h'").await;
+
     command(&gateway, "/upstreams/a/drain").await;
     let status = call(&channel, "Echo", "a".into()).await.unwrap_err();
     assert_eq!(
@@ -118,6 +125,7 @@ async fn refusals_of_the_gateway_are_statuses() {
 async fn no_call_is_lost_if_the_server_renews_its_connections() {
     let server = Server::builder().max_connection_age(Duration::from_millis(300));
     let (gateway, channel) = start(server, "[timeouts]\nconnect = '20s'").await;
+
     join_all((0..8).map(|_| async {
         for _ in 0..100 {
             assert!(

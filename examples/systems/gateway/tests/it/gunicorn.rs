@@ -56,7 +56,7 @@ async fn connect(proxy: SocketAddr, head: &str) -> TcpStream {
     stream
 }
 
-/// Begins uploads and downloads of 8 MB, which continue at 50 kB/s. A task ends if its transfer breaks off.
+/// Begins uploads and downloads of 8 MB, which continue at 50 kB/s. A task ends if its transfer is aborted.
 async fn begin_slow_transfers(proxy: SocketAddr) -> JoinSet<()> {
     let mut transfers = JoinSet::new();
     for _ in 0..SLOW_CLIENTS {
@@ -97,6 +97,7 @@ async fn slow_clients_delay_others_no_more_than_behind_nginx() {
     if !has_python(&["flask", "gunicorn"]) || !installed("nginx") {
         return;
     }
+
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs, peer] = [45, 46, 47].map(free_address);
     let _servers = join_all([ours, theirs].map(gunicorn)).await;
@@ -106,7 +107,7 @@ async fn slow_clients_delay_others_no_more_than_behind_nginx() {
     let proxies = [gateway.address, peer];
     let mut transfers = join_all(proxies.map(begin_slow_transfers)).await;
 
-    // In turns, so that other work on this machine delays both alike.
+    // Alternately, so that other work on this machine delays both alike.
     let mut latencies = [Vec::new(), Vec::new()];
     for _ in 0..if testing::is_long() { 501 } else { 41 } {
         for (proxy, latencies) in proxies.iter().zip(&mut latencies) {

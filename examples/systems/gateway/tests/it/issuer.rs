@@ -1,4 +1,4 @@
-//! Tokens of identity providers, which a server on loopback imitates.
+//! Tokens of identity providers, which a mock server on loopback imitates.
 
 use std::sync::Arc;
 
@@ -41,14 +41,17 @@ impl Site {
             async { response.unwrap_or_else(|| status(StatusCode::NOT_FOUND)) }
         })
         .await;
+
         let server = Upstream::start(async |request| {
             let name = request.headers().get("x-authenticated-client");
             Response::new(full(name.map_or("-", |name| name.to_str().unwrap()).to_owned()))
         })
         .await;
+
         let issuer = format!("http://{}{path}", provider.address);
         let options = format!("[auth]\nissuer = '{issuer}'\n{options}");
         let configured = Configured::start(&config(&options, &[&server])).await;
+
         // The key for `jsonwebtoken` (PKCS #1) follows 26 bytes of PKCS #8.
         let key = KeyPair::generate(KeySize::Rsa2048).unwrap().as_der().unwrap();
         let key = EncodingKey::from_rsa_der(&key.as_ref()[26..]);
@@ -92,6 +95,7 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
         json!({ "scp": "read write", "roles": ["admin"], "nbf": 1, "ver": "2.0" }),
         "'write', 'role:admin'",
     );
+
     let claims = json!({ "sub": "auth0|7", "scope": ["read"], "permissions": ["write"] });
     for (path, keys, claims, scopes) in
         [keycloak, entra, ("/", vec![usual()], claims, "'read', 'write'")]
@@ -103,6 +107,7 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
         assert_eq!(site.call("k", &json!({ "scope": "write role:admin" })).await.status, 403);
         assert_eq!(site.call("enc", &claims).await.status, 401);
     }
+
     let google = Site::start("", "audience = 'api'\n[[route]]\nauth = true").await;
     google.publish(&[usual()]);
     for (claims, expected) in [
@@ -121,14 +126,17 @@ async fn new_keys_work_at_once_and_known_ones_outlast_an_outage_and_a_reload() {
     let site = Site::start("", "[[route]]\nauth = true").await;
     let claims = json!({});
     assert_eq!(site.call("old", &claims).await.status, 503, "the client is not at fault");
+
     for key in ["old", "new"] {
         site.publish(&[json!({ "kid": key })]);
         assert_eq!(site.call(key, &claims).await.status, 200, "{key}");
     }
+
     *site.published.lock() = None;
     site.configured.gateway.reload().unwrap();
     let before = site.provider.requests();
     let start = std::time::Instant::now();
+
     let answers = futures_util::future::join_all((0..30).map(|_| site.call("old", &claims))).await;
     assert!(answers.iter().all(|answer| answer.status == 401));
     assert!(site.provider.requests() - before <= 3 + start.elapsed().as_secs());
@@ -139,6 +147,7 @@ async fn new_keys_work_at_once_and_known_ones_outlast_an_outage_and_a_reload() {
 async fn a_withdrawn_key_stops_working() {
     let site = Site::start("", "renew = '1s'\n[[route]]\nauth = true").await;
     let claims = json!({});
+
     site.publish(&[json!({ "kid": "old" })]);
     assert_eq!(site.call("old", &claims).await.status, 200);
     site.publish(&[json!({ "kid": "new" })]);
@@ -162,6 +171,7 @@ async fn a_webhook_can_send_its_own_token_to_a_public_route() {
     let site = Site::start("", "").await;
     let answer = ask(&site.configured.gateway, "POST /", &[("authorization", "Bearer own")]).await;
     assert_eq!(answer.body, "-");
+
     site.publish(&[json!({ "kid": "k" })]);
     assert_eq!(site.call("k", &json!({ "iss": "https://hooks.test" })).await.body, "-");
     assert_eq!(site.provider.requests(), 0);

@@ -28,6 +28,7 @@ async fn stopping_lets_running_requests_end() {
     })
     .await;
     let gateway = gateway("", &[server.address]).await;
+
     let address = gateway.address();
     let running = tokio::spawn(send_from(CLIENT, address, request("/").body(full("")).unwrap()));
     let idle = TcpStream::connect(address).await.unwrap();
@@ -49,6 +50,7 @@ async fn new_connections_are_served_during_the_shutdown_delay() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[timeouts]\nshutdown_delay = '1h'\n", &[server.address]).await;
     let address = gateway.address();
+
     assert!(tokio::time::timeout(Duration::from_millis(200), gateway.stop()).await.is_err());
     assert_eq!(
         send_from(CLIENT, address, request("/").body(full("")).unwrap()).await.status(),
@@ -61,6 +63,7 @@ async fn stopping_cancels_requests_that_do_not_end_in_time() {
     let server = Upstream::start(|_| async { std::future::pending().await }).await;
     let gateway = gateway("[timeouts]\nshutdown = \"200ms\"\n", &[server.address]).await;
     let address = gateway.address();
+
     let running = tokio::spawn(async move {
         let stream = TcpStream::connect(address).await.unwrap();
         let io = hyper_util::rt::TokioIo::new(stream);
@@ -71,6 +74,7 @@ async fn stopping_cancels_requests_that_do_not_end_in_time() {
     while server.requests() == 0 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     let started = Instant::now();
     assert!(!gateway.stop().await);
     assert!(started.elapsed() < Duration::from_secs(3));
@@ -81,10 +85,12 @@ async fn stopping_cancels_requests_that_do_not_end_in_time() {
 async fn stopping_ends_the_events_of_the_dashboard() {
     let server = Upstream::named("a").await;
     let gateway = gateway("", &[server.address]).await;
+
     let events = console_request("GET", "/events").body(full("")).unwrap();
     let mut events = send_from(CLIENT, gateway.console_address(), events).await.into_body();
     let first = events.frame().await.unwrap().unwrap().into_data().unwrap();
     assert!(first.starts_with(b"event: history\n"), "{first:?}");
+
     let stopping = tokio::spawn(gateway.stop());
     let rest = tokio::time::timeout(Duration::from_secs(3), events.collect()).await;
     rest.expect("the stream ends").unwrap();
@@ -101,6 +107,7 @@ async fn a_closed_terminal_stops_the_process_gracefully() {
         .kill_on_drop(true)
         .spawn()
         .unwrap();
+
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
     let link = loop {
         let line = lines.next_line().await.unwrap().unwrap();
@@ -108,6 +115,7 @@ async fn a_closed_terminal_stops_the_process_gracefully() {
             break link.to_owned();
         }
     };
+
     let (address, token) = link.split_once("/#token=").unwrap();
     let drain = console_request("POST", "/upstreams/good/drain")
         .header("authorization", format!("Bearer {token}"))
@@ -127,6 +135,7 @@ async fn a_closed_terminal_stops_the_process_gracefully() {
 async fn an_address_in_use_is_named_with_its_option() {
     let server = Upstream::named("a").await;
     let first = gateway("", &[server.address]).await;
+
     let mut second = config("", &[server.address]);
     second.console.listen = first.console_address();
     let error = Gateway::start(second).await.unwrap_err().to_string();
@@ -137,7 +146,7 @@ async fn an_address_in_use_is_named_with_its_option() {
 /// The shortest configuration.
 pub(crate) const UPSTREAM: &str = "[[upstream]]\nid = \"a\"\nurl = \"http://127.0.0.1:9000\"\n";
 
-/// Checks that an invalid configuration is refused with the line, the key, and a hint.
+/// Checks that an invalid configuration is rejected with the line, the key, and a hint.
 #[track_caller]
 pub(crate) fn refuses(text: &str, line: usize, key: &str, hint: &str) {
     let error = Config::parse("gateway.toml", text).expect_err("it was accepted").to_string();
@@ -181,6 +190,7 @@ fn configuration_errors_show_the_line_and_what_is_expected() {
         let key = option.split(' ').next().unwrap();
         refuses(&format!("{UPSTREAM}[{section}]\n{option}\n"), 5, key, hint);
     }
+
     refuses(&format!("listen = \"8080\"\n{UPSTREAM}"), 1, "listen", "socket address");
     refuses(&format!("{UPSTREAM}{UPSTREAM}"), 5, "id", "unique id");
     for url in ["http://a:1/api", "http://me@a:1", "a:1", "ftp://a", "http://a:0"] {

@@ -35,6 +35,7 @@ async fn a_client_gets_the_burst_and_then_the_rate() {
     assert_eq!(last.header("content-type"), Some("application/problem+json"));
     assert_eq!(last.header("ratelimit-policy"), Some("\"default\";q=50;w=3"));
     assert!(last.header("ratelimit").unwrap().starts_with("\"default\";r=0;t="), "{last:?}");
+
     let wait = last.header("retry-after").unwrap().parse().unwrap();
     tokio::time::sleep(Duration::from_secs(wait)).await;
     assert_eq!(get(&gateway, "/").await.status, StatusCode::OK);
@@ -47,6 +48,7 @@ async fn without_a_limit_all_requests_are_allowed() {
                    [[route]]\nname = \"limited\"\npath = \"/limited\"\nlimit = { rate = \"1/h\" }\n\
                    [[route]]\nname = \"all\"\n";
     let gateway = gateway(options, &[upstream.address]).await;
+
     for _ in 0..5 {
         let answer = get(&gateway, "/").await;
         assert_eq!((answer.status, answer.header("ratelimit")), (StatusCode::OK, None));
@@ -81,6 +83,7 @@ async fn an_endless_denied_upload_is_cut() {
     let mut client = TcpStream::connect(gateway.address()).await.unwrap();
     let head = format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", 1_u64 << 40);
     client.write_all(head.as_bytes()).await.unwrap();
+
     let mut sent = 0;
     let megabyte = vec![b'x'; 1 << 20];
     while client.write_all(&megabyte).await.is_ok() {
@@ -94,6 +97,7 @@ async fn a_denied_upload_that_waits_for_permission_is_not_sent() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[limit]\nrate = \"1/h\"\n", &[server.address]).await;
     get(&gateway, "/").await;
+
     let head = "POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 5\r\nExpect: 100-continue\r\n\r\n";
     let mut client = TcpStream::connect(gateway.address()).await.unwrap();
     client.write_all(head.as_bytes()).await.unwrap();
@@ -115,7 +119,7 @@ async fn clients_have_separate_limits() {
                 ([127, 0, 0, 3], "1.1.1.1", 200),
             ],
         ),
-        // A trusted proxy tells the address of the client.
+        // A trusted proxy reports the address of the client.
         (
             "[client]\ntrusted_proxies = [\"127.0.0.2/32\"]\n",
             [
@@ -145,6 +149,7 @@ async fn requests_have_largest_sizes() {
     .await;
     let bounds = "[bounds]\nhead = 8192\nbody = 1000\n";
     let gateway = gateway(bounds, &[server.address]).await;
+
     for (size, status) in [(1000, 200), (1001, 413)] {
         let known = request("/").method("POST").body(full(vec![b'x'; size])).unwrap();
         assert_eq!(send(&gateway, known).await.status(), status, "{size} bytes");
@@ -153,6 +158,7 @@ async fn requests_have_largest_sizes() {
         let chunked = request("/").method("POST").body(unknown).unwrap();
         assert_eq!(send(&gateway, chunked).await.status(), status, "{size} bytes in chunks");
     }
+
     let long = request("/").header("x-long", "x".repeat(20_000)).body(full("")).unwrap();
     assert_eq!(send(&gateway, long).await.status(), StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE);
 }

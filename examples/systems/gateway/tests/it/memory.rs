@@ -31,7 +31,7 @@ const CACHES: &str = "route = [{ name = 'a', path = '/0/*', cache = true }, \
 const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
     faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' } }, { name = 'b' }]";
 
-/// The gate plays the first three.
+/// The gate runs the first three.
 const ATTACKS: [Attack; 21] = [
     ("tiny frames between ignored ones", UNREAD, 0, |number| {
         if number % 50 != 0 {
@@ -160,7 +160,7 @@ async fn connect(process: &Process, bytes: Vec<u8>) -> TcpStream {
     stream
 }
 
-/// Returns the most memory that the process has had, in megabytes.
+/// Returns the peak memory of the process, in megabytes.
 fn peak_memory(process: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

@@ -33,6 +33,7 @@ async fn the_console_shows_route_client_limit_and_attempts_of_a_request() {
         server.address
     );
     let gateway = gateway(&options, &[closed_port()]).await;
+
     let answer = get(&gateway, "/x?y").await;
     let id = answer.header("x-request-id").unwrap();
     let entry = why(&gateway, id).await;
@@ -40,6 +41,7 @@ async fn the_console_shows_route_client_limit_and_attempts_of_a_request() {
         "route": "all", "client": "127.0.0.1", "path": "/x?y", "upstream": "spare",
         "limit": answer.header("ratelimit"), "status": 200, "end": "complete", "reason": null,
     });
+
     assert_fields(&entry, &expected);
     assert!(entry["attempts"][0]["error"].as_str().unwrap().contains("refused"), "{entry}");
     assert_fields(&entry["attempts"][1], &json!({ "upstream": "spare", "status": 200 }));
@@ -56,10 +58,12 @@ async fn the_console_shows_route_client_limit_and_attempts_of_a_request() {
 async fn a_client_that_gives_up_leaves_its_route_and_upstream() {
     let hung = Upstream::start(|_| pending()).await;
     let gateway = gateway("", &[hung.address]).await;
+
     tokio::select! {
         _ = send(&gateway, with_id("/", "left")) => unreachable!(),
         () = until(&gateway, "a", "in_flight", 1) => {}
     }
+
     let expected = json!({ "status": 499, "route": "default", "upstream": "a", "end": "client" });
     assert_fields(&why(&gateway, "left").await, &expected);
     until_metric(&gateway, "gateway_route_responses_total{route=\"default\",code=\"499\"} 1").await;
@@ -73,11 +77,13 @@ async fn impatient_clients_reveal_an_upstream_that_hangs() {
     let well = Upstream::named("well").await;
     let options = "[balance]\nalgorithm = 'round_robin'\n";
     let gateway = gateway(options, &[hung.address, well.address]).await;
+
     testing::until("the ejection", || async {
         join_all((0..12).map(|_| timeout(Duration::from_secs(2), get(&gateway, "/")))).await;
         upstream(&gateway, "a").await["state"] == "ejected"
     })
     .await;
+
     let state = upstream(&gateway, "a").await;
     assert!(state["reason"].as_str().unwrap().contains("without a response"), "{state}");
 }
@@ -86,6 +92,7 @@ async fn impatient_clients_reveal_an_upstream_that_hangs() {
 async fn a_request_waits_only_once_for_an_upstream_that_hangs() {
     let hung = Upstream::start(|_| pending()).await;
     let gateway = gateway("[timeouts]\nresponse = '200ms'\n", &[hung.address]).await;
+
     assert_eq!(send(&gateway, with_id("/", "late")).await.status(), 504);
     let entry = why(&gateway, "late").await;
     assert_eq!(entry["attempts"].as_array().unwrap().len(), 1, "{entry}");
@@ -111,9 +118,11 @@ async fn a_body_that_hangs_is_cut_but_events_may_pause() {
             .unwrap()
     })
     .await;
+
     let options = format!("[timeouts]\nresponse_body = '1200ms'\n{STRICT}");
     let gateway = gateway(&options, &[server.address]).await;
     assert_eq!(get(&gateway, "/events").await.body, "partpart");
+
     let response = send(&gateway, with_id("/", "cut")).await;
     let expected = json!({ "status": 200, "end": "upstream", "problem": "incomplete-response" });
     assert_fields(&why(&gateway, "cut").await, &expected);
@@ -136,10 +145,12 @@ async fn requests_that_the_parser_refuses_are_counted() {
         assert!(send_raw(&gateway, &head).await.contains(status), "{name}");
         until_metric(&gateway, &format!("gateway_problems_total{{type=\"{name}\"}} 1")).await;
     }
+
     let large = Request::get("http://a/").header("cookie", "a".repeat(110_000)).body(full(""));
     let mut client = crate::fairness::http2(gateway.address()).await;
     let answer = read(client.send_request(large.unwrap()).await.unwrap()).await;
     assert!(answer.body.contains("head-too-large"));
+
     until_metric(&gateway, "gateway_requests_denied_total 4").await;
     until_metric(&gateway, "gateway_requests_allowed_total 0").await;
 }
@@ -179,6 +190,7 @@ async fn each_kind_of_health_check_gives_its_reason() {
         }
     })
     .await;
+
     for (options, address, state, reason) in [
         ("path = '/missing'", server.address, "healthy", "GET /missing → 404"),
         ("path = '/ready'", server.address, "unhealthy", "GET /ready → 503"),
@@ -202,12 +214,15 @@ async fn the_log_names_each_cause_once_per_second() {
     let folder = tempfile::tempdir().unwrap();
     let started = Instant::now();
     let mut process = Process::start(&[], folder.path(), "", closed_port());
+
     for _ in 0..100 {
         process.get("/").await;
     }
+
     let seconds = started.elapsed().as_secs() as usize;
     let unhealthy = "gateway_upstream_state{upstream=\"a\",state=\"unhealthy\"}";
     testing::until(unhealthy, || async { process.metric(unhealthy).await > 0.0 }).await;
+
     process.terminate();
     let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
     assert!((1..=seconds + 1).contains(&log.matches("connect-failed").count()), "{log}");
@@ -276,5 +291,6 @@ async fn the_gateway_serves_and_stops_if_nobody_reads_the_log() {
             sleep(Duration::from_millis(20)).await;
         }
     };
+
     timeout(Duration::from_secs(60), work).await.expect("the gateway stands still");
 }

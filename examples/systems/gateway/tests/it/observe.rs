@@ -1,4 +1,4 @@
-//! Reads what a gateway says about requests.
+//! Reads what a gateway reports about requests.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -51,7 +51,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts the program in a folder. The `wrapper` is a command that executes its arguments.
+    /// Starts the program in a directory. The `wrapper` is a command that executes its arguments.
     pub(crate) fn start(
         wrapper: &[&str],
         folder: &Path,
@@ -63,6 +63,7 @@ impl Process {
              [[upstream]]\nid = 'a'\nurl = 'http://{upstream}'"
         );
         std::fs::write(folder.join("gateway.toml"), config).unwrap();
+
         let mut child = Command::new("env")
             .args(wrapper)
             .arg(env!("CARGO_BIN_EXE_gateway"))
@@ -71,6 +72,7 @@ impl Process {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
+
         let lines = BufReader::with_capacity(1, child.stdout.as_mut().unwrap()).lines();
         let mut addresses = lines.filter_map(|line| line.unwrap().split('/').nth(2)?.parse().ok());
         let address = addresses.next().unwrap();

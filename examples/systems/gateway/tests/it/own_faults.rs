@@ -34,7 +34,7 @@ use crate::support::{
     upstream,
 };
 
-/// The ways in which a request can fail at a server that is well. The header `x-fail` chooses one.
+/// The ways in which a request can fail at a server that is healthy. The header `x-fail` chooses one.
 const FAILURES: [&str; 8] =
     ["500", "503-retry-after", "grpc-internal", "close", "cut", "timeout", "cancel", "upload"];
 
@@ -51,7 +51,7 @@ const TOPOLOGIES: [(&str, &[(&str, &str)]); 6] = [
 /// Options with which a loaded machine causes no failures.
 const PATIENT: &str = "[health]\ntimeout = '1m'\n[timeouts]\nconnect = '1m'\nshutdown = '0s'\n";
 
-/// A server that answers with its name, unless the request asks for a failure.
+/// A server that responds with its name, unless the request asks for a failure.
 struct Server {
     name: &'static str,
     address: SocketAddr,

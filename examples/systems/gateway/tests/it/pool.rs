@@ -33,7 +33,7 @@ async fn server<F: Future<Output = ()> + Send + 'static>(
     address
 }
 
-/// Answers up to 10 requests at once with their bodies. `/watch` never ends, and `/large` has 4 MB.
+/// Answers up to 10 requests concurrently with their bodies. `/watch` never ends, and `/large` has 4 MB.
 async fn echo(stream: &mut TcpStream) {
     let mut options = h2::server::Builder::new();
     let mut connection = options.max_concurrent_streams(10).handshake(stream).await.unwrap();
@@ -125,6 +125,7 @@ async fn behind_firewall() -> (SocketAddr, Arc<Notify>) {
 async fn a_silent_connection_gets_no_more_requests() {
     let (server, forget) = behind_firewall().await;
     let gateway = in_front_of(server, "response = '2s'").await;
+
     assert_eq!(get(&gateway, "/").await.status, 200);
     forget.notify_waiters();
     assert_eq!(get(&gateway, "/").await.status, 504);
@@ -145,6 +146,7 @@ async fn a_post_is_sent_again_only_if_the_server_has_not_processed_it() {
     const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
     let reset = |reason| vec![0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, reason];
     let go_away = |last_id| vec![0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_id, 0, 0, 0, 0];
+
     for (name, frame, status) in [
         ("refused-stream", reset(7), 200),
         ("above-last-id", go_away(0), 200),
@@ -167,6 +169,7 @@ async fn a_post_is_sent_again_only_if_the_server_has_not_processed_it() {
                 let _ = stream.read_to_end(&mut received).await;
             }
         });
+
         let gateway = in_front_of(server.await, "").await;
         let post = request("/").method("POST").header("x-request-id", name).body(full("an order"));
         let answer = read(send(&gateway, post.unwrap()).await).await;
@@ -184,6 +187,7 @@ async fn requests_follow_all_addresses_of_a_name() {
     if !testing::require(allowed.is_ok_and(|it| it.success()), "`unshare -rm` fails") {
         return;
     }
+
     let mut port = 0;
     for host in ["1", "2", "3"] {
         let listener = TcpListener::bind(format!("127.0.22.{host}:{port}")).await.unwrap();
@@ -192,17 +196,20 @@ async fn requests_follow_all_addresses_of_a_name() {
         let server = common::Server::new(&common::ServerOptions::unlimited());
         tokio::spawn(server.serve(listener, app, common::Shutdown::default()));
     }
+
     let folder = tempfile::tempdir().unwrap();
     let write = |file, text| std::fs::write(folder.path().join(file), text).unwrap();
     write("nsswitch.conf", "hosts: files\n");
     // Nothing listens on the last address.
     write("hosts", "127.0.22.1 api.test\n127.0.22.2 api.test\n127.0.22.9 api.test\n");
+
     // Only this process sees the two files.
     let mount = "for f in hosts nsswitch.conf; do mount --bind $f /etc/$f; done; exec \"$@\"";
     let wrapper = ["RESOLV_MULTI=on", "unshare", "-rm", "sh", "-ec", mount, "sh"];
     let mut process =
         Process::start(&wrapper, folder.path(), "[policy]", format!("api.test:{port}"));
     let log = tokio::process::ChildStdout::from_std(process.child.stdout.take().unwrap()).unwrap();
+
     let hosts = || async {
         let mut hosts = BTreeSet::new();
         for _ in 0..12 {
@@ -210,6 +217,7 @@ async fn requests_follow_all_addresses_of_a_name() {
         }
         String::from_iter(hosts)
     };
+
     assert_eq!(hosts().await, "12");
     write("hosts", "127.0.22.3 api.test\n");
     testing::until("the new address", || async { hosts().await == "3" }).await;

@@ -72,6 +72,7 @@ async fn bodies_stream_in_both_directions() {
         let data = frame.expect("no part waits for the next one").unwrap().unwrap().into_data();
         assert_eq!(data.unwrap(), part);
     }
+
     drop(sender);
     assert!(answer.frame().await.is_none());
 }
@@ -80,6 +81,7 @@ async fn bodies_stream_in_both_directions() {
 async fn headers_of_one_connection_are_removed() {
     let (upstream, seen) = recorder().await;
     let gateway = gateway("", &[upstream.address]).await;
+
     let request = request("/")
         .header("connection", "X-Private, keep-alive")
         .header("x-private", "1")
@@ -100,6 +102,7 @@ async fn headers_of_one_connection_are_removed() {
     assert_eq!(seen["te"], "trailers");
     assert_eq!(seen["x-kept"], "1");
     assert_eq!(seen["via"], "1.1 voussoir");
+
     for name in ["x-private", "keep-alive", "proxy-authenticate"] {
         assert_eq!(answer.header(name), None, "{name} reached the client");
     }
@@ -110,6 +113,7 @@ async fn headers_of_one_connection_are_removed() {
 async fn each_request_has_one_id() {
     let (upstream, seen) = recorder().await;
     let gateway = gateway("", &[upstream.address]).await;
+
     let id_for = async |id: Option<&str>| {
         // Clients cannot hide the id and the trace from the upstream.
         let mut request = request("/")
@@ -124,11 +128,13 @@ async fn each_request_has_one_id() {
         assert_eq!(answer.header("x-request-id"), Some(id.as_str()));
         id
     };
+
     assert_eq!(id_for(Some("order-17.a")).await, "order-17.a");
     let first = id_for(None).await;
     let second = id_for(None).await;
     assert_eq!(first.len(), 23, "{first}");
     assert!(first < second, "ids sort by time");
+
     assert_eq!(id_for(Some("has spaces; and more")).await.len(), 23);
     assert_eq!(id_for(Some(&"x".repeat(200))).await.len(), 23);
 }
@@ -168,6 +174,7 @@ async fn only_trusted_proxies_can_tell_the_origin() {
             .body(full(""))
             .unwrap();
         read(send(&gateway, request).await).await;
+
         let seen = seen.lock().await;
         for (name, value) in expected {
             assert_eq!(seen.get(name).map(|seen| seen.to_str().unwrap()), value, "{name}");
@@ -179,6 +186,7 @@ async fn only_trusted_proxies_can_tell_the_origin() {
 async fn the_host_comes_from_the_target_or_from_one_header() {
     let (upstream, seen) = recorder().await;
     let gateway = gateway("", &[upstream.address]).await;
+
     for (target, hosts) in [
         ("/", ""),
         ("/", "Host: a\r\nHost: b\r\n"),
@@ -190,9 +198,11 @@ async fn the_host_comes_from_the_target_or_from_one_header() {
         let answer = send_raw(&gateway, &invalid).await;
         assert!(answer.starts_with("HTTP/1.1 400 "), "{invalid}{answer}");
     }
+
     let absolute = "GET http://real.test/x HTTP/1.1\r\nHost: other\r\nConnection: close\r\n\r\n";
     assert!(send_raw(&gateway, absolute).await.starts_with("HTTP/1.1 200 "));
     assert_eq!(seen.lock().await["host"], "real.test");
+
     let old = send_raw(&gateway, "GET / HTTP/1.0\r\n\r\n").await;
     assert!(old.starts_with("HTTP/1.0 200 ") && old.ends_with("seen"), "{old}");
     assert_eq!(seen.lock().await["via"], "1.0 voussoir");
@@ -229,6 +239,7 @@ async fn switching() -> Upstream {
             stream.read_exact(&mut received).await.unwrap();
             stream.write_all(&received.to_ascii_uppercase()).await.unwrap();
         });
+
         let mut response = text("");
         *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
         response.headers_mut().insert("connection", "upgrade".parse().unwrap());
@@ -242,6 +253,7 @@ async fn switching() -> Upstream {
 async fn websockets_carry_bytes_in_both_directions() {
     let server = switching().await;
     let gateway = gateway("", &[server.address]).await;
+
     let request = request("/")
         .header("connection", "Upgrade")
         .header("upgrade", "WebSocket")
@@ -251,14 +263,17 @@ async fn websockets_carry_bytes_in_both_directions() {
     let mut response = send(&gateway, request).await;
     assert_eq!(response.status(), StatusCode::SWITCHING_PROTOCOLS);
     assert_eq!(response.headers()["upgrade"], "websocket");
+
     let mut stream = TokioIo::new(hyper::upgrade::on(&mut response).await.unwrap());
     assert_eq!(upstream(&gateway, "a").await["in_flight"], 1);
     let metrics = console(&gateway, "/metrics").await.body;
     assert!(metrics.contains("gateway_upstream_in_flight{upstream=\"a\"} 1\n"), "{metrics}");
+
     stream.write_all(b"hello").await.unwrap();
     let mut received = String::new();
     stream.read_to_string(&mut received).await.unwrap();
     assert_eq!(received, "HELLO");
+
     drop(stream);
     until(&gateway, "a", "in_flight", 0).await;
     let expected =

@@ -15,6 +15,7 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
     if !testing::installed("redis-server") {
         return;
     }
+
     let address = free_address(40);
     let folder = tempfile::tempdir().unwrap();
     let mut process = Command::new("redis-server")
@@ -26,16 +27,19 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
         .unwrap();
     let url = format!("redis://{address}");
     testing::until("Redis runs", || async { Redis::connect(&url).await.is_ok() }).await;
+
     let server = Upstream::named("a").await;
     let file = folder.path().join("gateway.toml");
     let write = |options| std::fs::write(&file, config(options, &[&server])).unwrap();
     write("limit.rate = '3/h'");
+
     let start = async || {
         let redis = Redis::connect(&url).await.unwrap().with_timeout(Duration::from_secs(10));
         Gateway::start(Config { redis: Some(redis), ..Config::load(&file).unwrap() }).await.unwrap()
     };
     let a = start().await;
     let b = start().await;
+
     let expect = async |path, answers: &[(&Gateway, u16)]| {
         for (index, (gateway, status)) in answers.iter().enumerate() {
             assert_eq!(get(gateway, path).await.status, *status, "{path}, request {index}");

@@ -55,6 +55,7 @@ async fn reloads_under_load_lose_no_request() {
     let both = config(NO_LIMIT, &[&a, &b]);
     let one = config(&format!("{NO_LIMIT}\nbalance.algorithm = \"random\""), &[&b]);
     let configured = Arc::new(Configured::start(&both).await);
+
     let is_done = Arc::new(AtomicBool::new(false));
     let reloads = tokio::spawn({
         let configured = Arc::clone(&configured);
@@ -68,6 +69,7 @@ async fn reloads_under_load_lose_no_request() {
             }
         }
     });
+
     let clients = (0..4).map(|_| {
         let configured = Arc::clone(&configured);
         tokio::spawn(async move {
@@ -77,6 +79,7 @@ async fn reloads_under_load_lose_no_request() {
             }
         })
     });
+
     for client in clients.collect::<Vec<_>>() {
         client.await.unwrap();
     }
@@ -92,8 +95,10 @@ async fn a_reload_applies_to_open_connections() {
         Response::new(full(client.to_owned()))
     })
     .await;
+
     let configured = Configured::start(&config("", &[&server])).await;
     let mut proxy = TcpStream::connect(configured.gateway.address()).await.unwrap();
+
     for (options, expected) in [
         ("", "\r\n\r\n127.0.0.1"),
         ("client.trusted_proxies = [\"127.0.0.1/32\"]", "\r\n\r\n203.0.113.9, 127.0.0.1"),
@@ -105,6 +110,7 @@ async fn a_reload_applies_to_open_connections() {
         while !answer.ends_with(b"127.0.0.1") {
             assert!(proxy.read_buf(&mut answer).await.unwrap() > 0, "the connection closed");
         }
+
         let answer = String::from_utf8(answer).unwrap();
         assert!(answer.ends_with(expected), "{answer}");
     }
@@ -115,13 +121,17 @@ async fn a_reload_keeps_what_clients_have_used_of_their_limits() {
     let server = Upstream::named("a").await;
     let limit = |rate| config(&format!("limit.rate = \"{rate}/h\""), &[&server]);
     let configured = Configured::start(&limit(2)).await;
+
     for status in [200, 200, 429] {
         assert_eq!(get(&configured.gateway, "/").await.status, status);
     }
+
     configured.reload(&limit(2));
     assert_eq!(get(&configured.gateway, "/").await.status, 429, "the same limit");
+
     configured.reload(&format!("limit.max_keys = 500\n{}", limit(2)));
     assert_eq!(get(&configured.gateway, "/").await.status, 429, "another number of clients");
+
     configured.reload(&limit(3));
     for status in [200, 429] {
         assert_eq!(get(&configured.gateway, "/").await.status, status, "a higher limit");
@@ -140,6 +150,7 @@ async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
         }
     })
     .await;
+
     let spare = Upstream::named("spare").await;
     let new = Upstream::named("new").await;
     let configured = Configured::start(&config(NO_LIMIT, &[&slow, &spare])).await;
@@ -174,8 +185,10 @@ async fn a_rotated_log_is_opened_again_even_if_the_file_is_invalid() {
     let configured = Configured::start(&config("log.requests = 'new.log'", &[&server])).await;
     let log = configured.file.with_file_name("new.log");
     fs::rename(&log, log.with_file_name("old.log")).unwrap();
+
     fs::write(&configured.file, "invalid").unwrap();
     configured.gateway.reload().unwrap_err();
+
     get(&configured.gateway, "/later").await;
     let is_logged = || async { fs::read_to_string(&log).unwrap().contains("/later") };
     testing::until("the new log has the request", is_logged).await;
@@ -185,13 +198,16 @@ async fn a_rotated_log_is_opened_again_even_if_the_file_is_invalid() {
 async fn an_invalid_file_changes_nothing() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config(NO_LIMIT, &[&server])).await;
+
     fs::write(&configured.file, "[[upstream]]\nid = 7\n").unwrap();
     let error = configured.gateway.reload().unwrap_err().to_string();
     assert!(error.contains(":2:") && error.contains("id = 7"), "{error}");
+
     let log = config(&format!("{NO_LIMIT}\nlog.requests = \"/missing/x.log\""), &[&server]);
     fs::write(&configured.file, log).unwrap();
     let error = configured.gateway.reload().unwrap_err().to_string();
     assert!(error.contains("/missing/x.log") && error.contains("log.requests"), "{error}");
+
     let refused = command(&configured.gateway, "/reload").await;
     assert_eq!(refused.status, StatusCode::CONFLICT);
     assert_eq!(get(&configured.gateway, "/").await.body, "a");
@@ -223,11 +239,13 @@ async fn each_request_is_one_line_of_the_log() {
         http::Response::new(full(request.headers()["traceparent"].as_bytes().to_vec()))
     })
     .await;
+
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("requests.log");
     let options = format!("log.requests = \"{}\"\nlimit.rate = \"2/h\"", log.display());
     let configured = Configured::start(&config(&options, &[&server])).await;
     let gateway = &configured.gateway;
+
     let trace = "0af7651916cd43dd8448eb211c80319c";
     let traced = request("/x?y=1")
         .header("traceparent", format!("00-{trace}-b7ad6b7169203331-01"))
@@ -247,6 +265,7 @@ async fn each_request_is_one_line_of_the_log() {
     };
     let lines: Vec<serde_json::Value> =
         lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+
     for (field, value) in [
         ("trace", trace.into()),
         ("client", "127.0.0.1".into()),
@@ -261,6 +280,7 @@ async fn each_request_is_one_line_of_the_log() {
     ] {
         assert_eq!(lines[0][field], value, "{field} in {}", lines[0]);
     }
+
     assert_eq!(lines[1]["trace"], new[3..35]);
     assert_eq!(lines[2]["problem"], "rate-limited");
     assert!(console(gateway, "/metrics").await.body.contains("gateway_requests_denied_total 1\n"));

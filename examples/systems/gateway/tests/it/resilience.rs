@@ -28,6 +28,7 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
     let a = with_broken_path().await;
     let b = with_broken_path().await;
     let gateway = gateway("", &[a.address, b.address]).await;
+
     for _ in 0..20 {
         for _ in 0..10 {
             let answer = get(&gateway, "/broken").await;
@@ -37,6 +38,7 @@ async fn a_client_whose_requests_fail_does_not_stop_the_service_for_others() {
         let answer = read(send_from([127, 0, 0, 2], gateway.address(), visit).await).await;
         assert_eq!(answer.body, "ok");
     }
+
     for id in ["a", "b"] {
         assert_eq!(upstream(&gateway, id).await["state"], "healthy");
     }
@@ -47,11 +49,13 @@ async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
     let a = with_broken_path().await;
     let b = with_broken_path().await;
     let gateway = gateway("[balance]\ncookie = 'server'\n", &[a.address, b.address]).await;
+
     let start = Instant::now();
     for _ in 0..10 {
         let attack = request("/broken").header("cookie", "server=a").body(full("")).unwrap();
         read(send(&gateway, attack).await).await;
     }
+
     // An upstream without any success for a second is ejected, whoever sends its requests.
     assert!(a.requests() == 10 || start.elapsed() >= Duration::from_secs(1), "{}", a.requests());
 }
@@ -72,13 +76,16 @@ async fn requests_are_served_as_soon_as_an_outage_of_all_upstreams_ends() {
             }
         })
     };
+
     let a = start().await;
     let b = start().await;
     let options = "[timeouts]\nresponse = \"300ms\"\n[ejection]\nfailures = 1\n";
     let gateway = gateway(options, &[a.address, b.address]).await;
+
     for _ in 0..6 {
         assert_eq!(get(&gateway, "/").await.status, StatusCode::GATEWAY_TIMEOUT);
     }
+
     is_down.store(false, Ordering::SeqCst);
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.body, "ok");
@@ -91,9 +98,11 @@ async fn two_dead_upstreams_of_four_are_ejected() {
     let upstreams = [closed_port(), closed_port(), healthy.address, healthy.address];
     let options = format!("[health]\ntype = 'off'\n[policy]\n{NO_PROBES}");
     let gateway = gateway(&options, &upstreams).await;
+
     for _ in 0..30 {
         get(&gateway, "/").await;
     }
+
     for _ in 0..50 {
         assert_eq!(get(&gateway, "/").await.body, "healthy");
     }
@@ -132,6 +141,7 @@ async fn an_attempt_timeout_reveals_an_upstream_that_hangs() {
         "[health]\ninterval = '1h'\n[policy]\nattempt_timeout = '300ms'\nretry = {{ backoff = '1ms' }}\n{NO_PROBES}"
     );
     let gateway = gateway(&options, &[silent.address, healthy.address]).await;
+
     for _ in 0..60 {
         assert_eq!(get(&gateway, "/").await.body, "healthy");
     }
@@ -144,10 +154,12 @@ async fn killing_an_upstream_loses_no_request_after_failed_health_checks() {
     let a = Upstream::named("a").await;
     let b = Upstream::named("b").await;
     let gateway = gateway("", &[a.address, b.address]).await;
+
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.status, StatusCode::OK);
     }
     assert!(a.requests() > 0 && b.requests() > 0);
+
     drop(a);
     until(&gateway, "a", "state", "unhealthy").await;
     for _ in 0..200 {
@@ -193,6 +205,7 @@ async fn draining_stops_new_requests_and_lets_running_ones_end() {
     let refused = get(&gateway, "/").await;
     assert_eq!(refused.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(refused.body.contains("no-upstream"));
+
     release.send(true).unwrap();
     assert_eq!(running.await.unwrap().body, "slow");
 
@@ -209,14 +222,17 @@ async fn least_connections_counts_responses_that_still_stream() {
             Response::new(StreamBody::new(body).boxed())
         })
     };
+
     let a = endless("a").await;
     let b = endless("b").await;
     let gateway = gateway("", &[a.address, b.address]).await;
+
     let mut open = Vec::new();
     for _ in 0..6 {
         open.push(send(&gateway, request("/").body(full("")).unwrap()).await);
     }
     assert_eq!((a.requests(), b.requests()), (3, 3));
+
     open.clear();
     until(&gateway, "a", "in_flight", 0).await;
     until(&gateway, "b", "in_flight", 0).await;
@@ -248,6 +264,7 @@ async fn each_failure_has_its_own_type() {
     let silent = Upstream::start(|_| async { std::future::pending().await }).await;
     let rude = Upstream::raw("what?\r\n\r\n").await;
     let options = format!("{ONLY_CALLS}[timeouts]\nresponse = \"100ms\"\n");
+
     for (address, status, name) in [
         (closed_port(), 502, "connect-failed"),
         (rude.address, 502, "bad-response"),

@@ -55,7 +55,7 @@ impl Program {
         assert!(status.unwrap().success());
     }
 
-    /// Asks for a new process, and waits until the old one stops.
+    /// Requests a new process, and waits until the old one stops.
     async fn restart(&mut self) {
         self.signal("-USR2");
         let line = self.line("started a new process").await;
@@ -83,6 +83,7 @@ async fn send_over_one_connection(to: SocketAddr, count: u32, pause: Duration) -
     let stream = TcpStream::connect(to).await.unwrap();
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
+
     for sent in 1..=count {
         let response = sender.send_request(request("/").body(full("")).unwrap()).await.unwrap();
         assert_eq!(response.status(), 200);
@@ -119,10 +120,12 @@ async fn a_restart_loses_no_request() {
             }
         })
     });
+
     for _ in 0..5 {
         program.restart().await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+
     is_done.store(true, Ordering::Relaxed);
     for client in clients {
         client.await.unwrap();
@@ -137,6 +140,7 @@ async fn a_process_whose_successor_fails_continues() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, config(address, &upstream)).unwrap();
     let mut program = Program::start(file.path()).await;
+
     std::fs::write(&file, "listen = 7").unwrap();
     program.signal("-USR2");
     program.line("the new process failed, so this one continues").await;

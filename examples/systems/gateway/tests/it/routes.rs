@@ -40,7 +40,7 @@ async fn get_with(gateway: &Gateway, path: &str, header: (&str, &str)) -> Answer
         .await
 }
 
-/// An upstream that answers with the path that it sees.
+/// An upstream that responds with the path that it sees.
 async fn path() -> Upstream {
     Upstream::start(|request: Request<Incoming>| async move {
         http::Response::new(full(request.uri().to_string()))
@@ -71,13 +71,16 @@ async fn the_first_route_that_matches_answers() {
     "#;
     let clusters = [("shop", shop.address), ("beta", beta.address), ("old", old.address)];
     let gateway = gateway(routes, &clusters).await;
+
     assert_eq!(get(&gateway, "/shop/1").await.body, "shop");
     assert_eq!(get_with(&gateway, "/shop/1", ("x-version", "beta")).await.body, "beta");
+
     let nothing = get(&gateway, "/other").await;
     assert_eq!(nothing.status, StatusCode::NOT_FOUND);
     assert!(nothing.body.contains("no-route"));
     let post = request("/shop/1").method("POST").body(full("")).unwrap();
     assert_eq!(send(&gateway, post).await.status(), StatusCode::NOT_FOUND);
+
     for host in ["OLD.test:80", "old.test.", "old.test.:80"] {
         let other_host = Request::get("/x").header("host", host).body(full("")).unwrap();
         assert_eq!(read(send(&gateway, other_host).await).await.body, "/x", "{host}");
@@ -91,6 +94,7 @@ async fn a_canary_gets_its_exact_share() {
     let route = "[[route]]\nname = \"all\"\nto = { stable = 95, canary = 5 }\n";
     let clusters = [("stable", stable.address), ("canary", canary.address)];
     let gateway = gateway(route, &clusters).await;
+
     for _ in 0..200 {
         get(&gateway, "/").await;
     }
@@ -105,8 +109,10 @@ async fn a_canary_without_healthy_upstreams_gets_no_requests() {
                    [[route]]\nname = \"all\"\nto = { stable = 50, canary = 50 }\n";
     let clusters = [("stable", stable.address), ("canary", canary.address)];
     let gateway = gateway(options, &clusters).await;
+
     let kept = ("cookie", "server-canary=1");
     assert_eq!(get_with(&gateway, "/", kept).await.body, "canary");
+
     command(&gateway, "/upstreams/1/drain").await;
     for _ in 0..4 {
         assert_eq!(get(&gateway, "/").await.body, "stable");
@@ -114,6 +120,7 @@ async fn a_canary_without_healthy_upstreams_gets_no_requests() {
         assert_eq!(moved.body, "stable");
         assert!(moved.header("set-cookie").unwrap().starts_with("server-stable=0;"));
     }
+
     command(&gateway, "/upstreams/1/undrain").await;
     assert_eq!(get_with(&gateway, "/", kept).await.body, "canary");
 }
@@ -124,6 +131,7 @@ async fn a_mirror_gets_copies_and_cannot_disturb() {
     let mirror = Upstream::start(|_| async { std::future::pending().await }).await;
     let route = "[[route]]\nname = \"all\"\nto = \"real\"\nmirror = \"next\"\n";
     let gateway = gateway(route, &[("real", real.address), ("next", mirror.address)]).await;
+
     for _ in 0..5 {
         assert_eq!(get(&gateway, "/").await.body, "real");
     }
@@ -146,8 +154,10 @@ async fn a_mirror_whose_response_never_ends_is_disconnected() {
         async { Response::new(StreamBody::new(frames).boxed()) }
     })
     .await;
+
     let route = "[[route]]\nname = \"all\"\nto = \"real\"\nmirror = \"next\"\n";
     let gateway = gateway(route, &[("real", real.address), ("next", mirror.address)]).await;
+
     assert_eq!(get(&gateway, "/").await.body, "real");
     let until = async |count| {
         while mirror.requests() == 0 || Arc::strong_count(&responses) != count {
@@ -174,10 +184,12 @@ async fn a_route_can_have_its_own_limit() {
     let routes = "[[route]]\nname = \"login\"\npath = \"/login\"\nlimit = { rate = \"2/h\" }\n\
                   [[route]]\nname = \"other\"\n";
     let gateway = gateway(routes, &[("default", server.address)]).await;
+
     let statuses = [get(&gateway, "/login").await, get(&gateway, "/login").await];
     assert!(statuses.iter().all(|answer| answer.status == StatusCode::OK));
     assert_eq!(get(&gateway, "/login").await.status, StatusCode::TOO_MANY_REQUESTS);
     assert_eq!(get(&gateway, "/").await.status, StatusCode::OK);
+
     let metrics = console(&gateway, "/metrics").await.body;
     for line in [
         "gateway_route_responses_total{route=\"login\",code=\"200\"} 2\n",
@@ -201,8 +213,10 @@ async fn a_bulkhead_limits_the_requests_of_a_route_at_the_same_time() {
         }
     })
     .await;
+
     let route = "[[route]]\nname = \"report\"\npolicy = { bulkhead = { limit = 1 } }\n";
     let gateway = gateway(route, &[("default", slow.address)]).await;
+
     let running = send(&gateway, request("/").body(full("")).unwrap());
     let refused = async {
         while slow.requests() == 0 {
@@ -213,6 +227,7 @@ async fn a_bulkhead_limits_the_requests_of_a_route_at_the_same_time() {
         refused
     };
     let (running, refused) = tokio::join!(running, refused);
+
     assert_eq!(running.status(), StatusCode::OK);
     assert_eq!(refused.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(refused.body.contains("overloaded"), "{}", refused.body);
@@ -239,6 +254,7 @@ async fn retries_stay_within_their_budget() {
     .await;
     let policy = "[policy]\nretry = { backoff = 'fixed 1ms', budget = 0.2 }\n";
     let gateway = gateway(policy, &[("default", server.address)]).await;
+
     let start = Instant::now();
     let count_retries = async |path| {
         let before = server.requests();
@@ -264,6 +280,7 @@ async fn faults_can_be_injected() {
     let server = Upstream::named("a").await;
     let route = "[[route]]\nname = \"all\"\nfaults = { error_rate = 1.0 }\n";
     let gateway = gateway(route, &[("default", server.address)]).await;
+
     let answer = get(&gateway, "/").await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
     assert!(answer.body.contains("injected-fault"), "{}", answer.body);
@@ -279,6 +296,7 @@ async fn a_breaker_of_one_route_does_not_affect_others() {
         text("ok")
     })
     .await;
+
     let routes = r#"
         [[route]]
         name = "hang"
@@ -289,9 +307,11 @@ async fn a_breaker_of_one_route_does_not_affect_others() {
         policy = { breaker = { consecutive_failures = 2, open_for = "1h" } }
     "#;
     let gateway = gateway(routes, &[("default", server.address)]).await;
+
     while get(&gateway, "/hang").await.status == StatusCode::GATEWAY_TIMEOUT {
         assert!(server.requests() < 20, "the breaker stays closed");
     }
+
     let refused = get(&gateway, "/hang").await;
     assert!(refused.status == 503 && refused.body.contains("breaker-open"), "{refused:?}");
     assert_eq!(get(&gateway, "/").await.body, "ok");
@@ -303,6 +323,7 @@ async fn a_hash_ring_sends_equal_paths_to_the_same_upstream() {
     let options = "[balance]\nhash = \"path\"\nload_bound = 1.25\n";
     let clusters = servers.each_ref().map(|server| ("default", server.address));
     let gateway = gateway(options, &clusters).await;
+
     let mut used = BTreeMap::new();
     for path in (0..30).map(|number| format!("/item/{number}")) {
         let mut chosen = None;
@@ -315,6 +336,7 @@ async fn a_hash_ring_sends_equal_paths_to_the_same_upstream() {
         }
         *used.entry(chosen.flatten()).or_insert(0) += 1;
     }
+
     assert_eq!(used.len(), 3, "all upstreams are used: {used:?}");
 }
 
@@ -324,6 +346,7 @@ async fn a_cookie_keeps_a_browser_at_its_upstream() {
     let b = Upstream::named("b").await;
     let options = "[balance]\nalgorithm = \"round_robin\"\ncookie = \"server\"\n";
     let gateway = gateway(options, &[("default", a.address), ("default", b.address)]).await;
+
     let first = get(&gateway, "/").await;
     let cookie = first.header("set-cookie").unwrap().split(';').next().unwrap().to_owned();
     for _ in 0..6 {
@@ -343,6 +366,7 @@ async fn standbys_are_used_only_if_the_others_are_down() {
         closed_port(),
         standby.address
     );
+
     let gateway = Gateway::start(Config::parse("test.toml", &text).unwrap()).await.unwrap();
     crate::support::until(&gateway, "first", "state", "unhealthy").await;
     assert_eq!(get(&gateway, "/").await.body, "standby");
@@ -354,6 +378,7 @@ async fn a_hash_of_the_address_keeps_each_client_at_one_upstream() {
     let b = Upstream::named("b").await;
     let options = "[balance]\nhash = 'client'\n[client]\ntrusted_proxies = ['127.0.0.1/32']";
     let gateway = gateway(options, &[("default", a.address), ("default", b.address)]).await;
+
     for client in (1..30).map(|number| format!("203.0.113.{number}")) {
         let server = async |path| get_with(&gateway, path, ("x-forwarded-for", &client)).await.body;
         assert_eq!(server("/one").await, server("/two").await, "{client}");

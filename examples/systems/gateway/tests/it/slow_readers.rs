@@ -58,6 +58,7 @@ async fn clients_that_read_slowly_or_wait_are_served() {
     let (gateway, _server) = start().await;
     let mut late = ask(&gateway, "/late").await;
     let mut slow = ask(&gateway, "/").await;
+
     let mut received = 0;
     let mut part = vec![0; 64 << 10];
     while let count @ 1.. = slow.read(&mut part).await.unwrap() {
@@ -65,6 +66,7 @@ async fn clients_that_read_slowly_or_wait_are_served() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert!(received > SIZE, "{received} bytes");
+
     let mut answer = String::new();
     late.read_to_string(&mut answer).await.unwrap();
     assert!(answer.ends_with("late"), "{answer}");

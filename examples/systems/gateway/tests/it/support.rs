@@ -54,6 +54,7 @@ impl Upstream {
         let requests = Arc::new(AtomicU64::new(0));
         let answer = Arc::new(answer);
         let counter = Arc::clone(&requests);
+
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
@@ -77,10 +78,11 @@ impl Upstream {
                 connections.spawn(connection);
             }
         });
+
         Self { address, requests, task }
     }
 
-    /// Starts a server that always answers with this text.
+    /// Starts a server that always responds with this text.
     pub(crate) async fn named(name: &'static str) -> Self {
         Self::start(move |_| async move { text(name) }).await
     }
@@ -154,6 +156,7 @@ pub(crate) fn config(more: &str, upstreams: &[SocketAddr]) -> Config {
             write!(text, "{section}\n{option}\n").unwrap();
         }
     }
+
     text.push_str(more);
     for (id, address) in ('a'..).zip(upstreams) {
         write!(text, "\n[[upstream]]\nid = \"{id}\"\nurl = \"http://{address}\"\n").unwrap();
@@ -277,6 +280,7 @@ pub(crate) async fn until(
 ) {
     let started = Instant::now();
     let value = value.into();
+
     loop {
         let upstream = upstream(gateway, id).await;
         if upstream[field] == value {

@@ -51,6 +51,7 @@ async fn connect(
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(trusted.clone()).unwrap();
+
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -58,6 +59,7 @@ async fn connect(
         .with_root_certificates(roots)
         .with_no_client_auth();
     config.alpn_protocols = vec![protocol.into()];
+
     let stream = TcpStream::connect(gateway.tls_address().unwrap()).await.unwrap();
     let host = ServerName::try_from(host).unwrap();
     TlsConnector::from(Arc::new(config)).connect(host, stream).await
@@ -81,6 +83,7 @@ async fn each_host_gets_its_certificate() {
     let config =
         Config::parse("test.toml", &config(folder.path(), &names, server.address)).unwrap();
     let gateway = Gateway::start(config).await.unwrap();
+
     assert!(connect(&gateway, "a.test", &a, "http/1.1").await.is_ok());
     assert!(connect(&gateway, "x.b.test", &b, "http/1.1").await.is_ok());
     assert!(connect(&gateway, "a.test", &b, "http/1.1").await.is_err());
@@ -129,14 +132,17 @@ async fn a_client_of_http2_that_reads_nothing_loses_the_response() {
     let config = config(folder.path(), &["a.test"], server.address);
     let config = format!("{config}{ONLY_CALLS}[timeouts]\nsend = \"1s\"\n");
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
+
     let stream = connect(&gateway, "a.test", &trusted, "h2").await.unwrap();
     let executor = TokioExecutor::new();
     let (mut client, connection) = http2::handshake(executor, TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
+
     let mut get = async |path| {
         let request = http::Request::get(format!("https://a.test{path}")).body(full("")).unwrap();
         client.send_request(request).await.unwrap().into_body()
     };
+
     let unread = get("/").await;
     until_metric(&gateway, "gateway_temporary_files_total 1").await;
     until(&gateway, "a", "in_flight", 0).await;
@@ -153,7 +159,9 @@ async fn a_reload_replaces_certificates() {
     let file = folder.path().join("gateway.toml");
     std::fs::write(&file, config(folder.path(), &["a.test"], server.address)).unwrap();
     let gateway = Gateway::start(Config::load(&file).unwrap()).await.unwrap();
+
     assert!(connect(&gateway, "a.test", &old, "h2").await.is_ok());
+
     let new = certificate(folder.path(), "a.test");
     gateway.reload().unwrap();
     assert!(connect(&gateway, "a.test", &new, "h2").await.is_ok());
@@ -168,12 +176,14 @@ async fn curl_can_use_every_version_of_http() {
     if !testing::installed("curl") {
         return;
     }
+
     let folder = tempfile::tempdir().unwrap();
     certificate(folder.path(), "a.test");
     let server = Upstream::named("hello").await;
     let config =
         Config::parse("test.toml", &config(folder.path(), &["a.test"], server.address)).unwrap();
     let gateway = Gateway::start(config).await.unwrap();
+
     for (scheme, option, version) in [
         ("http", "--http1.0", "1"),
         ("http", "--http1.1", "1.1"),
@@ -204,6 +214,7 @@ async fn websockets_of_express_work_with_and_without_tls() {
     let server = free_address(3);
     let config = format!("{}{ONLY_CALLS}", config(folder.path(), &["a.test"], server));
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
+
     let certificate = folder.path().join("a.test.pem");
     testing::client(
         "websocket.mjs",
@@ -221,10 +232,12 @@ async fn upstreams_can_use_tls_with_both_versions_of_http() {
     let folder = tempfile::tempdir().unwrap();
     certificate(folder.path(), "localhost");
     certificate(folder.path(), "stranger");
+
     let server = Upstream::start(|_| async { text("hello") }).await;
     let behind = config(folder.path(), &["localhost"], server.address);
     let behind = Gateway::start(Config::parse("test.toml", &behind).unwrap()).await.unwrap();
     let port = behind.tls_address().unwrap().port();
+
     for (issuer, http2, status) in
         [("localhost", false, 200), ("localhost", true, 200), ("stranger", false, 502)]
     {

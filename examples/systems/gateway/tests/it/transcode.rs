@@ -58,7 +58,7 @@ impl Echo {
         }
     }
 
-    /// Calls a method with a client of gRPC.
+    /// Calls a method with a gRPC client.
     async fn call(&self, method: &str) -> Code {
         let endpoint = Channel::from_shared(format!("http://{}", self.gateway.address())).unwrap();
         let mut client = tonic::client::Grpc::new(endpoint.connect().await.unwrap());
@@ -235,6 +235,7 @@ async fn an_invalid_request_gets_400_with_its_field_and_reaches_no_server() {
     {
         assert_eq!(echo.error(line).await, (400, json!(3)), "{line}");
     }
+
     assert_eq!(echo.error("GET /other").await, (404, json!(5)));
     assert_eq!(echo.error("DELETE /items/a:child").await, (405, json!(12)));
     assert_eq!(echo.error("POST /stream").await, (501, json!(12)));
@@ -356,6 +357,7 @@ async fn sizes_and_recursion_have_bounds() {
         encode_field(2, &std::mem::take(&mut reply), &mut any);
         encode_field(20, &any, &mut reply);
     }
+
     let mut long = Vec::new();
     encode_field(1, &vec![1; 700_000], &mut long);
     for reply in [reply, long, b"not protobuf".to_vec()] {
@@ -488,6 +490,7 @@ async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
         build(rules);
         assert_error(expected);
     }
+
     compile(directory.path(), &["api.proto"]);
     assert_error("google/api/annotations.proto");
     write("api.pb", &proto(&[]));

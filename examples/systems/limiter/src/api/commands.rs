@@ -7,7 +7,7 @@ use common::resp::Reply;
 
 use crate::throttle::Throttle;
 
-/// A command with its name in capitals.
+/// A command with its name in upper case.
 pub(super) struct Command {
     name: String,
     /// The name as the client has sent it, and the arguments.
@@ -24,7 +24,7 @@ impl Command {
     pub(super) fn last_reply(&self) -> Option<Reply> {
         match &*self.name {
             "QUIT" => Some(Reply::OK),
-            // The following commands must not count, because the client takes them for failed.
+            // The following commands must not count, because the client considers them failed.
             "MULTI" => {
                 Some(error("MULTI is not supported: expected a pipeline without a transaction"))
             }
@@ -36,8 +36,8 @@ impl Command {
         matches!(&*self.name, "CL.THROTTLE" | "DEL")
     }
 
-    /// Returns whether the command must neither pass others nor be passed. A check that passed the `DEL` before it would
-    /// be denied, and then forgotten.
+    /// Returns whether the command must not be reordered with others. A check that overtook the `DEL` before it would be
+    /// denied, and then forgotten.
     pub(super) fn is_barrier(&self) -> bool {
         self.name == "DEL"
     }

@@ -1,4 +1,4 @@
-//! Forward authentication: a proxy asks about each request, and passes it on if the answer is 200.
+//! Forward authentication (forward auth): a proxy checks each request here, and forwards it if the status is 200.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,13 +11,14 @@ use voussoir::tower::RequestHead;
 use super::untrusted;
 use crate::app::App;
 
-/// Answers the question of a proxy with the status and the headers for the request that it asks about.
+/// Returns the status and the headers for the request that a proxy asks about.
 pub(super) async fn check(
     app: State<Arc<App>>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     question: Request,
 ) -> Result<(StatusCode, HeaderMap), Problem> {
-    // nginx turns each refusal other than 401 and 403 into 500. A wrong setup should look like that, and not like a limit.
+    // nginx turns each rejection other than 401 and 403 into 500. A misconfiguration should look like that, and not like a
+    // limit.
     let denies_with_403 = question.uri().query() == Some("deny=403");
     let refusal =
         if denies_with_403 { StatusCode::MISDIRECTED_REQUEST } else { StatusCode::FORBIDDEN };

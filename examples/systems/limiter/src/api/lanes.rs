@@ -13,12 +13,13 @@ use voussoir::time::{ManualClock, Nanos};
 
 const LIMITS: [&str; 5] = ["fixed 5/3s", "log 5/3s", "sliding 5/3s", "5/3s", "leaky 5/3s queue 4"];
 
-/// Answers with the delay of each click in each lane, or `null` if it is denied. All times are milliseconds.
+/// Responds with the delay of each click in each lane, or `null` if it is denied. All times are milliseconds.
 pub(super) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<Value>, Problem> {
     if clicks.len() > 500 || !clicks.is_sorted() {
         let detail = "Expected the times of at most 500 clicks, in ascending order.";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "limiter:invalid-clicks", detail));
     }
+
     let lanes: Result<_, _> = LIMITS.iter().map(|limit| lane(limit, &clicks)).collect();
     lanes.map(Json).map_err(Problem::unavailable)
 }
@@ -27,9 +28,11 @@ fn lane(limit: &str, clicks: &[u32]) -> Result<Value, ConfigError> {
     let clock = ManualClock::new();
     let limiter =
         RateLimiter::builder(limit.parse::<Limit>()?).max_keys(1).clock(&clock).build()?;
+
     let delays = clicks.iter().map(|&time| {
         clock.set(Nanos::from_millis(time.into()));
         limiter.check("visitor").into_result().ok().map(|allowed| allowed.delay().as_millis())
     });
+
     Ok(json!({ "limit": limit, "delays": delays.collect::<Vec<_>>() }))
 }

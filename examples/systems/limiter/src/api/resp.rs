@@ -159,6 +159,7 @@ impl Input<'_> {
                 }
             }
         };
+
         self.has_ended = received.is_err();
         Some(received)
     }

@@ -1,4 +1,4 @@
-//! Clients that others wrote.
+//! Third-party clients.
 
 use testing::{client, program, python};
 
@@ -13,8 +13,10 @@ async fn redis_cli_and_redis_benchmark() {
             &["-p", &node.resp].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>(),
         )
     };
+
     let Some(reply) = run("redis-cli", "CL.THROTTLE ada 4 5 60") else { return };
     assert_eq!(reply, "0\n5\n4\n-1\n12\n");
+
     let command = r"*5\r\n$11\r\nCL.THROTTLE\r\n$1\r\nx\r\n$1\r\n0\r\n$1\r\n1\r\n$1\r\n9\r\n";
     let pipe = format!("printf '{command}' | redis-cli -p {} --pipe", node.resp);
     assert!(program("bash", &["-c", &pipe]).unwrap().contains("errors: 0, replies: 1"));

@@ -30,6 +30,7 @@ async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
     let options = redis.options();
     let ahead = Node::start_with(Some(&clock), &file, &options).await;
     let nodes = [Node::start(&file, &options).await, ahead];
+
     let client = redis::Client::open(format!("redis://{}", redis.address)).unwrap();
     let script = redis::Script::new(NAIVE);
     let mut connection = client.get_connection().unwrap();
@@ -43,11 +44,13 @@ async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
             ours += u32::from(is_allowed);
             naive += script.key(client).arg(time).invoke::<u32>(&mut connection).unwrap();
         }
+
         println!("clocks {seconds} s apart: ours admits {ours} of 400, the naive script {naive}");
         assert_eq!(ours, 100);
         assert_eq!(naive.cmp(&100), seconds.cmp(&0));
         assert_eq!(allowed(&nodes, 10 + client, 200).await, 100, "with concurrent requests");
     }
+
     let replies =
         nodes.iter().cycle().take(20).map(|node| node.throttle::<[i64; 5]>("ada 6 1 3600"));
     assert_eq!(replies.filter(|reply| matches!(reply, Ok([0, ..]))).count(), 7);
@@ -72,6 +75,7 @@ async fn without_redis_a_request_waits_once_and_when_down_decides() {
     for &fault in faults {
         let Some(redis) = Server::redis().await else { return };
         let address = redis.slowed(2 * TIMEOUT * u32::from(fault == "slow")).await;
+
         // One after another: a start blocks this task, so a node would close the idle connection of an earlier one.
         let mut cases = Vec::new();
         for (choice, expected) in [("allow", 30), ("deny", 0), ("local:2", 10), ("local:1", 20)] {
@@ -81,9 +85,11 @@ async fn without_redis_a_request_waits_once_and_when_down_decides() {
             let nodes = [Node::start(&file, &options).await, Node::start(&file, &options).await];
             cases.push((nodes, expected));
         }
+
         if fault != "slow" {
             redis.signal(fault);
         }
+
         join_all(cases.iter().map(async |(nodes, expected)| {
             let start = Instant::now();
             nodes[0].allows(1).await;
@@ -91,6 +97,7 @@ async fn without_redis_a_request_waits_once_and_when_down_decides() {
             assert_eq!(allowed(nodes, 2, 30).await, *expected, "{fault}");
         }))
         .await;
+
         if fault == "-STOP" {
             redis.signal("-CONT");
             until("a node with `deny` uses Redis again", || cases[1].0[0].allows(3)).await;
@@ -105,11 +112,13 @@ async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
     let options = redis.options().replace(&redis.address, &redis.slowed(DELAY).await);
     let node = Node::start(&rules(&[]), &options).await;
     let mut pipeline = redis::pipe();
+
     // Redis learns the script.
     node.throttle::<()>("ada 0 1 60").unwrap();
     for caller in 0..100 {
         pipeline.cmd("CL.THROTTLE").arg((caller, 99, 1, 3600, caller));
     }
+
     let start = Instant::now();
     let replies: Vec<[i64; 5]> = pipeline.query(&mut node.connection()).unwrap();
     assert!(start.elapsed() < 2 * DELAY);

@@ -1,4 +1,4 @@
-//! A running limiter, and the questions that tests ask it.
+//! A running limiter, and the requests that tests send to it.
 
 use futures_util::{StreamExt, stream};
 use redis::{FromRedisValue, RedisResult};
@@ -32,18 +32,20 @@ impl Node {
         let data = Data::without_options();
         let file = data.folder().join("rules.toml");
         std::fs::write(&file, rules).unwrap();
+
         let mut all = vec!["--resp", "127.0.0.1:0", "--rules", file.to_str().unwrap()];
         all.extend(options.split_whitespace());
         let program = match clock {
             Some(clock) => clock.start(PROGRAM, &data, &all),
             None => Program::start(PROGRAM, &data, &all),
         };
+
         let http = reqwest::Client::new();
         let resp = http.get(program.url("/resp")).send().await.unwrap().text().await.unwrap();
         Self { program, resp, http, data }
     }
 
-    /// Prepares the question of a proxy about a `POST` of the client `10.0.0.CLIENT`.
+    /// Prepares the check of a proxy for a `POST` of the client `10.0.0.CLIENT`.
     pub(crate) fn question(&self, client: u8, path: &str) -> reqwest::RequestBuilder {
         let question = self.http.get(self.program.url("/check")).header("x-forwarded-uri", path);
         question
@@ -71,7 +73,7 @@ impl Node {
         self.http.get(self.program.url("/rules")).send().await.unwrap().json().await.unwrap()
     }
 
-    /// Replaces the file, and waits until the status of the node contains a text.
+    /// Replaces the file, and waits until the status of the node contains a string.
     pub(crate) async fn reload(&self, rules: &str, expected: &str) {
         std::fs::write(self.data.folder().join("rules.toml"), rules).unwrap();
         self.program.signal("-HUP");

@@ -26,7 +26,7 @@ const LIES: [&str; 7] = [
     "Connection: X-Forwarded-Uri, X-Forwarded-Method",
 ];
 
-/// With each of them, some service would route another request than the limiter has seen.
+/// With each of them, some service would route a different request than the limiter has seen.
 const OVERRIDES: [(&str, &str); 10] = [
     ("script_name", "/x"),
     ("x_api_key", "key"),
@@ -49,7 +49,7 @@ async fn no_request_evades_the_caddyfile() {
 
 #[tokio::test]
 async fn no_request_evades_the_nginx_conf() {
-    // If the limiter refused the path, nginx would answer with 429 or 500.
+    // If the limiter rejected the path, nginx would respond with 429 or 500.
     cannot_be_evaded(NGINX, &nginx_conf(), 400).await;
 }
 
@@ -89,7 +89,7 @@ async fn cannot_be_evaded(command: &str, config: &str, odd_status: u16) {
             let line = format!("{method} {target}");
             let forged = forgeries.next().unwrap();
             let status = send(&proxy, &line, &format!("{forged}\r\n")).await;
-            // nginx refuses a method in lower case.
+            // nginx rejects a method in lower case.
             assert!(
                 status == 429 || (status, method) == (400, "post"),
                 "{line}, {forged}: {status}"

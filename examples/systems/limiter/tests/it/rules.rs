@@ -1,4 +1,4 @@
-//! The questions of proxies, and the rule file.
+//! The checks of proxies, and the rule file.
 
 use std::cell::Cell;
 use std::process::Command;
@@ -17,6 +17,7 @@ async fn rules_count_by_endpoint_user_and_key_and_a_shadow_rule_only_counts() {
         .into_iter()
         .fold(EXAMPLE_RULES.to_owned(), |file, limit| file.replace(limit, "1/day"));
     let node = Node::start(&file, "").await;
+
     for (client, path, (name, value), status) in [
         (1, "/login?next=\"<a>\"", ("a", ""), 200),
         (1, "//x/../%6Cogin", ("a", ""), 429),
@@ -33,6 +34,7 @@ async fn rules_count_by_endpoint_user_and_key_and_a_shadow_rule_only_counts() {
         assert_eq!(answer.status(), status, "{client} {path}");
         assert_eq!(answer.headers().contains_key("ratelimit"), status != 400);
     }
+
     assert_eq!(node.status().await["counts"]["stricter addresses"], json!([5, 2]));
 }
 
@@ -41,6 +43,7 @@ async fn strangers_and_pages_of_other_sites_cannot_ask() {
     let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
     assert_eq!(node.question(1, "/").send().await.unwrap().status(), 403);
     assert_eq!(node.status().await["status"], 403);
+
     let address = format!("127.0.0.1:{}", node.resp);
     let mut reply = [0; 7];
     tokio::net::TcpStream::connect(address).await.unwrap().read_exact(&mut reply).await.unwrap();
@@ -77,11 +80,13 @@ async fn the_lanes_refuse_invalid_clicks() {
 async fn allowed_during_reloads(nodes: &[Node], limits: [&str; 3]) -> usize {
     let mut sum = allowed(nodes, 1, 30).await;
     let is_done = Cell::new(false);
+
     let load = async {
         while !is_done.get() {
             sum += allowed(nodes, 1, 16).await;
         }
     };
+
     let reloads = async {
         for limit in limits {
             for node in nodes {
@@ -90,6 +95,7 @@ async fn allowed_during_reloads(nodes: &[Node], limits: [&str; 3]) -> usize {
         }
         is_done.set(true);
     };
+
     tokio::join!(load, reloads);
     sum + allowed(nodes, 1, 100).await
 }
@@ -104,6 +110,7 @@ async fn a_new_file_under_load_gives_nobody_a_second_burst() {
     let options = redis.options();
     let nodes = [Node::start(&first, &options).await, Node::start(&first, &options).await];
     assert_eq!(allowed_during_reloads(&nodes, ["9/day burst 50", "55/day", "60/day"]).await, 60);
+
     for (node, limit) in nodes.iter().zip(["log 60/day", "60/h"]) {
         node.reload(&rules(&[limit]), "would start anew in Redis").await;
     }
@@ -119,10 +126,12 @@ async fn an_invalid_file_keeps_the_old_rules() {
         // An editor may have just emptied the file.
         (String::new(), "missing field `rules`"),
     ];
+
     for (client, (file, error)) in (1..).zip(files) {
         nodes[0].reload(&file, error).await;
         assert_eq!(allowed(&nodes, client, 10).await, 3);
     }
+
     nodes[0].reload(&rules(&["4/day"]), "\"error\":null").await;
     assert_eq!(allowed(&nodes, 1, 10).await, 1);
 

@@ -1,4 +1,4 @@
-//! The benchmark for the README. It prints its figures, and only runs with `VOUSSOIR_LONG=1`.
+//! The benchmark for the README. It prints its measurements, and only runs with `VOUSSOIR_LONG=1`.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -19,6 +19,7 @@ async fn speed() {
     if !is_long() {
         return testing::skip("set VOUSSOIR_LONG=1");
     }
+
     let Some(redis) = Server::redis().await else { return };
     for (place, options) in [("memory", String::new()), ("Redis", redis.options())] {
         let node = Node::start(&rules(&[]), &options).await;
@@ -29,6 +30,7 @@ async fn speed() {
             let csv = benchmark(&node, &arguments).output().unwrap().stdout;
             let csv = String::from_utf8(csv).unwrap().replace('"', "");
             let row: Vec<_> = csv.lines().last().unwrap().split(',').collect();
+
             let cores = |seconds| seconds * 1e6 / f64::from(REQUESTS);
             let of_node = cores(node.program.cpu().saturating_sub(cpu).as_secs_f64());
             let of_redis = cores(seconds_used(&redis) - cpu_of_redis);
@@ -36,6 +38,7 @@ async fn speed() {
             println!("a million per second need {of_node:.1} cores, and {of_redis:.1} for Redis");
         }
     }
+
     for is_overloaded in [false, true] {
         for redis in ["not used", "healthy", "killed", "frozen", "40 ms slow", "200 ms slow"] {
             outage(redis, is_overloaded).await;
@@ -53,14 +56,17 @@ async fn outage(state: &str, is_overloaded: bool) {
     let options =
         if state == "not used" { String::new() } else { format!("--redis redis://{address}") };
     let node = Node::start(&rules(&["1000/s", "20/day", "sliding 9000/min"]), &options).await;
+
     let mut flood = benchmark(&node, &format!("-l -c 500 {THROTTLE}"));
     let flood = is_overloaded.then(|| flood.stdout(Stdio::null()).spawn().unwrap());
     join_all((0..10).map(|_| node.allows(99))).await;
+
     match state {
         "killed" => redis.signal("-KILL"),
         "frozen" => redis.signal("-STOP"),
         _ => {}
     }
+
     let start = Instant::now();
     let clients = (0..10).map(async |client| {
         let mut answers = Vec::new();
@@ -72,9 +78,11 @@ async fn outage(state: &str, is_overloaded: bool) {
         answers
     });
     let mut answers = join_all(clients).await.concat();
+
     if let Some(mut flood) = flood {
         let _ = (flood.kill(), flood.wait());
     }
+
     answers.sort_by_key(|(_, time)| *time);
     let all = answers.len();
     let allowed = answers.iter().filter(|it| it.0).count();

@@ -1,4 +1,4 @@
-//! Servers of others: Redis, which tests can break, and proxies.
+//! Third-party servers: Redis, which tests can break, and proxies.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-/// A server on a free port. Ends with this value.
+/// A server on a free port. It is killed when this value is dropped.
 pub(crate) struct Server {
     pub(crate) address: String,
     process: Child,
@@ -18,15 +18,17 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Runs a command in a folder with the file `config`, in which port 7380 is replaced.
+    /// Runs a command in a directory with the file `config`, in which port 7380 is replaced.
     pub(crate) async fn start(command: &str, config: &str) -> Option<Self> {
         let (name, arguments) = command.split_once(' ').unwrap();
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+
         let folder = TempDir::new().unwrap();
         let port = address.port();
         let config =
             config.replace(":7380", &format!(":{port}")).replace(" 7380", &format!(" {port}"));
         std::fs::write(folder.path().join("config"), config).unwrap();
+
         let mut command = Command::new(name);
         command.args(arguments.split(' ')).current_dir(&folder).env("HOME", folder.path());
         let process = installed(name).then(|| command.stdout(Stdio::null()).spawn().unwrap())?;
@@ -70,6 +72,7 @@ async fn forward(mut client: TcpStream, mut server: TcpStream, delay: Duration) 
     let (mut commands, mut client) = client.split();
     let (mut replies, mut server) = server.split();
     let (sender, mut delayed) = mpsc::channel(10_000);
+
     let read = async {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length @ 1..) = commands.read(&mut buffer).await {
@@ -78,12 +81,14 @@ async fn forward(mut client: TcpStream, mut server: TcpStream, delay: Duration) 
             sender.send((due, buffer[..length].to_vec())).await.unwrap();
         }
     };
+
     let write = async {
         while let Some((due, bytes)) = delayed.recv().await {
             sleep_until(due).await;
             let _ = server.write_all(&bytes).await;
         }
     };
+
     tokio::select! { () = read => {}, () = write => {}, _ = copy(&mut replies, &mut client) => {} }
 }
 

@@ -31,9 +31,10 @@ fn check_numbers(node: &Node) -> Vec<i64> {
 async fn the_numbers_are_the_same_with_and_without_redis() {
     let expected: Vec<_> = (0..1000).rev().map(|index| index / 2).collect();
     assert_eq!(check_numbers(&Node::start(EXAMPLE_RULES, "").await), expected);
+
     let Some(redis) = Server::redis().await else { return };
     let mut remaining = check_numbers(&Node::start(EXAMPLE_RULES, &redis.options()).await);
-    // Commands that wait for Redis together can pass each other.
+    // Commands that wait for Redis together can overtake each other.
     remaining.sort_by_key(|tokens| -tokens);
     assert_eq!(remaining, expected);
 }
@@ -78,6 +79,7 @@ async fn each_key_has_one_count_under_any_number_of_limits() {
 #[tokio::test]
 async fn malformed_commands_get_an_error_and_count_nothing() {
     let node = Node::start(EXAMPLE_RULES, "").await;
+
     for (arguments, expected) in [
         ("ada 0 1", "expected CL.THROTTLE key max_burst"),
         ("ada 0 1 60 1 1", "expected CL.THROTTLE key max_burst"),
@@ -89,6 +91,7 @@ async fn malformed_commands_get_an_error_and_count_nothing() {
         let error = node.throttle::<()>(arguments).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
+
     let valid = "*5\r\n$11\r\nCL.THROTTLE\r\n$3\r\nada\r\n$1\r\n0\r\n$1\r\n1\r\n$2\r\n60\r\n";
     for (input, expected) in [
         (format!("POST / HTTP/1.1\r\n\r\n{valid}"), "-ERR Protocol error"),
@@ -104,6 +107,7 @@ async fn malformed_commands_get_an_error_and_count_nothing() {
         stream.read_to_string(&mut reply).unwrap();
         assert!(reply.starts_with(expected), "{reply}");
     }
+
     assert_eq!(node.throttle::<Numbers>("ada 0 1 60").unwrap()[0], 0);
 }
 
@@ -112,10 +116,12 @@ async fn clients_that_neither_read_nor_finish_block_only_themselves() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     let mut silent = connect(&node);
     let mut deaf = connect(&node);
+
     silent.write_all(b"*5\r\n$11\r\nCL.").unwrap();
     deaf.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     let echo = redis::cmd("ECHO").arg("x".repeat(10_000)).get_packed_command();
     assert!((0..20_000).any(|_| deaf.write_all(&echo).is_err()), "the node has taken 200 MB");
+
     node.throttle::<()>("ada 0 1 60").unwrap();
     node.program.stop();
 }

@@ -27,7 +27,7 @@ pub(super) struct Typed {
     recent: Vec<String>,
 }
 
-/// Answers the script. The earlier searches are in the body, so that proxies do not log them.
+/// Returns suggestions to the script. The earlier searches are in the body, so that proxies do not log them.
 pub(super) async fn for_widget(app: State<Arc<App>>, body: Bytes) -> Result<Json<Value>, Problem> {
     let Typed { q, mut recent } = super::parse(&body)?;
     recent.truncate(MAX_RECENT);
@@ -35,7 +35,7 @@ pub(super) async fn for_widget(app: State<Arc<App>>, body: Bytes) -> Result<Json
     Ok(Json(json!({ "suggestions": app.suggestions.complete(&q, &recent, with_spans) })))
 }
 
-/// Answers browsers and other clients, as the suggestions extension of OpenSearch defines it.
+/// Returns suggestions to browsers and other clients, in the format of the OpenSearch suggestions extension.
 pub(super) async fn for_opensearch(
     app: State<Arc<App>>,
     Query(Typed { q, .. }): Query<Typed>,
@@ -44,7 +44,7 @@ pub(super) async fn for_opensearch(
     ([(CONTENT_TYPE, "application/x-suggestions+json")], Json((q, suggestions)))
 }
 
-/// Describes a suggestion, with the parts that match in the units of JavaScript's strings.
+/// Describes a suggestion, with the parts that match in UTF-16 code units, which JavaScript uses.
 fn with_spans(hit: Hit<'_, DecayedWeight>) -> Value {
     let text = hit.display();
     let units = |at: usize| text[..at].encode_utf16().count();

@@ -93,7 +93,7 @@ async fn rebuild(app: State<Arc<App>>) -> Answer {
     finish(&app, false).await
 }
 
-/// Answers a command when this node follows it, and the deleted texts have left the files.
+/// Responds to a command once this node has applied it, and the deleted text is gone from the database files.
 async fn finish(app: &App, is_changed: bool) -> Answer {
     let caught_up = app.refresh.catch_up().await;
     db::truncate_log(&app.db).await?;

@@ -29,7 +29,7 @@ pub(super) struct Search {
     user: String,
 }
 
-/// Stores a search that the script reports. The user does not wait for the answer.
+/// Stores a search that the script reports. The user does not wait for the response.
 pub(super) async fn report(
     app: State<Arc<App>>,
     client: ClientInfo,

@@ -1,4 +1,4 @@
-//! The blocked texts, in the table `blocks`.
+//! The blocked phrases, in the table `blocks`.
 
 use common::db::{Db, Sql, sql};
 
@@ -15,7 +15,7 @@ pub(crate) async fn add(db: &Db, Block { form, length }: Block) -> Result<bool> 
     change(db, sql!(insert, form, length)).await
 }
 
-/// Returns whether the block has existed.
+/// Returns whether the block existed.
 pub(crate) async fn remove(db: &Db, Block { form, .. }: Block) -> Result<bool> {
     change(db, sql!("delete from blocks where form = :form", form)).await
 }

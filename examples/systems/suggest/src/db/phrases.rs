@@ -1,4 +1,4 @@
-//! The table `phrases`, which has the texts that are public.
+//! The table `phrases`, which has the text of each public phrase.
 
 use common::db::{self, Db, Sql, Tx, sql};
 
@@ -123,7 +123,7 @@ pub(crate) async fn withdraw(tx: &mut Tx, phrase: PhraseId) -> Result<bool> {
     Ok(tx.execute(sql!("delete from phrases where phrase = :phrase", phrase)).await? == 1)
 }
 
-/// Deletes the texts of phrases. Their searches stay, as hashes.
+/// Deletes the text of phrases. Their searches stay, as hashes.
 pub(crate) async fn withdraw_all(db: &Db, phrases: &[PhraseId]) -> Result<()> {
     let delete = sql!("delete from phrases where phrase in :phrases", phrases = db::list(phrases));
     db.execute(delete).await.map(drop)

@@ -5,7 +5,7 @@ use common::db::{Db, Sql, sql};
 use super::{Result, blocks, bulk};
 use crate::secret::{Block, PhraseId};
 
-/// Gives the searches of public phrases their form, and replaces blocked texts with their hashes.
+/// Gives the searches of public phrases their form, and replaces blocked phrases with their hashes.
 pub(crate) async fn add_hashes(db: &Db, hash: impl Fn(&str) -> Block) -> Result<()> {
     let db = &bulk(db);
     let without_form = sql!(
@@ -19,7 +19,7 @@ pub(crate) async fn add_hashes(db: &Db, hash: impl Fn(&str) -> Block) -> Result<
         return Ok(());
     }
 
-    // That version left copies of texts in unused parts of the file, where no erasure reaches them.
+    // That version left copies of phrases in unused parts of the file, where no erasure reaches them.
     db.execute(Sql::per_dialect("vacuum", "select 0")).await?;
 
     for batch in phrases.chunks(100) {

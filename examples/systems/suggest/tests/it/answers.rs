@@ -18,6 +18,7 @@ async fn typos_and_the_order_of_words_do_not_matter() {
 async fn own_searches_come_earlier() {
     let node = start(&Data::new(), &[]);
     assert_eq!(suggest(&node, "sym").await[..2], ["symbol", "symphony"]);
+
     let query = json!({ "q": "sym", "recent": ["tea", "Symphony"] });
     let request = Client::new().post(node.url("/complete")).json(&query);
     let answer: Value = request.send().await.unwrap().json().await.unwrap();
@@ -30,9 +31,11 @@ async fn new_searches_move_a_phrase_up_immediately() {
     let node = start(&Data::new(), &["--min-users", "2"]);
     users_search(&node, 0..1, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
+
     users_search(&node, 0..4, "quokka photos").await;
     users_search(&node, 0..9, "Quokka  News").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
+
     users_search(&node, 10..30, "quokka photos").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka photos", "quokka news"]);
 }
@@ -69,6 +72,7 @@ async fn typos_are_corrected_in_every_word() {
     for phrase in ["weather amsterdam", "weather in rome", "cheap carpets İstanbul"] {
         users_search(&node, 0..1, phrase).await;
     }
+
     // First as new phrases, then from the index.
     for _ in 0..2 {
         for (typed, expected) in [

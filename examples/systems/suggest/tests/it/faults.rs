@@ -18,6 +18,7 @@ async fn kill_9_loses_no_acknowledged_search() {
     let done = AtomicBool::new(false);
     let published = AtomicUsize::new(0);
     let crashes = if is_long() { 6 } else { 3 };
+
     let clients = (0..16).map(async |number| {
         let client = Client::new();
         let mut phrases = Vec::new();
@@ -35,6 +36,7 @@ async fn kill_9_loses_no_acknowledged_search() {
         }
         phrases
     });
+
     let kills = async {
         for crash in 1..=crashes {
             let has_progress = async || published.load(Ordering::Relaxed) >= 20 * crash;
@@ -44,9 +46,11 @@ async fn kill_9_loses_no_acknowledged_search() {
         }
         done.store(true, Ordering::Relaxed);
     };
+
     let (phrases, ()) = tokio::join!(join_all(clients), kills);
     node.kill();
     node.restart();
+
     let phrases = phrases.concat();
     println!("{} searches were acknowledged during {crashes} crashes", 5 * phrases.len());
     for phrase in phrases {
@@ -54,7 +58,7 @@ async fn kill_9_loses_no_acknowledged_search() {
     }
 }
 
-/// Each index contains other phrases than the one before, so an old answer is a wrong answer.
+/// Each index contains different phrases than the one before, so a stale response is a wrong response.
 #[tokio::test(flavor = "multi_thread")]
 async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
     let data = Data::new();
@@ -64,11 +68,13 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
         fs::write(words.with_extension("new"), text).unwrap();
         fs::rename(words.with_extension("new"), &words).unwrap();
     };
+
     write(1);
     let node = start(&data, &["--words", words.to_str().unwrap()]);
     let built = AtomicUsize::new(1);
     let blocked = AtomicUsize::new(0);
     let done = AtomicBool::new(false);
+
     let clients = (0..8).map(async |_| {
         let client = Client::new();
         let mut answers = 0;
@@ -88,6 +94,7 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
         }
         answers
     });
+
     let changes = async {
         for version in 2..if is_long() { 42 } else { 12 } {
             write(version);
@@ -100,6 +107,7 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_old_answer() {
         }
         done.store(true, Ordering::SeqCst);
     };
+
     let (answers, ()) = tokio::join!(join_all(clients), changes);
     println!("{} answers during the changes", answers.iter().sum::<usize>());
 }
@@ -111,6 +119,7 @@ async fn visitors_do_not_notice_a_locked_database() {
     let db = database(&data).await;
     let mut lock = db.begin().await.unwrap();
     lock.execute(common::db::sql!("select 1")).await.unwrap();
+
     let search = Client::new().get(node.url("/search?q=quokka")).header("sec-fetch-site", "none");
     assert_eq!(status(search).await, 200);
     assert_eq!(suggest(&node, "syst").await[0], "system design");

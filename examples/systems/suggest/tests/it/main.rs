@@ -20,7 +20,7 @@ const KEY: &str = "a key for all tests";
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
 
-/// Nodes believe the header `X-Forwarded-For`, so that a test can be many users.
+/// Nodes trust the header `X-Forwarded-For`, so that a test can be many users.
 const OPTIONS: [&str; 4] = ["--api-key", KEY, "--trust", "127.0.0.0/8"];
 
 fn start(data: &Data, options: &[&str]) -> Program {
@@ -42,7 +42,7 @@ async fn users_search(node: &Program, users: std::ops::Range<usize>, phrase: &st
     }
 }
 
-/// Returns the suggestions for what somebody has typed.
+/// Returns the suggestions for what a user has typed.
 async fn suggest(node: &Program, typed: &str) -> Vec<String> {
     let request = Client::new().get(node.url("/suggest")).query(&[("q", typed)]);
     let answer: Value = request.send().await.unwrap().json().await.unwrap();
@@ -87,7 +87,7 @@ async fn add_rare_searches(data: &Data, count: i64) {
     database(data).await.execute(insert).await.unwrap();
 }
 
-/// Returns whether a text is in the files of SQLite, or in the rows of PostgreSQL.
+/// Returns whether a string is in the files of SQLite, or in the rows of PostgreSQL.
 fn files_contain(data: &Data, text: &str) -> bool {
     if let Some(url) = data.postgres() {
         return testing::program("pg_dump", &[url]).unwrap().contains(text);

@@ -15,14 +15,17 @@ async fn a_block_hides_all_spellings_and_keeps_no_text() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
     users_search(&node, 0..1, "quokka jane doe").await;
+
     for text in ["Jane Doe", "cat", "天气", "🦀"] {
         assert_eq!(command(&node, "/block", text).await, 200);
     }
+
     let hidden = ["JANE DOE?", "jané-doe", "janedoe x", "j a n e.doe", "cat food", "北京天气预报"];
     for text in hidden.into_iter().chain(["category"]) {
         users_search(&node, 0..1, &format!("quokka {text}")).await;
     }
     users_search(&node, 0..1, "🦀").await;
+
     assert_eq!(suggest(&node, "quokka").await, ["quokka category"]);
     assert!(suggest(&node, "🦀").await.is_empty());
     assert!(!files_contain(&data, "jane"));
@@ -33,15 +36,18 @@ async fn a_block_hides_all_spellings_and_keeps_no_text() {
 async fn an_erased_phrase_leaves_all_nodes_and_files() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
+
     users_search(&nodes[0], 0..5, "quokka secret").await;
     users_search(&nodes[0], 0..5, "quokka secret?").await;
     users_search(&nodes[0], 0..2, "quokka-secret").await;
     until("the other node learns", async || suggest(&nodes[1], "quokka").await.len() == 2).await;
+
     assert_eq!(command(&nodes[0], "/erase", "Quokka Secret").await, 200);
     // The other node may still have the phrase in memory. This search must not publish it again.
     users_search(&nodes[1], 9..10, "quokka secret").await;
     assert!(suggest(&nodes[0], "quokka").await.is_empty());
     until("the other node forgets", async || suggest(&nodes[1], "quokka").await.is_empty()).await;
+
     assert_eq!(searches(&data).await, 1);
     assert!(!files_contain(&data, "quokka"));
 }
@@ -53,9 +59,11 @@ async fn an_erased_user_no_longer_counts() {
     for (users, phrase) in [(1, "quokka secret"), (5, "quokka news"), (6, "quokka photos")] {
         users_search(&node, 0..users, phrase).await;
     }
+
     assert_eq!(command(&node, "/erase?user", "cookie0").await, 200);
     assert_eq!(searches(&data).await, 9);
     assert_eq!(suggest(&node, "quokka").await, ["quokka photos"]);
+
     assert_eq!(command(&node, "/erase?user", "10.0.0.1").await, 200);
     assert_eq!(searches(&data).await, 7);
     assert!(suggest(&node, "quokka").await.is_empty());
@@ -145,10 +153,12 @@ async fn the_phrases_and_blocks_of_the_first_version_are_migrated() {
     let data = Data::new();
     let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
     let _db = Db::open(&data.store("suggest"), &[first]).await.unwrap();
+
     let node = start(&data, &[]);
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
     assert!(!suggest(&node, "symp").await.contains(&"symphony".to_owned()));
     assert!(!files_contain(&data, "symphony"));
+
     assert_eq!(command(&node, "/erase", "Quokka?").await, 200);
     assert!(suggest(&node, "quokka").await.is_empty());
 }

@@ -14,9 +14,11 @@ async fn only_what_five_users_asked_for_is_suggested() {
     for _ in 0..3 {
         users_search(&node, 0..4, "quokka").await;
     }
+
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
     assert_eq!(command(&node, "/rebuild", "").await, 200);
     assert_eq!(suggest(&node, "quokka").await, Vec::<String>::new());
+
     users_search(&node, 4..5, "quokka").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
 }
@@ -27,6 +29,7 @@ async fn rare_searches_and_users_are_stored_only_as_hashes() {
     let node = start(&data, &[]);
     users_search(&node, 0..4, "my password is quokka").await;
     users_search(&node, 0..5, "quokka photos").await;
+
     let contains = |text| files_contain(&data, text);
     assert!(contains("quokka photos"));
     assert!(!contains("password"));
@@ -42,6 +45,7 @@ async fn a_user_counts_once_an_hour() {
     for _ in 0..20 {
         users_search(&node, 0..1, "quokka photos").await;
     }
+
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
     assert_eq!(command(&node, "/rebuild", "").await, 200);
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
@@ -55,6 +59,7 @@ async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
         let picked = json!({ "q": "quokka photos", "picked": true });
         assert_eq!(status(search(&Client::new(), &node.url("/search"), user, picked)).await, 204);
     }
+
     users_search(&node, 0..20, "quokka news").await;
     assert_eq!(suggest(&node, "quokka").await, ["quokka news", "quokka photos"]);
     assert_eq!(command(&node, "/rebuild", "").await, 200);
@@ -67,6 +72,7 @@ async fn neither_many_addresses_nor_many_cookies_make_many_users() {
     let node = clock.start(PROGRAM, &Data::new(), &OPTIONS);
     let client = Client::new();
     let url = node.url("/search");
+
     for day in 0..6 {
         clock.set(&format!("+{day}d"));
         for (address, body) in [
@@ -78,6 +84,7 @@ async fn neither_many_addresses_nor_many_cookies_make_many_users() {
             assert_eq!(status(search(&client, &url, address, body)).await, 204);
         }
     }
+
     assert_eq!(suggest(&node, "quokka").await, ["quokka users"]);
 }
 
@@ -99,6 +106,7 @@ async fn addresses_and_long_numbers_are_never_published() {
 async fn robots_prefetches_and_other_pages_do_not_count() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
+
     let client = Client::new();
     let url = node.url("/search?q=quokka");
     let from = |site| client.get(&url).header("sec-fetch-site", site);
@@ -111,6 +119,7 @@ async fn robots_prefetches_and_other_pages_do_not_count() {
     ] {
         assert_eq!(status(request).await, 200);
     }
+
     assert_eq!(searches(&data).await, 0);
     let counts = async || status(from("none")).await == 200 && searches(&data).await == 1;
     until("a search from the address bar counts", counts).await;
@@ -121,16 +130,20 @@ async fn a_blocked_phrase_disappears_immediately() {
     let data = Data::new();
     let mut node = start(&data, &[]);
     assert_eq!(suggest(&node, "system des").await[0], "system design");
+
     let stranger = Client::new().post(node.url("/block")).body("system design");
     assert_eq!(stranger.bearer_auth(KEY.to_uppercase()).send().await.unwrap().status(), 403);
     assert_eq!(suggest(&node, "system des").await[0], "system design");
+
     assert_eq!(command(&node, "/block", "System Design").await, 200);
     for typed in ["system des", "sytsem", "design"] {
         assert!(!suggest(&node, typed).await.contains(&"system design".to_owned()), "{typed}");
     }
+
     node.kill();
     node.restart();
     assert!(!suggest(&node, "system des").await.contains(&"system design".to_owned()));
+
     assert_eq!(command(&node, "/unblock", "system design").await, 200);
     assert_eq!(suggest(&node, "system des").await[0], "system design");
 }
@@ -139,6 +152,7 @@ async fn a_blocked_phrase_disappears_immediately() {
 async fn all_nodes_follow_searches_and_blocks() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
+
     users_search(&nodes[1], 0..2, "quokka").await;
     users_search(&nodes[0], 2..5, "quokka").await;
     assert_eq!(suggest(&nodes[0], "quokka").await, ["quokka"]);
@@ -146,6 +160,7 @@ async fn all_nodes_follow_searches_and_blocks() {
         suggest(&nodes[1], "quokka").await == ["quokka"]
     })
     .await;
+
     assert_eq!(command(&nodes[1], "/block", "quokka").await, 200);
     until("the first node blocks the phrase", async || {
         suggest(&nodes[0], "quokka").await.is_empty()

@@ -11,7 +11,7 @@ use crate::{command, start, suggest, users_search};
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../../words/words.tsv");
 
-/// Returns what users type on their way to a phrase: its first one to eight letters, every tenth time
+/// Returns what users type while they enter a phrase: its first one to eight letters, every tenth time
 /// with two letters swapped. Popular phrases are more frequent.
 fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     let mut sum = 0.0;
@@ -21,6 +21,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
         (sum, phrase.chars().take(8).collect::<Vec<_>>())
     });
     let phrases: Vec<_> = phrases.collect();
+
     move |number| {
         // Multiples of the golden ratio are spread evenly.
         let at = sum * (number as f64 * 0.618_033_988_749_895).fract();
@@ -29,6 +30,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
         if number.is_multiple_of(10) && letters.len() > 3 {
             letters.swap(1, 2);
         }
+
         let mut query = String::new();
         for byte in String::from_iter(letters).bytes() {
             write!(query, "%{byte:02x}").unwrap();
@@ -47,6 +49,7 @@ async fn completions_do_not_wait_for_new_indexes() {
     if !is_long() {
         return testing::skip("only with VOUSSOIR_LONG, because it measures");
     }
+
     let time = Duration::from_secs(20);
     let file = std::env::var("WORDS").ok();
     let mut options = vec!["--limit", "unlimited"];
@@ -57,6 +60,7 @@ async fn completions_do_not_wait_for_new_indexes() {
 
     let alone = load(&node, 32, time, request).await;
     println!("completions: {alone}");
+
     let done = AtomicBool::new(false);
     let changes = async {
         while !done.load(Ordering::Relaxed) {
@@ -71,6 +75,7 @@ async fn completions_do_not_wait_for_new_indexes() {
     };
     let (swapped, ()) = tokio::join!(completions, changes);
     println!("completions with a new index each second: {swapped}");
+
     // Searches with six digits would not be stored.
     let phrase = |number: usize| {
         number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'a')).collect()
@@ -79,6 +84,7 @@ async fn completions_do_not_wait_for_new_indexes() {
     let search = |number| ("POST", "/search".to_owned(), body(phrase(number)));
     let searches = load(&node, 64, time, search).await;
     println!("searches: {searches}");
+
     assert_eq!(alone.failures + swapped.failures + searches.failures, 0);
 }
 
@@ -89,15 +95,17 @@ fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
     let phrase =
         |n: usize| [n, 17 * (n / words.len()), n * n % 99_991].map(|n| words[n % words.len()]);
     let phrases: Vec<_> = (0..size).map(|n| phrase(n).join(" ")).collect();
+
     let file = data.folder().join("words");
     fs::write(&file, phrases.join("\t1\n") + "\t1").unwrap();
     (start(data, &["--words", file.to_str().unwrap()]), phrases)
 }
 
-/// Sends the first 0 to 15 letters of phrases, every eleventh time with an error, and with 20 earlier searches.
+/// Sends the first 0 to 15 letters of phrases, every eleventh time with a typo, and with 20 earlier searches.
 async fn type_phrases(size: usize, seconds: u64) -> Load {
     let (node, phrases) = catalog(&Data::local(), size);
     assert_eq!(command(&node, "/block", "quokka").await, 200);
+
     let request = |number: usize| {
         let recent: Vec<_> = (0..20).map(|n| &phrases[(number + n) * 7_919 % size]).collect();
         let mut letters: Vec<_> = recent[0].chars().take(number % 16).collect();
@@ -107,18 +115,20 @@ async fn type_phrases(size: usize, seconds: u64) -> Load {
         let body = json!({ "q": String::from_iter(letters), "recent": recent });
         ("POST", "/complete".to_owned(), body.to_string())
     };
+
     let load = load(&node, 31, Duration::from_secs(seconds), request).await;
     println!("{size} phrases of equal popularity: {load}, {} MB", node.peak_memory() >> 20);
     assert_eq!(load.failures, 0);
     load
 }
 
-/// Compares processor times, which do not depend on other programs.
+/// Compares CPU times, which do not depend on other programs.
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_do_not_read_all_phrases_of_equal_popularity() {
     let few = type_phrases(200, 2).await;
     let many = type_phrases(40_000, 2).await;
     assert!(many.per_core() > few.per_core() / 4.0, "{few}, but {many}");
+
     if is_long() {
         let all = type_phrases(500_000, 20).await;
         assert!(all.p99 < Duration::from_millis(100) && all.per_core() >= 5_000.0, "{all}");
@@ -130,9 +140,11 @@ async fn new_phrases_reach_another_node_within_a_second() {
     if !is_long() {
         return testing::skip("only with VOUSSOIR_LONG, because it needs a quiet machine");
     }
+
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
     let mut slowest = Duration::ZERO;
+
     for phrase in (0..20).map(|number| format!("quokka {number}")) {
         users_search(&nodes[0], 0..5, &phrase).await;
         let start = Instant::now();
@@ -140,6 +152,7 @@ async fn new_phrases_reach_another_node_within_a_second() {
             .await;
         slowest = slowest.max(start.elapsed());
     }
+
     println!("the slowest of 20 new phrases reached another node after {slowest:.0?}");
     assert!(slowest < Duration::from_secs(1));
 }

@@ -1,4 +1,4 @@
-//! The changes of the upstreams that no file records: registrations and drains. A restart hands them over.
+//! Membership changes that no file records: registrations and drains. A restart hands them over to the new process.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +18,7 @@ use crate::upstream::{health, loops};
 /// The number of changes that may wait for a new process to read them.
 const MAX_UNSENT: usize = 10_000;
 
-/// A change that a process tells its successor.
+/// A change that a process passes to its successor.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
@@ -99,7 +99,7 @@ impl State {
         }
     }
 
-    /// Removes the servers whose leases have ended, except for the last healthy ones.
+    /// Removes the servers whose leases have expired, except for the last healthy ones.
     pub(crate) fn expire(&self) -> Result<(), Error> {
         let Sources { config, leases, .. } = &mut *self.sources.lock();
         let gone = leases.expire(config, Instant::now(), |server| self.condition(server));

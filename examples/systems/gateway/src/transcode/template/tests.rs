@@ -105,6 +105,7 @@ proptest! {
         let mut words = words.iter().map(String::as_str);
         let mut parts = Vec::new();
         let mut expected = Vec::new();
+
         for (is_variable, segments) in &model.groups {
             let mut values = Vec::new();
             for &segment in segments {

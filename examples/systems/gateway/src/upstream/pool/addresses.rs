@@ -15,7 +15,7 @@ use super::endpoint::Endpoint;
 use crate::protocol::attempt_error::AttemptError;
 use crate::protocol::problem::Problem;
 
-/// The endpoints of an upstream, which take turns.
+/// The endpoints of an upstream, which are used in turn (round robin).
 #[derive(Debug)]
 pub(super) struct Addresses {
     connector: Arc<Connector>,
@@ -86,7 +86,7 @@ impl Addresses {
             problem: Problem::ConnectFailed,
             cause: format!("cannot resolve `{}`", self.connector.host),
         });
-        // A timeout can also come from one client's burst, which fills the backlog of the server.
+        // A timeout can also come from one client's burst, which fills the listen backlog of the server.
         if error.problem == Problem::ConnectFailed {
             self.connector.is_unreachable.store(true, Relaxed);
         }

@@ -29,7 +29,7 @@ pub(crate) struct Connection {
     /// The time at which the request got the connection.
     started: Instant,
     is_reused: bool,
-    /// Whether a silence is put down to the connection. This holds only for the first one, because health checks keep
+    /// Whether a silence is attributed to the connection. This holds only for the first one, because health checks keep
     /// leaving new connections in the pool of a server whose other requests hang.
     excuses_silence: bool,
 }
@@ -79,13 +79,14 @@ impl Connection {
         if let Sender::Http2(stream) = &self.sender {
             stream.note_response();
         }
+
         // All cores read the flag, so a needless write would slow them down.
         if is_for_client && self.endpoint.was_silent.load(Relaxed) {
             self.endpoint.was_silent.store(false, Relaxed);
         }
     }
 
-    /// Returns whether the upstream promises that it has not processed the request. If so, the connection gets
+    /// Returns whether the upstream guarantees that it has not processed the request. If so, the connection gets
     /// no more requests.
     pub(super) fn retire_if_refused(&self, error: &hyper::Error) -> bool {
         matches!(&self.sender, Sender::Http2(stream) if stream.retire_if_refused(error))
@@ -120,7 +121,7 @@ impl Connection {
         });
     }
 
-    /// Notes that the request ends without a response. Returns whether the connection can be the reason.
+    /// Records that the request ends without a response. Returns whether the connection can be the reason.
     fn note_silence(&self) -> bool {
         if matches!(&self.sender, Sender::Http2(stream) if stream.has_answered_others()) {
             return false;

@@ -56,6 +56,7 @@ impl Connector {
     pub(super) async fn connect(&self, address: SocketAddr) -> Result<Stream, Error> {
         let stream = TcpStream::connect(address).await?;
         socket::configure(&stream, None);
+
         let Some(tls) = &self.tls else { return Ok(Either::Left(stream)) };
         let name = ServerName::try_from(self.host.clone())?;
         let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?;

@@ -19,7 +19,7 @@ use crate::protocol::problem::Problem;
 use crate::protocol::socket::BUFFER;
 use crate::protocol::tls::Stream;
 
-/// The time between two attempts to reach an address that is down, and between two searches for unused connections.
+/// The time between two attempts to reach an address that is down, and between two sweeps for unused connections.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A connection is closed if it has had no request for this time.
@@ -51,6 +51,7 @@ impl Endpoint {
             http2: http2::Connections::default(),
             is_down: AtomicBool::new(false),
         });
+
         tokio::spawn(maintain(Arc::downgrade(&endpoint)));
         endpoint
     }
@@ -78,6 +79,7 @@ impl Endpoint {
                 let stream = self.http2.open(&self.connector, self.address, lane).await?;
                 return Ok(Sender::Http2(stream));
             }
+
             let stream = TokioIo::new(self.connector.connect(self.address).await?);
             let mut options = http1::Builder::new();
             options.writev(true).max_buf_size(BUFFER as usize);
@@ -102,13 +104,13 @@ impl Endpoint {
         self.http1.lock().push((sender, now));
     }
 
-    /// Gives no more requests to the connections that have not been used since this time. Running requests continue.
+    /// Gives no more requests to the connections that have not been used since this time. In-flight requests continue.
     pub(super) fn retire_unused_since(&self, time: Instant) {
         self.http2.retire_unused_since(time);
         self.http1.lock().retain(|(_, idle_since)| *idle_since > time);
     }
 
-    /// Limits the time of an attempt to connect, and remembers its result.
+    /// Applies the connect timeout to an attempt, and records its result.
     async fn in_time<T>(
         &self,
         connect: impl Future<Output = Result<T, Error>>,
@@ -119,6 +121,7 @@ impl Endpoint {
             }
             Err(_) => Err(Problem::ConnectTimeout.into()),
         };
+
         self.is_down.store(result.is_err(), Ordering::Relaxed);
         if result.is_ok() {
             self.connector.is_unreachable.store(false, Ordering::Relaxed);
@@ -136,7 +139,7 @@ async fn maintain(endpoint: Weak<Endpoint>) {
             endpoint.retire_unused_since(time);
         }
         if endpoint.is_down() || endpoint.connector.is_unreachable.load(Ordering::Relaxed) {
-            // Requests avoid this endpoint, so they would not notice its return.
+            // Requests avoid this endpoint, so they would not notice its recovery.
             let _ = endpoint.connect().await;
         }
     }

@@ -1,5 +1,5 @@
-//! Connections with HTTP/2, which many requests share. A connection gets no new requests if it is full,
-//! closing, or silent. Its running requests continue.
+//! HTTP/2 connections, which many requests share. A connection gets no new requests if it is full,
+//! closing, or silent. Its in-flight requests continue.
 //!
 //! Servers defend themselves against floods of canceled streams (rapid reset, CVE-2023-44487) by closing the connection.
 //! Here, that would fail the requests of other clients. So a connection also gets no new requests after a few cancellations,
@@ -97,6 +97,7 @@ impl Connections {
         if let Some(stream) = self.reuse(lane) {
             return Ok(stream);
         }
+
         let connection = Arc::new(Connection::open(connector, to, lane).await?);
         let stream = Stream::new(&connection);
         self.open.lock().push(connection);
@@ -123,9 +124,11 @@ impl Connection {
             .initial_connection_window_size(BUFFER * STREAMS * 2)
             .handshake(socket)
             .await?;
+
         let driver = Arc::new(Mutex::new(driver));
         let task = Arc::clone(&driver);
         tokio::spawn(poll_fn(move |cx| task.lock().poll_unpin(cx)));
+
         let connection = Self {
             sender,
             driver,
@@ -135,6 +138,7 @@ impl Connection {
             last_use: Mutex::new(Instant::now()),
             is_retired: false.into(),
         };
+
         // hyper has no event for the arrival of the server's settings.
         while connection.max_streams() == 0 {
             if connection.sender.is_closed() {
@@ -142,6 +146,7 @@ impl Connection {
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+
         Ok(connection)
     }
 
@@ -204,8 +209,10 @@ pub(super) fn translate(request: &mut Request<Body>, scheme: Scheme) -> Result<(
     let path = request.uri().path_and_query().cloned();
     let host = request.headers_mut().remove(HOST);
     let host = host.as_ref().map_or(&[][..], HeaderValue::as_bytes);
+
     let uri = Uri::builder().scheme(scheme).authority(host);
     let uri = uri.path_and_query(path.unwrap_or(PathAndQuery::from_static("/"))).build();
+
     *request.uri_mut() = uri.map_err(|_| Problem::BadRequest("The host is invalid."))?;
     *request.version_mut() = Version::HTTP_2;
     Ok(())
