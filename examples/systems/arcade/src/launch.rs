@@ -47,7 +47,7 @@ impl Launch {
 
         // `limiter` has no data, and `kv` does not look at the addresses of clients.
         if *name != "limiter" {
-            defaults.push(format!("data={}", options.folder().join(name).display()));
+            defaults.push(format!("data={}", options.directory().join(name).display()));
         }
         if *name != "kv" {
             defaults.push("trust=127.0.0.1/32".to_owned());

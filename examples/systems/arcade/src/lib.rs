@@ -65,8 +65,8 @@ pub fn main() -> ExitCode {
 
 async fn run(options: &Options) -> Result<(), Error> {
     let mut signal = common::server::signals()?;
-    let _lock = lock(&options.folder())?;
-    let secrets = Secrets::open(&options.folder().join("secrets"))?;
+    let _lock = lock(&options.directory())?;
+    let secrets = Secrets::open(&options.directory().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
 
     // For the gateway's own pages.
@@ -103,15 +103,15 @@ async fn run(options: &Options) -> Result<(), Error> {
 }
 
 /// Locks the directory against other arcades, until the file is dropped or the process exits.
-fn lock(folder: &Path) -> Result<File, Error> {
-    let file = fs::create_dir_all(folder).and_then(|()| File::create(folder.join("lock")));
+fn lock(directory: &Path) -> Result<File, Error> {
+    let file = fs::create_dir_all(directory).and_then(|()| File::create(directory.join("lock")));
 
     let reason = match file.map(|file| file.try_lock().map(|()| file)) {
         Ok(Ok(file)) => return Ok(file),
         Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),
         Ok(Err(TryLockError::Error(error))) | Err(error) => error.to_string(),
     };
-    Err(format!("cannot use {}: {reason}. Choose another folder with --data", folder.display())
+    Err(format!("cannot use {}: {reason}. Choose another folder with --data", directory.display())
         .into())
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Options {
 
 impl Options {
     /// Returns the directory of the arcade. It shares no file with systems that run alone.
-    pub(crate) fn folder(&self) -> PathBuf {
+    pub(crate) fn directory(&self) -> PathBuf {
         self.data.join("arcade")
     }
 

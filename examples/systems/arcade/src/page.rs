@@ -105,7 +105,8 @@ impl Arcade {
     fn describe(&self) -> Vec<Value> {
         let describe = |system: &Arc<System>| {
             let mut shown = json!(system.state());
-            (shown["name"], shown["title"]) = (system.entry.name.into(), system.entry.title.into());
+            shown["name"] = system.entry.name.into();
+            shown["title"] = system.entry.title.into();
             shown
         };
         self.systems.iter().map(describe).collect()

@@ -36,7 +36,8 @@ pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gatewa
     writeln!(text, "[[route]]\nname = '{PAGE}'\nto = '{PAGE}'")?;
 
     let mut config = Config::parse("gateway.toml", &text)?;
-    (config.listen, config.console.listen) = (options.listen, options.console);
+    config.listen = options.listen;
+    config.console.listen = options.console;
     config.console.token = Some(secrets.operator.clone());
     config.log.requests.clone_from(&options.log_requests);
 

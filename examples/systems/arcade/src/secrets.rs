@@ -28,10 +28,10 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
+    pub(crate) fn open(directory: &Path) -> Result<Self, Error> {
         let secret = |name: &str| {
-            let path = folder.join(name);
-            read_or_create(folder, &path)
+            let path = directory.join(name);
+            read_or_create(directory, &path)
                 .map_err(|error| format!("cannot use the secret {}: {error}", path.display()))
         };
 
@@ -53,11 +53,11 @@ impl Secrets {
     }
 }
 
-fn read_or_create(folder: &Path, path: &Path) -> io::Result<String> {
+fn read_or_create(directory: &Path, path: &Path) -> io::Result<String> {
     if !path.exists() {
-        fs::create_dir_all(folder)?;
+        fs::create_dir_all(directory)?;
         // Only its owner can read a temporary file.
-        let mut file = NamedTempFile::new_in(folder)?;
+        let mut file = NamedTempFile::new_in(directory)?;
         file.write_all(Alphanumeric.sample_string(&mut rand::rng(), 20).as_bytes())?;
         file.as_file().sync_all()?;
         file.persist_noclobber(path)?;

@@ -148,9 +148,9 @@ async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     client("video-players.mjs", &[&url, newest().await.as_str().unwrap()]);
 }
 
-async fn inbox(arcade: &Arcade, person: &str) -> String {
-    let request = arcade.request("notify", &format!("GET /{person}/json?poll=1&since=all"));
-    request.basic_auth(person, Some(PASSWORD)).send().await.unwrap().text().await.unwrap()
+async fn inbox(arcade: &Arcade, user: &str) -> String {
+    let request = arcade.request("notify", &format!("GET /{user}/json?poll=1&since=all"));
+    request.basic_auth(user, Some(PASSWORD)).send().await.unwrap().text().await.unwrap()
 }
 
 #[tokio::test]

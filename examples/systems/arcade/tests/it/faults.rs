@@ -65,7 +65,7 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
 }
 
 #[tokio::test]
-async fn strangers_stop_no_system_and_take_over_no_cluster() {
+async fn unauthorized_clients_stop_no_system_and_take_over_no_cluster() {
     let arcade = Arcade::start(&[]).await;
     let operator = arcade.secret("operator");
     let of_feed = arcade.secret("register-feed");

@@ -177,9 +177,9 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
         "video" => {
             let video = ok(request("GET /videos/sample")).await;
             let playlist = video["hls"].as_str().unwrap();
-            let (folder, _) = playlist.rsplit_once('/').unwrap();
+            let (directory, _) = playlist.rsplit_once('/').unwrap();
             ok(request(&format!("GET {playlist}"))).await;
-            ok(request(&format!("GET {folder}/0-{}.m4s", number % 5))).await;
+            ok(request(&format!("GET {directory}/0-{}.m4s", number % 5))).await;
             ok(request(
                 ["PUT /videos/sample/like", "DELETE /videos/sample/like"][number as usize % 2],
             ))

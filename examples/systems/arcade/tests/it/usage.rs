@@ -38,6 +38,6 @@ pub(crate) fn megabytes(processes: &[u32]) -> u64 {
 }
 
 pub(crate) fn open_files(processes: &[u32]) -> u64 {
-    let folders = processes.iter().filter_map(|it| fs::read_dir(format!("/proc/{it}/fd")).ok());
-    folders.flatten().count() as u64
+    let directories = processes.iter().filter_map(|it| fs::read_dir(format!("/proc/{it}/fd")).ok());
+    directories.flatten().count() as u64
 }

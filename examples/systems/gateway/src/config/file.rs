@@ -92,7 +92,8 @@ pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> St
             span = if message.starts_with("unknown option") { key.span() } else { next.span() };
             value = next.get_ref();
         } else if let Some(next) = step.parse().ok().and_then(|index: usize| value.get(index)) {
-            (span, value) = (next.span(), next.get_ref());
+            span = next.span();
+            value = next.get_ref();
         }
     }
 

@@ -94,7 +94,8 @@ impl RequestRecord {
     }
 
     fn note_late_failure(&mut self, problem: &'static str, cause: String) {
-        (self.entry.problem, self.entry.reason) = (Some(problem), Some(cause.clone()));
+        self.entry.problem = Some(problem);
+        self.entry.reason = Some(cause.clone());
         if let Some(route) = &self.route {
             route.count_late_failure(cause);
         }
@@ -105,7 +106,8 @@ impl RequestRecord {
         let metrics = &self.state.metrics;
         let time = self.started.elapsed();
 
-        (entry.status, entry.head_ms) = (status, (status != CLIENT_LEFT).then(|| millis(time)));
+        entry.status = status;
+        entry.head_ms = (status != CLIENT_LEFT).then(|| millis(time));
         if let Some(context) = self.context.take() {
             entry.attempts = take(&mut context.attempts.lock());
         }

@@ -249,7 +249,8 @@ impl Inbound {
         let mut record =
             RequestRecord::new(Arc::clone(&self.state), Texts::default(), self.peer.address);
         record.note_head(&Response::new(()), Some(problem));
-        (record.entry.reason, record.entry.end) = (Some(reason), End::Complete);
+        record.entry.reason = Some(reason);
+        record.entry.end = End::Complete;
     }
 }
 

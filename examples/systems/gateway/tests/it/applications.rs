@@ -59,18 +59,18 @@ async fn visit(host: u8, command: &str) {
         return;
     }
     let address = free_address(host);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut words = command.split(' ');
     let mut site = Command::new(words.next().unwrap());
     site.args(words).arg(address.to_string()).current_dir(SITES);
     let _site = Site(site.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     until(command, || async { TcpStream::connect(address).await.is_ok() }).await;
 
-    certificate(folder.path(), "a.test");
+    certificate(directory.path(), "a.test");
     let routes =
         "[[route]]\nname = 'admin'\npath = '/admin/*'\nauth = true\n[[route]]\ncompress = true";
 
-    let config = config(folder.path(), &["a.test"], address) + ONLY_CALLS + KEY + routes;
+    let config = config(directory.path(), &["a.test"], address) + ONLY_CALLS + KEY + routes;
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
 
     for (scheme, version, address) in
@@ -89,7 +89,7 @@ async fn visit(host: u8, command: &str) {
                 .args(["--connect-to", &format!("a.test::{address}")])
                 .arg(format!("{scheme}://a.test{path}"))
                 .args(options)
-                .current_dir(&folder)
+                .current_dir(&directory)
                 .output()
                 .unwrap();
             assert_eq!(String::from_utf8_lossy(&output.stderr), version, "{path}");
@@ -97,7 +97,7 @@ async fn visit(host: u8, command: &str) {
         };
 
         logs_in(curl, scheme);
-        transfers_files(curl, folder.path());
+        transfers_files(curl, directory.path());
         protects_its_admin_page(curl);
     }
 }
@@ -113,10 +113,10 @@ fn logs_in(curl: impl Fn(&str, &[&str]) -> String, scheme: &str) {
     assert!(redirect.contains(&format!("location: {scheme}://a.test/me\r")), "{redirect}");
 }
 
-fn transfers_files(curl: impl Fn(&str, &[&str]) -> String, folder: &Path) {
+fn transfers_files(curl: impl Fn(&str, &[&str]) -> String, directory: &Path) {
     for numbers in [10, 200_000] {
         let text: String = (0..numbers).map(|number| number.to_string()).collect();
-        fs::write(folder.join("file"), &text).unwrap();
+        fs::write(directory.join("file"), &text).unwrap();
         let options = ["--data-binary", "@file", "-H", BINARY];
         assert!(curl("/upload", &options) == text, "the upload of {} bytes differs", text.len());
     }

@@ -192,8 +192,8 @@ fn write_keys(file: &Path, issuers: &[Issuer]) {
 
 #[tokio::test]
 async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("keys.json");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("keys.json");
     let issuers = Issuer::all();
     let strangers = Issuer::all();
     write_keys(&file, &issuers);

@@ -101,7 +101,7 @@ async fn a_stored_response_gets_the_origin_and_the_encoding_of_each_client() {
 }
 
 #[tokio::test]
-async fn browsers_do_not_store_refusals() {
+async fn browsers_do_not_store_rejections() {
     let server = files().await;
     let route = "[[route]]\nlimit.rate = '1/h'\nresponse_headers.cache-control = 'max-age=9'";
     let gateway = gateway(route, &[server.address]).await;
@@ -111,7 +111,7 @@ async fn browsers_do_not_store_refusals() {
 }
 
 #[tokio::test]
-async fn a_refusal_of_head_has_no_body_with_http2() {
+async fn a_rejection_of_head_has_no_body_with_http2() {
     let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
     let mut client = http2(gateway.address()).await;
     let mut request = target("/");

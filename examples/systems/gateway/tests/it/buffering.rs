@@ -432,7 +432,7 @@ async fn the_last_frame_of_a_stream_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn a_client_that_keeps_the_lowest_speed_needs_no_disk() {
+async fn a_client_that_keeps_the_minimum_rate_needs_no_disk() {
     let (gateway, _server) = start("[bounds]\ndisk = 0\ndownload_rate = 1000").await;
     let case = Case { client: Behavior::ReadsSlowly, ..Case::new(0, LARGE) };
     assert!(play(&gateway, case, None).await);

@@ -52,8 +52,8 @@ fn options_that_cannot_work_are_refused_with_their_line() {
 }
 
 /// Runs the program with a configuration, and returns its output or its error.
-fn run(folder: &Path, config: &str, options: &[&str]) -> Result<String, String> {
-    let file = folder.join("gateway.toml");
+fn run(directory: &Path, config: &str, options: &[&str]) -> Result<String, String> {
+    let file = directory.join("gateway.toml");
     fs::write(&file, config).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_gateway"));
     let output = command.arg("--config").arg(file).args(options).output().unwrap();
@@ -63,16 +63,16 @@ fn run(folder: &Path, config: &str, options: &[&str]) -> Result<String, String> 
 
 #[test]
 fn an_expired_certificate_next_to_the_file_fails_the_check() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let key = rcgen::KeyPair::generate().unwrap();
     let check = |year| {
         let mut options = rcgen::CertificateParams::default();
         options.not_after = rcgen::date_time_ymd(year, 1, 1);
         let pem = options.self_signed(&key).unwrap().pem() + &key.serialize_pem();
-        fs::write(folder.path().join("a.pem"), pem).unwrap();
+        fs::write(directory.path().join("a.pem"), pem).unwrap();
         let tls =
             "tls.listen = '127.0.0.1:0'\ntls.certificate = [{ chain = 'a.pem', key = 'a.pem' }]";
-        run(folder.path(), &format!("{tls}\n{UPSTREAM}"), &["--check"])
+        run(directory.path(), &format!("{tls}\n{UPSTREAM}"), &["--check"])
     };
 
     check(2999).unwrap();
@@ -82,12 +82,12 @@ fn an_expired_certificate_next_to_the_file_fails_the_check() {
 
 #[test]
 fn an_upstream_that_is_the_gateway_fails_the_check() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let config = "listen = '0.0.0.0:8080'\n[[upstream]]\nid = 'a'\nurl = 'http://127.0.0.9:8080'";
 
-    let error = run(folder.path(), config, &["--check"]).unwrap_err();
+    let error = run(directory.path(), config, &["--check"]).unwrap_err();
     assert!(error.contains("127.0.0.9:8080 is the gateway itself"), "{error}");
-    run(folder.path(), config, &["--check", "--listen", "0.0.0.0:8081"]).unwrap();
+    run(directory.path(), config, &["--check", "--listen", "0.0.0.0:8081"]).unwrap();
 }
 
 fn examples() -> impl Iterator<Item = &'static str> {
@@ -96,9 +96,9 @@ fn examples() -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn explain_prints_what_the_readme_shows() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let config = examples().find(|example| example.contains("orders-next")).unwrap();
-    let explain = |line| run(folder.path(), config, &["--explain", line, "Accept: */*"]);
+    let explain = |line| run(directory.path(), config, &["--explain", line, "Accept: */*"]);
 
     let text = explain("GET /orders/1").unwrap();
     assert!(README.contains(&format!("```text\n{text}```")), "{text}");
@@ -109,9 +109,9 @@ fn explain_prints_what_the_readme_shows() {
 
 #[test]
 fn the_examples_of_the_readme_are_valid() {
-    let folder = tempfile::tempdir().unwrap();
-    crate::tls::certificate(folder.path(), "shop");
-    let file = folder.path().join("gateway.toml").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    crate::tls::certificate(directory.path(), "shop");
+    let file = directory.path().join("gateway.toml").display().to_string();
     // The tests of transcoding use the example that needs a descriptor set.
     for example in examples().filter(|example| !example.contains("descriptor_set")) {
         let more = if example.contains("[[upstream]]") { "" } else { UPSTREAM };

@@ -14,12 +14,12 @@ fn browser() -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     let mut files = NAMES
         .iter()
-        .flat_map(|name| std::env::split_paths(&path).map(move |folder| folder.join(name)));
+        .flat_map(|name| std::env::split_paths(&path).map(move |directory| directory.join(name)));
     files.find(|file| file.is_file())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_shows_live_figures_of_every_upstream() {
+async fn a_browser_shows_live_metrics_of_every_upstream() {
     let browser = browser();
     testing::require(browser.is_some(), "chromium is not installed");
     let Some(browser) = browser else { return };

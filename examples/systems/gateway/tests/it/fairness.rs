@@ -63,7 +63,7 @@ async fn counting() -> Upstream {
 }
 
 #[tokio::test]
-async fn the_longest_idle_connection_makes_room_and_busy_ones_stay() {
+async fn the_longest_idle_connection_is_evicted_and_busy_ones_stay() {
     let server = counting().await;
     let gateway = gateway("[bounds]\nconnections = 3\n", &[server.address]).await;
 
@@ -171,7 +171,7 @@ async fn slow_small_uploads_occupy_neither_an_upstream_nor_a_bulkhead() {
 }
 
 #[tokio::test]
-async fn uploads_must_keep_the_lowest_speed() {
+async fn uploads_must_keep_the_minimum_rate() {
     let server = counting().await;
     let options = "[timeouts]\nrequest_body = '2s'\n";
     let gateway = &gateway(options, &[server.address]).await;
@@ -228,8 +228,8 @@ async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
         response.body(full(vec![0; 4_000_000])).unwrap()
     })
     .await;
-    let folder = tempfile::tempdir().unwrap();
-    let process = Process::start(&[], folder.path(), "all_routes.cache = true", server.address);
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(&[], directory.path(), "all_routes.cache = true", server.address);
 
     process.get("/").await;
     let memory = || process.metric("process_resident_memory_bytes");

@@ -89,7 +89,7 @@ async fn the_upstream_gets_the_path_and_the_host_that_were_matched() {
 }
 
 #[tokio::test]
-async fn imitations_of_trusted_headers_are_dropped_even_behind_a_proxy() {
+async fn spoofed_variants_of_trusted_headers_are_dropped_even_behind_a_proxy() {
     let (gateway, _server) = echo("[client]\ntrusted_proxies = ['127.0.0.1/32']").await;
     let forged =
         "x_authenticated_client x.authenticated-client x_forwarded_for x_api_key x-original-url";

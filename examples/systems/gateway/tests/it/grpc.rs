@@ -63,7 +63,7 @@ async fn call(channel: &Channel, method: &str, message: Bytes) -> Result<Bytes, 
 }
 
 #[tokio::test]
-async fn single_calls_return_messages_and_statuses() {
+async fn unary_calls_return_messages_and_statuses() {
     let (gateway, channel) = start(Server::builder(), STRICT).await;
 
     let large = Bytes::from(vec![7; 1 << 20]);
@@ -106,7 +106,7 @@ async fn streams_run_in_both_directions_and_may_pause() {
 }
 
 #[tokio::test]
-async fn refusals_of_the_gateway_are_statuses() {
+async fn rejections_by_the_gateway_are_statuses() {
     let (gateway, channel) = start(Server::builder(), "[limit]\nrate = '1/h'").await;
 
     command(&gateway, "/upstreams/a/drain").await;
@@ -140,7 +140,7 @@ async fn no_call_is_lost_if_the_server_renews_its_connections() {
 }
 
 #[tokio::test]
-async fn health_checks_can_use_the_protocol_of_grpc() {
+async fn health_checks_can_use_the_grpc_protocol() {
     for (host, state, answer) in
         [("well", "healthy", "SERVING"), ("ill", "unhealthy", "NOT_SERVING")]
     {

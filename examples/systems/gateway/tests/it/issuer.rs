@@ -122,7 +122,7 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
 }
 
 #[tokio::test]
-async fn new_keys_work_at_once_and_known_ones_outlast_an_outage_and_a_reload() {
+async fn new_keys_work_immediately_and_known_ones_outlast_an_outage_and_a_reload() {
     let site = Site::start("", "[[route]]\nauth = true").await;
     let claims = json!({});
     assert_eq!(site.call("old", &claims).await.status, 503, "the client is not at fault");

@@ -141,7 +141,7 @@ async fn clients_have_separate_limits() {
 }
 
 #[tokio::test]
-async fn requests_have_largest_sizes() {
+async fn requests_have_size_limits() {
     let server = Upstream::start(|request: Request<Incoming>| async {
         let _ = request.into_body().collect().await;
         text("ok")

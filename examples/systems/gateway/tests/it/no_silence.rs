@@ -55,7 +55,7 @@ async fn the_console_shows_route_client_limit_and_attempts_of_a_request() {
 }
 
 #[tokio::test]
-async fn a_client_that_gives_up_leaves_its_route_and_upstream() {
+async fn a_client_that_disconnects_is_recorded_with_its_route_and_upstream() {
     let hung = Upstream::start(|_| pending()).await;
     let gateway = gateway("", &[hung.address]).await;
 
@@ -211,9 +211,9 @@ async fn each_kind_of_health_check_gives_its_reason() {
 
 #[tokio::test]
 async fn the_log_names_each_cause_once_per_second() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let started = Instant::now();
-    let mut process = Process::start(&[], folder.path(), "", closed_port());
+    let mut process = Process::start(&[], directory.path(), "", closed_port());
 
     for _ in 0..100 {
         process.get("/").await;
@@ -231,10 +231,10 @@ async fn the_log_names_each_cause_once_per_second() {
 
 #[tokio::test]
 async fn the_log_shows_the_opening_of_a_breaker_but_not_its_probes() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let options =
         "policy.breaker = { consecutive_failures = 1, half_open_calls = 1, open_for = '1ms' }";
-    let mut process = Process::start(&[], folder.path(), options, closed_port());
+    let mut process = Process::start(&[], directory.path(), options, closed_port());
     for _ in 0..10 {
         assert_eq!(process.get("/").await.status, 502, "each request is a probe");
         sleep(Duration::from_millis(5)).await;
@@ -246,7 +246,7 @@ async fn the_log_shows_the_opening_of_a_breaker_but_not_its_probes() {
 }
 
 #[tokio::test]
-async fn an_upstream_that_keeps_leaving_and_returning_does_not_flood_the_log() {
+async fn a_flapping_upstream_does_not_flood_the_log() {
     let calls = AtomicU32::new(0);
     let flapping = Upstream::start(move |_| {
         let fails = calls.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
@@ -259,9 +259,9 @@ async fn an_upstream_that_keeps_leaving_and_returning_does_not_flood_the_log() {
          [[upstream]]\nid = 'well'\nurl = 'http://{}'",
         well.address
     );
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let started = Instant::now();
-    let mut process = Process::start(&[], folder.path(), &options, flapping.address);
+    let mut process = Process::start(&[], directory.path(), &options, flapping.address);
     testing::eventually("ten ejections", async || {
         join_all((0..50).map(|_| process.get("/"))).await;
         process.metric("gateway_ejections_total").await >= 10.0
@@ -276,8 +276,8 @@ async fn an_upstream_that_keeps_leaving_and_returning_does_not_flood_the_log() {
 
 #[tokio::test]
 async fn the_gateway_serves_and_stops_if_nobody_reads_the_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut process = Process::start(&[], folder.path(), "log.requests = '-'", closed_port());
+    let directory = tempfile::tempdir().unwrap();
+    let mut process = Process::start(&[], directory.path(), "log.requests = '-'", closed_port());
     let work = async {
         // These lines fill the pipe. A second later, there is also a warning that cannot be written.
         for _ in 0..200 {

@@ -54,7 +54,7 @@ impl Process {
     /// Starts the program in a directory. The `wrapper` is a command that executes its arguments.
     pub(crate) fn start(
         wrapper: &[&str],
-        folder: &Path,
+        directory: &Path,
         options: &str,
         upstream: impl std::fmt::Display,
     ) -> Self {
@@ -62,13 +62,13 @@ impl Process {
             "console.listen = '127.0.0.1:0'\nlimit.enabled = false\ntimeouts.connect = '20s'\n{options}\n\
              [[upstream]]\nid = 'a'\nurl = 'http://{upstream}'"
         );
-        std::fs::write(folder.join("gateway.toml"), config).unwrap();
+        std::fs::write(directory.join("gateway.toml"), config).unwrap();
 
         let mut child = Command::new("env")
             .args(wrapper)
             .arg(env!("CARGO_BIN_EXE_gateway"))
             .args("--config gateway.toml --listen 127.0.0.1:0 --workers 1".split(' '))
-            .current_dir(folder)
+            .current_dir(directory)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();

@@ -197,8 +197,8 @@ async fn requests_follow_all_addresses_of_a_name() {
         tokio::spawn(server.serve(listener, app, common::Shutdown::default()));
     }
 
-    let folder = tempfile::tempdir().unwrap();
-    let write = |file, text| std::fs::write(folder.path().join(file), text).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let write = |file, text| std::fs::write(directory.path().join(file), text).unwrap();
     write("nsswitch.conf", "hosts: files\n");
     // Nothing listens on the last address.
     write("hosts", "127.0.22.1 api.test\n127.0.22.2 api.test\n127.0.22.9 api.test\n");
@@ -207,7 +207,7 @@ async fn requests_follow_all_addresses_of_a_name() {
     let mount = "for f in hosts nsswitch.conf; do mount --bind $f /etc/$f; done; exec \"$@\"";
     let wrapper = ["RESOLV_MULTI=on", "unshare", "-rm", "sh", "-ec", mount, "sh"];
     let mut process =
-        Process::start(&wrapper, folder.path(), "[policy]", format!("api.test:{port}"));
+        Process::start(&wrapper, directory.path(), "[policy]", format!("api.test:{port}"));
     let log = tokio::process::ChildStdout::from_std(process.child.stdout.take().unwrap()).unwrap();
 
     let hosts = || async {

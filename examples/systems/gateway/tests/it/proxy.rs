@@ -78,7 +78,7 @@ async fn bodies_stream_in_both_directions() {
 }
 
 #[tokio::test]
-async fn headers_of_one_connection_are_removed() {
+async fn hop_by_hop_headers_are_removed() {
     let (upstream, seen) = recorder().await;
     let gateway = gateway("", &[upstream.address]).await;
 
@@ -209,7 +209,7 @@ async fn the_host_comes_from_the_target_or_from_one_header() {
 }
 
 #[tokio::test]
-async fn chunks_decide_about_the_length_of_a_response() {
+async fn chunks_determine_the_length_of_a_response() {
     let chunked = "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n\
                    5\r\nhello\r\n0\r\n\r\n";
     let server = Upstream::raw(chunked).await;

@@ -17,10 +17,10 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
     }
 
     let address = free_address(40);
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut process = Command::new("redis-server")
         .args(["--bind", &address.ip().to_string(), "--port", &address.port().to_string()])
-        .current_dir(&folder)
+        .current_dir(&directory)
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()
@@ -29,7 +29,7 @@ async fn gateways_share_their_limits_and_continue_without_redis() {
     testing::until("Redis runs", || async { Redis::connect(&url).await.is_ok() }).await;
 
     let server = Upstream::named("a").await;
-    let file = folder.path().join("gateway.toml");
+    let file = directory.path().join("gateway.toml");
     let write = |options| std::fs::write(&file, config(options, &[&server])).unwrap();
     write("limit.rate = '3/h'");
 

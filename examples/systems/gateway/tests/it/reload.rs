@@ -19,17 +19,17 @@ use crate::support::{
 pub(crate) struct Configured {
     pub(crate) gateway: Gateway,
     pub(crate) file: PathBuf,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Configured {
     pub(crate) async fn start(text: &str) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("gateway.toml");
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("gateway.toml");
         fs::write(&file, text).unwrap();
         let config = Config::load(&file).unwrap_or_else(|error| panic!("{error}"));
         let gateway = Gateway::start(config).await.unwrap();
-        Self { gateway, file, _folder: folder }
+        Self { gateway, file, _directory: directory }
     }
 
     pub(crate) fn reload(&self, text: &str) {
@@ -240,8 +240,8 @@ async fn each_request_is_one_line_of_the_log() {
     })
     .await;
 
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("requests.log");
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("requests.log");
     let options = format!("log.requests = \"{}\"\nlimit.rate = \"2/h\"", log.display());
     let configured = Configured::start(&config(&options, &[&server])).await;
     let gateway = &configured.gateway;

@@ -202,7 +202,7 @@ async fn a_route_can_have_its_own_limit() {
 }
 
 #[tokio::test]
-async fn a_bulkhead_limits_the_requests_of_a_route_at_the_same_time() {
+async fn a_bulkhead_limits_the_concurrent_requests_of_a_route() {
     let release = std::sync::Arc::new(Notify::new());
     let released = std::sync::Arc::clone(&release);
     let slow = Upstream::start(move |_| {

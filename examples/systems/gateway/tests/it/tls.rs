@@ -18,18 +18,18 @@ use crate::slow_readers;
 use crate::support::{ONLY_CALLS, Upstream, free_address, full, get, request, text, until};
 
 /// Creates a certificate, and writes it with its key to files.
-pub(crate) fn certificate(folder: &Path, name: &str) -> CertificateDer<'static> {
+pub(crate) fn certificate(directory: &Path, name: &str) -> CertificateDer<'static> {
     let rcgen::CertifiedKey { cert, signing_key } =
         rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
     let file = name.replace('*', "any");
-    std::fs::write(folder.join(format!("{file}.pem")), cert.pem()).unwrap();
-    std::fs::write(folder.join(format!("{file}.key")), signing_key.serialize_pem()).unwrap();
+    std::fs::write(directory.join(format!("{file}.pem")), cert.pem()).unwrap();
+    std::fs::write(directory.join(format!("{file}.key")), signing_key.serialize_pem()).unwrap();
     cert.der().clone()
 }
 
-pub(crate) fn config(folder: &Path, names: &[&str], upstream: SocketAddr) -> String {
+pub(crate) fn config(directory: &Path, names: &[&str], upstream: SocketAddr) -> String {
     let certificate = |name: &&str| {
-        let file = folder.join(name.replace('*', "any"));
+        let file = directory.join(name.replace('*', "any"));
         let file = file.display();
         format!(
             "[[tls.certificate]]\nnames = [{name:?}]\nchain = \"{file}.pem\"\nkey = \"{file}.key\"\n"
@@ -76,12 +76,12 @@ async fn secured() -> Upstream {
 
 #[tokio::test]
 async fn each_host_gets_its_certificate() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let names = ["a.test", "*.b.test"];
-    let [a, b] = names.map(|name| certificate(folder.path(), name));
+    let [a, b] = names.map(|name| certificate(directory.path(), name));
     let server = secured().await;
     let config =
-        Config::parse("test.toml", &config(folder.path(), &names, server.address)).unwrap();
+        Config::parse("test.toml", &config(directory.path(), &names, server.address)).unwrap();
     let gateway = Gateway::start(config).await.unwrap();
 
     assert!(connect(&gateway, "a.test", &a, "http/1.1").await.is_ok());
@@ -91,11 +91,11 @@ async fn each_host_gets_its_certificate() {
 
 #[tokio::test]
 async fn clients_with_tls_can_use_both_versions_of_http() {
-    let folder = tempfile::tempdir().unwrap();
-    let trusted = certificate(folder.path(), "a.test");
+    let directory = tempfile::tempdir().unwrap();
+    let trusted = certificate(directory.path(), "a.test");
     let server = secured().await;
     let config =
-        Config::parse("test.toml", &config(folder.path(), &["a.test"], server.address)).unwrap();
+        Config::parse("test.toml", &config(directory.path(), &["a.test"], server.address)).unwrap();
     let gateway = Gateway::start(config).await.unwrap();
 
     let stream = connect(&gateway, "a.test", &trusted, "http/1.1").await.unwrap();
@@ -125,11 +125,11 @@ async fn clients_with_tls_can_use_both_versions_of_http() {
 
 /// The client keeps its connection alive meanwhile.
 #[tokio::test]
-async fn a_client_of_http2_that_reads_nothing_loses_the_response() {
-    let folder = tempfile::tempdir().unwrap();
-    let trusted = certificate(folder.path(), "a.test");
+async fn an_http2_client_that_reads_nothing_loses_the_response() {
+    let directory = tempfile::tempdir().unwrap();
+    let trusted = certificate(directory.path(), "a.test");
     let server = slow_readers::large().await;
-    let config = config(folder.path(), &["a.test"], server.address);
+    let config = config(directory.path(), &["a.test"], server.address);
     let config = format!("{config}{ONLY_CALLS}[timeouts]\nsend = \"1s\"\n");
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
 
@@ -153,16 +153,16 @@ async fn a_client_of_http2_that_reads_nothing_loses_the_response() {
 
 #[tokio::test]
 async fn a_reload_replaces_certificates() {
-    let folder = tempfile::tempdir().unwrap();
-    let old = certificate(folder.path(), "a.test");
+    let directory = tempfile::tempdir().unwrap();
+    let old = certificate(directory.path(), "a.test");
     let server = secured().await;
-    let file = folder.path().join("gateway.toml");
-    std::fs::write(&file, config(folder.path(), &["a.test"], server.address)).unwrap();
+    let file = directory.path().join("gateway.toml");
+    std::fs::write(&file, config(directory.path(), &["a.test"], server.address)).unwrap();
     let gateway = Gateway::start(Config::load(&file).unwrap()).await.unwrap();
 
     assert!(connect(&gateway, "a.test", &old, "h2").await.is_ok());
 
-    let new = certificate(folder.path(), "a.test");
+    let new = certificate(directory.path(), "a.test");
     gateway.reload().unwrap();
     assert!(connect(&gateway, "a.test", &new, "h2").await.is_ok());
     assert!(connect(&gateway, "a.test", &old, "h2").await.is_err());
@@ -177,11 +177,11 @@ async fn curl_can_use_every_version_of_http() {
         return;
     }
 
-    let folder = tempfile::tempdir().unwrap();
-    certificate(folder.path(), "a.test");
+    let directory = tempfile::tempdir().unwrap();
+    certificate(directory.path(), "a.test");
     let server = Upstream::named("hello").await;
     let config =
-        Config::parse("test.toml", &config(folder.path(), &["a.test"], server.address)).unwrap();
+        Config::parse("test.toml", &config(directory.path(), &["a.test"], server.address)).unwrap();
     let gateway = Gateway::start(config).await.unwrap();
 
     for (scheme, option, version) in [
@@ -197,7 +197,7 @@ async fn curl_can_use_every_version_of_http() {
         let address = if tls { gateway.tls_address().unwrap() } else { gateway.address() };
         let output = Command::new("curl")
             .args(["--silent", "--write-out", " %{http_version}", option, "--cacert"])
-            .arg(folder.path().join("a.test.pem"))
+            .arg(directory.path().join("a.test.pem"))
             .args(["--connect-to", &format!("a.test::{address}"), &format!("{scheme}://a.test/")])
             .output()
             .unwrap();
@@ -208,14 +208,14 @@ async fn curl_can_use_every_version_of_http() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn websockets_of_express_work_with_and_without_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    certificate(folder.path(), "a.test");
+    let directory = tempfile::tempdir().unwrap();
+    certificate(directory.path(), "a.test");
     // The script starts the upstream.
     let server = free_address(3);
-    let config = format!("{}{ONLY_CALLS}", config(folder.path(), &["a.test"], server));
+    let config = format!("{}{ONLY_CALLS}", config(directory.path(), &["a.test"], server));
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
 
-    let certificate = folder.path().join("a.test.pem");
+    let certificate = directory.path().join("a.test.pem");
     testing::client(
         "websocket.mjs",
         &[
@@ -229,19 +229,19 @@ async fn websockets_of_express_work_with_and_without_tls() {
 
 #[tokio::test]
 async fn upstreams_can_use_tls_with_both_versions_of_http() {
-    let folder = tempfile::tempdir().unwrap();
-    certificate(folder.path(), "localhost");
-    certificate(folder.path(), "stranger");
+    let directory = tempfile::tempdir().unwrap();
+    certificate(directory.path(), "localhost");
+    certificate(directory.path(), "stranger");
 
     let server = Upstream::start(|_| async { text("hello") }).await;
-    let behind = config(folder.path(), &["localhost"], server.address);
+    let behind = config(directory.path(), &["localhost"], server.address);
     let behind = Gateway::start(Config::parse("test.toml", &behind).unwrap()).await.unwrap();
     let port = behind.tls_address().unwrap().port();
 
     for (issuer, http2, status) in
         [("localhost", false, 200), ("localhost", true, 200), ("stranger", false, 502)]
     {
-        let issuers = folder.path().join(issuer).with_extension("pem");
+        let issuers = directory.path().join(issuer).with_extension("pem");
         let front = format!(
             "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n[[upstream]]\nid = \"a\"\n\
              url = \"https://localhost:{port}\"\nissuers = {issuers:?}\nhttp2 = {http2}\n"

@@ -39,7 +39,7 @@ async fn rules_count_by_endpoint_user_and_key_and_a_shadow_rule_only_counts() {
 }
 
 #[tokio::test]
-async fn strangers_and_pages_of_other_sites_cannot_ask() {
+async fn untrusted_clients_and_cross_site_pages_cannot_check_limits() {
     let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
     assert_eq!(node.question(1, "/").send().await.unwrap().status(), 403);
     assert_eq!(node.status().await["status"], 403);

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 pub(crate) struct Server {
     pub(crate) address: String,
     process: Child,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Server {
@@ -23,16 +23,16 @@ impl Server {
         let (name, arguments) = command.split_once(' ').unwrap();
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
 
-        let folder = TempDir::new().unwrap();
+        let directory = TempDir::new().unwrap();
         let port = address.port();
         let config =
             config.replace(":7380", &format!(":{port}")).replace(" 7380", &format!(" {port}"));
-        std::fs::write(folder.path().join("config"), config).unwrap();
+        std::fs::write(directory.path().join("config"), config).unwrap();
 
         let mut command = Command::new(name);
-        command.args(arguments.split(' ')).current_dir(&folder).env("HOME", folder.path());
+        command.args(arguments.split(' ')).current_dir(&directory).env("HOME", directory.path());
         let process = installed(name).then(|| command.stdout(Stdio::null()).spawn().unwrap())?;
-        let server = Self { address: address.to_string(), process, _folder: folder };
+        let server = Self { address: address.to_string(), process, _directory: directory };
         until("the server listens", || async { TcpStream::connect(address).await.is_ok() }).await;
         Some(server)
     }
