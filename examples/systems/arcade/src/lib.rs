@@ -11,7 +11,7 @@
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
 //! | `tickets` | single sign-on |
-//! | `page`, `figures`, `traffic` | the page with its buttons, the numbers that it shows, and requests to count |
+//! | `page`, `figures`, `traffic` | the page with its buttons, its metrics, and demo traffic |
 
 #![forbid(unsafe_code)]
 
@@ -50,21 +50,25 @@ pub fn main() -> ExitCode {
     if let Some(entry) = child::wanted() {
         return child::run(entry);
     }
+
     let options = Options::parse();
     let _log = common::start_log(std::io::stderr());
     let runtime = tokio::runtime::Runtime::new().map_err(Error::from);
     if let Err(error) = runtime.and_then(|runtime| runtime.block_on(run(&options))) {
         eprintln!("error: {error}");
+
         return ExitCode::FAILURE;
     }
+
     ExitCode::SUCCESS
 }
 
 async fn run(options: &Options) -> Result<(), Error> {
     let mut signal = common::server::signals()?;
-    let _lock = lock(&options.folder())?;
-    let secrets = Secrets::open(&options.folder().join("secrets"))?;
+    let _lock = lock(&options.directory())?;
+    let secrets = Secrets::open(&options.directory().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
+
     // For the gateway's own pages.
     common::arcade::join(common::arcade::Arcade { address: gateway.address(), ticket_token: None });
 
@@ -72,7 +76,9 @@ async fn run(options: &Options) -> Result<(), Error> {
     for entry in CATALOG {
         systems.push(System::new(entry, Launch::new(entry, options, &secrets, &gateway)?));
     }
-    let (address, shutdown) = (([127, 0, 0, 1], 0).into(), Shutdown::default());
+
+    let address = ([127, 0, 0, 1], 0).into();
+    let shutdown = Shutdown::default();
     let traffic = Traffic::start(gateway.address(), &shutdown)?;
     let arcade = Arcade::new(systems.clone(), traffic, Tickets::new(&secrets)?, &secrets.operator);
     let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;
@@ -88,6 +94,7 @@ async fn run(options: &Options) -> Result<(), Error> {
         () = arcade.watch(&gateway) => Ok(()),
         _ = signal() => Ok(()),
     };
+
     // First the page, so that nobody starts a system again.
     page.stop().await;
     join_all(systems.iter().map(|system| system.stop())).await;
@@ -95,15 +102,16 @@ async fn run(options: &Options) -> Result<(), Error> {
     result
 }
 
-/// Keeps other arcades away from the folder, until the file is dropped or the process ends.
-fn lock(folder: &Path) -> Result<File, Error> {
-    let file = fs::create_dir_all(folder).and_then(|()| File::create(folder.join("lock")));
+/// Locks the directory against other arcades, until the file is dropped or the process exits.
+fn lock(directory: &Path) -> Result<File, Error> {
+    let file = fs::create_dir_all(directory).and_then(|()| File::create(directory.join("lock")));
+
     let reason = match file.map(|file| file.try_lock().map(|()| file)) {
         Ok(Ok(file)) => return Ok(file),
         Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),
         Ok(Err(TryLockError::Error(error))) | Err(error) => error.to_string(),
     };
-    Err(format!("cannot use {}: {reason}. Choose another folder with --data", folder.display())
+    Err(format!("cannot use {}: {reason}. Choose another folder with --data", directory.display())
         .into())
 }
 

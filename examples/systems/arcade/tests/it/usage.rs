@@ -22,7 +22,7 @@ pub(crate) fn family(process: u32) -> Vec<u32> {
     children.flat_map(family).chain([process]).collect()
 }
 
-/// Returns how much time of all cores some processes have used.
+/// Returns the CPU time that some processes have used, on all cores together.
 pub(crate) fn cpu(processes: &[u32]) -> Duration {
     let ticks = processes.iter().filter_map(|process| stat(*process)).map(|it| it[11] + it[12]);
     Duration::from_millis(10 * ticks.sum::<u64>())
@@ -38,6 +38,6 @@ pub(crate) fn megabytes(processes: &[u32]) -> u64 {
 }
 
 pub(crate) fn open_files(processes: &[u32]) -> u64 {
-    let folders = processes.iter().filter_map(|it| fs::read_dir(format!("/proc/{it}/fd")).ok());
-    folders.flatten().count() as u64
+    let directories = processes.iter().filter_map(|it| fs::read_dir(format!("/proc/{it}/fd")).ok());
+    directories.flatten().count() as u64
 }

@@ -58,18 +58,21 @@ async fn visit(host: u8, command: &str) {
     if !installed("curl") {
         return;
     }
-    let (address, folder) = (free_address(host), tempfile::tempdir().unwrap());
+    let address = free_address(host);
+    let directory = tempfile::tempdir().unwrap();
     let mut words = command.split(' ');
     let mut site = Command::new(words.next().unwrap());
     site.args(words).arg(address.to_string()).current_dir(SITES);
     let _site = Site(site.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     until(command, || async { TcpStream::connect(address).await.is_ok() }).await;
 
-    certificate(folder.path(), "a.test");
+    certificate(directory.path(), "a.test");
     let routes =
         "[[route]]\nname = 'admin'\npath = '/admin/*'\nauth = true\n[[route]]\ncompress = true";
-    let config = config(folder.path(), &["a.test"], address) + ONLY_CALLS + KEY + routes;
+
+    let config = config(directory.path(), &["a.test"], address) + ONLY_CALLS + KEY + routes;
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
+
     for (scheme, version, address) in
         [("http", "1.1", gateway.address()), ("https", "2", gateway.tls_address().unwrap())]
     {
@@ -86,14 +89,15 @@ async fn visit(host: u8, command: &str) {
                 .args(["--connect-to", &format!("a.test::{address}")])
                 .arg(format!("{scheme}://a.test{path}"))
                 .args(options)
-                .current_dir(&folder)
+                .current_dir(&directory)
                 .output()
                 .unwrap();
             assert_eq!(String::from_utf8_lossy(&output.stderr), version, "{path}");
             String::from_utf8(output.stdout).unwrap()
         };
+
         logs_in(curl, scheme);
-        transfers_files(curl, folder.path());
+        transfers_files(curl, directory.path());
         protects_its_admin_page(curl);
     }
 }
@@ -109,17 +113,19 @@ fn logs_in(curl: impl Fn(&str, &[&str]) -> String, scheme: &str) {
     assert!(redirect.contains(&format!("location: {scheme}://a.test/me\r")), "{redirect}");
 }
 
-fn transfers_files(curl: impl Fn(&str, &[&str]) -> String, folder: &Path) {
+fn transfers_files(curl: impl Fn(&str, &[&str]) -> String, directory: &Path) {
     for numbers in [10, 200_000] {
         let text: String = (0..numbers).map(|number| number.to_string()).collect();
-        fs::write(folder.join("file"), &text).unwrap();
+        fs::write(directory.join("file"), &text).unwrap();
         let options = ["--data-binary", "@file", "-H", BINARY];
         assert!(curl("/upload", &options) == text, "the upload of {} bytes differs", text.len());
     }
+
     assert_eq!(
         curl("/upload", &["-d", "chunk", "-H", BINARY, "-H", "Transfer-Encoding: chunked"]),
         "chunk"
     );
+
     for options in [&[][..], &["--compressed"]] {
         assert!(curl("/download", options) == "0123456789".repeat(300_000), "{options:?}");
     }

@@ -1,4 +1,4 @@
-//! Reads what a gateway says about requests.
+//! Reads what a gateway reports about requests.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -51,10 +51,10 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts the program in a folder. The `wrapper` is a command that executes its arguments.
+    /// Starts the program in a directory. The `wrapper` is a command that executes its arguments.
     pub(crate) fn start(
         wrapper: &[&str],
-        folder: &Path,
+        directory: &Path,
         options: &str,
         upstream: impl std::fmt::Display,
     ) -> Self {
@@ -62,18 +62,21 @@ impl Process {
             "console.listen = '127.0.0.1:0'\nlimit.enabled = false\ntimeouts.connect = '20s'\n{options}\n\
              [[upstream]]\nid = 'a'\nurl = 'http://{upstream}'"
         );
-        std::fs::write(folder.join("gateway.toml"), config).unwrap();
+        std::fs::write(directory.join("gateway.toml"), config).unwrap();
+
         let mut child = Command::new("env")
             .args(wrapper)
             .arg(env!("CARGO_BIN_EXE_gateway"))
             .args("--config gateway.toml --listen 127.0.0.1:0 --workers 1".split(' '))
-            .current_dir(folder)
+            .current_dir(directory)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
+
         let lines = BufReader::with_capacity(1, child.stdout.as_mut().unwrap()).lines();
         let mut addresses = lines.filter_map(|line| line.unwrap().split('/').nth(2)?.parse().ok());
-        let (address, console) = (addresses.next().unwrap(), addresses.next().unwrap());
+        let address = addresses.next().unwrap();
+        let console = addresses.next().unwrap();
         Self { child, address, console }
     }
 

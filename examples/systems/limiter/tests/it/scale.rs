@@ -1,4 +1,4 @@
-//! The benchmark for the README. It prints its figures, and only runs with `VOUSSOIR_LONG=1`.
+//! The benchmark for the README. It prints its measurements, and only runs with `VOUSSOIR_LONG=1`.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -19,15 +19,18 @@ async fn speed() {
     if !is_long() {
         return testing::skip("set VOUSSOIR_LONG=1");
     }
+
     let Some(redis) = Server::redis().await else { return };
     for (place, options) in [("memory", String::new()), ("Redis", redis.options())] {
         let node = Node::start(&rules(&[]), &options).await;
         for (clients, command) in [(10, "PING"), (10, THROTTLE), (50, "PING"), (50, THROTTLE)] {
-            let (cpu, cpu_of_redis) = (node.program.cpu(), seconds_used(&redis));
+            let cpu = node.program.cpu();
+            let cpu_of_redis = seconds_used(&redis);
             let arguments = format!("--csv -n {REQUESTS} -c {clients} {command}");
             let csv = benchmark(&node, &arguments).output().unwrap().stdout;
             let csv = String::from_utf8(csv).unwrap().replace('"', "");
             let row: Vec<_> = csv.lines().last().unwrap().split(',').collect();
+
             let cores = |seconds| seconds * 1e6 / f64::from(REQUESTS);
             let of_node = cores(node.program.cpu().saturating_sub(cpu).as_secs_f64());
             let of_redis = cores(seconds_used(&redis) - cpu_of_redis);
@@ -35,6 +38,7 @@ async fn speed() {
             println!("a million per second need {of_node:.1} cores, and {of_redis:.1} for Redis");
         }
     }
+
     for is_overloaded in [false, true] {
         for redis in ["not used", "healthy", "killed", "frozen", "40 ms slow", "200 ms slow"] {
             outage(redis, is_overloaded).await;
@@ -52,14 +56,17 @@ async fn outage(state: &str, is_overloaded: bool) {
     let options =
         if state == "not used" { String::new() } else { format!("--redis redis://{address}") };
     let node = Node::start(&rules(&["1000/s", "20/day", "sliding 9000/min"]), &options).await;
+
     let mut flood = benchmark(&node, &format!("-l -c 500 {THROTTLE}"));
     let flood = is_overloaded.then(|| flood.stdout(Stdio::null()).spawn().unwrap());
     join_all((0..10).map(|_| node.allows(99))).await;
+
     match state {
         "killed" => redis.signal("-KILL"),
         "frozen" => redis.signal("-STOP"),
         _ => {}
     }
+
     let start = Instant::now();
     let clients = (0..10).map(async |client| {
         let mut answers = Vec::new();
@@ -71,12 +78,16 @@ async fn outage(state: &str, is_overloaded: bool) {
         answers
     });
     let mut answers = join_all(clients).await.concat();
+
     if let Some(mut flood) = flood {
         let _ = (flood.kill(), flood.wait());
     }
+
     answers.sort_by_key(|(_, time)| *time);
-    let (all, allowed) = (answers.len(), answers.iter().filter(|it| it.0).count());
-    let (p99, longest) = (answers[all * 99 / 100].1, answers[all - 1].1);
+    let all = answers.len();
+    let allowed = answers.iter().filter(|it| it.0).count();
+    let p99 = answers[all * 99 / 100].1;
+    let longest = answers[all - 1].1;
     print!("Redis {state}{}: ", if is_overloaded { ", node overloaded" } else { "" });
     println!("P99 {p99:.1?}, longest {longest:.1?}, {allowed} of {all} allowed (limit: 200)");
 }

@@ -1,4 +1,4 @@
-//! Servers of others: Redis, which tests can break, and proxies.
+//! Third-party servers: Redis, which tests can break, and proxies.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -10,26 +10,29 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-/// A server on a free port. Ends with this value.
+/// A server on a free port. It is killed when this value is dropped.
 pub(crate) struct Server {
     pub(crate) address: String,
     process: Child,
-    _folder: TempDir,
+    _directory: TempDir,
 }
 
 impl Server {
-    /// Runs a command in a folder with the file `config`, in which port 7380 is replaced.
+    /// Runs a command in a directory with the file `config`, in which port 7380 is replaced.
     pub(crate) async fn start(command: &str, config: &str) -> Option<Self> {
         let (name, arguments) = command.split_once(' ').unwrap();
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
-        let (folder, port) = (TempDir::new().unwrap(), address.port());
+
+        let directory = TempDir::new().unwrap();
+        let port = address.port();
         let config =
             config.replace(":7380", &format!(":{port}")).replace(" 7380", &format!(" {port}"));
-        std::fs::write(folder.path().join("config"), config).unwrap();
+        std::fs::write(directory.path().join("config"), config).unwrap();
+
         let mut command = Command::new(name);
-        command.args(arguments.split(' ')).current_dir(&folder).env("HOME", folder.path());
+        command.args(arguments.split(' ')).current_dir(&directory).env("HOME", directory.path());
         let process = installed(name).then(|| command.stdout(Stdio::null()).spawn().unwrap())?;
-        let server = Self { address: address.to_string(), process, _folder: folder };
+        let server = Self { address: address.to_string(), process, _directory: directory };
         until("the server listens", || async { TcpStream::connect(address).await.is_ok() }).await;
         Some(server)
     }
@@ -51,7 +54,8 @@ impl Server {
     /// Returns an address at which scripts reach the server only after a delay.
     pub(crate) async fn slowed(&self, delay: Duration) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, target) = (listener.local_addr().unwrap(), self.address.clone());
+        let address = listener.local_addr().unwrap();
+        let target = self.address.clone();
         tokio::spawn(async move {
             while let (Ok((client, _)), Ok(server)) =
                 (listener.accept().await, TcpStream::connect(&target).await)
@@ -65,8 +69,10 @@ impl Server {
 
 async fn forward(mut client: TcpStream, mut server: TcpStream, delay: Duration) {
     let _ = (client.set_nodelay(true), server.set_nodelay(true));
-    let ((mut commands, mut client), (mut replies, mut server)) = (client.split(), server.split());
+    let (mut commands, mut client) = client.split();
+    let (mut replies, mut server) = server.split();
     let (sender, mut delayed) = mpsc::channel(10_000);
+
     let read = async {
         let mut buffer = vec![0; 1 << 16];
         while let Ok(length @ 1..) = commands.read(&mut buffer).await {
@@ -75,12 +81,14 @@ async fn forward(mut client: TcpStream, mut server: TcpStream, delay: Duration) 
             sender.send((due, buffer[..length].to_vec())).await.unwrap();
         }
     };
+
     let write = async {
         while let Some((due, bytes)) = delayed.recv().await {
             sleep_until(due).await;
             let _ = server.write_all(&bytes).await;
         }
     };
+
     tokio::select! { () = read => {}, () = write => {}, _ = copy(&mut replies, &mut client) => {} }
 }
 

@@ -37,7 +37,8 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(upstream: &config::Upstream, timeouts: &Timeouts) -> Result<Self, String> {
-        let (url, tls) = (&upstream.url, tls::client_config(upstream)?);
+        let url = &upstream.url;
+        let tls = tls::client_config(upstream)?;
         Ok(Self {
             host: url.host().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
             port: url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }),
@@ -55,6 +56,7 @@ impl Connector {
     pub(super) async fn connect(&self, address: SocketAddr) -> Result<Stream, Error> {
         let stream = TcpStream::connect(address).await?;
         socket::configure(&stream, None);
+
         let Some(tls) = &self.tls else { return Ok(Either::Left(stream)) };
         let name = ServerName::try_from(self.host.clone())?;
         let stream = TlsConnector::from(Arc::clone(tls)).connect(name, stream).await?;
