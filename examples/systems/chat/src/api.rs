@@ -1,4 +1,5 @@
-//! The HTTP API and the WebSocket. A handler validates its request, calls the design or a query, and describes the result.
+//! The HTTP API and the WebSocket. A handler validates its request, calls the domain logic or a query, and builds the
+//! response.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
 //! units of a small query.
@@ -90,7 +91,7 @@ impl Cursor {
     }
 }
 
-/// Parses an id in a URL. The extractors of axum would answer with plain text instead of a problem.
+/// Parses an id in a URL. The extractors of axum would respond with plain text instead of problem details.
 fn parse<T: TryFrom<String, Error = String>>(input: String) -> Result<T> {
     T::try_from(input)
         .map_err(|detail| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail))

@@ -90,7 +90,7 @@ impl App {
         })
     }
 
-    /// Runs the work in the background. Never returns.
+    /// Runs the background tasks. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         let forget_lost_commits = || {
             self.fanout.clear();
@@ -106,7 +106,7 @@ impl App {
         );
     }
 
-    /// Passes on the hints of the other nodes.
+    /// Dispatches the hints from other nodes.
     async fn listen(&self) {
         let mut events = self.hints.subscribe();
         // Redis may have connected before this subscription, which then never sees its first `Lost`.

@@ -1,8 +1,8 @@
-//! Pictures, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
+//! Images, videos, and voice notes. They travel over HTTP, so that they do not delay messages.
 //!
-//! The content is an object, and a row charges it to the quota of its owner. No transaction covers both. So the row
-//! decides, and a job deletes each object that has none: the job is stored before an upload begins, and together with
-//! each deletion. A crash between any two steps therefore leaves no object behind for good.
+//! The content is an object, and a row charges it to the quota of its owner. No transaction covers both. So the row is
+//! the source of truth, and a job deletes each object that has no row: the job is stored before an upload begins, and
+//! together with each deletion. A crash between any two steps therefore leaves no object behind for good.
 
 use std::time::Duration;
 
@@ -69,6 +69,7 @@ impl Attachments {
         // With the default backoff, these attempts outlast an outage of S3 of eight hours.
         let queue = QueueOptions { workers: 4, attempts: 100, ..QueueOptions::default() };
         jobs.spawn(queue, move |CleanUp(id), _| worker.clone().clean_up(id));
+
         Ok(attachments)
     }
 
@@ -143,6 +144,7 @@ impl Attachments {
         if is_needed {
             return Ok(());
         }
+
         // A restored database may delete objects only when the operator has handed them over.
         if !self.objects.is_owned() {
             return Err(JobError::postpone(Duration::from_hours(1)));

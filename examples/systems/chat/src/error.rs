@@ -6,7 +6,7 @@ use http::StatusCode;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-/// Also the answer for a conversation that does not exist, so that strangers cannot find out who talks.
+/// Also the error for a conversation that does not exist, so that strangers cannot find out who talks.
 pub(crate) fn not_a_member() -> Problem {
     forbidden("You are not a member of this conversation.")
 }

@@ -1,4 +1,4 @@
-//! Notices that the database has lost commits, and makes clients reload.
+//! Detects that the database has lost commits, and makes clients reload.
 //!
 //! A standby that takes over may lack the last commits of its primary. New messages then get the sequence numbers of
 //! the lost ones, and a client that has those numbers would skip them. So a position is valid only within an *epoch*.
@@ -36,7 +36,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The witnesses that stay after a check. One would do if their times had exactly the order of their commits.
 const KEPT_WITNESSES: usize = 64;
 
-/// Bounds the memory if checks fail while messages still flow.
+/// Bounds memory use if checks fail while messages still flow.
 const MAX_WITNESSES: usize = 20_000;
 
 /// Names a history of the database in which no sequence number was given out twice.
@@ -103,7 +103,7 @@ impl Failover {
         self.has_loss.store(true, Ordering::Relaxed);
     }
 
-    /// Checks each second, and calls `forget` right before a new epoch begins. Never returns.
+    /// Checks every second, and calls `forget` right before a new epoch begins. Never returns.
     pub(crate) async fn run(&self, forget: impl Fn()) {
         let mut former_names = HashSet::new();
         loop {

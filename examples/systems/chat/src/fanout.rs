@@ -4,7 +4,7 @@
 //! one query for the new sequence number, and not 500.
 //!
 //! Only the database changes a snapshot. A hint just says where to look first: Redis can lose it, and a node can die
-//! between its commit and its hint. So the node also compares all of its snapshots with the database each second.
+//! between its commit and its hint. So the node also compares all of its snapshots with the database every second.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -96,6 +96,7 @@ impl Fanout {
                 self.mark_stale(id);
             }
         }
+
         Ok(snapshots)
     }
 
@@ -174,6 +175,7 @@ impl Fanout {
                 self.replace(snapshot, Snapshot { head: *head, members });
             }
         }
+
         Ok(())
     }
 
@@ -192,6 +194,7 @@ impl Fanout {
         for change in conversations::changes(&self.db, &known).await? {
             self.mark_stale(&change.id);
         }
+
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! The names of users, conversations, attachments, and messages. Input becomes one of them only if it is well formed.
+//! The names of users, conversations, attachments, and messages. Input is validated when it is parsed into one of them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -88,8 +88,8 @@ impl ConversationId {
         Self(random_token().into())
     }
 
-    /// Returns the conversation in which the server tells a user about new conversations. So that is as reliable as
-    /// a message.
+    /// Returns the conversation in which the server tells a user about new conversations. These notices are thus as
+    /// reliable as a message.
     pub(crate) fn inbox(user: &UserName) -> Self {
         Self(format!("@{user}").into())
     }

@@ -2,7 +2,8 @@
 //!
 //! A message takes six steps, and each of them is one file:
 //!
-//! 1. `publish`: one write gives the message the next sequence number of its conversation. A repeat gets the old one.
+//! 1. `publish`: one write gives the message the next sequence number of its conversation. A retry gets the original
+//!    one.
 //! 2. `fanout`: each node reads the new number once, and wakes the sockets of the members (fan-out on read).
 //! 3. `subscription`: a socket has no queue, only the number of the last message that it has sent. Recovery after a lost
 //!    connection is this step with an older number.
@@ -16,7 +17,7 @@
 //! 8. `presence`: nodes tell each other who is connected, and clients ask for it.
 //! 9. `failover`: if the database loses commits, sequence numbers repeat, so a new epoch makes clients reload.
 //! 10. `rate_limit`: each kind of work has a limit, and no penalty causes more of that work.
-//! 11. `attachments`: uploads count for a quota until their owner deletes them.
+//! 11. `attachments`: uploads count against a quota until their owner deletes them.
 //!
 //! `api` has the HTTP routes and the protocol of the WebSocket, and `db` has all SQL. To follow a command, start in
 //! `api/socket/session.rs`.
@@ -56,7 +57,7 @@ use common::{Error, Running, Server};
 use app::App;
 pub use options::Options;
 
-/// The time that the last receipts get during a shutdown. Without them, apps only get some messages again.
+/// The timeout for flushing receipts at shutdown. If they are lost, apps merely get some messages again.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts the service.

@@ -7,7 +7,7 @@
 //! | Between the two users | With a block |
 //! |---|---|
 //! | the direct conversation | cannot be started, and takes no messages or uploads |
-//! | adding the other to a group | is refused, and a new group leaves the other out |
+//! | adding the other to a group | is rejected, and a new group leaves the other out |
 //!
 //! In a group that they already share, the blocker gets no push messages of the blocked user, and is left out of that
 //! user's `presence` and receipts. The messages still arrive, because sequence numbers have no gaps, and the app hides
@@ -43,12 +43,12 @@ impl Memberships {
         Self { db: db.clone(), limits: Arc::clone(limits), fanout: Arc::clone(fanout) }
     }
 
-    /// Refuses everybody but members.
+    /// Returns the user's membership, or an error if the user is not a member.
     pub(crate) async fn check(&self, id: &ConversationId, user: &UserName) -> Result<Membership> {
         members::memberships(&self.db, user, &[id]).await?.pop().ok_or_else(not_a_member)
     }
 
-    /// Like [`check`](Self::check), but also refuses a direct conversation that a block has closed.
+    /// Like [`check`](Self::check), but also rejects a direct conversation that a block has closed.
     pub(crate) async fn check_writer(&self, id: &ConversationId, user: &UserName) -> Result<()> {
         self.check(id, user).await?;
         match id.peer_of(user) {
@@ -57,7 +57,7 @@ impl Memberships {
         }
     }
 
-    /// Returns those of some conversations in which a user is a member, with one query. An inbox is created on its
+    /// Returns the memberships of a user among the conversations `ids`, with one query. An inbox is created on its
     /// first use.
     pub(crate) async fn among(
         &self,
@@ -110,7 +110,7 @@ impl Memberships {
         check_size(users.len())?;
         self.invite(owner, &users).await?;
 
-        // An error would let one user keep a group from all others.
+        // An error would let one user's block prevent the group for everybody else.
         for user in blocks::between(&self.db, owner, &users).await? {
             users.remove(&user);
         }

@@ -12,7 +12,7 @@ pub(crate) struct Message {
     pub(crate) sender: UserName,
     /// What clients get: `client_id`, `text`, and `attachment`, or `joined` in an inbox.
     pub(crate) data: Json<Value>,
-    /// The milliseconds since 1970, by the clock of the database.
+    /// Milliseconds since the Unix epoch, by the clock of the database.
     pub(crate) at: i64,
 }
 

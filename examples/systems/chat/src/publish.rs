@@ -1,7 +1,8 @@
 //! Stores a message exactly once, under the next sequence number of its conversation.
 //!
-//! The counter is a column of the conversation's row. Raising it locks that row until the commit, so messages become
-//! visible in the order of their numbers, on any number of nodes. A rollback gives the number back, so there is no gap.
+//! The counter is a column of the conversation's row. Incrementing it locks that row until the commit, so messages
+//! become visible in the order of their numbers, on any number of nodes. A rollback gives the number back, so there is
+//! no gap.
 //!
 //! A sender cannot know whether a message was stored if the reply is lost. So it sends the message again with the same
 //! `client_id` (an idempotency key), and gets the number of the original.
@@ -83,7 +84,7 @@ impl Publisher {
         let stored = draft.store(&mut tx, conversation, sender, seq).await;
         let at = match stored {
             Ok(at) => at,
-            // Whatever has changed since the original was stored, a repeat must get its number.
+            // Whatever has changed since the original was stored, a retry must get its number.
             Err(problem) => {
                 return draft.find_original(tx, conversation, sender).await?.ok_or(problem);
             }
@@ -129,7 +130,7 @@ impl Draft {
         messages::insert(tx, &message, seq).await?.ok_or_else(refusal)
     }
 
-    /// Ends a transaction that has stored nothing. Returns the number of the message that this draft repeats.
+    /// Ends a transaction that has stored nothing. Returns the number of the message of which this draft is a retry.
     async fn find_original(
         &self,
         mut tx: Tx,
@@ -167,6 +168,7 @@ impl Draft {
         if !members::names(tx, conversation).await?.contains(sender) {
             return Err(not_a_member());
         }
+
         let media_type = attachments::mark_sent(tx, conversation, attachment).await?;
         let media_type = media_type
             .ok_or_else(|| invalid("attachment", "the id of an upload to this conversation"))?;

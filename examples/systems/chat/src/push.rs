@@ -29,7 +29,7 @@ use crate::ids::{ConversationId, Seq, UserName};
 use crate::options::Options;
 use crate::rate_limit::RateLimits;
 
-/// So a group of 500 that is offline has at most one round in 25 seconds, however lively it is.
+/// With this pause, a group of 500 that is offline has at most one round in 25 seconds, however active it is.
 const PAUSE_PER_RECIPIENT: Duration = Duration::from_millis(50);
 
 /// No round asks for a longer pause, so a longer one means that the clock has jumped back.
@@ -95,6 +95,7 @@ impl Pushes {
             notify: Notify::new(url, token, registry)?,
             delay: options.notify_after,
         });
+
         let queue = QueueOptions { attempts: ATTEMPTS, ..QueueOptions::default() };
 
         let worker = Arc::clone(&pushes);
@@ -104,6 +105,7 @@ impl Pushes {
         jobs.spawn(queue, move |push: Push, _| {
             trace::within(push.traceparent.clone(), Arc::clone(&worker).send(push))
         });
+
         Ok(Some(pushes))
     }
 

@@ -1,4 +1,4 @@
-//! The limits of each user. They count by user, so that more sockets give nobody a larger share.
+//! The rate limits and bulkheads of each user. They are keyed by user, so that more sockets give nobody a larger share.
 //!
 //! A penalty must not cause more of the work that it punishes. If an empty bucket closed the socket, the client would
 //! reconnect, repeat all of its subscriptions, and empty the bucket again, forever (a metastable failure). So:
@@ -18,7 +18,7 @@ use voussoir::ratelimit::{Limit, Plan, RateLimiter, TokenBucket};
 use crate::error::Result;
 use crate::ids::{ConversationId, UserName};
 
-/// By how many the refused commands of a socket may outnumber its accepted ones.
+/// A socket is closed when its rejected commands outnumber its accepted ones by this much.
 const MAX_STRIKES: u32 = 1000;
 
 pub(crate) struct RateLimits {
@@ -119,7 +119,7 @@ impl<'a> Throttle<'a> {
         let _ = self.limits.deliveries.until_ready_n(self.user, cost).await;
     }
 
-    /// Returns the cost of a command that has a limit of its own.
+    /// Refunds the cost of a command that has a limit of its own.
     pub(crate) fn refund(&self) {
         self.limits.commands.refund(self.user, 1);
     }

@@ -1,8 +1,8 @@
 //! Stores which messages were delivered and read.
 //!
-//! A message to 500 members causes 500 receipts, so they wait for each other and share a statement (write-behind). If a
-//! crash loses one, the position of the app's next subscription repeats it. Nothing repeats that a user has read a
-//! message, so that is [written](store) before the reply.
+//! A message to 500 members causes 500 receipts, so they are batched into one statement (write-behind). If a crash loses
+//! one, the position of the app's next subscription repeats it. Nothing repeats a read receipt, so it is
+//! [written](store) before the reply.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -40,6 +40,7 @@ pub(crate) fn new(
         .batch_size(4096)
         // The receipt of a slow device must not replace that of a fast one.
         .merge(|highest: &mut Seq, seq| *highest = seq.max(*highest));
+
     Ok(receipts.build(Table {
         db: db.clone(),
         fanout: Arc::clone(fanout),
@@ -58,6 +59,7 @@ pub(crate) async fn store(
     let Some(conversation) = conversations::touch_members(&mut tx, id).await? else {
         return Ok(());
     };
+
     members::raise_receipts(&mut tx, id, receipts, conversation.last_seq).await?;
     tx.commit().await?;
 

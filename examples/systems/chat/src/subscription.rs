@@ -1,5 +1,6 @@
-//! The place of a socket in a conversation. It is a cursor and not a queue, so it cannot overflow, and it cannot skip or
-//! repeat a message. New messages, recovery after a lost connection, and the start of an app all move this cursor.
+//! The position of a socket in a conversation. It is a cursor and not a queue, so it cannot overflow, and it cannot
+//! skip or repeat a message. New messages, recovery after a lost connection, and the start of an app all move this
+//! cursor.
 
 use std::ops::RangeInclusive;
 
@@ -19,7 +20,7 @@ pub(crate) struct Channel {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Topic {
     Messages,
-    /// How far all other members have got, except for those who have blocked the subscriber.
+    /// The progress of all other members, except for those who have blocked the subscriber.
     Receipts,
 }
 
@@ -40,7 +41,7 @@ pub(crate) struct Subscription {
 }
 
 pub(crate) enum Update {
-    /// Messages that begin before the subscription, at a place that the client has chosen.
+    /// Messages that begin before the subscription, at a position that the client has chosen.
     Backlog(RangeInclusive<Seq>),
     /// New messages, which the other sockets of the conversation also need.
     Live(RangeInclusive<Seq>),

@@ -38,7 +38,7 @@ impl Window {
         self.before_ping.is_some()
     }
 
-    /// Returns the time for the next ping, or the end of the time for the expected pong.
+    /// Returns the time for the next ping, or the deadline for the expected pong.
     pub(crate) fn deadline(&self) -> Instant {
         let wait = match self.after_ping {
             _ if self.expects_pong() => READ_TIMEOUT,

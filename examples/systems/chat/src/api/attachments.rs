@@ -38,6 +38,7 @@ pub(super) async fn upload(
     let upload = Upload { owner: &user, conversation, media_type, announced };
     let content = body.into_data_stream().map_err(|_| invalid("body", "a complete upload"));
     let id = app.attachments.add(upload, content).await?;
+
     Ok((StatusCode::CREATED, Json(json!({ "id": id }))))
 }
 

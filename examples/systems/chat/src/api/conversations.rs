@@ -64,6 +64,7 @@ pub(super) async fn create(
         }
         (None, _) => return Err(invalid("members", "one other user, or a `title` for a group")),
     };
+
     Ok(Json(json!({ "id": id })))
 }
 

@@ -17,7 +17,7 @@ pub(super) async fn bob(app: Shared, operator: Operator) -> Result<Json<Value>> 
     Ok(Json(json!({ "token": token })))
 }
 
-/// Drops all sockets of this node without a close frame, and refuses new ones for three seconds.
+/// Drops all sockets of this node without a close frame, and rejects new ones for three seconds.
 pub(super) async fn cut(app: Shared, _: Operator) -> StatusCode {
     app.cut_until.send_replace(Instant::now() + Duration::from_secs(3));
     StatusCode::NO_CONTENT

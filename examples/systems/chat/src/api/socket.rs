@@ -1,4 +1,4 @@
-//! The life of a WebSocket: the upgrade, the command `connect`, the session, and the close.
+//! The lifecycle of a WebSocket: the upgrade, the command `connect`, the session, and the close.
 
 mod commands;
 mod frames;
@@ -27,7 +27,7 @@ use crate::ids::UserName;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The extractor `Account` refuses pages of other sites.
+/// Upgrades the connection. The `Account` extractor rejects cross-site requests.
 pub(super) async fn upgrade(
     app: Shared,
     account: Option<Account>,

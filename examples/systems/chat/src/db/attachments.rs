@@ -14,7 +14,7 @@ pub(crate) struct Attachment {
     pub(crate) media_type: String,
     /// In bytes.
     pub(crate) size: u64,
-    /// The milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub(crate) at: i64,
 }
 

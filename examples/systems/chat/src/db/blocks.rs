@@ -50,6 +50,7 @@ pub(crate) async fn insert(tx: &mut Tx, blocker: &UserName, user: &UserName) -> 
         user
     );
     tx.execute(insert).await?;
+
     tx.one(sql!("select count(*) from blocks where blocker = :blocker", blocker)).await
 }
 

@@ -28,7 +28,7 @@ pub(crate) async fn retire(
     tx.execute(delete).await.map(drop)
 }
 
-/// Forgets a former member. Returns their receipt, and whether they have left by themselves.
+/// Deletes a former member. Returns their receipt, and whether they left voluntarily.
 pub(crate) async fn take(
     tx: &mut Tx,
     id: &ConversationId,

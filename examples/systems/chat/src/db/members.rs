@@ -24,7 +24,8 @@ impl Member {
     }
 }
 
-/// How far a member has got. One number covers all earlier messages, so no message needs a row for each member.
+/// A member's progress in a conversation. One number covers all earlier messages, so no message needs a row for each
+/// member.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 pub(crate) struct Receipt {
     pub(crate) delivered: Seq,
@@ -57,7 +58,7 @@ impl FromRow for Membership {
     }
 }
 
-/// Returns those of some conversations in which a user is a member.
+/// Returns the memberships of a user among the conversations `ids`.
 pub(crate) async fn memberships(
     db: &Db,
     user: &UserName,
@@ -98,6 +99,7 @@ pub(crate) async fn of_each(
         let new = Member { receipt: Receipt { delivered, read }, blocked: BTreeSet::new() };
         conversations.entry(id).or_default().entry(name).or_insert(new).blocked.extend(blocked);
     }
+
     Ok(conversations)
 }
 
@@ -124,7 +126,7 @@ pub(crate) async fn visible_to(
     .await
 }
 
-/// Returns those of some names that have an account.
+/// Returns the `names` that have an account.
 pub(crate) async fn with_account(db: &Db, names: &BTreeSet<UserName>) -> Result<Vec<UserName>> {
     db.all(sql!("select name from accounts where name in :names", names = db::list(names))).await
 }

@@ -51,7 +51,7 @@ pub(crate) async fn record_round(
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the last message after `pushed` that has `min_age` in milliseconds, or that is not after `due`.
+/// Returns the last message after `pushed` that is at least `min_age` milliseconds old, or that is not after `due`.
 pub(crate) async fn last_due(
     tx: &mut Tx,
     id: &ConversationId,
@@ -119,7 +119,7 @@ impl FromRow for Summary {
     }
 }
 
-/// Sums up the covered messages that a member still lacks, and counts at most `max_count` of them.
+/// Summarizes the covered messages that a member still lacks, and counts at most `max_count` of them.
 pub(crate) async fn summary(
     db: &Db,
     id: &ConversationId,

@@ -18,7 +18,7 @@ use crate::ids::UserName;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The bounds for the time that a job is put off. The lower one keeps a long queue from spinning during an outage.
+/// The bounds for the time that a job is postponed. The lower one keeps a long queue from spinning during an outage.
 const MIN_POSTPONE: Duration = Duration::from_secs(5);
 const MAX_POSTPONE: Duration = Duration::from_mins(5);
 
@@ -128,7 +128,7 @@ impl Failure {
         self.cause.status()
     }
 
-    /// An answer about one user or one message is permanent, so it cannot open the breaker for all.
+    /// An error about one user or one message is permanent, so it cannot open the breaker for all.
     fn class(&self) -> ErrorClass {
         match self.status().map(|status| status.as_u16()) {
             Some(429 | 503) => ErrorClass::Refused { retry_after: self.retry_after },

@@ -17,14 +17,17 @@ async fn a_client_that_never_reads_is_closed_and_loses_nothing() {
     let (id, [ada, bob]) = new_group(&node).await;
     let mut stuck = Socket::subscribed(&node, &bob, &id).await;
     let mut healthy = Socket::subscribed(&node, &ada, &id).await;
+
     let texts = (0..60).map(|number| format!("{number:<4000}"));
     for text in texts.clone() {
         healthy.say(&id, &text).await;
         assert_eq!(healthy.text().await, text);
     }
+
     stuck.answers_pings = false;
     assert_eq!(stuck.closed().await, 3008);
     assert!(stuck.pushes.len() <= 24, "the server did not pause");
+
     let mut again = Socket::subscribed(&node, &bob, &id).await;
     for text in texts {
         assert_eq!(again.text().await, text);
@@ -36,9 +39,11 @@ async fn a_flood_is_closed_while_others_talk() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, first, second, third]) = new_group(&node).await;
     let mut healthy = Socket::subscribed(&node, &ada, &id).await;
+
     let commands = Message::text("{\"id\":1,\"x\":{}}\n".repeat(5000));
     let pongs = Message::text("{}\n".repeat(5000));
     let ping = Message::Ping(Vec::new().into());
+
     for (eve, frame, times) in [(first, commands, 1), (second, pongs, 1), (third, ping, 5000)] {
         let mut flood = Socket::of(&node, &eve).await;
         for _ in 0..times {
@@ -125,11 +130,13 @@ async fn a_bad_frame_is_closed_with_its_reason() {
     let malformed =
         ["", "{", "[]", r#"{"id":1}"#, r#"{"id":-1,"rpc":{}}"#, &"{\"a\":".repeat(9999)];
     let others = [(Message::binary(vec![1]), 3501), (Message::text(" ".repeat(131_073)), 1009)];
+
     for (frame, code) in malformed.map(|text| (text.into(), 3501)).into_iter().chain(others) {
         let mut socket = Socket::of(&node, &eve).await;
         socket.send(frame).await;
         assert_eq!(socket.closed().await, code);
     }
+
     let invalid_utf8 = &b"\x81\x81\0\0\0\0\xff"[..];
     let head_of_a_terabyte = b"\x81\xff\0\0\x01\0\0\0\0\0\0\0\0\0";
     for (bytes, code) in [(invalid_utf8, 3501), (head_of_a_terabyte, 1009)] {
@@ -173,6 +180,7 @@ async fn slow_uploads_of_one_user_leave_room_for_others() {
          authorization: Bearer {token}\r\ncontent-type: image/png\r\n\
          content-length: 9\r\nexpect: 100-continue\r\n\r\n"
     );
+
     let mut running = Vec::new();
     for expected in [100, 100, 100, 100, 429] {
         let mut stream = TcpStream::connect(&host).await.unwrap();
@@ -182,6 +190,7 @@ async fn slow_uploads_of_one_user_leave_room_for_others() {
         assert_eq!(String::from_utf8_lossy(&line), format!("HTTP/1.1 {expected}"));
         running.push(stream);
     }
+
     assert_eq!(status(ada.upload(&node, &id, "image/png", b"picture")).await, 201);
 }
 
@@ -190,9 +199,11 @@ async fn metrics_count_commands_but_take_no_names_from_clients() {
     let node = start(&Data::new(), &[]);
     let (id, [eve]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &eve).await;
+
     socket.say(&id, "hello").await;
     socket.say("ada.bob", "hello").await;
     socket.call("invented", &id, json!({})).await;
+
     let metrics = metrics(&node).await;
     for (route, class) in [("publish", "2xx"), ("publish", "4xx"), ("unknown", "4xx")] {
         let line = format!("chat_responses_total{{route=\"{route}\",class=\"{class}\"}} 1\n");

@@ -1,4 +1,4 @@
-//! Users and pages that ask for more than they may have.
+//! Users and pages that request more than they are authorized for.
 
 use serde_json::json;
 use testing::{Data, ok, status};
@@ -19,6 +19,7 @@ async fn only_members_use_a_conversation() {
 
     for eve in [removed, users(&node, 2..3).await.remove(0), User::operator(&node).await] {
         let mut socket = Socket::of(&node, &eve).await;
+
         for id in [&id, "@p0", "unknown"] {
             for method in ["subscribe", "history", "presence", "presence_stats"] {
                 assert_eq!(socket.call(method, id, json!({})).await["code"], 103, "{method}");
@@ -28,6 +29,7 @@ async fn only_members_use_a_conversation() {
             assert_eq!(socket.say(id, "hello").await["code"], 103);
             assert_eq!(socket.mark_read(id, 0).await["code"], 103);
         }
+
         let attachment = format!("attachments/{upload}");
         for (method, path) in [
             ("GET", "members"),
@@ -39,6 +41,7 @@ async fn only_members_use_a_conversation() {
             let line = format!("{method} /conversations/{id}/{path}");
             assert_eq!(status(eve.request(&node, &line)).await, 403, "{line}");
         }
+
         assert_eq!(ok(eve.request(&node, "GET /conversations")).await, json!([]));
 
         let own = group(&node, std::slice::from_ref(&eve)).await;
@@ -79,13 +82,16 @@ async fn a_removed_member_gets_nothing_more_on_any_node() {
     let mut sockets =
         [Socket::subscribed(&node, &bob, &id).await, Socket::subscribed(&other, &bob, &id).await];
     let mut witness = Socket::subscribed(&other, &ada, &id).await;
+
     sender.say(&id, "before").await;
     for socket in &mut sockets {
         assert_eq!(socket.text().await, "before");
     }
+
     status(ada.request(&node, &format!("DELETE /conversations/{id}/members/p1"))).await;
     sender.say(&id, "after").await;
     assert_eq!([witness.text().await, witness.text().await], ["before", "after"]);
+
     for socket in &mut sockets {
         assert_eq!(socket.push().await["unsubscribe"]["code"], 2000);
         assert_eq!(socket.say(&id, "still here").await["code"], 103);

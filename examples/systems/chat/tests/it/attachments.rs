@@ -17,6 +17,7 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
     let (id, [ada, bob]) = new_group(&node).await;
     let mut sender = Socket::of(&node, &ada).await;
     let mut reader = Socket::subscribed(&node, &bob, &id).await;
+
     for kind in ["image/png", "video/mp4", "audio/ogg"] {
         let upload = ok(ada.upload(&node, &id, kind, b"0123456789")).await;
         sender
@@ -33,6 +34,7 @@ async fn pictures_videos_and_voice_notes_reach_the_members() {
         assert_eq!(part.headers()["content-type"], kind);
         assert_eq!(part.text().await.unwrap(), "234");
     }
+
     for kind in ["text/html", "image/svg+xml"] {
         assert_eq!(status(ada.upload(&node, &id, kind, b"<script>")).await, 422);
     }
@@ -58,8 +60,10 @@ async fn deleting_an_upload_frees_the_quota_even_after_leaving_its_group() {
     let data = Data::local();
     let node = start(&data, &["--quota", "8kB"]);
     let (id, [ada, bob]) = new_group(&node).await;
+
     let upload = ok(ada.upload(&node, &id, "image/png", &[0; 5000])).await["id"].take();
     assert_eq!(status(ada.upload(&node, &id, "image/png", &[0; 5000])).await, 507);
+
     let message = json!({ "data": { "client_id": "1", "attachment": upload } });
     let publish =
         async || Socket::of(&node, &ada).await.call("publish", &id, message.clone()).await;

@@ -1,4 +1,4 @@
-//! Clients that others wrote, and the page.
+//! Third-party clients, and the page.
 
 use std::fs;
 
@@ -73,8 +73,10 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
     let mut node = start(&data, &[]);
     let backup = place.folder().join("backup");
     let (id, [ada, bob]) = new_group(&node).await;
+
     assert!(data.back_up(CHAT, &backup));
     let mut socket = Socket::subscribed(&node, &ada, &id).await;
+
     let arguments = [node.url(""), bob.token, id.clone()];
     let mut script = spawn_blocking(move || {
         client("chat-restore.mjs", &arguments.each_ref().map(String::as_str));
@@ -83,14 +85,17 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
         skipped = &mut script => return skipped.unwrap(),
         _ = async { (socket.text().await, socket.text().await) } => node.kill(),
     }
+
     fs::remove_dir_all(data.folder()).unwrap();
     fs::rename(backup, data.folder()).unwrap();
+
     // Other messages take the numbers that the client has, so only the epoch reveals the restore.
     let hidden = start(&data, &[]);
     let mut socket = Socket::of(&hidden, &ada).await;
     for text in ["a", "b", "c"] {
         socket.say(&id, text).await;
     }
+
     node.restart();
     script.await.unwrap();
 }

@@ -57,7 +57,7 @@ impl System for Chat {
         description
     }
 
-    /// Creates a group with Ada, who never connects. Adds a picture or a history if an example needs one.
+    /// Creates a group with Ada, who never connects. Adds an image or a history if an example needs one.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
         let group = json!({ "title": "Group", "members": ["ada"] });
@@ -80,7 +80,7 @@ impl System for Chat {
         Ok(())
     }
 
-    /// Sends a message, and receives it on another node. The long run does the same with a picture.
+    /// Sends a message, and receives it on another node. The long run does the same with an image.
     async fn probe(&self, client: &Client) -> Result {
         let message = publish("{unique}", "hello");
         let offset = client.ok(socket("publish", &[message])).await?.field("/publish/offset")?;

@@ -89,22 +89,26 @@ async fn after_lost_commits_clients_are_told_to_reload() {
         for node in &nodes {
             idle.push(Socket::of(node, &members[0]).await);
         }
+
         let epoch = writer.call("history", &id, json!({})).await["epoch"].take();
         let has_jumped = case % 6 == 1;
         if has_jumped {
             read_from_the_future(&db, &mut writer, &group(node, &members[..1]).await).await;
         }
+
         let mut reader = None;
         if is_connected {
             // A real failover also loses the receipts of the lost messages, so there must be none.
             reader.insert(Socket::subscribed(node, &members[1], &id).await).answers_pings = false;
         }
+
         for line in 0..kept + lost {
             writer.say(&id, &line.to_string()).await;
             if let Some(reader) = &mut reader {
                 assert_eq!(reader.text().await, line.to_string());
             }
         }
+
         if has_jumped {
             // A check passes, after which the node keeps only some witnesses.
             tokio::time::sleep(Duration::from_millis(1200)).await;
@@ -182,14 +186,14 @@ async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
     assert_eq!(recover(&node, &members[0], &id, &first, 1).await.1["recovered"], false);
 }
 
-/// A server of PostgreSQL that the test may promote.
+/// A PostgreSQL server that the test may promote.
 struct Postgres<'a> {
     directory: &'a Path,
     port: u16,
 }
 
 impl Postgres<'_> {
-    /// Runs a script in the directory, with the programs of PostgreSQL, which refuse to run as root.
+    /// Runs a script in the directory, with PostgreSQL's programs, which refuse to run as root.
     fn run(&self, script: &str) -> bool {
         let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
             if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi

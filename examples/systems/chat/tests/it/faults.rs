@@ -52,6 +52,7 @@ impl Writer {
         let mut socket = Socket::connect(url, &self.user).await?;
         let position = json!({ "channel": format!("chat:{}", self.id), "recover": true, "epoch": self.epoch, "offset": self.received.len() });
         assert_eq!(socket.try_call("subscribe", position).await?["recovered"], true);
+
         while draft.is_some()
             || self.received.iter().filter(|text| text.ends_with("bye")).count() < WRITERS
         {
@@ -85,6 +86,7 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
     let epoch =
         Socket::of(&nodes[0], &users[0]).await.call("history", &id, json!({})).await["epoch"]
             .take();
+
     let urls: Vec<_> = nodes.iter().map(|node| node.url("")).collect();
     let writers = try_join_all(users.into_iter().enumerate().map(|(index, user)| {
         let writer = Writer {
@@ -99,6 +101,7 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
         let nodes = urls.clone().into_iter().cycle().skip(index).step_by(1 + index / 10);
         tokio::spawn(writer.run(nodes))
     }));
+
     for round in 0..rounds {
         let before = progress.acknowledged.load(Relaxed);
         sleep(Duration::from_secs(seconds)).await;
@@ -109,10 +112,12 @@ async fn write_during_crashes(nodes: &mut [Program], mut other_fault: impl FnMut
         block_in_place(|| node.restart());
         progress.rounds_left.fetch_sub(1, Relaxed);
     }
+
     let writers = timeout(Duration::from_secs(120), writers).await.unwrap().unwrap();
     let mut all: Vec<_> = writers.iter().flat_map(|writer| writer.acknowledged.clone()).collect();
     all.sort();
     println!("{} messages and {rounds} crashes", all.len());
+
     for writer in writers {
         assert!(writer.acknowledged.is_sorted());
         assert!((1..).zip(writer.received).eq(all.iter().cloned()), "{} differs", writer.user.name);
@@ -139,12 +144,14 @@ async fn crashes_of_two_nodes_and_redis_lose_and_repeat_nothing() {
     let Some(store) = servers.postgres().filter(|_| installed("redis-server")) else {
         return testing::skip("run it with .ci/with-servers");
     };
+
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
     let start_redis = || {
         let options = ["--bind", "127.0.0.1", "--save", "", "--port", &port];
         Redis(Command::new("redis-server").args(options).stdout(Stdio::null()).spawn().unwrap())
     };
     let mut redis = Some(start_redis());
+
     let options = ["--store", store, "--redis", &format!("redis://127.0.0.1:{port}")];
     // Redis is down in every other round, and at the end.
     let toggle_redis = || redis = redis.is_none().then(start_redis);
@@ -159,9 +166,11 @@ async fn each_restore_makes_old_positions_invalid() {
     let backup = place.folder().join("backup");
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;
+
     socket.say(&id, "saved").await;
     assert!(data.back_up(CHAT, &backup));
     let mut epoch = socket.call("history", &id, json!({})).await["epoch"].take();
+
     let mut recovers = async |node: Program, offset| {
         let mut socket = Socket::of(&node, &ada).await;
         let reply = socket
@@ -170,8 +179,10 @@ async fn each_restore_makes_old_positions_invalid() {
         epoch = reply["epoch"].clone();
         reply["recovered"].as_bool().unwrap()
     };
+
     assert!(!recovers(node, 2).await);
     assert!(recovers(start(&data, &[]), 1).await);
+
     for last in [false, true] {
         let restored = Data::new();
         match restored.postgres() {
@@ -203,12 +214,14 @@ async fn a_clock_that_jumps_by_a_year_changes_no_order() {
     let node = clock.start(CHAT, &Data::new(), &OPTIONS);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut socket = Socket::subscribed(&node, &ada, &id).await;
+
     let offsets = ["+365d", "-365d", "+0"];
     for offset in offsets {
         clock.set(offset);
         socket.say(&id, offset).await;
         assert_eq!(socket.text().await, offset);
     }
+
     let mut late = Socket::subscribed(&node, &bob, &id).await;
     assert_eq!([late.text().await, late.text().await, late.text().await], offsets);
 }
@@ -219,10 +232,12 @@ async fn a_full_disk_refuses_messages_and_leaves_no_gap() {
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;
     socket.say(&id, "before").await;
+
     disk.fill();
     assert_eq!(socket.say(&id, "again").await["temporary"], true);
     socket.call("subscribe", &id, json!({})).await;
     assert_eq!(socket.text().await, "before");
+
     disk.free();
     assert_eq!(socket.say(&id, "again").await["offset"], 2);
     assert_eq!(socket.text().await, "again");
@@ -237,16 +252,19 @@ async fn a_locked_conversation_does_not_delay_others() {
     let node = start(&data, &[]);
     let (busy, users) = new_group::<WRITERS>(&node).await;
     let quiet = group(&node, &users).await;
+
     let db = Db::open(url, &[]).await.unwrap().with_timeout(Duration::from_mins(1));
     let mut tx = db.begin().await.unwrap();
     tx.execute(sql!("select id from conversations where id = :busy for update", busy))
         .await
         .unwrap();
+
     let mut waiting = Vec::new();
     for user in &users {
         let mut socket = Socket::of(&node, user).await;
         socket.send(json!({ "id": 1, "publish": message(&busy, "hello") }).to_string()).await;
         waiting.push(socket);
     }
+
     assert_eq!(Socket::of(&node, &users[0]).await.say(&quiet, "hello").await["offset"], 1);
 }

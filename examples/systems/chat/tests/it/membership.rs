@@ -132,7 +132,7 @@ impl Model {
     }
 }
 
-/// Each step goes to any node, so no node may cache a right.
+/// Each step goes to any node, so no node may cache a permission.
 #[tokio::test]
 async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
     let mut random = random();
@@ -146,6 +146,7 @@ async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
         let actor = if prefers_owner { model.owner } else { random.usize(..USERS) };
         let other = (actor + random.usize(1..USERS)) % USERS;
         let request = |line: &str| users[actor].request(node, line);
+
         let say = async |id: &str| {
             let reply = Socket::of(node, &users[actor]).await.say(id, &step.to_string()).await;
             assert!(reply["offset"].is_u64() || reply["code"] == 103, "{reply}");
@@ -160,6 +161,7 @@ async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
         let member = |user| format!("/conversations/{}/members/p{user}", model.group);
         let direct = format!("p{}.p{}", actor.min(other), actor.max(other));
         let is_open = !model.has_block(actor, other);
+
         let action = if model.members.is_empty() { 0 } else { random.u8(..20) };
         let (is_done, is_allowed) = match action {
             0 => {
@@ -208,6 +210,7 @@ async fn any_sequence_of_blocks_and_invitations_follows_the_rules() {
                 (succeeds(format!("DELETE {}", member(user))).await, model.remove(actor, user))
             }
         };
+
         assert_eq!(is_done, is_allowed, "step {step}: action {action} of p{actor} on p{other}");
 
         if let Some(&viewer) = random.choice(&model.members) {

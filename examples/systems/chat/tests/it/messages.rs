@@ -11,16 +11,19 @@ async fn two_users_have_one_conversation() {
     let node = start(&Data::new(), &[]);
     let [ada, bob] = users(&node, 0..2).await.try_into().unwrap();
     let mut reader = Socket::subscribed(&node, &bob, "@p1").await;
+
     for (one, other) in [(&ada, &bob), (&bob, &ada)] {
         let request =
             one.request(&node, "POST /conversations").json(&json!({ "members": [other.name] }));
         assert_eq!(ok(request).await["id"], "p0.p1");
     }
     assert_eq!(reader.push().await["pub"]["data"], json!({ "joined": "p0.p1" }));
+
     reader.call("subscribe", "p0.p1", json!({})).await;
     Socket::of(&node, &ada).await.say("p0.p1", "Grüße 👋").await;
     let message = reader.push().await["pub"].take();
     assert_eq!([&message["info"]["user"], &message["data"]["text"]], ["p0", "Grüße 👋"]);
+
     assert_eq!(status(ada.request(&node, "PUT /conversations/p0.p1/members/bob")).await, 403);
 }
 
@@ -38,11 +41,13 @@ async fn a_group_has_at_most_500_members() {
     let change = |method, name| {
         status(all[0].request(&node, &format!("{method} /conversations/{id}/members/{name}")))
     };
+
     assert_eq!(change("PUT", "bob").await, 422);
     assert_eq!(change("DELETE", "offline7").await, 204);
     let mut both = <[_; 2]>::from(tokio::join!(change("PUT", "ada"), change("PUT", "bob")));
     both.sort_unstable();
     assert_eq!(both, [204, 422]);
+
     names.push("bob".to_owned());
     let too_many = json!({ "title": "All", "members": names });
     assert_eq!(status(all[0].request(&node, "POST /conversations").json(&too_many)).await, 422);
@@ -96,15 +101,18 @@ async fn an_app_that_opens_gets_everything_undelivered() {
     let node = start(&Data::new(), &[]);
     let (id, [ada, bob]) = new_group(&node).await;
     let mut sender = Socket::of(&node, &ada).await;
+
     sender.say(&id, "old").await;
     let mut app = Socket::subscribed(&node, &bob, &id).await;
     tokio::select! {
         code = app.run() => panic!("closed with {code}"),
         () = until("it is delivered", async || bob.delivered(&node, &id).await == 1) => drop(app),
     }
+
     for number in 0..100 {
         sender.say(&id, &number.to_string()).await;
     }
+
     let mut list = ok(bob.request(&node, "GET /conversations")).await;
     let preview = list[0].as_object_mut().unwrap().remove("preview").unwrap();
     assert_eq!([&preview["user"], &preview["text"]], ["p0", "99"]);
@@ -112,6 +120,7 @@ async fn an_app_that_opens_gets_everything_undelivered() {
         list,
         json!([{ "id": id, "title": "Group", "owner": "p0", "last": 101, "delivered": 1, "read": 0 }])
     );
+
     let mut app = Socket::subscribed(&node, &bob, &id).await;
     for number in 0..100 {
         assert_eq!(app.text().await, number.to_string());

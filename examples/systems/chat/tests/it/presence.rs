@@ -98,6 +98,7 @@ async fn a_stranger_sees_no_presence_before_an_answer() {
     ok(eve.request(&node, "POST /conversations").json(&json!({ "members": ["p1"] }))).await;
     let mut eve = Socket::of(&node, &eve).await;
     let mut bob = Socket::of(&node, &bob).await;
+
     for id in [&group, "p0.p1"] {
         eve.say(id, "Are you there?").await;
         bob.mark_read(id, 1).await;

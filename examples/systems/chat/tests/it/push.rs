@@ -28,7 +28,7 @@ struct Request {
 
 type Requests = Arc<Mutex<Vec<Request>>>;
 
-/// Starts a server that records events, and answers by their recipient. Returns its URL and the requests.
+/// Starts a server that records events, and responds according to their recipient. Returns its URL and the requests.
 async fn notify<F: Future<Output: IntoResponse> + Send + 'static>(
     answer: impl Fn(String) -> F + Clone + Send + Sync + 'static,
 ) -> (String, Requests) {
@@ -84,7 +84,7 @@ async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user()
     println!("the push message took {latency:.1?}, after {others} others");
     // Eight workers send at most 40 per second, so this many take at least 5 s.
     assert!(others < 200, "it has waited for the group");
-    // On a busy machine, a build without optimization has no reliable times.
+    // On a busy machine, a build without optimization has no reliable timing.
     assert!(!testing::is_optimized() || latency < Duration::from_secs(5));
 }
 
@@ -215,8 +215,10 @@ async fn a_message_reaches_notify_with_its_trace_after_a_crash() {
     let command = ["sh", "-c", r#"RUST_LOG=info exec "$@" 2>"$0""#, log.to_str().unwrap(), CHAT];
     let _node =
         Program::start_command(&command, &data, &["--notify", &url, "--notify-token", TOKEN]);
+
     until("the log has the trace", async || std::fs::read_to_string(&log).unwrap().contains(TRACE))
         .await;
+
     let [Request { headers, event }] = requests.lock().clone().try_into().unwrap();
     assert_eq!(headers["traceparent"], traceparent);
     assert_eq!(headers["authorization"], format!("Bearer {TOKEN}"));

@@ -22,6 +22,7 @@ async fn latency_in_large_groups() {
     let node = start(&Data::new(), &[]);
     let all = users(&node, 0..2 * members).await;
     let zero = Instant::now();
+
     let mut readers = Vec::new();
     let mut writers = Vec::new();
     for members in all.chunks(members) {
@@ -34,18 +35,21 @@ async fn latency_in_large_groups() {
             writers.push((Socket::of(&node, user).await, id.clone()));
         }
     }
+
     let start = Instant::now();
     let cpu = node.cpu();
     for (index, (mut socket, id)) in (0..).zip(writers) {
         tokio::spawn(async move {
             for second in 0..seconds {
-                // The text is the planned time, so a writer that has to wait does not hide the delay.
+                // The text is the planned time, so a writer that has to wait does not hide the delay (coordinated
+                // omission).
                 let planned = start + Duration::from_millis(1000 * second + 50 * index);
                 sleep_until(planned.into()).await;
                 socket.say(&id, &format!("{:<100}", (planned - zero).as_micros())).await;
             }
         });
     }
+
     let mut times = try_join_all(readers).await.unwrap().concat();
     times.sort();
     let [median, p99] = [50, 99].map(|percent| times[times.len() * percent / 100]);
@@ -73,6 +77,7 @@ async fn latencies(mut socket: Socket, messages: u64, zero: Instant) -> Vec<Dura
 async fn memory_of_idle_sockets() {
     let (count, idle) = size((1000, Duration::from_secs(30)), (2, Duration::from_millis(100)));
     let node = start(&Data::new(), &[]);
+
     let mut sockets = Vec::new();
     for pair in users(&node, 0..count).await.chunks(2) {
         let id = group(&node, pair).await;
@@ -83,9 +88,11 @@ async fn memory_of_idle_sockets() {
             sockets.push(tokio::spawn(async move { socket.run().await }));
         }
     }
+
     let cpu = node.cpu();
     sleep(idle).await;
     assert!(sockets.iter().all(|socket| !socket.is_finished()));
+
     let cores = node.cpu().saturating_sub(cpu).div_duration_f64(idle);
     println!(
         "{} idle sockets: {} MB, {cores:.2} cores",
@@ -98,6 +105,7 @@ async fn memory_of_idle_sockets() {
 async fn throughput_between_pairs() {
     let (pairs, each) = size((100, 300), (2, 5));
     let node = start(&Data::new(), &[]);
+
     let mut talks = Vec::new();
     for pair in users(&node, 0..2 * pairs).await.chunks(2) {
         let id = group(&node, pair).await;
@@ -115,11 +123,13 @@ async fn throughput_between_pairs() {
             slowest
         });
     }
+
     let start = Instant::now();
     let cpu = node.cpu();
     let messages = (pairs * each) as f64;
     let slowest = try_join_all(talks.into_iter().map(tokio::spawn)).await.unwrap();
     let slowest = slowest.into_iter().max().unwrap();
+
     let [rate, per_core] =
         [start.elapsed(), node.cpu().saturating_sub(cpu)].map(|time| messages / time.as_secs_f64());
     let machines = 50e9 / 86_400.0 / rate;
@@ -139,16 +149,19 @@ async fn hints_of_other_nodes() {
     let Ok(redis) = std::env::var("TEST_REDIS") else {
         return testing::skip("run it with .ci/with-servers");
     };
+
     let data = Data::new();
     let node = start(&data, &[]);
     let hints = size(100_000, 100);
     let (id, [ada, bob]) = crate::support::new_group(&node).await;
+
     // Bob's presence marks the end of the hints. It is only visible after he has written.
     let mut writer = Socket::of(&node, &bob).await;
     writer.say(&id, "hello").await;
     writer.send("leave").await;
     writer.closed().await;
     let mut socket = Socket::of(&node, &ada).await;
+
     let epoch = crate::support::database(&data).await.identity().epoch;
     // A `Broadcast` would merge the equal hints.
     let redis =
@@ -158,6 +171,7 @@ async fn hints_of_other_nodes() {
         let message = json!({ "node": 7, "lost": false, "hints": [hint] }).to_string();
         redis.publish(&channel, message.as_bytes()).await.unwrap();
     };
+
     let cpu = node.cpu();
     let changes =
         stream::iter(0..hints).for_each_concurrent(32, |_| tell(json!({ "Changed": id })));
@@ -169,6 +183,7 @@ async fn hints_of_other_nodes() {
     while socket.call("presence_stats", &id, json!({})).await["num_users"] != 2 {
         sleep(Duration::from_millis(50)).await;
     }
+
     let per_core = f64::from(hints) / node.cpu().saturating_sub(cpu).as_secs_f64();
     println!("{per_core:.0} hints per second and core");
 }

@@ -1,4 +1,4 @@
-//! A client that hides nothing: it neither sorts messages nor drops repeats. It only reads when a test asks.
+//! A client that hides nothing: it neither sorts messages nor drops duplicates. It only reads when a test asks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async_with_conf
 
 use crate::support::User;
 
-/// The code of a close frame, or the status of a refused upgrade.
+/// The code of a close frame, or the status of a rejected upgrade.
 pub(crate) type Closed = u16;
 const LOST: Closed = 1006;
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -25,7 +25,7 @@ pub(crate) async fn database(data: &Data) -> Db {
     Db::open(&data.store("chat"), &[]).await.unwrap()
 }
 
-/// Returns the generator of a test. `VOUSSOIR_SEED` chooses other cases.
+/// Returns the random number generator of a test. `VOUSSOIR_SEED` chooses other cases.
 pub(crate) fn random() -> fastrand::Rng {
     let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
     println!("seed {seed}");

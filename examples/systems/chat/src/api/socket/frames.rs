@@ -39,6 +39,7 @@ impl Frames {
             .weigher(|_, frame: &Utf8Bytes| ENTRY_BYTES + frame.len() as u64)
             .ttl(Duration::from_secs(10))
             .build()?;
+
         Ok(Self { db: db.clone(), failover: Arc::clone(failover), cache })
     }
 
@@ -93,6 +94,7 @@ impl Frames {
         if let Some(last) = messages.last() {
             self.failover.witness(id, last.seq, last.at);
         }
+
         Ok(messages.iter().map(protocol::publication).collect())
     }
 }

@@ -15,13 +15,13 @@ use crate::subscription::{Channel, Topic};
 
 pub(super) const PING: &str = "{}";
 
-/// The largest frame of a client. Clients subscribe to all their channels in one frame.
+/// The largest frame that a client may send. Clients subscribe to all their channels in one frame.
 pub(super) const MAX_FRAME: usize = 128 * 1024;
 
 /// The result of a command.
 pub(super) type Answer = Result<Value, Problem>;
 
-/// A line of a client.
+/// A line that a client sends.
 pub(super) enum Input {
     Pong,
     Command(Command),
@@ -95,7 +95,7 @@ pub(super) fn publication(message: &Message) -> Value {
     })
 }
 
-/// Returns a line that the server sends by itself. `kind` is `pub` or `unsubscribe`.
+/// Returns a line that the server sends unprompted. `kind` is `pub` or `unsubscribe`.
 pub(super) fn push(channel: &Channel, kind: &str, content: &Value) -> String {
     json!({ "push": { "channel": channel.to_string(), kind: content } }).to_string()
 }
@@ -106,7 +106,7 @@ pub(super) struct Target {
     pub(super) channel: Channel,
 }
 
-/// A place in a conversation. Clients omit fields that are 0 or empty.
+/// A position in a conversation. Clients omit fields that are 0 or empty.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Position {

@@ -1,4 +1,4 @@
-//! The loop of a connected socket: it sends what the client lacks, and runs its commands in their order.
+//! The event loop of a connected socket: it sends what the client lacks, and runs its commands in their order.
 
 use std::convert::Infallible;
 
@@ -57,7 +57,8 @@ pub(super) async fn run(
         window: Window::new(),
         throttle: Throttle::new(&app.limits, user),
     };
-    // The work is in boxes, so that an idle socket does not reserve its memory.
+
+    // The futures are boxed, so that an idle socket does not reserve its memory.
     loop {
         Box::pin(session.send_updates()).await?;
         session.ping_if_due().await?;
@@ -100,7 +101,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Returns a frame of messages when the user may get it.
+    /// Returns a frame of messages once the user's bandwidth limit allows it.
     async fn pace(&mut self, frame: Result<Utf8Bytes, Error>) -> Result<Utf8Bytes, Close> {
         let frame = frame.map_err(|error| {
             tracing::warn!(%error, "cannot read messages");
@@ -184,6 +185,7 @@ impl Session<'_> {
             _ => ("unknown", 1),
         };
         let refusal = self.refusal(Cost::Command(cost)).await?;
+
         let work = async {
             match refusal {
                 None => commands::run(self.app, self.user, self.epoch, command).await,
@@ -196,10 +198,11 @@ impl Session<'_> {
         if route == "publish" && answer.is_ok() {
             self.throttle.refund();
         }
+
         self.wire.send(command.reply(answer)).await
     }
 
-    /// Returns the problem with which a command is refused, if it is beyond a limit.
+    /// Returns the problem with which a command is rejected, if it exceeds a rate limit.
     async fn refusal(&mut self, cost: Cost) -> Result<Option<Problem>, Close> {
         match self.throttle.admit(cost).await {
             Admission::Run => Ok(None),

@@ -31,7 +31,7 @@ pub(super) struct Subscriptions<'a> {
     app: &'a App,
     user: &'a UserName,
     epoch: &'a Epoch,
-    /// In the order of their turns.
+    /// In round-robin order.
     all: VecDeque<Subscription>,
 }
 
