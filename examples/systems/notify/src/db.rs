@@ -1,7 +1,7 @@
 //! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
 //!
 //! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction. One
-//! that returns `Sql` leaves it to its caller how to run the statement, usually together with that for its jobs.
+//! that returns `Sql` lets its caller run the statement, usually together with the one that enqueues its jobs.
 
 pub(crate) mod deliveries;
 pub(crate) mod digests;

@@ -25,7 +25,7 @@ pub(crate) struct Delivery {
     pub(crate) title: String,
     pub(crate) text: String,
     pub(crate) tags: Vec<String>,
-    /// The arrival of the event, in milliseconds since 1970.
+    /// The arrival of the event, in milliseconds since the Unix epoch.
     pub(crate) at: i64,
     #[serde(skip)]
     pub(crate) trace: Option<String>,
@@ -60,7 +60,7 @@ impl Job for Deliver {
     }
 }
 
-/// The job that shows in a delivery that its job is a dead letter.
+/// The job that marks a delivery as dead after its own job has become a dead letter.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct MarkDead(pub(crate) DeliveryId);
 
@@ -95,7 +95,7 @@ impl fmt::Display for EventId {
     }
 }
 
-/// The id of the event, `-`, and the channel. Receivers see it in all attempts, so that they can drop repeats.
+/// The id of the event, `-`, and the channel. Receivers see it in all attempts, so that they can drop duplicates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct DeliveryId(String);
 db::newtype!(DeliveryId(String));
@@ -149,8 +149,8 @@ impl Channel {
         self.queues()[0]
     }
 
-    /// Returns whether the account alone must not reveal its messages. A code in an SMS or a mail proves that the user
-    /// also has the phone or the mailbox.
+    /// Returns whether its messages must be hidden from a user who only has the account's credentials. A code in an SMS
+    /// or a mail proves that the user also has the phone or the mailbox.
     pub(crate) fn is_private(self) -> bool {
         matches!(self, Self::Sms | Self::Mail)
     }
@@ -178,12 +178,12 @@ pub(crate) enum State {
     Digested,
     /// The user has opted out.
     Stopped,
-    /// Its time to live has passed.
+    /// Its TTL has passed.
     Expired,
     /// The user has no address on this channel, or the channel has no provider.
     Unreachable,
     Sent,
-    /// The provider has taken it, and has given up later.
+    /// The provider accepted it, but gave up later.
     Undelivered,
     Delivered,
     /// The address does not exist. A mail can bounce after a server has accepted it.

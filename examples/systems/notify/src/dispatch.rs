@@ -3,9 +3,9 @@
 //! Each channel and priority has its own queue and its own workers, so a backlog of mails delays no urgent SMS. Within a
 //! queue, senders and recipients [take turns](crate::shares).
 //!
-//! An attempt needs the database three times: for its lease, to read the delivery, and to store its end. Each attempt
-//! runs by itself, so that a slow call delays no other. But all attempts that are at the same step share one statement.
-//! So the round trips per delivery fall as the load rises.
+//! An attempt needs the database three times: for its lease, to read the delivery, and to store the result. Each
+//! attempt runs independently, so that a slow call delays no other. But attempts at the same step are batched into one
+//! statement. So the round trips per delivery fall as the load rises.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl Dispatcher {
         let db = app.db.clone();
         let reads = Batcher::new(move |ids| read_all(db.clone(), ids));
 
-        // If a full disk kept an end from being stored, its message would be sent again.
+        // If a full disk kept a result from being stored, its message would be sent again.
         let db = app.db.clone();
         let endings = Batcher::new(move |batch| disk::with_reserve(store_all(db.clone(), batch)));
 
@@ -68,7 +68,7 @@ impl Dispatcher {
             tracing::warn!(delivery = %id, "dropping a job whose delivery was deleted");
             return Ok(());
         };
-        // A callback may have confirmed an attempt whose answer was lost.
+        // A callback may have confirmed an attempt whose response was lost.
         if !candidate.state.is_pending() {
             return Ok(());
         }
@@ -137,7 +137,7 @@ impl Dispatcher {
         }
     }
 
-    /// Ends a delivery that cannot take its channel.
+    /// Ends a delivery that cannot be sent on its channel.
     async fn give_up(
         &self,
         attempt: Attempt,
@@ -155,7 +155,8 @@ impl Dispatcher {
         self.end(attempt, delivery, Ending::unsent(delivery, state)).await
     }
 
-    /// Stores the end of a delivery. It waits out an outage of the database, because a new attempt would send it again.
+    /// Stores the result of a delivery. It waits out an outage of the database, because a new attempt would send it
+    /// again.
     async fn end(
         &self,
         attempt: Attempt,

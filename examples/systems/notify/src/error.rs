@@ -6,7 +6,7 @@ use http::StatusCode;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-/// Says that there is no such thing. `what` is a noun, such as `type`.
+/// Returns a 404 error. `what` is a noun, such as `type`.
 pub(crate) fn unknown(what: &str, name: &str) -> Problem {
     let kind = format!("notify:unknown-{}", what.replace(' ', "-"));
     Problem::new(StatusCode::NOT_FOUND, &kind, format!("There is no {what} `{name:.64}`."))

@@ -1,10 +1,10 @@
-//! Design 8: a message takes the first provider of its channel that works.
+//! Design 8: failover. A message goes to the first provider of its channel that works.
 //!
-//! An attempt calls each provider at most once, in the order of the file. If none takes the message, the job queue
-//! retries it with a backoff, and finally makes it a dead letter.
+//! An attempt calls each provider at most once, in the order of the file. If none accepts the message, the job queue
+//! retries it with backoff, and finally makes it a dead letter.
 //!
 //! Only a failed call uses up an attempt. A message that meets an open breaker, a rate limit, or `Retry-After` is
-//! *postponed*: it has done nothing wrong, and the fault may be that of other messages.
+//! *postponed*: the cause may be other messages, so it keeps its attempts.
 
 use std::path::Path;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// A provider that has no capacity within this time is not worth keeping a worker for.
 const SOON: Duration = Duration::from_secs(3);
 
-/// The workers of a queue beyond the concurrency of its providers, so that calls that hang cannot occupy all.
+/// The workers of a queue beyond the concurrency of its providers, so that calls that hang cannot occupy all workers.
 const SPARE_WORKERS: usize = 32;
 
 /// Each call has its own timeout. This one only ends an attempt that waits for the database.
@@ -38,7 +38,7 @@ pub(crate) struct Providers {
     is_demo: bool,
 }
 
-/// The end of an attempt. The strings name the error of each provider.
+/// The result of an attempt. The strings name the error of each provider.
 pub(crate) enum Outcome {
     Sent {
         provider: String,
@@ -47,7 +47,7 @@ pub(crate) enum Outcome {
     Bounced,
     Postponed(Duration),
     Failed(String),
-    /// All providers have refused the message for good.
+    /// All providers have permanently rejected the message.
     Rejected(String),
 }
 
@@ -78,6 +78,7 @@ impl Providers {
             let provider = Provider::new(config, metrics);
             all.push(provider.map_err(|error| format!("provider {name:?}: {error}"))?);
         }
+
         Ok(Self { all, backoff, attempts: attempts.get(), is_demo: false })
     }
 
@@ -101,7 +102,8 @@ impl Providers {
                 }
             }
 
-            // Backpressure: a breaker or a rate limit refuses immediately, so the workers would race through the backlog.
+            // Backpressure: a breaker or a rate limit rejects immediately, so the workers would race through the
+            // backlog.
             let has_failed = errors.iter().any(|(_, error)| error.retry_after().is_none());
             let was_refused =
                 errors.iter().any(|(_, it)| matches!(it, NotSent::Open { .. } | NotSent::Busy(_)));
@@ -162,7 +164,7 @@ impl Providers {
     }
 }
 
-/// Decides what becomes of a message that no provider has taken.
+/// Decides what becomes of a message that no provider has accepted.
 fn judge(errors: &[(&Provider, NotSent)]) -> Outcome {
     let waits: Option<Vec<_>> = errors.iter().map(|(_, error)| error.retry_after()).collect();
     if let Some(waits) = waits {

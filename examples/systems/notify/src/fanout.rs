@@ -1,8 +1,9 @@
 //! Design 1: an event fans out into one delivery for each channel.
 //!
-//! The templates are filled in immediately, so the sender learns of an unknown user, type, or field, and a later change of
-//! a template cannot break a queued message. Then one transaction stores the idempotency key, the deliveries, and their
-//! jobs (a *transactional outbox*). After the answer, no crash can lose the event, and a retry cannot double it.
+//! The templates are rendered immediately, so the sender gets an error for an unknown user, type, or field, and a later
+//! change of a template cannot break a queued message. Then one transaction stores the idempotency key, the deliveries,
+//! and their jobs (a *transactional outbox*). After the response, no crash can lose the event, and a retry cannot
+//! duplicate it.
 //!
 //! An in-app message needs no provider. It is delivered by being stored, so it gets no job.
 
@@ -44,7 +45,7 @@ impl Event {
         self.ttl.or((self.priority == Priority::URGENT).then_some(URGENT_TTL))
     }
 
-    /// Returns a hash that tells a retry from another event with the same idempotency key.
+    /// Returns a hash that distinguishes a retry from another event with the same idempotency key.
     fn fingerprint(&self) -> String {
         BASE64_STANDARD.encode(&Sha256::digest(serde_json::json!(self).to_string())[..12])
     }
@@ -95,6 +96,7 @@ pub(crate) async fn accept(
     if let Some(delivery) = &fanout.for_inbox {
         for_inbox = Some((delivery, app.inboxes.next_seq(&mut tx, &event.recipient).await?));
     }
+
     let jobs = fanout.queued.iter().map(|delivery| delivery.job(&sender.name)).collect();
     let insert = db::deliveries::insert(&fanout.queued, for_inbox, event.ttl());
     jobs::enqueue_with(&mut tx, jobs, insert).await?;
@@ -106,6 +108,7 @@ pub(crate) async fn accept(
     if trace::current().is_some() {
         tracing::info!(event = %id, "accepted an event");
     }
+
     Ok(id)
 }
 
@@ -139,6 +142,7 @@ fn fan_out(id: &EventId, event: &Event, routes: &[Route]) -> Result<Fanout> {
             fanout.queued.push(delivery);
         }
     }
+
     Ok(fanout)
 }
 
@@ -160,7 +164,7 @@ fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
     Ok(())
 }
 
-/// Returns the id in what an idempotency key has remembered, if it was the same event.
+/// Returns the id that is stored under an idempotency key, if it belongs to the same event.
 fn first_id(remembered: &str, event: &Event) -> Result<EventId> {
     let id = remembered.strip_suffix(&event.fingerprint()).and_then(EventId::parse);
     id.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"))

@@ -4,7 +4,7 @@
 //! costs no query. Two things wake it:
 //!
 //! * **A hint** after each commit, which reaches the other nodes through Redis. It is fast, but can be lost.
-//! * **A sweep** each second, which reads the latest message of all watched inboxes with one query. It is the
+//! * **A sweep** every second, which reads the latest message of all watched inboxes with one query. It is the
 //!   safety net.
 
 mod reader;
@@ -34,11 +34,11 @@ common::db::id!(
     pub(crate) Seq
 );
 
-/// The last message that a reader has had.
+/// The last message that a reader has received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) seq: Seq,
-    /// Tells the message from another one with its number, after a failover has lost commits.
+    /// Distinguishes the message from another one with its number, after a failover has lost commits.
     pub(crate) at: i64,
 }
 common::db::from_row!(Cursor { seq, at });
@@ -50,7 +50,7 @@ pub(crate) enum Since {
     Now,
     /// With the newest message.
     Latest,
-    /// In milliseconds since 1970.
+    /// In milliseconds since the Unix epoch.
     Time(i64),
     After(EventId),
 }
@@ -114,11 +114,12 @@ impl Inboxes {
     ) -> Result<Reader, DbError> {
         let mut places = Vec::new();
         for user in users {
-            // Watch first and read then, so that no message falls between the two.
+            // Subscribe before reading, so that no message falls between the two.
             let signal = self.watched.lock().entry(user.clone()).or_default().subscribe();
             let cursor = self.start_of(&user, since).await?;
             places.push(Place::new(user, cursor, signal));
         }
+
         Ok(Reader::new(self.db.clone(), places))
     }
 
@@ -134,7 +135,7 @@ impl Inboxes {
                 // Messages with the same number have the order of their users.
                 Some((owner, seq)) if *user <= owner => db::inbox::up_to(db, user, seq).await,
                 Some((_, seq)) => db::inbox::up_to(db, user, Seq(seq.0 - 1)).await,
-                // After a backup was restored, the id can be unknown. Repeats are better than gaps.
+                // After a backup was restored, the id can be unknown. Duplicates are better than gaps.
                 None => Ok(None),
             },
         }
@@ -181,6 +182,7 @@ impl Inboxes {
             signal
                 .send_if_modified(|signal| std::mem::replace(&mut signal.swept, latest) != latest);
         }
+
         Ok(())
     }
 }

@@ -4,12 +4,12 @@
 //!
 //! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a transactional outbox).
 //! 2. `dispatch`: each channel and priority has its own queue, and concurrent jobs share their statements.
-//! 3. `shares`: neither one sender nor one recipient can take a queue for itself.
+//! 3. `shares`: neither one sender nor one recipient can monopolize a queue (fair queueing).
 //! 4. `plan`: what happens to a delivery is a pure function of the user's settings, right before each attempt.
 //! 5. `rate_limit`: a user gets only a few push messages per hour.
 //! 6. `digest`: messages that can wait are collected into one mail.
 //! 7. `quiet_hours`: messages are held while the user sleeps.
-//! 8. `failover`: a message takes the first provider that works. Waiting for a provider uses no attempt.
+//! 8. `failover`: a message goes to the first provider that works. Waiting for a provider uses no attempt.
 //! 9. `provider`: each provider is behind one `Policy`, which one recipient cannot trip.
 //! 10. `inbox`: in-app messages are numbered rows, and streams read them only after a change.
 //! 11. `retention`: old deliveries are deleted.
@@ -52,7 +52,7 @@ use common::{Error, Metrics, Objective, Running, Server};
 use app::App;
 pub use options::Options;
 
-/// Senders wait only until their event is on the disk.
+/// Senders wait only until their event is on disk.
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(200) };
 
 /// Starts the service.

@@ -1,4 +1,4 @@
-//! What operators see of deliveries and providers. `common` adds the requests, the queues, and the database.
+//! The Prometheus metrics of deliveries and providers. `common` adds the requests, the queues, and the database.
 
 use common::metrics::register;
 use prometheus_client::metrics::counter::Counter;

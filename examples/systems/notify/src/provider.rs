@@ -4,9 +4,9 @@
 //! |---|---|
 //! | circuit breaker | skips a provider that is down |
 //! | bulkhead | bounds the concurrent calls; recipients get fair shares, and urgent messages go first |
-//! | rate limit | keeps the quota of the provider, in the same order, and pauses after `Retry-After` |
+//! | rate limit | respects the provider's quota, in the same order, and pauses after `Retry-After` |
 //!
-//! A policy believes what its caller says about an error. `blame` makes sure that the errors of one recipient do not
+//! A policy relies on its caller to classify errors. `blame` makes sure that the errors of one recipient do not
 //! look like an outage. That includes timeouts, so they belong to the transports, `webhook` and `smtp`.
 
 mod blame;
@@ -87,6 +87,7 @@ impl Provider {
                 "invalid name: expected 1 to 32 characters out of a-z, 0-9, _, and -".into()
             );
         }
+
         let transport = Transport::new(&config)?;
         let blame = Arc::new(Blame::new());
 
@@ -134,7 +135,7 @@ impl Provider {
         check_pause()?;
 
         let call = Box::pin(async {
-            // Another message of the user may have been refused during the wait for the policy.
+            // Another message of the user may have been throttled during the wait for the policy.
             check_pause()?;
             // A call that began late in a shutdown would be canceled, and then repeated.
             if shutdown.draining.is_cancelled() {
@@ -183,6 +184,7 @@ impl Provider {
             Transport::Demo { is_broken } => Some(is_broken.load(Relaxed)),
             _ => None,
         };
+
         Status {
             name: self.name.clone(),
             channel: self.channel,
@@ -208,6 +210,7 @@ impl Provider {
         if let Err(CallError::Bounced(reason)) = &result {
             tracing::info!(provider = self.name, delivery = %delivery.id, reason, "a message bounced");
         }
+
         result
     }
 }
@@ -271,7 +274,7 @@ fn observer(
     }
 }
 
-/// An urgent message passes all waiting messages but the first, so it must be able to wait for two tokens.
+/// An urgent message overtakes all waiting messages but the first, so it must be able to wait for two tokens.
 fn max_wait_for_token(limit: Limit) -> Duration {
     let (count, period) = limit.rate();
     let interval = period.checked_div(count).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Design 7: messages are held while the user sleeps, by the clock on the user's wall.
+//! Design 7: messages are held while the user sleeps, in the user's local time.
 //!
 //! A held delivery has no job of its own. One job for its user releases all of them. So when the user changes the quiet
 //! hours, one more such job is enough to release them earlier.
@@ -36,6 +36,7 @@ impl QuietHours {
         if !self.contains(now) {
             return None;
         }
+
         // When the clocks change, `to` may occur twice or not at all. A search needs no rules for that.
         let mut minutes = (1..=48 * 60).map(|minutes| (now / MINUTE + minutes) * MINUTE);
         minutes.find(|&time| !self.contains(time))
@@ -91,7 +92,7 @@ pub(crate) async fn hold(db: &Db, attempt: &Attempt, delivery: &Delivery) -> Res
 }
 
 pub(crate) fn spawn_worker(jobs: &Jobs, db: &Db) {
-    // A dead letter would leave deliveries held for good.
+    // A dead letter would leave deliveries held forever.
     let options = QueueOptions { attempts: u32::MAX, ..QueueOptions::default() };
     let db = db.clone();
     jobs.spawn(options, move |Release(user), attempt| release(db.clone(), user, attempt));
@@ -101,6 +102,7 @@ async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobErro
     if !db::deliveries::has_held(&db, &user).await? {
         return Ok(());
     }
+
     let quiet = db::users::settings(&db, &user).await?.quiet;
     let end = quiet.and_then(|quiet| quiet.end(now()));
 
@@ -113,6 +115,7 @@ async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobErro
         let released = db::deliveries::release(&mut tx, &user, RELEASED_TOGETHER).await?;
         next.extend(released.iter().map(|delivery| delivery.job(NOTIFY)));
     }
+
     jobs::enqueue_all(&mut tx, next).await?;
     Ok(tx.commit().await?)
 }

@@ -4,7 +4,7 @@
 //! takes its token before the call to a provider, and returns it if it was not sent. So retries cost nothing, and the
 //! end of a long outage does not release five messages for each of its hours.
 //!
-//! The limiter decides between concurrent messages, but it can forget: a node restarts, or Redis is emptied. The table
+//! The limiter decides between concurrent messages, but it can forget: a node restarts, or Redis is flushed. The table
 //! of deliveries does not forget, so a message also pays for the sent ones that the limiter lacks. Concurrent
 //! messages may each pay for them, so after such a loss, the limit can be too strict for an hour, but not too generous.
 
@@ -32,12 +32,13 @@ impl PushLimit {
 
         #[cfg(feature = "redis")]
         if let Some(redis) = redis.get() {
-            // No client waits for a job, so an exact answer is worth more than a fast one.
+            // No client waits for a job, so an exact decision is worth more than a fast one.
             let redis = redis.clone().with_timeout(Duration::from_secs(2));
             let name = format!("notify-push-{}", db.identity().id);
             let limiter = voussoir::redis::SharedLimiter::builder(name, limit).build(&redis)?;
             return Ok(Self { per_hour, limiter: Box::new(limiter) });
         }
+
         Ok(Self { per_hour, limiter: Box::new(RateLimiter::builder(limit).build()?) })
     }
 

@@ -1,4 +1,4 @@
-//! Design 11: old deliveries are deleted, so that the table does not grow without a bound.
+//! Design 11: old deliveries are deleted, so that the table does not grow without bound.
 
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
-//! Design 3: neither one sender nor one recipient can take a queue for itself.
+//! Design 3: neither one sender nor one recipient can monopolize a queue.
 //!
-//! **Turns.** The job queue gives the owners of its jobs equal shares of the workers. If senders were the owners, the
-//! backlog of one recipient would delay all other messages of its sender. If recipients were, a campaign to a million
-//! users would have a million shares. So the recipients of each sender are hashed into *lanes*, and the lanes own the jobs
-//! (stochastic fair queueing).
+//! **Fair queueing.** The job queue gives the owners of its jobs equal shares of the workers. If senders were the
+//! owners, the backlog of one recipient would delay all other messages of its sender. If recipients were, a campaign to
+//! a million users would have a million shares. So the recipients of each sender are hashed into *lanes*, and the lanes
+//! own the jobs (stochastic fair queueing).
 //!
-//! **Capacity.** A sender may have as many messages in a queue as there is still space for (dynamic thresholds, Choudhury
-//! and Hahne, 1998). So one sender gets half of the queue, two get a third each, and a newcomer finds space.
+//! **Capacity.** A sender may have as many messages in a queue as the queue has free slots (dynamic thresholds,
+//! Choudhury and Hahne, 1998). So one sender gets half of the queue, two get a third each, and a newcomer finds space.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -39,7 +39,7 @@ const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// Counting reads all jobs of a queue.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The seconds after which a refused sender should try again. The counts are about that old.
+/// The seconds after which a rejected sender should retry. The counts are about that old.
 const RETRY_AFTER: u64 = 5;
 
 /// Returns the owner of a job. All nodes choose the same one.

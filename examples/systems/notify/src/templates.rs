@@ -1,4 +1,4 @@
-//! Turns the data of an event into a title and a text for each channel.
+//! Renders the data of an event as a title and a body for each channel.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -77,7 +77,7 @@ pub(crate) fn check(templates: &Templates) -> Result<()> {
     templates.values().try_for_each(|template| compile(template).map(drop))
 }
 
-/// Fills in templates. Refuses data with missing fields, and with fields that no template uses.
+/// Renders templates. Rejects data with missing fields, and with fields that no template uses.
 pub(crate) fn render<'a>(
     templates: impl Iterator<Item = &'a Content>,
     recipient: &UserName,

@@ -1,4 +1,4 @@
-//! Who may do what. Each function checks the right first, so that a user cannot find out which other users exist.
+//! Authorization. Each function checks the permission first, so that a user cannot find out which other users exist.
 
 use common::accounts::{Account, Role};
 use common::problem::forbidden;
@@ -7,7 +7,7 @@ use crate::app::App;
 use crate::error::{Result, unknown};
 use crate::user::UserName;
 
-/// Checks that an account may send to a user. Does not ask the database whether the user exists.
+/// Checks that an account may send to a user. Does not query whether the user exists.
 pub(super) fn recipient(account: &Account, name: &str) -> Result<UserName> {
     if !account.acts_for(name) {
         return Err(forbidden("Only services and operators act for other users."));

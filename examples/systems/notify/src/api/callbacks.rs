@@ -1,4 +1,4 @@
-//! Providers report what became of a message. Their reports can be repeated and out of order.
+//! Status callbacks, in which providers report what became of a message. They can be duplicated and out of order.
 
 use axum::body::Bytes;
 use axum::extract::Path;
@@ -49,7 +49,7 @@ pub(super) async fn post(
     let Record { delivery, state: before, provider: sender } =
         found.ok_or_else(|| unknown("delivery", id.as_str()))?;
 
-    // Storing it would cancel the retry of a call whose answer was lost.
+    // Storing it would cancel the retry of a call whose response was lost.
     if state == State::Undelivered && before.is_pending() {
         let detail = "The delivery has not ended yet. Report its failure again later.";
         return Err(Problem::new(StatusCode::CONFLICT, "notify:still-pending", detail));
@@ -61,6 +61,7 @@ pub(super) async fn post(
     }
 
     db::deliveries::report(&mut tx, &id, state, &name).await?;
+
     if is_failure && digest::is_mail(&delivery) {
         digest::move_to_app(&mut tx, &delivery).await?;
     }
@@ -69,6 +70,7 @@ pub(super) async fn post(
             Preference { kind: Preference::ALL_TYPES.to_owned(), channel, mode: Mode::Off };
         tx.execute(db::users::set_preference(&delivery.recipient, &opt_out)).await?;
     }
+
     tx.commit().await?;
 
     app.metrics.count(channel, state);

@@ -41,7 +41,7 @@ pub(super) fn routes() -> Routes<Arc<App>> {
 #[serde(tag = "event", rename = "message")]
 struct Message {
     id: EventId,
-    /// In seconds since 1970.
+    /// In seconds since the Unix epoch.
     time: i64,
     topic: UserName,
     #[serde(skip_serializing_if = "String::is_empty")]

@@ -66,6 +66,7 @@ async fn set_addresses(
     if !addresses.phone.as_deref().is_none_or(is_phone) {
         return Err(invalid("phone", "+ and 3 to 15 digits"));
     }
+
     Ok(db::users::set_addresses(&app.db, &user, &addresses).await?)
 }
 
@@ -94,6 +95,7 @@ async fn set_quiet_hours(
             return Err(invalid("from` or `to", "two different times without seconds"));
         }
     }
+
     Ok(quiet_hours::set(&app.db, &user, quiet.as_ref()).await?)
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct Candidate {
     pub(crate) settings: Settings,
     pub(crate) mode: Mode,
     pub(crate) is_expired: bool,
-    /// The push messages of the last hour, up to 1,000, if this is one.
+    /// For a push message, the number of push messages in the last hour, up to 1,000.
     pub(crate) recent_pushes: u32,
 }
 
@@ -142,7 +142,7 @@ fn select_candidates(condition: Sql) -> Sql {
     select
 }
 
-/// Ends deliveries. Keeps the state of a callback that was faster than the answer of its provider.
+/// Ends deliveries. Keeps the state of a callback that arrived before the provider's response.
 pub(crate) fn end(endings: &[Ending]) -> Sql {
     let rows = endings.iter().map(|it| (&it.id, it.state, &it.provider, it.is_counted));
     sql!(
@@ -221,7 +221,7 @@ pub(crate) async fn has_held(db: &Db, user: &UserName) -> Result<bool> {
     .await
 }
 
-/// Makes some held deliveries of a user queued again, and returns them.
+/// Requeues up to `count` held deliveries of a user, and returns them.
 pub(crate) async fn release(tx: &mut Tx, user: &UserName, count: u32) -> Result<Vec<Delivery>> {
     tx.all(sql!(
         "update deliveries set state = 'queued'

@@ -33,7 +33,7 @@ pub(crate) async fn add(tx: &mut Tx, id: &DeliveryId, seq: Seq) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Returns a number up to which some inboxes are complete for good. It includes all that is committed so far.
+/// Returns a number up to which the inboxes of `users` are final. It includes all that is committed so far.
 ///
 /// The update waits for the transactions that have taken a number, and makes later ones take a higher number.
 pub(crate) async fn close(db: &Db, users: &BTreeSet<&UserName>) -> Result<Seq> {
@@ -46,6 +46,7 @@ pub(crate) async fn close(db: &Db, users: &BTreeSet<&UserName>) -> Result<Seq> {
          on conflict(name) do update set closed_seq = greatest(users.closed_seq, excluded.closed_seq)",
         rows = db::rows(users.iter().map(|user| (user, last)))
     );
+
     db.execute(update).await?;
     Ok(last)
 }
@@ -61,7 +62,7 @@ pub(crate) async fn latest(db: &Db, users: &[UserName]) -> Result<HashMap<UserNa
     Ok(rows.into_iter().map(|(user, seq, at)| (user, Cursor { seq, at })).collect())
 }
 
-/// Returns the messages from a number on.
+/// Returns the messages starting at the sequence number `from`.
 pub(crate) async fn page(
     db: &Db,
     user: &UserName,
@@ -78,7 +79,7 @@ pub(crate) async fn page(
     Ok(messages.into_iter().map(|Message(cursor, delivery)| (cursor, delivery)).collect())
 }
 
-/// Returns the newest message but `skipped`.
+/// Returns the newest message after skipping `skipped` messages.
 pub(crate) async fn newest(db: &Db, user: &UserName, skipped: u32) -> Result<Option<Cursor>> {
     db.optional(sql!(
         "select seq, at from deliveries where recipient = :user and seq > 0 order by seq desc limit 1 offset :skipped",
@@ -88,7 +89,8 @@ pub(crate) async fn newest(db: &Db, user: &UserName, skipped: u32) -> Result<Opt
     .await
 }
 
-/// Returns the message after which all those since a time follow. Times are not strictly in the order of the numbers.
+/// Returns the last message that precedes all messages since `time`. Timestamps do not strictly follow the sequence
+/// numbers.
 pub(crate) async fn before(db: &Db, user: &UserName, time: i64) -> Result<Option<Cursor>> {
     db.optional(sql!(
         "select seq, at from deliveries

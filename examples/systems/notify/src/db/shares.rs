@@ -1,4 +1,4 @@
-//! Counts the messages that wait.
+//! Counts the queued messages.
 
 use common::client::Client;
 use common::db::{Db, sql};

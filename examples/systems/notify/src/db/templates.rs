@@ -7,7 +7,7 @@ use crate::delivery::Channel;
 use crate::templates::{Content, EventType, Templates};
 use crate::user::{Mode, UserName};
 
-/// A channel that an event takes to a user.
+/// A channel through which an event reaches a user.
 pub(crate) struct Route {
     pub(crate) channel: Channel,
     pub(crate) template: Content,

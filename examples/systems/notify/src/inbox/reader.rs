@@ -45,6 +45,7 @@ impl Reader {
             }
             rows.extend(page.messages.into_iter().map(|(cursor, it)| (cursor, index, it)));
         }
+
         rows.retain(|(cursor, index, _)| (cursor.seq, *index) <= end);
         rows.sort_by_key(|(cursor, index, _)| (cursor.seq, *index));
 
@@ -53,6 +54,7 @@ impl Reader {
             self.places[index].cursor = Some(cursor);
             messages.push(delivery);
         }
+
         Ok((messages, end < closed))
     }
 
@@ -111,6 +113,7 @@ impl Place {
             self.cursor = db::inbox::before(db, &self.user, cursor.at + 1).await?;
             return Ok(None);
         }
+
         Ok(Some(Page { messages: rows.collect(), is_full }))
     }
 

@@ -1,6 +1,6 @@
 //! Decides whether an error is the fault of the provider, or only concerns one recipient.
 //!
-//! A single answer cannot tell. A provider may answer 500, hang, or send `Retry-After` for one broken device, and its
+//! A single response cannot tell. A provider may return 500, hang, or send `Retry-After` for one broken device, and its
 //! user can send any number of messages. But an outage hits many recipients. So we count recipients instead of calls:
 //!
 //! * Only the first failure of each recipient counts for the circuit breaker, until five recipients have failed without a
@@ -25,8 +25,8 @@ const CAPACITY: usize = 10_000;
 /// or two failures of one recipient could be half of all counted calls, which matters with the option `failure_rate`.
 const MEMORY: Duration = Duration::from_secs(60);
 
-/// So many failed recipients without a success look like an outage. The breaker needs failures over a whole second, so it
-/// would never open if all recipients used up their only failure in one burst.
+/// This many failed recipients without a success look like an outage. The breaker needs failures over a whole second,
+/// so it would never open if all recipients used up their only failure in one burst.
 const OUTAGE: usize = 5;
 
 pub(super) struct Blame {
@@ -55,7 +55,7 @@ impl Blame {
         Self { evidence: Mutex::new(evidence), paused_until: Cache::new(CAPACITY as u64) }
     }
 
-    /// Notes an error, and returns its class for the policy. `Permanent` says nothing about the provider.
+    /// Records an error, and returns its class for the policy. `Permanent` says nothing about the provider.
     pub(super) fn classify(&self, user: &UserName, error: &CallError) -> ErrorClass {
         match error {
             CallError::Bounced(_) | CallError::Rejected(_) => ErrorClass::Permanent,

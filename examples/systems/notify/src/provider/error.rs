@@ -1,4 +1,4 @@
-//! Why a provider has not taken a message.
+//! Why a provider has not accepted a message.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ pub(crate) enum CallError {
     /// The address does not exist (a hard bounce).
     #[error("{0}")]
     Bounced(String),
-    /// The provider works, but will never take this message.
+    /// The provider works, but will never accept this message.
     #[error("{0}")]
     Rejected(String),
-    /// The provider works, but does not take this message now (a soft bounce).
+    /// The provider works, but does not accept this message now (a soft bounce).
     #[error("{0}")]
     Deferred(String),
     /// The provider has sent `Retry-After`.
@@ -45,7 +45,7 @@ pub(crate) enum NotSent {
 }
 
 impl NotSent {
-    /// Returns when to ask again, or `None` if a call has failed.
+    /// Returns when to retry, or `None` if a call has failed.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Call(CallError::Throttled(time))

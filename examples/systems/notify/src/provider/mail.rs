@@ -1,4 +1,4 @@
-//! Writes a delivery as a mail.
+//! Formats a delivery as a MIME message.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use common::Error;
@@ -35,6 +35,7 @@ impl Sender {
                 return Err(format!("invalid unsubscribe {url:?}: expected https or mailto").into());
             }
         };
+
         Ok(Self { from, unsubscribe })
     }
 
@@ -52,13 +53,14 @@ impl Sender {
             .raw_header(header("List-Unsubscribe", format!("<{unsubscribe}>")))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN);
+
         if unsubscribe.starts_with("https:") {
             // One-click unsubscribe (RFC 8058).
             let post = "List-Unsubscribe=One-Click".to_owned();
             mail = mail.raw_header(header("List-Unsubscribe-Post", post));
         }
 
-        // Some servers take a lone CR for the end of a line, so a text could end the mail early.
+        // Some servers take a lone CR for the end of a line, so the body could end the mail early.
         Ok(mail.body(delivery.text.replace('\r', ""))?.formatted())
     }
 }
@@ -67,7 +69,8 @@ fn header(name: &'static str, value: String) -> HeaderValue {
     HeaderValue::new(HeaderName::new_from_ascii_str(name), value)
 }
 
-/// Encodes a title that looks like an encoded word (RFC 2047), or the reader would see something else than we checked.
+/// Encodes a title that looks like an encoded word (RFC 2047), or the reader would see something other than what we
+/// checked.
 fn subject(title: &str) -> HeaderValue {
     if !title.contains("=?") {
         return header("Subject", title.to_owned());

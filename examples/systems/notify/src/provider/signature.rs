@@ -6,7 +6,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use http::HeaderMap;
 use sha2::Sha256;
 
-/// The seconds by which the time of a callback may differ from ours.
+/// The allowed clock skew of a callback's timestamp, in seconds.
 const TOLERANCE: u64 = 300;
 
 #[derive(Clone, serde::Deserialize)]
@@ -35,10 +35,12 @@ impl Secret {
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
         let Ok(time) = header("webhook-timestamp").parse::<i64>() else { return false };
         let mac = self.mac(header("webhook-id"), time, body);
-        // A sender that changes its secret signs with the old and the new one.
+
+        // A sender that rotates its secret signs with the old and the new one.
         let mut signatures = header("webhook-signature")
             .split(' ')
             .filter_map(|signature| BASE64_STANDARD.decode(signature.strip_prefix("v1,")?).ok());
+
         time.abs_diff(now() / 1000) <= TOLERANCE
             && signatures.any(|signature| mac.clone().verify_slice(&signature).is_ok())
     }

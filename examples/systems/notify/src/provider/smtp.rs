@@ -1,7 +1,7 @@
 //! Sends a message through SMTP.
 //!
-//! A mail has two timeouts. Until its text is sent, giving up is harmless, so the next provider soon has its turn. After
-//! that, the server may be delivering it, and giving up would send it twice (RFC 1047). So we wait much longer.
+//! A mail has two timeouts. Until its body is sent, giving up is harmless, so the next provider soon has its turn.
+//! After that, the server may be delivering it, and giving up would send it twice (RFC 1047). So we wait much longer.
 
 use std::time::Duration;
 
@@ -22,17 +22,18 @@ use super::error::CallError;
 use super::mail::Sender;
 use crate::delivery::Delivery;
 
-/// The default time until the text of a mail. Some servers delay their greeting by several seconds, to deter spammers.
+/// The default timeout for everything before the body. Some servers delay their greeting by several seconds, to deter
+/// spammers.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The time for the answer to the text, from RFC 5321, section 4.5.3.2.6.
+/// The timeout for the reply to the body, from RFC 5321, section 4.5.3.2.6.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Servers and firewalls close idle connections, and some do so silently.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
 /// The enhanced status codes (RFC 3463, RFC 7505) that say that an address does not exist. A bare 550 can also mean that
-/// the server refuses us.
+/// the server rejects us.
 const BOUNCES: [&str; 6] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1"];
 
 pub(super) struct Smtp {
@@ -40,7 +41,7 @@ pub(super) struct Smtp {
     sender: Sender,
     timeout: Duration,
     /// The connections whose last mail has succeeded, the newest last. After an error or a timeout, the next mail could
-    /// read a late answer as its own.
+    /// read a late reply as its own.
     idle: Mutex<Vec<(Instant, Connection)>>,
 }
 
@@ -86,7 +87,7 @@ impl Smtp {
         Ok(())
     }
 
-    /// Returns a connection whose server waits for the text.
+    /// Returns a connection whose server waits for the body.
     async fn begin_mail(&self, to: Address) -> Result<Connection, CallError> {
         // Nothing before the recipient depends on the message, so any error there is one of the provider.
         let failed = |error: smtp::Error| CallError::Failed(error.to_string());
@@ -100,6 +101,7 @@ impl Smtp {
             }
             parameters.push(MailParameter::SmtpUtfEight);
         }
+
         connection.command(Mail::new(Some(from.clone()), parameters)).await.map_err(failed)?;
 
         connection.command(Rcpt::new(to, Vec::new())).await.map_err(|error| judge(&error))?;
@@ -178,7 +180,7 @@ impl Server {
     }
 }
 
-/// Judges the answer to a recipient or to a text.
+/// Classifies the server's reply to a recipient or to the message body.
 fn judge(error: &smtp::Error) -> CallError {
     let reason = error.to_string();
     let is_bounce = reason.split(' ').any(|word| BOUNCES.contains(&word));

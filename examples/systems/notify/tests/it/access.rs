@@ -11,6 +11,7 @@ async fn users_services_and_other_sites_have_only_their_rights() {
     let system = System::start("", &[]).await;
     let eve = system.add_account("eve", "user").await;
     let shop = system.add_account("shop", "service").await;
+
     for (line, body, is_for_services) in [
         ("POST /events", system.shipped(7), true),
         ("POST /", json!({ "topic": system.user }), true),
@@ -48,6 +49,7 @@ async fn users_services_and_other_sites_have_only_their_rights() {
             assert_eq!(answer(foreign).await.0, 403, "{line}");
         }
     }
+
     let to_herself = async || answer(system.anonymous("POST /eve").bearer_auth(&eve)).await.0;
     let statuses = futures_util::future::join_all((0..130).map(|_| to_herself())).await;
     assert!(statuses.contains(&200) && statuses.contains(&429));

@@ -1,4 +1,4 @@
-//! Programs that others wrote send and receive, unchanged.
+//! Third-party programs send and receive, unchanged.
 
 use testing::{Data, client, installed, python};
 

@@ -24,7 +24,7 @@ impl System for Notify {
             // The probe sends more than the default allows. Each event stores up to 4 KiB for two channels, or less for four.
             .options(&["--events-per-hour", "200"])
             .quota(4_000_000)
-            // The database gives up after 15 s. The server's own 30 s would hide a statement without a deadline.
+            // The database times out after 15 s. The server's own 30 s would hide a statement without a deadline.
             .deadline(Duration::from_secs(20))
             .lease(Duration::from_secs(15))
             .readme_setup(concat!("cp '", env!("CARGO_MANIFEST_DIR"), "/providers.toml' ."))

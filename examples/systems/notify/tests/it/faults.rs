@@ -22,6 +22,7 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
     let system = System::start(&providers.concat(), &["--push-per-hour", "30000"]).await;
     let db = system.db().await;
     let system = RefCell::new(system);
+
     let send = async |order: usize| loop {
         let request = system.borrow().request("POST /events").header("idempotency-key", order);
         let request = request.json(&system.borrow().shipped(order));
@@ -34,6 +35,7 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
         }
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
+
     let crashes = async {
         let mut in_flight = HashSet::new();
         for crash in 1..=5 {
@@ -45,6 +47,7 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
         }
         in_flight
     };
+
     let ids = stream::iter(0..events).map(send).buffer_unordered(32).collect::<HashSet<_>>();
     let (ids, in_flight) = tokio::join!(ids, crashes);
     let system = system.into_inner();
@@ -52,7 +55,8 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
 
     assert_eq!((ids.len(), system.inbox("all").await.len()), (events, events));
     let expected = ids.iter().flat_map(|id| ["push", "sms", "mail"].map(|to| format!("{id}-{to}")));
-    let (log, mut seen) = (receiver.log(), HashSet::new());
+    let log = receiver.log();
+    let mut seen = HashSet::new();
     assert!(log.ids == expected.collect(), "got {} ids", log.ids.len());
     for id in log.messages.iter().map(|message| message["id"].to_string()) {
         assert!(in_flight.contains(&id) || seen.insert(id), "a finished delivery was repeated");
@@ -67,6 +71,7 @@ async fn a_clock_that_jumps_by_a_year_loses_and_stalls_nothing() {
     let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
     let start = |data: &Data, options: &[&str]| Some(vec![clock.start(PROGRAM, data, options)]);
     let system = System::start_with(Data::new(), &providers, &[], start).await.unwrap();
+
     for (offset, order) in [("+0", 0), ("+365d", 0), ("+365d", 1), ("+0", 2), ("-365d", 3)] {
         clock.set(offset);
         let request = system.request("POST /events").header("idempotency-key", order);
@@ -74,6 +79,7 @@ async fn a_clock_that_jumps_by_a_year_loses_and_stalls_nothing() {
         let calls = receiver.log().calls.len();
         eventually("an attempt fails", async || receiver.log().calls.len() > calls).await;
     }
+
     receiver.log().behavior = Behavior::Works;
     system.settle().await;
     assert_eq!((system.inbox("all").await.len(), receiver.log().ids.len()), (4, 4));
@@ -97,9 +103,11 @@ async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
     std::fs::rename(backup, system.data.folder()).unwrap();
     System::end_leases(&system.db().await).await;
     system.nodes[0].restart();
+
     system.settle().await;
     assert_eq!(receiver.texts("sms").len(), 6);
     assert_eq!(receiver.log().ids.len(), 3);
+
     system.send("app", 3, 7..8).await;
     system.settle().await;
     assert_eq!(system.inbox(lost["id"].as_str().unwrap()).await[0]["message"], "<7>");
@@ -107,7 +115,8 @@ async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
 
 #[tokio::test]
 async fn a_full_disk_refuses_events_and_loses_none() {
-    let (receiver, mut disk) = (Receiver::start(Behavior::Works).await, None);
+    let receiver = Receiver::start(Behavior::Works).await;
+    let mut disk = None;
     let start = |data: &Data, options: &[&str]| {
         let (program, small) = SmallDisk::start(PROGRAM, data, options)?;
         disk = Some(small);
@@ -115,10 +124,12 @@ async fn a_full_disk_refuses_events_and_loses_none() {
     };
     let system = System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await;
     let Some((system, disk)) = system.zip(disk) else { return };
+
     system.ok("POST /events", system.shipped(1)).await;
     disk.fill();
     assert_eq!(answer(system.request("POST /events").json(&system.shipped(2))).await.0, 503);
     disk.free();
+
     system.ok("POST /events", system.shipped(3)).await;
     system.wait_for(8, "sent").await;
     assert_eq!(receiver.log().ids.len(), 6);
@@ -132,7 +143,7 @@ async fn a_graceful_stop_repeats_nothing() {
     system.send("sms", 3, 0..40).await;
     receiver.wait_for(1).await;
 
-    // The receiver runs on this thread, and must go on answering.
+    // The receiver runs on this thread, and must keep responding.
     let node = &mut system.nodes[0];
     node.signal("-TERM");
     let stat = format!("/proc/{}/stat", node.id());

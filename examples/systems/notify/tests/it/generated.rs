@@ -13,7 +13,7 @@ use testing::{Data, eventually, is_long};
 use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
 
-/// A short run plays the first six.
+/// A short run runs the first six.
 const FAULTS: [Behavior; 12] = [
     Behavior::Status(500),
     Behavior::Status(410),
@@ -53,7 +53,7 @@ struct Case {
 }
 
 impl Case {
-    /// Returns the numbers of the messages that the providers have taken, with repeats.
+    /// Returns the numbers of the messages that the providers have accepted, with duplicates.
     fn taken(&self) -> Vec<usize> {
         let texts = self.receivers.iter().flat_map(|receiver| receiver.texts(self.channel));
         texts.map(|text| text.trim_matches(['<', '>']).parse().unwrap()).collect()
@@ -206,6 +206,7 @@ impl Outage {
     async fn play(&self, system: &System, users: &[String]) {
         let Self { channel, first, second, .. } = self;
         let total = Cell::new(0);
+
         let send = async |count: usize| {
             let before = total.replace(total.get() + count);
             system.send_to(users, channel, 3, before..total.get()).await;

@@ -15,6 +15,7 @@ async fn the_command_line_of_ntfy_publishes_polls_and_subscribes() {
         return;
     }
     let system = System::start("", &[]).await;
+
     let [first, last] = [0, system.nodes.len() - 1].map(|node| system.nodes[node].url("/bob"));
     let publish = |login: [&str; 2], title| {
         let options = ["--title", title, "--tags", "warning,größe", "--priority", "high"];

@@ -17,16 +17,18 @@ const REQUIRED: Duration = Duration::from_secs(30);
 async fn the_second_provider_takes_over() {
     let (count, timeout) = if is_long() { (2000, "5s") } else { (30, "1s") };
     for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesAnswer] {
-        let (first, second) =
-            (Receiver::start(behavior).await, Receiver::start(Behavior::Works).await);
+        let first = Receiver::start(behavior).await;
+        let second = Receiver::start(Behavior::Works).await;
         // With one attempt, no message can wait for a retry.
         let providers =
             first.provider("sms", &format!("timeout = '{timeout}'")) + &second.provider("sms", "");
         let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
         let users = system.add_users(if is_long() { 30 } else { 6 }).await;
+
         let start = Instant::now();
         system.send_to(&users, "sms", 3, 0..count).await;
         system.settle().await;
+
         println!("{behavior:?}: {count} messages in {:.1?}", start.elapsed());
         assert!(!is_long() || start.elapsed() < REQUIRED);
         assert!(system.list("GET /dead-letters").await.is_empty());
@@ -118,11 +120,12 @@ async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
 
 #[tokio::test]
 async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
-    let (hanging, limited) =
-        (Receiver::start(Behavior::Hangs).await, Receiver::start(Behavior::Works).await);
+    let hanging = Receiver::start(Behavior::Hangs).await;
+    let limited = Receiver::start(Behavior::Works).await;
     let providers = hanging.provider("sms", "concurrency = 3")
         + &limited.provider("sms", "rate_limit = '10/s burst 1'");
-    let (system, start) = (System::start(&providers, &[]).await, Instant::now());
+    let system = System::start(&providers, &[]).await;
+    let start = Instant::now();
     system.send("sms", 3, 0..20).await;
     eventually("all are sent", async || {
         hanging.log().calls.len() + limited.log().calls.len() == 20
@@ -137,8 +140,8 @@ async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
 
 #[tokio::test]
 async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
-    let (first, slow) =
-        (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
+    let first = Receiver::start(Behavior::Status(429)).await;
+    let slow = Receiver::start(Behavior::Works).await;
     let providers =
         first.provider("sms", "") + &slow.provider("sms", "rate_limit = '30/min burst 1'");
     let system = System::start(&format!("backoff = '1h'\n{providers}"), &[]).await;
@@ -149,16 +152,18 @@ async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
 
 #[tokio::test]
 async fn dead_letters_are_replayed_without_the_other_channels() {
-    let (sms, well) =
-        (Receiver::start(Behavior::Status(429)).await, Receiver::start(Behavior::Works).await);
+    let sms = Receiver::start(Behavior::Status(429)).await;
+    let well = Receiver::start(Behavior::Works).await;
     let providers = sms.provider("sms", "") + &well.provider("mail", "");
     let system = System::start(&format!("attempts = 2\nbackoff = '1ms'\n{providers}"), &[]).await;
+
     for order in 0..3 {
         system.ok("POST /events", system.shipped(order)).await;
     }
     system.settle().await;
     system.wait_for(3, "failed").await;
     assert_eq!(sms.log().calls.len(), 6);
+
     sms.log().behavior = Behavior::Works;
     let dead = system.list("GET /dead-letters").await.remove(0);
     assert!(dead["error"].as_str().unwrap().contains("429"));
@@ -216,10 +221,13 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
     let providers =
         receiver.provider("mail", "rate_limit = '2/s burst 1'") + &receiver.provider("push", "");
     let system = System::start(&providers, &[]).await;
+
     let backlog = if is_long() { 20_000 } else { 200 };
     system.send("mail", 3, 0..backlog).await;
+
     for channel in ["push", "mail"] {
-        let (before, start) = (receiver.texts("mail").len(), Instant::now());
+        let before = receiver.texts("mail").len();
+        let start = Instant::now();
         system.send(channel, 5, backlog..backlog + 1).await;
         eventually("it arrives", async || {
             receiver.texts(channel).contains(&format!("<{backlog}>"))

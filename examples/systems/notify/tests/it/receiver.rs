@@ -1,4 +1,4 @@
-//! A provider of webhooks on loopback, which can fail in several ways, for all users or for one.
+//! A webhook provider on loopback, which can fail in several ways, for all users or for one.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,13 +21,13 @@ pub(crate) enum Behavior {
     /// A status with the seconds of `Retry-After`.
     RetryAfter(u16, u32),
     FailsSixOfTen,
-    /// Takes the message, and answers 300 ms later.
+    /// Accepts the message, and responds 300 ms later.
     Slow,
-    /// Does not answer. Closes the connection when the behavior changes.
+    /// Does not respond. Closes the connection when the behavior changes.
     Hangs,
-    /// Closes the connection without taking the message.
+    /// Closes the connection without accepting the message.
     Resets,
-    /// Takes the message, and closes the connection without an answer.
+    /// Accepts the message, and closes the connection without a response.
     LosesAnswer,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Log {
     /// The users for whom the provider behaves differently.
     pub(crate) exceptions: HashMap<String, Behavior>,
     pub(crate) calls: Vec<Instant>,
-    /// The messages that the provider took, with repeats.
+    /// The messages that the provider accepted, with duplicates.
     pub(crate) messages: Vec<Value>,
     pub(crate) ids: HashSet<String>,
 }
@@ -73,7 +73,7 @@ impl Receiver {
         format!("{channel}-{}", self.port)
     }
 
-    /// Returns the part of a file of providers that names this receiver.
+    /// Returns the part of a providers file that names this receiver.
     pub(crate) fn provider(&self, channel: &str, options: &str) -> String {
         let name = self.name(channel);
         let port = self.port;
@@ -135,7 +135,7 @@ impl Receiver {
         }
     }
 
-    /// Logs a call, and returns how to answer it.
+    /// Logs a call, and returns how to respond to it.
     fn take(&self, user: &str, id: String, message: Value) -> Behavior {
         let mut log = self.log();
         let behavior = match log.behavior_for(user) {

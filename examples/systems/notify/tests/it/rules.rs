@@ -1,4 +1,4 @@
-//! Each message takes the right channel at the right time.
+//! Each message goes to the right channel at the right time.
 
 use common::db::sql;
 use jiff::{Timestamp, ToSpan};
@@ -34,13 +34,16 @@ async fn an_event_takes_each_channel_once_per_key() {
         answer(request.header("idempotency-key", "7").json(&system.shipped(order)))
     };
     let shop = system.add_account("shop", "service").await;
+
     let answers = futures_util::future::join_all((0..10).map(|_| post(&shop, 7))).await;
     assert!(answers.iter().all(|answer| answer.0 == 202 && *answer == answers[0]), "{answers:?}");
     assert_eq!(post(&shop, 8).await.0, 422);
+
     system.settle().await;
     assert_eq!(receiver.texts("push"), ["Order 7 is on its way."]);
     assert_eq!(receiver.texts("sms"), ["Your order 7 has left our warehouse."]);
     assert_eq!((receiver.texts("mail").len(), system.inbox("all").await.len()), (1, 1));
+
     assert_eq!(post(&system.operator_token, 8).await.0, 202, "each account has its own keys");
     system.ok("PUT /templates/shipped", json!({ "sms": { "text": "{{ parcel }}" } })).await;
     assert_eq!(post(&shop, 7).await, answers[0], "a repeat does not depend on the template");
@@ -63,7 +66,8 @@ async fn the_sixth_push_message_is_in_exactly_one_digest() {
     system.send("push", 3, 20..21).await;
     system.wait_for(16, "digested").await;
     end_digests(&system).await;
-    let (pushes, mails) = (receiver.texts("push"), receiver.texts("mail"));
+    let pushes = receiver.texts("push");
+    let mails = receiver.texts("mail");
     assert_eq!((pushes.len(), mails.len()), (5, 1));
     let all = pushes.concat() + &mails[0];
     assert!((0..21).all(|n| all.matches(&format!("<{n}>")).count() == 1), "{all}");
@@ -128,15 +132,18 @@ async fn a_digest_has_each_text_of_an_event_once() {
 #[tokio::test]
 async fn preferences_choose_channel_and_frequency() {
     let (system, receiver) = start(&[]).await;
+
     system.prefer("*", "push", "digest").await;
     system.prefer("*", "sms", "digest").await;
     system.prefer("shipped", "sms", "now").await;
     system.prefer("*", "mail", "off").await;
     system.prefer("shipped", "mail", "now").await;
     system.prefer("shipped", "app", "digest").await;
+
     system.ok("POST /events", system.shipped(7)).await;
     system.wait_for(2, "digested").await;
     end_digests(&system).await;
+
     assert_eq!((receiver.texts("sms").len(), receiver.texts("mail").len()), (1, 0));
     // Without mail, the digest is an in-app message.
     assert_eq!(
@@ -147,14 +154,15 @@ async fn preferences_choose_channel_and_frequency() {
 
 #[tokio::test]
 async fn an_opt_out_stops_queued_messages() {
-    let (down, well) =
-        (Receiver::start(Behavior::Status(500)).await, Receiver::start(Behavior::Works).await);
+    let down = Receiver::start(Behavior::Status(500)).await;
+    let well = Receiver::start(Behavior::Works).await;
     let providers = [
         down.provider("sms", ""),
         well.provider("push", "rate_limit = '0/s'"),
         well.provider("mail", ""),
     ];
     let system = System::start(&format!("{PATIENT}{}", providers.concat()), &[]).await;
+
     // They wait for another attempt, for the rate limit, and in a digest.
     system.send("sms", 5, 0..1).await;
     system.send("push", 5, 0..5).await;
@@ -162,9 +170,11 @@ async fn an_opt_out_stops_queued_messages() {
     system.send("push", 3, 5..6).await;
     system.wait_for(1, "digested").await;
     eventually("an attempt fails", async || !down.log().calls.is_empty()).await;
+
     system.prefer("*", "sms", "off").await;
     system.prefer("push", "push", "off").await;
     end_digests(&system).await;
+
     system.wait_for(7, "stopped").await;
     assert!(well.log().calls.is_empty());
 }
@@ -173,11 +183,13 @@ async fn an_opt_out_stops_queued_messages() {
 async fn quiet_hours_hold_all_but_urgent_and_in_app_messages() {
     let (system, receiver) = start(&[]).await;
     begin_quiet_hours(&system).await;
+
     system.ok("POST /events", system.shipped(7)).await;
     system.send("sms", 5, 0..1).await;
     system.wait_for(3, "held").await;
     system.wait_for(2, "sent").await;
     assert_eq!(receiver.texts("sms"), ["<0>"]);
+
     system.prefer("*", "mail", "off").await;
     system.set("quiet", json!(null)).await;
     system.wait_for(4, "sent").await;
@@ -191,11 +203,13 @@ async fn quiet_hours_end_on_time_when_the_clocks_change() {
         let offset = time.parse::<Timestamp>().unwrap().duration_since(Timestamp::now());
         clock.set(&format!("{:+}", offset.as_secs()));
     };
+
     let receiver = Receiver::start(Behavior::Works).await;
     let start = |data: &Data, options: &[&str]| Some(vec![clock.start(PROGRAM, data, options)]);
     let system =
         System::start_with(Data::local(), &receiver.for_all_channels(), &[], start).await.unwrap();
     system.set("quiet", json!({ "zone": "Europe/Berlin", "from": "22:00", "to": "07:00" })).await;
+
     for (evening, early, morning) in [
         ("2027-03-27T23:00+01", "2027-03-28T06:50+02", "2027-03-28T07:00+02"),
         ("2027-10-30T23:00+02", "2027-10-31T06:50+01", "2027-10-31T07:00+01"),
@@ -208,6 +222,7 @@ async fn quiet_hours_end_on_time_when_the_clocks_change() {
         set(morning);
         system.settle().await;
     }
+
     assert_eq!(receiver.texts("sms").len(), 4);
 }
 
@@ -216,7 +231,7 @@ async fn quiet_hours_that_are_removed_right_after_the_decision_hold_nothing() {
     let receiver = Receiver::start(Behavior::Works).await;
     let system = System::start_one(Data::local(), &receiver.for_all_channels(), &[]).await;
     begin_quiet_hours(&system).await;
-    // The trigger stands for a request between the decision and its write, whose release finds nothing.
+    // The trigger simulates a request between the decision and its write, whose release finds nothing.
     let race = sql!(
         "create trigger race before update on deliveries when new.state = 'held'
          begin update users set zone = null; end"

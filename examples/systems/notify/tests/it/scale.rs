@@ -1,4 +1,4 @@
-//! What one node costs. The figures for time need `VOUSSOIR_LONG`, a release build, and a quiet machine.
+//! What one node costs. The timing measurements need `VOUSSOIR_LONG`, a release build, and a quiet machine.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

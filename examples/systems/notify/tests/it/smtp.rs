@@ -1,4 +1,4 @@
-//! SMTP servers that are slow, silent, or refuse a mail.
+//! SMTP servers that are slow, silent, or reject a mail.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::System;
 
-/// Starts a server whose answers depend on the recipient. Returns its part of a file of providers, and the number of
-/// texts that it has got.
+/// Starts a server whose replies depend on the recipient. Returns its part of a providers file, and the number of
+/// mails that it has received.
 async fn start_server(options: &str) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let provider = provider("relay", &listener, options);
@@ -39,6 +39,7 @@ async fn serve(mut stream: BufReader<TcpStream>, texts: Arc<AtomicUsize>) -> std
     let mut is_slow = false;
     let mut is_in_text = false;
     let mut line = String::new();
+
     while stream.read_line(&mut line).await? > 0 {
         let answer = match std::mem::take(&mut line).trim_end() {
             "." => {

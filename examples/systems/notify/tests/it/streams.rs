@@ -1,6 +1,6 @@
 //! Streams of one or more topics miss nothing, whatever happens to their connections, to the hints, and to the database.
 //!
-//! The scenes of a test have their own users and run concurrently, because they mostly wait for sweeps.
+//! The scenarios of a test have their own users and run concurrently, because they mostly wait for sweeps.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ impl<'a> Scene<'a> {
         Self { system, db, topics }
     }
 
-    /// Repeats the event after an error, because it may wait too long for a transaction of this test.
+    /// Retries the event after an error, because it may wait too long for a transaction of this test.
     async fn send(&self, topic: &str, text: &str) {
         let event = json!({ "type": "note", "user": topic, "data": { "text": text } });
         eventually("the event is accepted", async || {
@@ -195,14 +195,15 @@ async fn read_in_pieces(scene: &Scene<'_>, count: usize, mut random: Rng) -> Vec
     read
 }
 
-/// Each scene loses some messages and replaces them with fewer, as many, or more, with and without hints.
+/// Each scenario loses some messages and replaces them with fewer, as many, or more, with and without hints.
 #[tokio::test]
 async fn an_open_stream_misses_nothing_after_lost_commits_and_lost_hints() {
     let (system, db, mut random) = start().await;
 
     let mut scenes = Vec::new();
     for (lost, added) in [(1, 1), (2, 1), (2, 2), (1, 2)] {
-        // Mostly, only the last message lacks its hint, because an earlier one would make the scene wait for a sweep.
+        // Mostly, only the last message lacks its hint, because an earlier one would make the scenario wait for a
+        // sweep.
         for unannounced in [added - 1, random.usize(..=added)] {
             let is_ahead = scenes.len() % 2 == 0 || random.bool();
             let is_ahead = vec![is_ahead; random.usize(1..=2)];

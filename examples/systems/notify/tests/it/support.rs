@@ -1,4 +1,4 @@
-//! Starts the nodes of a test, and talks to them in turn.
+//! Starts the nodes of a test, and talks to them in round-robin order.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use testing::{Data, Program, answer, eventually, is_long};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
 pub(crate) const SECRET: &str = "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0cyBvbmx5";
 
-/// The start of a file of providers, for messages that keep trying.
+/// The start of a providers file, for messages that keep being retried.
 pub(crate) const PATIENT: &str = "backoff = '200ms'\nattempts = 1000\n";
 
 pub(crate) struct System {
@@ -51,9 +51,11 @@ impl System {
         std::fs::write(&file, providers).unwrap();
         let common = ["--demo-password", "secret", "--providers", file.to_str().unwrap()];
         let nodes = start(&data, &[&common, options].concat())?;
+
         let client = client();
         let token = client.post(nodes[0].url("/account/tokens")).basic_auth("ada", Some("secret"));
         let operator_token = answer(token).await.1["token"].as_str().unwrap().to_owned();
+
         let system = Self {
             nodes,
             data,
@@ -63,6 +65,7 @@ impl System {
             turn: 0.into(),
             _files: files,
         };
+
         system.add_user(&system.user).await;
         Some(system)
     }
@@ -85,7 +88,7 @@ impl System {
         new["token"].as_str().unwrap().to_owned()
     }
 
-    /// Creates a request such as `GET /people/NAME`, in which `NAME` stands for the recipient.
+    /// Creates a request such as `GET /people/NAME`, in which `NAME` is a placeholder for the recipient.
     pub(crate) fn anonymous(&self, line: &str) -> RequestBuilder {
         let (method, path) = line.split_once(' ').unwrap();
         let node = &self.nodes[self.turn.fetch_add(1, Relaxed) % self.nodes.len()];
@@ -122,12 +125,12 @@ impl System {
         self.set("preferences", json!({ "type": kind, "channel": channel, "mode": mode })).await;
     }
 
-    /// Returns an event of the type `shipped`, which takes all four channels.
+    /// Returns an event of the type `shipped`, which goes to all four channels.
     pub(crate) fn shipped(&self, order: usize) -> Value {
         json!({ "type": "shipped", "person": self.user, "data": { "order": order } })
     }
 
-    /// Sends events that take one channel. Their texts are `<NUMBER>`.
+    /// Sends events that go to one channel. Their texts are `<NUMBER>`.
     pub(crate) async fn send(&self, channel: &str, priority: u8, numbers: Range<usize>) {
         self.send_to(std::slice::from_ref(&self.user), channel, priority, numbers).await;
     }

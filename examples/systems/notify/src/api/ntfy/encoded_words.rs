@@ -40,6 +40,7 @@ fn decode_word(word: &str) -> Option<(Vec<u8>, &str)> {
         "Q" | "q" => decode_q(text)?,
         _ => return None,
     };
+
     match charset.to_ascii_lowercase().as_str() {
         "utf-8" | "us-ascii" => Some((bytes, rest)),
         "iso-8859-1" => Some((bytes.into_iter().map(char::from).collect::<String>().into(), rest)),

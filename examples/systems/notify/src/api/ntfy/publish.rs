@@ -29,7 +29,7 @@ const UNSUPPORTED: [&str; 13] = [
     "call",
 ];
 
-/// What the body says. The parameters fill in the rest.
+/// The fields of the request body. Headers and query parameters fill in the rest.
 #[derive(Default, Deserialize)]
 pub(super) struct Publication {
     topic: String,

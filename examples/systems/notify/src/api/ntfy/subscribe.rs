@@ -28,10 +28,10 @@ use crate::user::UserName;
 
 const MAX_TOPICS: usize = 10;
 
-/// The time without a message until a sign of life, which keeps proxies from closing the stream.
+/// The idle time before a keepalive, which keeps proxies from closing the stream.
 const KEEPALIVE: Duration = Duration::from_secs(25);
 
-/// The pause of a stream after the database has failed.
+/// How long a stream waits before it retries a failed query.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
 /// The length of the ids of ntfy's own server.
@@ -119,7 +119,8 @@ fn parse_since(since: &str) -> Result<Since> {
     }
 }
 
-/// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream waits out both.
+/// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream waits for new messages,
+/// and retries transient errors.
 fn pages(reader: Reader, is_poll: bool) -> impl Stream<Item = Result<Vec<Delivery>, DbError>> {
     // The body outlives the handler, and its reads still count against the share of its client.
     let client = Client::current();
@@ -146,7 +147,7 @@ async fn next_page(
             reader.changed().await;
         }
 
-        // In a box, so that idle streams stay small.
+        // Boxed, so that idle streams stay small.
         match Box::pin(reader.read()).await {
             Ok((messages, more)) if messages.is_empty() => has_more = more,
             Ok((messages, more)) => return Ok(Some((messages, (reader, more)))),
