@@ -1,4 +1,5 @@
-//! Mastodon's API, and the page. A handler validates its request, calls the design or a query, and describes the result.
+//! Mastodon's API, and the page. A handler validates its request, calls the domain logic or a query, and builds the
+//! response.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route declares what it costs, and which
 //! OAuth scope it needs.
@@ -85,7 +86,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
 
 /// Lets web clients on any site call the API with their tokens.
 ///
-/// With the origin `*`, browsers do not reveal the response to a request with cookies. And [`access`] refuses a change
+/// With the origin `*`, browsers do not reveal the response to a request with cookies. And [`access`] rejects a change
 /// that another site sends with our cookie.
 fn cors() -> CorsLayer {
     CorsLayer::new()
@@ -97,8 +98,8 @@ fn cors() -> CorsLayer {
         .max_age(Duration::from_secs(7200))
 }
 
-/// Answers a request that the server refuses before it reaches a route. Without CORS headers, a web client would take
-/// a 429 for a network error.
+/// Builds the response to a request that the server rejects before it reaches a route. Without CORS headers, a web
+/// client would take a 429 for a network error.
 pub(crate) fn rejection_response(problem: Problem) -> Response {
     let problem = problem
         .with_header(ACCESS_CONTROL_ALLOW_ORIGIN, HeaderValue::from_static("*"))
@@ -106,7 +107,7 @@ pub(crate) fn rejection_response(problem: Problem) -> Response {
     FeedError::from(problem).into_response()
 }
 
-/// Mastodon has more methods than we do, such as `PUT` for editing a post. axum refuses them without a body.
+/// Mastodon has more methods than we do, such as `PUT` for editing a post. axum rejects them without a body.
 async fn explain_wrong_method(response: Response) -> Response {
     let status = response.status();
     if status != StatusCode::METHOD_NOT_ALLOWED {

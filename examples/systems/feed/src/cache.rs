@@ -1,7 +1,7 @@
 //! Caches that turn the ids of a page into posts and users (hydration).
 //!
 //! Timelines hold only ids, so a like changes one row and not 20,000 copies. A page then needs about 40 rows, and each
-//! cache loads all that it lacks with one query.
+//! cache loads all of its misses with one query.
 //!
 //! The caches say what a post contains, but never whether it exists: each id that a response shows comes from a query
 //! of the same request. So a deleted post is gone on all nodes with the commit, whatever happens to Redis, and a lost
@@ -23,7 +23,7 @@ use crate::error::{FeedError, Result};
 use crate::post::{Post, PostId};
 use crate::user::{User, UserId};
 
-/// The capacity for posts. It counts bytes, because the largest posts are 50 times as large as usual ones.
+/// The capacity for posts. It counts bytes, because the largest posts are 50 times as large as typical ones.
 const POST_BYTES: u64 = 64 << 20;
 
 const USERS: u64 = 100_000;
@@ -34,7 +34,7 @@ const TTL: Duration = Duration::from_secs(30);
 /// How long a count can be stale on a node that cannot reach Redis.
 const MAX_STALENESS: Option<Duration> = Some(Duration::from_secs(4));
 
-/// Cloning is cheap.
+/// The caches of posts and users. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct RowCache(Arc<Shared>);
 
@@ -113,7 +113,8 @@ impl RowCache {
         Ok(id)
     }
 
-    /// Counting reads all users, so concurrent requests share one query (single flight).
+    /// Counting reads all users, so concurrent requests share one query (single flight, which prevents a cache
+    /// stampede).
     pub(crate) async fn totals(&self) -> Result<Totals> {
         let load = |()| async { Ok(db::users::totals(&self.0.db).await?) };
         self.0.totals.get_or_load_scoped(&(), load).await.map_err(loader_error)
@@ -125,7 +126,7 @@ impl RowCache {
         Ok(Change { tx, cache: self.clone(), locked: Locked::default() })
     }
 
-    /// Delivers the last invalidations of a node that stops.
+    /// Flushes the pending invalidations during a shutdown.
     pub(crate) async fn flush(&self) {
         tokio::join!(self.0.post_invalidator.flush(), self.0.user_invalidator.flush());
     }
@@ -144,7 +145,7 @@ fn loader_error(error: LoadError<FeedError>) -> FeedError {
     error.into_loader_error(FeedError::unavailable)
 }
 
-/// A transaction that invalidates on all nodes the rows that it has locked, so no caller can forget to.
+/// A transaction that invalidates the rows that it has locked in the caches of all nodes, so no caller can forget to.
 ///
 /// To avoid deadlocks, lock users first, then posts from the newest to the oldest, and then [take an id](crate::ids).
 pub(crate) struct Change {

@@ -34,6 +34,7 @@ fn page(list: Sql, window: Window) -> Sql {
 
     let mut page = sql!("select * from (");
     page.push(list);
+
     page.push(sql!(") list where id > :after and id < :before order by id", after, before));
     page.push(sql!(if is_forward { "asc limit :limit" } else { "desc limit :limit" }, limit));
     page

@@ -1,4 +1,5 @@
-//! Makes up users, follows, and posts. Nobody can sign in as such a user, until an operator adds an account with its name.
+//! Generates users, follows, and posts. Nobody can sign in as such a user, until an operator adds an account with its
+//! name.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,7 +28,7 @@ const BATCH: usize = 500;
 /// The age of the oldest post, in milliseconds.
 const HISTORY: i64 = 48 * 3600 * 1000;
 
-/// The time for one statement. Another node that starts meanwhile waits for all of them.
+/// The timeout for one statement. Another node that starts meanwhile waits for all of them.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 const NAMES: [&str; 12] = [

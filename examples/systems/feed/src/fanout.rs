@@ -38,7 +38,7 @@ const FOLLOWERS_PER_JOB: i64 = 1000;
 /// The whole timelines that one transaction changes.
 const TIMELINES_PER_BATCH: i64 = 200;
 
-/// Smaller than each id of a user.
+/// Smaller than every user id.
 const START: UserId = UserId(0);
 
 /// Decides how the next post of a locked author is delivered.
@@ -150,6 +150,7 @@ async fn run(app: &App, task: Task, attempt: &Attempt) -> Result<()> {
     if let Some(next) = next {
         jobs::enqueue(&mut change.tx, &next).await?;
     }
+
     change.commit().await
 }
 
@@ -171,5 +172,6 @@ pub(crate) async fn rebuild(db: &Db) -> Result<(), DbError> {
         tx.commit().await?;
         next = batch.last;
     }
+
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Follows and unfollows. Each changes the follower's timeline in the same transaction, so the next page is right.
+//! Follows and unfollows. Each changes the follower's timeline in the same transaction, so the next page is correct.
 
 use crate::app::App;
 use crate::cache::Change;
@@ -40,6 +40,7 @@ pub(crate) async fn follow(
         let notification = Notification::new(id, Kind::Follow, follower, None);
         db::notifications::insert(tx, &notification, &[author]).await?;
     }
+
     change.commit().await
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Window {
     pub(crate) is_forward: bool,
 }
 
-/// The queue of this node for the locked row. Cloning is cheap.
+/// This node's queue for the locked row. Cloning is cheap.
 ///
 /// Without it, a burst of writes would queue inside the database (a lock convoy). There, they would hold connections
 /// and other locks, get no fair share, and time out after 2 s.
@@ -50,7 +50,7 @@ impl IdQueue {
         Self(Bulkhead::builder(2).queue(4096).max_wait(Duration::from_secs(10)).build())
     }
 
-    /// Waits for the turn of the current client. Call it before the transaction begins.
+    /// Waits for the current client's turn. Call it before the transaction begins.
     pub(crate) async fn turn(&self) -> Result<Turn, DbError> {
         let permit = self.0.for_key(&Client::current()).acquire_async().await;
         permit.map(|permit| Turn { _permit: permit }).map_err(DbError::Busy)

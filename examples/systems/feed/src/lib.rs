@@ -5,8 +5,9 @@
 //! 1. `publish`: one transaction stores a post, its notifications, and the job that delivers it.
 //! 2. `fanout`: most posts are copied into the timelines of the followers (fan-out on write), but not a celebrity's.
 //! 3. `timeline`: a page merges the reader's timeline with the posts that were not copied (fan-out on read).
-//! 4. `ranking`: scores are pure functions, and a policy falls back to the plain order if they are late.
-//! 5. `cache`: lists hold only ids, and caches turn them into rows. A transaction invalidates what it locks.
+//! 4. `ranking`: scores are pure functions, and a policy falls back to chronological order after a timeout.
+//! 5. `cache`: lists hold only ids, and caches turn them into rows (hydration). A transaction invalidates what it
+//!    locks.
 //! 6. `ids`: ids become visible in ascending order, so a client that polls with a cursor misses nothing.
 //! 7. `rate_limit`: all nodes share one limit for the changes of each user.
 //! 8. `retention`: timelines keep two weeks, and files without a post are deleted.

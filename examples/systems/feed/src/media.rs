@@ -1,7 +1,6 @@
 //! Images and videos, in a directory or in S3.
 //!
-//! A row exists before its object is written, and until its object is deleted. So a crash leaves no file that nobody
-//! knows about.
+//! A row exists before its object is written, and until its object is deleted. So a crash leaves no orphaned files.
 
 use axum::body::Bytes;
 use common::accounts::random_token;

@@ -19,7 +19,7 @@ pub(crate) struct Post {
     pub(crate) likes: i64,
     pub(crate) boosts: i64,
     pub(crate) replies: i64,
-    /// The sum of the reactions, each of which fades with its age.
+    /// The sum of the reactions, each of which decays with its age.
     pub(crate) weight: Option<DecayedWeight>,
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Draft {
     pub(crate) idempotency_key: Option<String>,
 }
 
-/// Stores a post, and returns its id. A repeated request gets the id of the first one.
+/// Stores a post, and returns its id. A retry gets the id of the first one.
 pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostId> {
     let turn = app.ids.turn().await?;
     let mut change = app.cache.begin().await?;
@@ -37,6 +37,7 @@ pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostI
         Some(id) => Some(change.lock_post(id).await?.ok_or(FeedError::NotFound("post"))?),
         None => None,
     };
+
     let tx = &mut change.tx;
     if let Some(original) = draft.boost_of
         && let Some(first) = db::posts::boost_by(tx, author.id, original).await?
@@ -44,6 +45,7 @@ pub(crate) async fn add(app: &App, author: UserId, draft: Draft) -> Result<PostI
         change.commit().await?;
         return Ok(first);
     }
+
     let delivery = fanout::choose(tx, &author).await?;
 
     let id = PostId(turn.next_id(tx).await?);
@@ -138,6 +140,7 @@ pub(crate) async fn delete(
     for file in &post.content.media {
         app.media.discard(tx, file.id).await?;
     }
+
     db::posts::delete(tx, &post).await?;
     Ok(fanout::undo(tx, &post).await?)
 }

@@ -1,7 +1,7 @@
 //! Sorts a feed by age, reactions, relationship, kind of content, and diversity.
 //!
 //! A ranking is the part of a feed that is most likely to be slow or broken, and the feed is useful without it. So it
-//! runs behind a timeout and a bulkhead, and the caller falls back to the plain order (graceful degradation).
+//! runs behind a timeout and a bulkhead, and the caller falls back to chronological order (graceful degradation).
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const CANDIDATES: u16 = 500;
 /// Posts and reactions lose half of their value in this time. Stored weights depend on it.
 const HALF_LIFE: Duration = Duration::from_secs(6 * 3600);
 
-/// The milliseconds by which the clocks of nodes may differ.
+/// The tolerated clock skew between nodes, in milliseconds.
 const CLOCK_TOLERANCE: i64 = 60_000;
 
 pub(crate) struct Ranking {
@@ -64,6 +64,7 @@ impl Ranking {
             "Feeds sent without their ranking",
             fallbacks.clone(),
         );
+
         Ok(Self { policy, bulkhead, fallbacks, fault: Mutex::default() })
     }
 }
@@ -133,7 +134,7 @@ struct Candidate {
     score: f64,
 }
 
-/// Adds points to the weight of a post. They fade without being written again (forward decay).
+/// Adds points to the weight of a post. They decay without being written again (forward decay).
 pub(crate) fn add_points(weight: Option<DecayedWeight>, time: i64, points: f64) -> DecayedWeight {
     decay().add(nanos(time), weight, points)
 }
@@ -149,7 +150,7 @@ fn freshness(post: &Post, now: i64) -> f64 {
 
 /// Grows slowly with the recent reactions, so that celebrities do not hide all friends.
 fn reactions(post: &Post, now: i64) -> f64 {
-    // The weight also contains reactions that were taken back, or that came from a wrong clock.
+    // The weight also contains reactions that were undone, or that came from a wrong clock.
     let at_most = post.likes as f64 * Reaction::Like.points()
         + post.boosts as f64 * Reaction::Boost.points()
         + post.replies as f64 * Reaction::Reply.points();

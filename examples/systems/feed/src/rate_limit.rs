@@ -15,14 +15,14 @@ use voussoir::tower::{HeaderStyle, RateLimitLayer};
 
 use crate::user::UserId;
 
-/// Returns the middleware. An earlier one must put the [`UserId`] into the extensions of the request.
+/// Returns the middleware. An earlier middleware must put the [`UserId`] into the extensions of the request.
 #[cfg_attr(not(feature = "redis"), expect(unused_variables, clippy::unnecessary_wraps))]
 pub(crate) fn layer(limit: Limit, redis: &OptionalRedis, db: &Db) -> Result<RateLimitLayer, Error> {
     #[cfg(feature = "redis")]
     if let Some(redis) = redis.get() {
         // Two databases can share a Redis, and both can have a user with the same id.
         let name = format!("feed-changes-{}", db.identity().id);
-        // A node that is too busy to reach Redis in time refuses the change, so it must not give up early.
+        // A node that is too busy to reach Redis in time rejects the change, so it must not give up early.
         let redis = redis.clone().with_queue_timeout(std::time::Duration::from_secs(10));
         let limiter = SharedLimiter::builder(name, limit).build(&redis)?;
         return Ok(RateLimitLayer::by_key(limiter, user).headers(HEADERS));

@@ -34,6 +34,7 @@ pub(crate) async fn like(app: &App, user: UserId, post: PostId) -> Result<()> {
         let notification = Notification::new(id, Kind::Like, user, Some(post.id));
         db::notifications::insert(tx, &notification, &[post.author]).await?;
     }
+
     change.commit().await
 }
 
@@ -60,7 +61,7 @@ pub(crate) async fn add(
     db::posts::count_reaction(tx, post.id, reaction, 1, weight).await
 }
 
-/// Takes back a reaction to a locked post, if there is one.
+/// Undoes a reaction to a locked post, if there is one.
 pub(crate) async fn remove(
     tx: &mut Tx,
     sender: UserId,

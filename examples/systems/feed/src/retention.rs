@@ -17,7 +17,7 @@ const TIMELINE_DAYS: i64 = 14;
 
 const DAY_IN_MILLISECONDS: i64 = 24 * 3600 * 1000;
 
-/// Cleans up each minute. Never returns.
+/// Cleans up every minute. Never returns.
 pub(crate) async fn run(app: Arc<App>) {
     for minute in (0..24 * 60).cycle() {
         // This work frees space, so it must also run on a full disk.

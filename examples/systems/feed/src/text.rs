@@ -13,7 +13,7 @@ pub(crate) const URL_LENGTH: usize = 23;
 
 const MAX_HASHTAG_BYTES: usize = 200;
 
-/// A part of a post's text. A mention and a hashtag lack their first character.
+/// A part of a post's text. A mention and a hashtag exclude their leading `@` or `#`.
 #[derive(Clone, Copy)]
 enum Token<'a> {
     Character(char),
@@ -92,6 +92,7 @@ pub(crate) fn html(content: &Content, origin: &str) -> String {
             ),
         };
     }
+
     html + "</p>"
 }
 

@@ -6,7 +6,7 @@
 //! 2. the rows that [fan-out on write](crate::fanout) has pushed to the reader;
 //! 3. the posts that were not pushed, which the reader pulls from each author (fan-out on read).
 //!
-//! No source has to supply more than one page. The third one asks a partial index of the posts that are not pushed, so
+//! No source has to supply more than one page. The third one uses a partial index of the posts that are not pushed, so
 //! an ordinary author costs one lookup that finds nothing. [One statement](db::timelines::merge) reads all three, or a
 //! post whose fan-out ends between two statements would be in neither.
 
@@ -22,13 +22,13 @@ use crate::user::UserId;
 pub(crate) async fn page(db: &Db, reader: UserId, window: Window) -> Result<Vec<PostId>, DbError> {
     let page = db::timelines::merge(db, reader, window, Pull::NotPushed).await?;
 
-    // After the page, because the horizon may move meanwhile.
+    // Read after the page, because the horizon may move meanwhile.
     let horizon = db::settings::horizon(db).await?;
     if searched_after(&page, window) >= horizon {
         return Ok(page);
     }
 
-    // Timelines have forgotten posts this old. Pulling all of them is slower, but few readers go back so far.
+    // Posts this old have been trimmed from timelines. Pulling all of them is slower, but few readers go back so far.
     db::timelines::merge(db, reader, window, Pull::Everything).await
 }
 

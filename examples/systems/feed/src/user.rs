@@ -5,7 +5,7 @@ common::db::id!(pub(crate) UserId);
 pub(crate) struct User {
     pub(crate) id: UserId,
     pub(crate) name: String,
-    /// Like all times, in milliseconds since 1970.
+    /// Like all times, in milliseconds since the Unix epoch.
     pub(crate) created: i64,
     /// 0 before the first post.
     pub(crate) last_posted: i64,

@@ -1,4 +1,4 @@
-//! Finds the user behind a request, and checks the scope of the token and the rate limit.
+//! Middleware that authenticates a request, and checks the scope of the token and the rate limit.
 
 use std::sync::Arc;
 
@@ -30,12 +30,12 @@ impl Access {
         Self(Arc::clone(app))
     }
 
-    /// Demands a scope from the tokens of apps. The route is public unless its handler extracts [`Me`].
+    /// Requires a scope from the tokens of apps. The route is public unless its handler extracts [`Me`].
     pub(super) fn read(&self, scope: &'static str, route: Route<Arc<App>>) -> Route<Arc<App>> {
         route.layer(map_request_with_state((Arc::clone(&self.0), scope), authenticate))
     }
 
-    /// Demands a user and a scope, and counts one change against the user's rate limit.
+    /// Requires a user and a scope, and counts one change against the user's rate limit.
     pub(super) fn write(&self, scope: &'static str, route: Route<Arc<App>>) -> Route<Arc<App>> {
         self.write_n(scope, 1, route)
     }
@@ -58,11 +58,11 @@ impl Access {
 pub(super) struct Viewer {
     pub(super) app: Arc<App>,
     pub(super) user: Option<UserId>,
-    /// The start of the URLs in the response.
+    /// The scheme and host of the URLs in the response.
     pub(super) origin: String,
 }
 
-/// The user who sends the request. As an extractor, it refuses anonymous requests.
+/// The user who sends the request. As an extractor, it rejects anonymous requests.
 pub(super) struct Me(pub(super) UserId);
 
 impl<S: Sync> FromRequestParts<S> for Viewer {
@@ -102,7 +102,7 @@ async fn authenticate(
 }
 
 async fn account(app: &App, scope: &str, request: &mut Parts) -> Result<Option<Account>> {
-    // Browsers add cookies and remembered passwords by themselves, so this extractor refuses changes from other sites.
+    // Browsers add cookies and remembered passwords automatically, so this extractor rejects cross-site changes (CSRF).
     let Some(bearer) = credentials(&request.headers, "bearer") else {
         return Ok(Option::from_request_parts(request, &()).await?);
     };
@@ -119,6 +119,7 @@ async fn account(app: &App, scope: &str, request: &mut Parts) -> Result<Option<A
     if token.is_some_and(|token| !token.scopes.allow(scope)) {
         return Err(FeedError::Forbidden(format!("This token lacks the scope `{scope}`.")));
     }
+
     Ok(Some(account))
 }
 
@@ -132,7 +133,7 @@ async fn user_of(app: &App, account: &Account, headers: &HeaderMap) -> Result<Us
     app.user_named(name).await?.ok_or(FeedError::NotFound("user"))
 }
 
-/// Makes the answer of the rate limit look like Mastodon's: the reset is a date, and a refusal has a body.
+/// Makes the rate limiter's response look like Mastodon's: the reset is a date, and a rejection has a body.
 async fn translate_limit(mut response: Response) -> Response {
     if let Some(reset) = response.headers_mut().get_mut("x-ratelimit-reset")
         && let Some(seconds) = number(reset).and_then(|seconds| i64::try_from(seconds).ok())
@@ -149,6 +150,7 @@ async fn translate_limit(mut response: Response) -> Response {
         Some(seconds) => problem::too_many("changes", seconds),
         None => problem::forbidden("The rate limit of this server is too low for this request."),
     };
+
     (std::mem::take(response.headers_mut()), FeedError::from(problem)).into_response()
 }
 

@@ -136,7 +136,7 @@ async fn nodeinfo(app: Shared) -> Answer {
     })))
 }
 
-/// Answers a request for which there is no route.
+/// Handles a request for which there is no route.
 pub(super) async fn missing_feature(method: Method, uri: Uri) -> Answer {
     let path = uri.path();
     let name = path.strip_prefix("/api/v1/").or_else(|| path.strip_prefix("/api/v2/"));

@@ -29,7 +29,7 @@ const MAX_DESCRIPTION: usize = 1500;
 /// An upload counts as this many changes against the rate limit.
 const UPLOAD_COST: u32 = 10;
 
-/// The accepted types, each with the position and the bytes that mark it. The first match counts.
+/// The accepted types, each with the offset and the magic bytes that identify it. The first match wins.
 pub(super) const TYPES: [(&str, usize, &[u8]); 9] = [
     ("image/png", 0, b"\x89PNG\r\n\x1a\n"),
     ("image/jpeg", 0, b"\xff\xd8\xff"),
@@ -105,7 +105,7 @@ async fn read_other(mut field: Field<'_>, params: &mut Params) -> Result<()> {
     }
 }
 
-/// Takes the type from the content. `toot` names no type, and an attacker names a wrong one.
+/// Detects the media type from the content. `toot` names no type, and an attacker names a wrong one.
 async fn store(app: &App, owner: UserId, mut file: Field<'_>) -> Result<Media> {
     let start = file.read(12).await?;
     let known = TYPES.iter().find(|(_, at, mark)| start.get(*at..at + mark.len()) == Some(mark));

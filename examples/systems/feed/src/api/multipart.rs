@@ -1,6 +1,6 @@
 //! Reads `multipart/form-data` with bounded memory, however the bytes arrive.
 //!
-//! Left alone, axum's parser buffers all that a client has sent before it looks at any of it, and it waits without a
+//! By default, axum's parser buffers all that a client has sent before it looks at any of it, and it waits without a
 //! limit for a boundary or the end of a header. So we read the body ourselves, and pass on one piece each time that the
 //! parser cannot continue. Whether a form is valid then depends only on its bytes, and never on their timing.
 

@@ -127,6 +127,7 @@ async fn authorize(app: Shared, account: Account, params: Params) -> Answer {
     let purpose = purpose(&client, &params, &scopes, challenge)?;
     let secret = app.accounts.issue_code(&account, &purpose).await?;
     let code = format!("{}.{secret}", encode(&scopes));
+
     if url.as_str() == NO_REDIRECT {
         return Ok(Json(json!({ "code": code })));
     }
@@ -192,7 +193,7 @@ async fn revoke(app: Shared, params: Params) -> Answer {
     Ok(Json(json!({})))
 }
 
-/// Returns everything that must be the same when a code is issued and when it is used.
+/// Returns everything that must be the same when a code is issued and when it is redeemed.
 fn purpose(
     client: &Client,
     params: &Params,

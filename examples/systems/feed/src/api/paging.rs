@@ -21,8 +21,8 @@ const MAX_LIMIT: u16 = 80;
 /// A query reads and drops all rows before its offset.
 const MAX_OFFSET: u16 = 10_000;
 
-/// A list ends early at this size, which 600 usual posts would reach. A post full of links can be 100 times as large as
-/// a usual one, so a bound on the number of posts does not bound the memory of a response.
+/// A list ends early at this size, which 600 typical posts would reach. A post full of links can be 100 times as large
+/// as a typical one, so a bound on the number of posts does not bound the memory of a response.
 const MAX_LIST_BYTES: usize = 1 << 20;
 
 /// The JSON of most posts is smaller.
@@ -125,8 +125,8 @@ impl List {
         Self(list)
     }
 
-    /// Takes all usual entities, and large ones until they have used up the bound. It is for a list that has no next
-    /// page, in which a few large posts must not hide all others.
+    /// Takes all entities of typical size, and large ones until they have used up the bound. It is for a list that has
+    /// no next page, in which a few large posts must not hide all others.
     pub(super) fn without_excess(entities: impl Iterator<Item = Value>) -> Self {
         let mut large_bytes = 0;
         let fitting = entities.map(|entity| serialize(&entity)).filter(|json| {

@@ -46,6 +46,7 @@ impl<S: Send + Sync> FromRequest<S> for Params {
             }
             Some(_) => params.add_form(&body)?,
         }
+
         Ok(params)
     }
 }
@@ -86,6 +87,7 @@ impl Params {
                 "A request can have at most {MAX_VALUES} values, with names of at most {MAX_NAME} bytes."
             )));
         }
+
         self.0.push((name.to_owned(), value.to_owned()));
         Ok(())
     }
@@ -110,7 +112,7 @@ impl Params {
         check_text(name, self.get(name).unwrap_or_default(), max)
     }
 
-    /// As in Mastodon, each value is true but a few.
+    /// As in Mastodon, all but a few values are true.
     pub(super) fn boolean(&self, name: &'static str) -> Option<bool> {
         let value = self.get(name)?;
         Some(!["0", "f", "false", "off"].iter().any(|no| value.eq_ignore_ascii_case(no)))
@@ -145,7 +147,7 @@ pub(super) fn unsupported(name: &str) -> FeedError {
     FeedError::Invalid(format!("This server does not support `{name}`."))
 }
 
-/// Also refuses control characters, which could command the terminal of a reader.
+/// Checks the length. Also rejects control characters, which could inject escape sequences into a reader's terminal.
 pub(super) fn check_text<'a>(name: &str, text: &'a str, max: usize) -> Result<&'a str> {
     if text.chars().count() > max {
         return Err(FeedError::invalid(name, format!("at most {max} characters")));

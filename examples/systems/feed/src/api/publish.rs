@@ -33,7 +33,7 @@ pub(super) fn routes(access: &Access) -> Routes<Arc<App>> {
 async fn create(viewer: Viewer, Me(me): Me, headers: HeaderMap, params: Params) -> Answer {
     let app = &viewer.app;
 
-    // A repeated request must succeed even if the post that it answers has been deleted since.
+    // A retry must succeed even if the post that it replies to has been deleted since.
     let key = idempotency_key(&headers)?;
     if let Some(key) = key
         && let Some(first) = publish::by_key(app, me, key).await?
@@ -51,6 +51,7 @@ async fn create(viewer: Viewer, Me(me): Me, headers: HeaderMap, params: Params) 
     if content.text.is_empty() && uploads.is_empty() {
         return Err(FeedError::invalid("status", "some text, or else `media_ids`"));
     }
+
     let reply_to = match params.number("in_reply_to_id")? {
         Some(id) => Some(viewer.find(PostId(id)).await?),
         None => None,
@@ -102,6 +103,7 @@ async fn content(app: &App, params: &Params) -> Result<Content> {
     if names.len() > MAX_MENTIONS {
         return Err(FeedError::invalid("status", format!("at most {MAX_MENTIONS} mentions")));
     }
+
     let mut mentions = Vec::new();
     for name in names {
         mentions.extend(app.user_named(&name).await?.map(|id| (id, name)));

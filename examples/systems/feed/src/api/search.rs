@@ -57,6 +57,7 @@ async fn search_all(viewer: Viewer, params: Params) -> Answer {
             text::hashtags(params.text("q", MAX_QUERY)?).into_iter().take(range.limit.into());
         found["hashtags"] = tags.map(|name| entities::hashtag(&viewer.origin, &name)).collect();
     }
+
     Ok(Json(found))
 }
 

@@ -42,7 +42,7 @@ pub(crate) async fn update(
     Ok(tx.execute(update).await? > 0)
 }
 
-/// Returns whether the follow has existed.
+/// Returns whether the follow existed.
 pub(crate) async fn delete(tx: &mut Tx, follower: UserId, author: UserId) -> Result<bool> {
     let delete = "delete from follows where follower = :follower and followed = :author";
     let has_existed = tx.execute(sql!(delete, follower, author)).await? > 0;

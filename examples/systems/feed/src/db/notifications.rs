@@ -7,7 +7,7 @@ use crate::ids::Window;
 use crate::notification::{Kind, Notification};
 use crate::user::UserId;
 
-/// Stores a notification for each recipient but its sender.
+/// Stores a notification for each recipient except its sender.
 ///
 /// A recipient who already has one about the same thing gets no other, so liking or following again and again bothers
 /// nobody. A unique index ignores `null`, so "no post" is stored as 0.
@@ -52,6 +52,7 @@ pub(crate) async fn list(
     if let Some(sender) = sender {
         select.push(sql!("and sender = :sender", sender));
     }
+
     db.all(page(select, window)).await
 }
 

@@ -63,7 +63,7 @@ pub(crate) async fn insert(tx: &mut Tx, post: &Post) -> Result<()> {
     tx.execute(sql!(count, created, author)).await.map(drop)
 }
 
-/// Deletes a post, and takes it off each list but the timelines.
+/// Deletes a post, and removes it from all lists except the timelines.
 pub(crate) async fn delete(tx: &mut Tx, post: &Post) -> Result<()> {
     let Post { id, author, content, .. } = post;
     let tags = db::list(&content.hashtags);
@@ -204,5 +204,6 @@ pub(crate) async fn list(db: &Db, filter: &Filter, window: Window) -> Result<Vec
     if filter.exclude_boosts {
         select.push(sql!("and boost_of is null"));
     }
+
     db.all(page(select, window)).await
 }

@@ -1,4 +1,4 @@
-//! Who has reacted to which post. `active` counts the reactions that were not taken back.
+//! Who has reacted to which post. `active` counts the reactions that were not undone.
 
 use common::db::{self, Db, Tx, sql};
 
@@ -30,7 +30,7 @@ pub(crate) async fn add(
     Ok(true)
 }
 
-/// Returns whether there was a reaction to take back.
+/// Returns whether there was a reaction to undo.
 pub(crate) async fn remove(
     tx: &mut Tx,
     sender: UserId,

@@ -16,7 +16,7 @@ pub(crate) async fn set_pull_from(db: &Db, followers: u32) -> Result<()> {
     db.execute(sql!("update settings set pull_from = :followers", followers)).await.map(drop)
 }
 
-/// Returns the id up to which timelines forget posts.
+/// Returns the id up to which posts are trimmed from timelines.
 pub(crate) async fn horizon(db: &Db) -> Result<Cursor> {
     db.one(sql!("select horizon from settings")).await
 }

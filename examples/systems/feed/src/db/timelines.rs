@@ -70,7 +70,7 @@ pub(crate) async fn merge(
     db.all(sql!(select, reader, after, before, limit)).await
 }
 
-/// What speaks against pushing another post of an author.
+/// The inputs that decide whether an author's next post is pulled instead of pushed.
 pub(crate) struct Pressure {
     pub(crate) pull_from: i64,
     pub(crate) has_many_jobs: bool,
@@ -198,7 +198,8 @@ pub(crate) async fn end_retraction(tx: &mut Tx, post: PostId, author: UserId) ->
     tx.execute(sql!(delete, author, post)).await.map(drop)
 }
 
-/// Returns the owners of the next `size` timelines, and keeps others from changing timelines. Reads continue.
+/// Returns the owners of the next `size` timelines, and keeps other transactions from changing timelines. Reads
+/// continue.
 pub(crate) async fn lock_next(tx: &mut Tx, after: UserId, size: i64) -> Result<Batch> {
     // These timelines have too many authors to lock each of them.
     tx.execute(Sql::per_dialect("select 1", "lock table timelines in exclusive mode")).await?;
@@ -235,7 +236,7 @@ pub(crate) async fn rebuild(tx: &mut Tx, readers: Batch) -> Result<()> {
     tx.execute(insert).await.map(drop)
 }
 
-/// How far the fan-out of a post has come.
+/// The progress of a post's fan-out.
 #[derive(Serialize)]
 pub(crate) struct Reach {
     delivery: Delivery,

@@ -1,4 +1,4 @@
-//! Users, and the ways to find them.
+//! Users, and the queries that find them.
 
 use common::db::{self, Db, Tx, sql};
 use common::time::now;
@@ -45,7 +45,7 @@ pub(crate) async fn named(db: &Db, name: &str) -> Result<Option<UserId>> {
 
 /// Returns the users whose names begin with `prefix`.
 pub(crate) async fn search(db: &Db, prefix: &str, range: Range) -> Result<Vec<UserId>> {
-    // Unlike `like`, a range uses the index with each collation.
+    // Unlike `like`, a range uses the index with any collation.
     let select = sql!(
         "select id from (
              select id, name from users where name >= :prefix order by name limit :limit offset :offset

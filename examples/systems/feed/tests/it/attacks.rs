@@ -15,9 +15,11 @@ async fn nobody_acts_as_another_user() {
     let post = ada.post("mine").await;
     let upload = id(&ok(ada.upload(IMAGE)).await);
     let boost = id(&ada.react(post, "reblog").await);
+
     let draft = json!({ "status": "forged" });
     let url = site.nodes[0].url("/api/v1/statuses");
     let with_cookie = || HTTP.post(&url).header("cookie", format!("feed_session={}", ada.token));
+
     for (request, expected) in [
         (bob.request("DELETE", &format!("statuses/{post}")), 403),
         (bob.request("DELETE", &format!("statuses/{boost}")), 403),
@@ -36,6 +38,7 @@ async fn nobody_acts_as_another_user() {
         let name = format!("{request:?}");
         assert_eq!(answer(request).await.0, expected, "{name}");
     }
+
     assert_eq!(site.sql("select id from posts order by id").await, [post, boost]);
     ok(with_cookie().body("status=x")).await;
     assert_eq!(ok(ada.draft(&draft).header("act-for", "bob")).await["account"]["acct"], "bob");
@@ -189,15 +192,18 @@ async fn one_author_cannot_fill_the_timelines() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bot = site.user("bot").await;
+
     let many = format!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 999)
          insert into posts(id, author, created, content, delivery) select n, {}, {}, '{{}}', 'pushed' from numbers",
         bot.id, common::time::now()
     );
     site.sql(&many).await;
+
     let _ = bot.post("pushed").await;
     let last = bot.post("pulled").await;
     ada.follow(&bot).await;
+
     assert_eq!(site.sql("select count(*) from timelines").await, [1000]);
     assert_eq!(id(&ada.get("timelines/home").await[0]), last);
 }
@@ -210,7 +216,8 @@ async fn a_flood_limits_only_its_author_and_all_nodes_count_together() {
         request.bearer_auth(&user.token).send().await.unwrap()
     };
 
-    // On a busy machine, Redis may answer too late. A node then counts by itself for a while, so another user tries again.
+    // On a busy machine, Redis may respond too late. A node then falls back to local counts for a while, so another
+    // user tries again.
     let attempts = Cell::new(0);
     eventually("the nodes count together", async || {
         let user = site.user(&format!("user{}", attempts.replace(attempts.get() + 1))).await;

@@ -1,4 +1,4 @@
-//! Clients that others wrote, and the page.
+//! Third-party clients, and the page.
 
 use testing::{client, installed, is_long, python};
 

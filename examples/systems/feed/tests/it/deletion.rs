@@ -61,7 +61,7 @@ async fn a_deleted_post_is_gone_on_all_nodes_immediately_even_while_redis_is_fro
     }
 }
 
-/// `until` gives up before the TTL of the caches ends, so only an invalidation can pass.
+/// `until` times out before the TTL of the caches ends, so only an invalidation can pass.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_nodes_learn_of_new_counts_even_while_redis_is_frozen() {
     let Some((site, is_frozen)) = two_nodes().await else { return };
@@ -105,7 +105,7 @@ async fn two_nodes() -> Option<(Site, watch::Sender<bool>)> {
     Some((Site::of(nodes, data).await, is_frozen))
 }
 
-/// Returns the URL of a proxy to Redis, and a switch that makes it stop forwarding for good.
+/// Returns the URL of a proxy to Redis, and a switch that makes it stop forwarding permanently.
 async fn proxy(redis: &str) -> (String, watch::Sender<bool>) {
     let target = reqwest::Url::parse(redis).unwrap().socket_addrs(|| Some(6379)).unwrap()[0];
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

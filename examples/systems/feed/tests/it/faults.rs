@@ -23,23 +23,28 @@ async fn after_a_crash_during_a_fan_out_each_follower_has_the_post_once() {
     let half_done = "select post from timelines group by post having count(*) < 5000";
     let mut posts = Vec::new();
     let mut interrupted = 0;
+
     while interrupted < if is_long() { 3 } else { 1 } {
         assert!(posts.len() < 100, "no crash has hit a fan-out");
         let new = join_all((0..3).map(|_| star.post("news"))).await;
         let begun = format!("select post from timelines where reader = 1 and post = {}", new[0]);
         until("the fan-out has begun", async || !site.sql(&begun).await.is_empty()).await;
+
         site.nodes.iter_mut().for_each(Program::kill);
         interrupted += i32::from(site.sql(half_done).await.iter().any(|post| new.contains(post)));
         if !is_long() {
             site.sql("update jobs set due = 0 where lease <> 0").await;
         }
         site.nodes.iter_mut().for_each(Program::restart);
+
         posts.extend(new);
         posts.sort_by_key(|&post| -post);
         assert_eq!(fan.feed().await, posts);
     }
+
     star.delete(posts.remove(0)).await;
     site.settle().await;
+
     assert_eq!(
         site.sql("select count(*) from timelines group by post").await,
         vec![5000; posts.len()]
@@ -74,6 +79,7 @@ async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
     ada.follow(&bob).await;
+
     let mut posts = Vec::new();
     for offset in ["+0", "+365d", "-365d", "+0"] {
         clock.set(offset);
@@ -82,6 +88,7 @@ async fn a_clock_that_jumps_by_a_year_neither_loses_nor_reorders_posts() {
         site.crash();
         assert_eq!(ada.feed().await, posts);
     }
+
     assert_eq!(ids(&ada.get("timelines/list/1").await)[..2], [posts[0], posts[3]]);
 }
 
@@ -112,10 +119,12 @@ async fn a_full_disk_refuses_changes_and_serves_feeds() {
     let nodes = [node];
     let bot = User::new(&nodes, "0123456789abcdef".to_owned()).await;
     let before = bot.post("before").await;
+
     disk.fill();
     assert_eq!(answer(bot.draft(&json!({ "status": "lost" }))).await.0, 503);
     assert_eq!(answer(bot.upload(IMAGE)).await.0, 503);
     assert_eq!(bot.feed().await, [before]);
+
     disk.free();
     let after = id(&bot.post_file(IMAGE).await);
     assert_eq!(bot.feed().await, [after, before]);

@@ -220,7 +220,7 @@ async fn each_answer_of_the_api_has_cors_headers_and_other_routes_have_none() {
     }
     assert_eq!(from_afar(ada.draft(&json!({ "status": "hello" }))).await.status(), 200);
 
-    // The server refuses this one before it reaches a route.
+    // The server rejects this one before it reaches a route.
     let options = ["--no-demo", "--client-rate", "1/day"];
     let data = Data::local().with_client_limits();
     let limited = Site::of(vec![Program::start(FEED, &data, &options)], data).await;

@@ -97,6 +97,7 @@ async fn a_code_works_once_and_only_for_its_app() {
     let site = Site::start(EMPTY).await;
     let bob = site.user("bob").await;
     let app = register(&site).await;
+
     // The example of RFC 7636.
     let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
     let path = "/oauth/authorize?response_type=code&state=7&code_challenge_method=S256\
@@ -107,8 +108,10 @@ async fn a_code_works_once_and_only_for_its_app() {
         app[name] = value.into();
         app
     };
+
     assert_eq!(answer(authorize(&app).header("origin", "https://evil.example")).await.0, 403);
     assert_eq!(answer(authorize(&changed("redirect_uri", "https://evil.example"))).await.0, 400);
+
     let script = "Java\tScript:alert(1)//";
     let handmade =
         json!({ "name": "x", "redirect_uris": [script], "scopes": "read", "verifier": "" })
@@ -121,6 +124,7 @@ async fn a_code_works_once_and_only_for_its_app() {
     let code = answer["redirect"].as_str().unwrap().strip_prefix("app://back?").unwrap();
     assert!(code.ends_with("&state=7"));
     let query = format!("grant_type=authorization_code&{code}&code_verifier={verifier}");
+
     assert!(log_in(&site, &register(&site).await, &query).await.is_none());
     assert!(log_in(&site, &changed("client_secret", "wrong"), &query).await.is_none());
     assert!(log_in(&site, &app, &query.replace(verifier, "")).await.is_none());

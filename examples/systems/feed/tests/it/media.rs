@@ -19,12 +19,14 @@ async fn the_content_decides_the_type_and_videos_can_seek() {
     for file in ["<svg onload='alert(1)'/>", "<html><script>alert(1)</script>", ""] {
         assert_eq!(answer(ada.upload(file.as_bytes())).await.0, 422);
     }
+
     let post = ada.post_file(&[VIDEO, &vec![0; 6 << 20], b"end"].concat()).await;
     assert_eq!(post["media_attachments"][0]["type"], "video");
     let end = HTTP.get(url(&post)).header("range", "bytes=-3").send().await.unwrap();
     assert_eq!(end.headers()["content-type"], "video/mp4");
     assert_eq!(end.headers()["x-content-type-options"], "nosniff");
     assert_eq!(end.text().await.unwrap(), "end");
+
     ada.post(r#""media":[{"#).await;
     assert_eq!(
         ids(&ada.get(&format!("accounts/{}/statuses?only_media=1", ada.id)).await),
@@ -38,11 +40,13 @@ async fn files_without_a_post_are_deleted() {
     let ada = site.user("ada").await;
     let kept = ada.post_file(IMAGE).await;
     let deleted = ada.post_file(IMAGE).await;
+
     ok(ada.upload(IMAGE)).await;
     site.sql("update media set expires = expires - 86400000").await;
     let recent = ok(ada.upload(IMAGE)).await;
     ada.delete(id(&deleted)).await;
     assert_eq!(answer(HTTP.get(url(&deleted))).await.0, 404);
+
     site.crash();
     until("two files are left", async || site.objects.list("").count().await == 2).await;
     for url in [url(&kept), recent["url"].as_str().unwrap()] {
@@ -76,7 +80,8 @@ async fn connect(site: &Site) -> TcpStream {
 
 /// Sends bytes, and returns the status of the response, which may arrive earlier.
 async fn status_after(socket: &mut TcpStream, bytes: &[u8]) -> u16 {
-    let ((mut response, mut request), mut line) = (socket.split(), [0; 12]);
+    let (mut response, mut request) = socket.split();
+    let mut line = [0; 12];
     let _ = tokio::join!(request.write_all(bytes), response.read_exact(&mut line));
     String::from_utf8_lossy(&line["HTTP/1.1 ".len()..]).parse().unwrap()
 }
@@ -134,16 +139,20 @@ async fn clients_that_never_read_block_nobody() {
     let mut site = Site::start(EMPTY).await;
     site.nodes.truncate(1);
     let ada = site.user("ada").await;
+
     // More bytes than a socket buffers, and more clients than connections to the database.
     let file = [VIDEO, &vec![0; 12 << 20]].concat();
     let post = ada.post_file(&file).await;
     let request = format!("GET {} HTTP/1.1\r\nhost: a\r\n\r\n", url(&post));
+
     let mut sockets = join_all((0..20).map(|_| connect(&site))).await;
     for socket in &mut sockets {
         assert_eq!(status_after(socket, request.as_bytes()).await, 200);
     }
+
     let download = HTTP.get(url(&post)).send().await.unwrap();
     assert_eq!(download.bytes().await.unwrap().len(), file.len());
+
     ada.delete(id(&post)).await;
     let next = ada.post_file(IMAGE).await;
     assert_eq!(ada.feed().await, [id(&next)]);

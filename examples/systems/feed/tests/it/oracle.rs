@@ -30,12 +30,13 @@ impl Model {
     }
 }
 
-/// A user changes only own posts and follows, so the order among users does not matter for the model.
+/// A user changes only their own posts and follows, so the order among users does not matter for the model.
 async fn act(me: &User, users: &[User], model: &RefCell<Model>, random: &mut Rng) {
     let other = random.choice(users).unwrap();
     let posts: Vec<_> =
         model.borrow().posts.iter().map(|(id, (author, _))| (*id, *author)).collect();
     let own = posts.iter().rev().filter(|(_, author)| *author == me.id).nth(random.usize(..3));
+
     match (random.u8(..11), own, random.choice(&posts)) {
         (0..3, ..) if other.id != me.id => {
             let shows_boosts = random.bool();
@@ -77,16 +78,19 @@ async fn timelines(site: &Site) -> [Vec<i64>; 2] {
 async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
     let seed = fastrand::u64(..);
     println!("seed {seed}");
+
     let mut site = Site::start(EMPTY).await;
     let users = join_all(["ada", "b", "c", "d", "e", "f", "g"].map(|name| site.user(name))).await;
     let model = RefCell::default();
     let mut random = Rng::with_seed(seed);
+
     let check = async || {
         for user in &users {
             assert_eq!(user.feed().await, Model::feed(&model.borrow(), user.id));
         }
     };
-    // Users have about three followers, so they often cross the lines 3 and 4.
+
+    // Users have about three followers, so they often cross the thresholds 3 and 4.
     for line in [3, 0, 4, 100] {
         users[0].set(json!({ "pull_from": line })).await;
         let actors = users.iter().map(|me| (me, random.fork())).map(async |(me, mut random)| {
@@ -98,6 +102,7 @@ async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
         site.settle().await;
         check().await;
     }
+
     let crossed = "select author from posts group by author having count(distinct delivery) = 2";
     assert!(!site.sql(crossed).await.is_empty());
     let miscounted =
@@ -129,6 +134,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
     let each = if is_long() { 20 } else { 5 };
     let all = RefCell::new(BTreeSet::new());
     let is_writing = Cell::new(true);
+
     let write = async {
         let writers = authors.iter().cycle().take(8).map(async |author| {
             for _ in 0..each {
@@ -139,6 +145,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
         join_all(writers).await;
         is_writing.set(false);
     };
+
     let forward = async |limit| {
         let mut seen = Vec::new();
         loop {
@@ -152,6 +159,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
             seen.extend(page.into_iter().rev());
         }
     };
+
     let backward = async {
         let mut passes = Vec::new();
         while is_writing.get() {
@@ -159,6 +167,7 @@ async fn paging_during_new_posts_neither_skips_nor_repeats_one() {
         }
         passes
     };
+
     let ((), small, large, passes) = tokio::join!(write, forward(3), forward(80), backward);
     let all = Vec::from_iter(all.take());
     assert_eq!((all.len(), &small, &large), (8 * each, &all, &all));
@@ -173,13 +182,16 @@ async fn old_posts_leave_the_timelines_but_not_the_feed() {
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
     ada.follow(&bob).await;
+
     let mut posts = Vec::new();
     for _ in 0..20 {
         posts.insert(0, bob.post("hello").await);
     }
     site.settle().await;
+
     site.sql(&format!("update posts set created = 1 where id <= {}", posts[10])).await;
     site.crash();
+
     until("timelines are trimmed", async || timelines(&site).await[1].len() == 10).await;
     assert_eq!(ada.feed().await, posts);
     assert_eq!(ids(&ada.get("timelines/home?min_id=0&limit=5").await), posts[15..]);

@@ -7,7 +7,7 @@ use testing::{answer, ok};
 
 use crate::support::{EMPTY, IMAGE, Site, User, id, ids};
 
-/// A request, and parameters each of which must change its answer.
+/// A request, and parameters each of which must change its response.
 const HONORED: [(&str, &str); 14] = [
     ("GET timelines/public", "remote=1 only_media=1"),
     ("GET timelines/tag/cats", "remote=1 only_media=1"),
@@ -64,7 +64,7 @@ const IGNORED: [(&str, &str); 11] = [
 #[tokio::test]
 async fn each_parameter_is_honored_or_rejected() {
     let mut site = Site::start(EMPTY).await;
-    // Each node has other URLs in its answers.
+    // Each node has different URLs in its responses.
     site.nodes.truncate(1);
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
@@ -103,7 +103,7 @@ async fn each_parameter_is_honored_or_rejected() {
     };
 
     for (line, parameters) in HONORED {
-        // Without this, any parameter would seem to change the answer.
+        // Without this, any parameter would seem to change the response.
         let usual = essence(send(line, "").await.1);
         assert_eq!(essence(send(line, "unknown=1").await.1), usual, "{line}");
 
@@ -126,7 +126,7 @@ async fn each_parameter_is_honored_or_rejected() {
     }
 }
 
-/// Returns the ids of a list, or else an entity without the fields that differ in each answer.
+/// Returns the ids of a list, or else an entity without the fields that differ in each response.
 fn essence(mut answer: Value) -> Value {
     if answer.is_array() {
         return ids(&answer).into();
@@ -165,7 +165,7 @@ async fn each_list_has_the_newest_event_first_and_honors_the_cursors() {
         posts.push(ada.post("#cats").await);
     }
 
-    // In another order than that of the ids.
+    // In a different order than that of the ids.
     for index in [2, 0, 3, 1] {
         fans[index].follow(&ada).await;
         ada.follow(&fans[index]).await;

@@ -72,7 +72,7 @@ async fn write(fan: &User, ada: &User, posts: &[i64], mut random: Rng) {
     }
 }
 
-/// Repeats a change after a 503, because the wait for a lock can time out on a busy machine.
+/// Retries a change after a 503, because the wait for a lock can time out on a busy machine.
 async fn send(fan: &User, path: &str, key: i64) {
     eventually(path, async || {
         let (status, body) = answer(fan.request("POST", path).header("idempotency-key", key)).await;

@@ -1,4 +1,4 @@
-//! Reactions, threads, notifications, and repeated requests.
+//! Reactions, threads, notifications, and retries.
 
 use futures_util::future::join_all;
 use serde_json::json;
@@ -12,14 +12,17 @@ async fn reactions_count_once_and_can_be_taken_back() {
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
     let post = ada.post("hello").await;
+
     join_all(["favourite", "reblog"].repeat(4).into_iter().map(|action| bob.react(post, action)))
         .await;
     let reply = bob.reply(post).await;
+
     let fields = ["favourites_count", "reblogs_count", "replies_count", "favourited", "reblogged"];
     let status = bob.react(post, "favourite").await;
     assert_eq!(json!(fields.map(|name| &status[name])), json!([1, 1, 1, true, true]));
     assert_eq!(ids(&bob.get("favourites").await), [post]);
     assert_eq!(ids(&ada.get(&format!("statuses/{post}/reblogged_by")).await), [bob.id]);
+
     assert_eq!(ids(&ada.get("notifications").await).len(), 3);
     assert_eq!(id(&ada.get("notifications?types[]=mention").await[0]["status"]), reply);
     assert_eq!(bob.get("notifications").await, json!([]));
@@ -41,11 +44,13 @@ async fn each_reply_follows_its_parent_and_mentions_notify() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
+
     let root = ada.post("Hello, @Bob!").await;
     ada.post("not me@bob or @bob@elsewhere").await;
     let first = ada.reply(root).await;
     let second = ada.reply(root).await;
     let deep = ada.reply(first).await;
+
     assert_eq!(
         ids(&bob.get(&format!("statuses/{root}/context")).await["descendants"]),
         [first, deep, second]
@@ -63,10 +68,12 @@ async fn a_repeated_request_posts_once_and_keys_belong_to_users() {
     let site = Site::start(EMPTY).await;
     let ada = site.user("ada").await;
     let bob = site.user("bob").await;
+
     let post = async |user: &User, mut fields: serde_json::Value| {
         fields["status"] = "once".into();
         answer(user.draft(&fields).header("idempotency-key", "7")).await
     };
+
     assert_eq!(post(&ada, json!({ "media_ids": [1] })).await.0, 422);
     let upload = ok(ada.upload(crate::support::IMAGE)).await;
     for (_, status) in
@@ -74,6 +81,7 @@ async fn a_repeated_request_posts_once_and_keys_belong_to_users() {
     {
         assert_eq!(ada.feed().await, [id(&status)]);
     }
+
     assert_eq!(post(&bob, json!({})).await.1["account"]["acct"], "bob");
 }
 

@@ -22,7 +22,7 @@ async fn age_reactions_relationship_kind_and_diversity_decide() {
         join_all(["a", "b", "c", "d", "e", "f", "g", "h"].map(|name| site.user(name))).await;
     join_all(authors.iter().map(|author| reader.follow(author))).await;
 
-    // Each signal must win against the plain order, in which later posts come first.
+    // Each signal must win against chronological order, in which later posts come first.
     let liked = authors[0].post("liked by many").await;
     join_all(authors.iter().map(|fan| fan.react(liked, "favourite"))).await;
     let of_friend = id(&authors[1].post_file(IMAGE).await);

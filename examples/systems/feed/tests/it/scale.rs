@@ -39,7 +39,7 @@ impl Bench {
         request.header("act-for", fastrand::choice(&self.names).unwrap())
     }
 
-    /// Reads at a fixed rate. Times count from the planned start, so a stall cannot hide.
+    /// Reads at a fixed rate. Times count from the planned start, so a stall cannot hide (coordinated omission).
     async fn read(&self, title: &str, path: &str, rate: u32) {
         let cpu = || self.site.nodes.iter().map(Program::cpu).sum::<Duration>();
         let start = Instant::now();
@@ -47,6 +47,7 @@ impl Bench {
         let count = rate * self.time.as_secs() as u32;
         let posts = Cell::new(0);
         let plain = Cell::new(0);
+
         let requests = (0..count).map(async |number| {
             let due = start + Duration::from_secs(number.into()) / rate;
             tokio::time::sleep_until(due.into()).await;
@@ -59,6 +60,7 @@ impl Bench {
             posts.update(|sum| sum + page.len());
             due.elapsed()
         });
+
         let mut times = join_all(requests).await;
         times.sort();
         println!(
@@ -78,10 +80,12 @@ impl Bench {
         let posts = count("posts").await;
         let rows = count("timelines").await;
         let start = Instant::now();
+
         while start.elapsed() < self.time {
             post().await;
             self.site.settle().await;
         }
+
         let seconds = start.elapsed().as_secs_f64();
         let posts = count("posts").await - posts;
         let rows = count("timelines").await - rows;
@@ -141,14 +145,17 @@ async fn feeds_arrive_while_posts_are_pushed() {
     let stella = bench.site.user("stella").await;
 
     bench.read("feeds", "timelines/home", rate).await;
+
     bench.operator.set(json!({ "pull_from": 1_000_000 })).await;
     tokio::join!(
         bench.write("the celebrity", async || _ = stella.post("to all followers").await),
         bench.read("feeds during her fan-outs", "timelines/home", rate),
     );
+
     bench.read("ranked feeds", "timelines/list/1", rate).await;
     bench.operator.set(json!({ "ranking": "hangs" })).await;
     bench.read("feeds while the ranking hangs", "timelines/list/1", rate).await;
+
     let post =
         |name| ok(bench.operator.draft(&json!({ "status": "news" })).header("act-for", name));
     bench

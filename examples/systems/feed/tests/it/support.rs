@@ -150,7 +150,7 @@ impl User {
         }
     }
 
-    /// Reads the whole feed in small pages, through the header `Link`.
+    /// Reads the whole feed in small pages, through the `Link` header.
     pub(crate) async fn feed(&self) -> Vec<i64> {
         ids(&self.all_pages("timelines/home?limit=7").await.into())
     }
@@ -170,7 +170,7 @@ impl User {
 
 pub(crate) const FORM: &str = "multipart/form-data; boundary=cut";
 
-/// Calls each file an image.
+/// Declares each file as an image.
 pub(crate) const FILE_HEAD: &str = "--cut\r\ncontent-disposition: form-data; name=\"file\"; \
                                     filename=\"a.png\"\r\ncontent-type: image/png\r\n\r\n";
 

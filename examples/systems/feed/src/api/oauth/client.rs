@@ -66,7 +66,8 @@ impl Client {
         params.get("client_id").and_then(Self::from_id).ok_or(UNKNOWN)
     }
 
-    /// Returns the app that a request proves to be, with its secret. Both are parameters, or in `Authorization`.
+    /// Authenticates the app, and returns it with its secret. The credentials are in the parameters or in
+    /// `Authorization`.
     pub(super) fn authenticate(params: &Params, headers: &HeaderMap) -> Result<(Self, String)> {
         let basic =
             credentials(headers, "basic").and_then(|pair| BASE64_STANDARD.decode(pair).ok());
@@ -86,7 +87,7 @@ impl Client {
         encode(self)
     }
 
-    /// Returns the `redirect_uri` of a request. Checks it again, because the id may be handmade.
+    /// Returns the `redirect_uri` of a request. Checks it again, because the id may be forged.
     pub(super) fn redirect(&self, params: &Params) -> Result<Url> {
         let known = self.redirect_uris.iter().find(|uri| params.get("redirect_uri") == Some(uri));
         let description = "The app has not registered this `redirect_uri`.";
@@ -115,7 +116,7 @@ impl Client {
     }
 }
 
-/// Apps have schemes of their own, so this function refuses only the schemes that browsers run themselves.
+/// Apps have schemes of their own, so this function rejects only the schemes that browsers run themselves.
 fn safe_url(uri: &str) -> Option<Url> {
     let refused = ["javascript", "vbscript", "data", "blob", "file", "filesystem", "about"];
     Url::parse(uri).ok().filter(|url| !refused.contains(&url.scheme()))
