@@ -52,7 +52,7 @@ fn subtree(prefix: &str, routes: &[Route<Arc<App>>]) -> Routes<Arc<App>> {
         .route(&format!("{prefix}/{{*path}}"), routes.to_vec())
 }
 
-/// Keeps caches from answering for other users or for a revoked link, and other sites from embedding files.
+/// Keeps caches from serving a response to other users or for a revoked link, and other sites from embedding files.
 async fn private(mut response: Response) -> Response {
     let headers = response.headers_mut();
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));

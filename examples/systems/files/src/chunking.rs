@@ -31,12 +31,13 @@ pub(crate) fn check_count(chunks: usize) -> Result<()> {
     Ok(())
 }
 
-/// Returns the constants with which the page cuts at the same places. JavaScript gets each number of 64 bits
+/// Returns the constants with which the page finds the same chunk boundaries. JavaScript gets each 64-bit number
 /// as two halves.
 pub(crate) fn constants() -> Value {
     let halves = |number: u64| [(number >> 32) as u32, number as u32];
     let (strict, loose) = select_masks(AVERAGE_CHUNK, Normalization::Level1);
     let gear: Vec<_> = get_gear_with_seed(0).0.iter().copied().flat_map(halves).collect();
+
     json!({
         "min": MIN_CHUNK, "average": AVERAGE_CHUNK, "max": MAX_CHUNK,
         "strict": halves(strict), "loose": halves(loose), "gear": gear,

@@ -1,5 +1,5 @@
-//! What happens if two devices change the same path. No content is lost: two edits give two files, and an edit wins
-//! against a deletion.
+//! Conflict resolution for two devices that change the same path. No content is lost: two edits give two files, and an
+//! edit wins against a deletion.
 
 use crate::db::{self, TreeTx};
 use crate::entry::{Entry, Kind};
@@ -15,9 +15,9 @@ use crate::{dedup, files, quota};
 
 pub(crate) const MAX_COPIES: usize = 100;
 
-/// Replaces `base`, the content that the device has edited. If another content is there, saves a copy next to it.
+/// Replaces `base`, the content that the device has edited. If the path has different content, saves a copy next to it.
 ///
-/// A file that was deleted meanwhile returns, with its folders. A repeated request changes nothing.
+/// A file that was deleted meanwhile is recreated, with its folders. The request is idempotent.
 pub(crate) async fn save_or_copy(
     tx: &mut TreeTx,
     path: &FilePath,
@@ -47,6 +47,7 @@ pub(crate) async fn save_or_copy(
             }
         }
     }
+
     Err(too_many_copies())
 }
 
@@ -82,7 +83,7 @@ pub(crate) async fn delete_unless_changed(
     Err(Error::PreconditionFailed)
 }
 
-/// Repeats add nothing, so the log may exceed the quota.
+/// Retries add nothing, so the log may exceed the quota.
 async fn log_kept(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     if db::versions::latest(tx, path).await?.is_none_or(|(_, kind)| kind == Kind::Kept) {
         return Ok(());
@@ -97,5 +98,6 @@ async fn log_kept(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
         at: tx.now,
         ..Entry::default()
     };
+
     Ok(db::versions::insert(tx, &[kept]).await?)
 }

@@ -1,7 +1,8 @@
-//! Stores each chunk of a user once. Deduplication never crosses users, because "I have it" would tell what others store.
+//! Deduplication: each chunk of a user is stored once. It never crosses users, because a hit would reveal what others
+//! store.
 //!
 //! A chunk is needed while a version uses it, or while an unfinished upload *holds* it. Otherwise it is *released*: it
-//! costs no quota, and waits for the garbage collection. Until then, an upload can claim it again.
+//! costs no quota, and waits for garbage collection. Until then, an upload can claim it again.
 
 use std::collections::HashMap;
 use std::slice;
@@ -23,7 +24,7 @@ use crate::tree::Tree;
 /// waits for the disk.
 pub(crate) const MAX_INLINE: usize = 16 << 10;
 
-/// After this time, an object that was being written counts as the remains of a crash.
+/// After this time, an object that was being written counts as orphaned by a crash.
 const MAX_WRITE_TIME: Duration = Duration::from_hours(1);
 
 /// A stored list of chunks.
@@ -54,13 +55,14 @@ pub(crate) async fn store(tree: &Tree, upload: &UploadId, hash: &Hash, bytes: By
     {
         return Err(error);
     }
+
     check_backlog(&tx)?;
     let object = ObjectName::random(&tree.owner, hash);
     let delete_after = tx.now + time::millis(MAX_WRITE_TIME);
     db::loose_objects::insert(&mut tx, slice::from_ref(&object), delete_after).await?;
     tree.commit(tx).await?;
 
-    // If this fails, the write may still happen, so the row stays until its time has passed.
+    // If this fails, the write may still happen, so the row stays until it expires.
     tree.app.objects.put(&object.0, bytes).await?;
 
     let chunk = Chunk { hash: hash.clone(), size, object: Some(object.clone()), inline: None };
@@ -121,6 +123,7 @@ async fn add(tx: &mut TreeTx, chunk: &Chunk) -> Result<bool> {
         }
         db::loose_objects::insert(tx, old.object.as_slice(), keep_until).await?;
     }
+
     Ok(db::chunks::insert(tx, chunk).await?)
 }
 
@@ -200,6 +203,7 @@ async fn add_parts(tx: &mut TreeTx, parts: &[(&Hash, u64)]) -> Result<Content> {
     {
         return Err(error);
     }
+
     let added = db::parts::insert(tx, &id, parts).await?;
     quota::charge(tx, ROW * added)?;
     Ok(Content { id, size: parts.last().map_or(0, |&(_, stop)| stop) })

@@ -19,7 +19,7 @@ use crate::ids::ContentId;
 use crate::tree::Tree;
 
 /// The number of chunks that are read and checked concurrently. Visitors of links get one, so that many more of them
-/// fit into the memory.
+/// fit into memory.
 const READ_AHEAD: usize = 3;
 
 /// Reads the first chunk immediately, so that its error becomes the response. A later error ends the connection before
@@ -33,7 +33,7 @@ pub(crate) async fn body(tree: &Tree, content: ContentId, range: Range<u64>) -> 
         let tree = tree.clone();
         let permit = permit.clone();
         move |part| {
-            // A task goes on while the connection sends the chunk before it.
+            // A spawned task keeps reading while the connection sends the previous chunk.
             let read = read_part(tree.clone(), part, range.clone(), permit.clone());
             let task = tokio::spawn(tree.on_behalf(read));
             async { task.await? }

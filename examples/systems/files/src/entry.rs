@@ -17,7 +17,7 @@ pub(crate) struct Entry {
     #[serde(rename = "etag", skip_serializing_if = "ContentId::is_empty")]
     pub(crate) content: ContentId,
     pub(crate) size: u64,
-    /// The time that the device has named, in milliseconds since 1970.
+    /// The modification time that the client has supplied, in milliseconds since the Unix epoch.
     pub(crate) modified: i64,
     /// The time of the change.
     pub(crate) at: i64,
@@ -59,7 +59,7 @@ impl Entry {
         mime_guess::from_path(self.path.name()).first_raw().unwrap_or("application/octet-stream")
     }
 
-    /// Returns the time of the device.
+    /// Returns the modification time that the client has supplied.
     pub(crate) fn modified_time(&self) -> SystemTime {
         whole_seconds(self.modified)
     }
@@ -69,7 +69,7 @@ impl Entry {
         whole_seconds(self.modified.min(self.at))
     }
 
-    /// Evaluates the date of a precondition. An older file can replace a newer one, so an earlier time of the device
+    /// Evaluates the date of a precondition. An older file can replace a newer one, so an earlier modification time
     /// proves nothing.
     pub(crate) fn is_unmodified_since(&self, date: SystemTime) -> bool {
         date == self.last_modified() || date >= whole_seconds(self.at)
@@ -80,7 +80,7 @@ fn whole_seconds(time: i64) -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(clamp_time(time).cast_unsigned() / 1000)
 }
 
-/// Returns the nearest time from 1970 to 9999, in milliseconds. An odd time is no reason to refuse a file.
+/// Returns the nearest time from 1970 to 9999, in milliseconds. An odd time is no reason to reject a file.
 pub(crate) fn clamp_time(time: i64) -> i64 {
     const YEAR_10000: i64 = 253_402_300_800_000;
     time.clamp(0, YEAR_10000 - 1)

@@ -51,7 +51,7 @@ impl Error {
         problem::forbidden(detail).into()
     }
 
-    /// Creates an error that no caller tells from others.
+    /// Creates an error that no caller needs to match on.
     pub(crate) fn other(status: StatusCode, name: &str, detail: &str) -> Self {
         Problem::new(status, &format!("files:{name}"), detail).into()
     }

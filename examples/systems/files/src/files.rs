@@ -38,7 +38,7 @@ pub(crate) fn check_writable(tx: &TreeTx, path: &FilePath, old: Option<&Entry>) 
     }
 }
 
-/// Replaces the [`occupant`] of a path with a file. `modified` is the time that the device has named.
+/// Replaces the [`occupant`] of a path with a file. `modified` is the modification time that the client has supplied.
 pub(crate) async fn save(
     tx: &mut TreeTx,
     path: &FilePath,
@@ -48,6 +48,7 @@ pub(crate) async fn save(
 ) -> Result<Entry> {
     check_writable(tx, path, old.as_ref())?;
     let modified = clamp_time(modified.unwrap_or(tx.now));
+
     if let Some(old) = old.filter(|old| old.content == content.id && old.modified == modified) {
         return Ok(old);
     }
@@ -67,6 +68,7 @@ pub(crate) async fn save(
 /// Creates a folder at a path that has no [`occupant`].
 pub(crate) async fn add_folder(tx: &mut TreeTx, path: &FilePath) -> Result<Entry> {
     locking::check(tx, path, Access::Bind)?;
+
     let mut folder = Entry { path: path.clone(), modified: tx.now, ..Entry::default() };
     add_versions(tx, slice::from_mut(&mut folder)).await?;
     Ok(folder)
@@ -85,6 +87,7 @@ pub(crate) async fn add_ancestors(tx: &mut TreeTx, path: &FilePath) -> Result<()
     let mut folders: Vec<_> =
         missing.map(|path| Entry { path, modified: tx.now, ..Entry::default() }).collect();
     let Some(first) = folders.first() else { return Ok(()) };
+
     locking::check(tx, &first.path, Access::Bind)?;
     add_versions(tx, &mut folders).await
 }
@@ -104,6 +107,7 @@ pub(crate) async fn add_versions(tx: &mut TreeTx, entries: &mut [Entry]) -> Resu
 pub(crate) async fn set_properties(tx: &mut TreeTx, entry: &Entry, new: &Properties) -> Result<()> {
     locking::check(tx, &entry.path, Access::Modify)?;
     let old = entry.properties.cost();
+
     quota::charge(tx, new.cost().saturating_sub(old))?;
     quota::refund(tx, old.saturating_sub(new.cost()));
     Ok(db::files::set_properties(tx, &entry.path, new).await?)

@@ -4,7 +4,7 @@
 //! the quota, the oldest ones go earlier. Otherwise, uploading and purging could fill the disk, or would have to cost
 //! quota that nobody can release.
 //!
-//! Each step can be repeated, so every node collects, and a crash only postpones the work.
+//! Each step is idempotent, so every node collects, and a crash only postpones the work.
 
 use std::collections::BTreeSet;
 use std::mem;
@@ -127,10 +127,12 @@ async fn evict(tx: &mut TreeTx) -> Result<Option<Vec<ObjectName>>> {
         if chunk.keep_until > tx.now && tx.counters.retained <= tx.policy.quota {
             break;
         }
+
         tx.counters.retained = tx.counters.retained.saturating_sub(chunk_cost(chunk.size));
         hashes.push(chunk.hash);
         objects.extend(chunk.object);
     }
+
     if hashes.is_empty() {
         return Ok(None);
     }

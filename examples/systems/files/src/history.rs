@@ -20,8 +20,8 @@ const MANY_CHUNKS: usize = 250;
 ///
 /// | `version` | Effect |
 /// |---|---|
-/// | a content of this file | becomes the current content |
-/// | a deletion of the path, or of something in it | everything that the path had just before, and lacks now, returns |
+/// | a version of this file | becomes the current content |
+/// | a deletion of the path, or of something in it | restores everything that the path had just before, and lacks now |
 /// | any other change in this folder | the same for the moment after that change |
 /// | `None` | the deletion of the path is undone |
 pub(crate) async fn restore(
@@ -44,6 +44,7 @@ pub(crate) async fn restore(
         Kind::Deleted => db::versions::before_deletion(tx, version).await?,
         _ => version,
     };
+
     restore_missing(tx, path, as_of).await?;
     files::get(tx, path).await
 }
@@ -92,6 +93,7 @@ async fn restore_page(tx: &mut TreeTx, page: Vec<Entry>) -> Result<()> {
             }
             folders.insert(parent);
         }
+
         if entry.is_folder() {
             folders.insert(entry.path.clone());
         }
@@ -119,7 +121,7 @@ pub(crate) async fn purge(tree: &Tree, path: &FilePath, only: Option<Version>) -
     }
 }
 
-/// Begins at the path `first`, and moves it on. Otherwise, each page would skip the same current versions again.
+/// Starts at the path `first`, and advances it. Otherwise, each page would skip the same current versions again.
 async fn purge_page(
     tx: &mut TreeTx,
     path: &FilePath,
@@ -135,6 +137,7 @@ async fn purge_page(
             break;
         }
     }
+
     if versions.is_empty() {
         return Ok(0);
     }
@@ -150,6 +153,7 @@ async fn purge_page(
         }
         contents.push(old.content);
     }
+
     dedup::remove_contents(tx, &contents).await?;
     Ok(versions.len())
 }

@@ -1,4 +1,4 @@
-//! Names and numbers, each with a type of its own.
+//! Newtypes for names and ids.
 
 use std::fmt;
 
@@ -53,7 +53,7 @@ text_id!(
 );
 
 impl ContentId {
-    /// Returns the first half of the hash of all hashes. With both halves, litmus cuts off its header `If`.
+    /// Returns the first half of the hash of all hashes. With both halves, litmus truncates its `If` header.
     pub(crate) fn of<'a>(chunks: impl Iterator<Item = &'a Hash>) -> Self {
         let all = chunks.fold(Sha256::new(), |all, chunk| all.chain_update(chunk.as_str()));
         Self(hex::encode(&all.finalize()[..16]))
@@ -70,7 +70,7 @@ text_id!(
 );
 
 impl UploadId {
-    /// Returns the id that all uploads share whose clients send single chunks, so that any device can resume them.
+    /// Returns the id shared by all uploads whose clients send single chunks, so that any device can resume them.
     pub(crate) fn chunked() -> Self {
         Self::default()
     }

@@ -1,12 +1,12 @@
-//! A file storage built with voussoir.
+//! A file storage service built with voussoir.
 //!
 //! A file takes seven steps, and each of them is one file of the code:
 //!
-//! 1. `chunking`: the content decides where a file is cut, so a small change gives few new chunks.
-//! 2. `upload`: the page cuts a file itself. For a WebDAV client, the server cuts it while it arrives.
+//! 1. `chunking`: content-defined chunking splits a file, so a small change produces few new chunks.
+//! 2. `upload`: the page splits a file itself. For a WebDAV client, the server splits it while it arrives.
 //! 3. `dedup`: each chunk is stored once, and an upload holds it until a version uses it.
 //! 4. `files`: one transaction makes the list of chunks the next version. `subtrees` copies, moves, and deletes such lists.
-//! 5. `sync`: a broadcast wakes the other devices, which ask for the changes after their cursor.
+//! 5. `sync`: a broadcast wakes the other devices, which ask for the changes after their cursor (long polling).
 //! 6. `download`: only the chunks of a range are read, and each is checked against its hash.
 //! 7. `gc`: after the owner has purged the version, the garbage collection deletes its chunks.
 //!
@@ -80,6 +80,7 @@ const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_sec
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(&options).await?);
     upgrade::normalize_names(&app).await?;
+
     let accounts = Accounts::new(app.db.clone(), "files")?;
     let welcome = accounts.set_up(&options.accounts).await?;
     let metrics = Metrics::new("files", OBJECTIVE);

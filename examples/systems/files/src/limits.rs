@@ -1,4 +1,4 @@
-//! Bulkheads for what the limits of `common` cannot know: the memory of transfers, and the turns of one tree.
+//! Bulkheads for what the limits of `common` do not cover: the memory of transfers, and concurrent writes to one tree.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ pub(crate) struct Limits {
     /// Each upload and each download holds about four chunks in memory.
     pub(crate) uploads: Bulkhead,
     pub(crate) downloads: Bulkhead,
-    /// Each listing of WebDAV holds a page of entries until its client has read it.
+    /// Each WebDAV listing holds a page of entries until its client has read it.
     pub(crate) listings: Bulkhead,
     /// Downloads and listings through links. They are separate, so that strangers cannot block the owners.
     pub(crate) visits: Bulkhead,
@@ -37,7 +37,7 @@ impl Limits {
     }
 }
 
-/// Keeps a permit until a response has left the memory.
+/// Holds a permit until the response body has been sent.
 pub(crate) fn hold_until_sent(response: Response, permit: BulkheadPermit) -> Response {
     response.map(|body| Body::new(PermitBody::new(body, permit).until_sent()))
 }

@@ -46,7 +46,7 @@ pub(crate) fn conflict<'t>(tx: &'t TreeTx, new: &Lock) -> Option<&'t Lock> {
     tx.locks.iter().find(|old| old.conflicts_with(new))
 }
 
-/// Adds a lock that has no [`conflict`]. A path without an occupant becomes an empty file, as section 7.3 demands.
+/// Adds a lock that has no [`conflict`]. A path without an occupant becomes an empty file, as section 7.3 requires.
 pub(crate) async fn add(tx: &mut TreeTx, lock: &Lock, occupant: Option<&Entry>) -> Result<()> {
     if tx.locks.len() >= MAX_LOCKS {
         return Err(Error::TooLarge { field: "locks", limit: MAX_LOCKS, unit: "locks" });
@@ -56,6 +56,7 @@ pub(crate) async fn add(tx: &mut TreeTx, lock: &Lock, occupant: Option<&Entry>) 
         let empty = dedup::add_small_content(tx, Bytes::new()).await?;
         files::save(tx, &lock.path, None, empty, None).await?;
     }
+
     Ok(db::locks::upsert(tx, lock).await?)
 }
 

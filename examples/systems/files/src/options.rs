@@ -6,7 +6,7 @@ use common::accounts::AccountOptions;
 use common::options::size;
 use voussoir::duration;
 
-/// A file storage with versions and deduplication that speaks WebDAV.
+/// A file storage service with versions and deduplication that speaks WebDAV.
 #[derive(Clone, Debug, clap::Parser)]
 #[command(version)]
 pub struct Options {
@@ -44,6 +44,6 @@ pub(crate) struct Policy {
     pub(crate) quota: u64,
     pub(crate) keep_uploads: Duration,
     pub(crate) keep_purged: Duration,
-    /// Tells this database from its restored backups.
+    /// Distinguishes this database from its restored backups.
     pub(crate) epoch: String,
 }

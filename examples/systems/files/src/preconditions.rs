@@ -1,4 +1,4 @@
-//! Conditional requests: the headers of RFC 9110 (section 13), and the header `If` of RFC 4918 (section 10.4).
+//! Conditional requests: the headers of RFC 9110 (section 13), and the `If` header of RFC 4918 (section 10.4).
 //!
 //! A write evaluates them in its transaction, so they still hold at the end of a slow upload.
 
@@ -19,7 +19,7 @@ pub(crate) struct Preconditions {
     pub(crate) if_unmodified_since: Option<SystemTime>,
     /// Only for `GET` and `HEAD`.
     pub(crate) if_modified_since: Option<SystemTime>,
-    /// The header `If`. One list must hold.
+    /// The `If` header. One list must hold.
     pub(crate) lists: Vec<List>,
 }
 
@@ -54,7 +54,7 @@ type Applies = fn(&Lock, &FilePath) -> bool;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Proceed,
-    /// The client has the current version. For other methods than `GET` and `HEAD`, that is a failure.
+    /// The client has the current version. For methods other than `GET` and `HEAD`, that is a failure.
     NotModified,
 }
 
@@ -78,7 +78,7 @@ impl Preconditions {
     pub(crate) async fn check_read(&self, tree: &Tree, target: &Entry) -> Result<Verdict> {
         if !self.lists.is_empty() {
             let entries = tree.find(&self.resources()).await?;
-            // webdavclient3 sends the token of a file also when it reads the folder of that file.
+            // webdavclient3 sends the token of a file even when it reads the folder of that file.
             let applies =
                 |lock: &Lock, path: &FilePath| lock.covers(path) || path.contains(&lock.path);
             self.check_lists(&entries, &tree.locks().await?, applies)?;

@@ -42,7 +42,7 @@ pub(crate) fn charge(tx: &mut TreeTx, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Charges beyond the quota. It is for the log of deletions, because a user without space must be able to delete.
+/// Charges beyond the quota. This is for the log of deletions, because a user without space must be able to delete.
 pub(crate) fn overdraw(tx: &mut TreeTx, bytes: u64) {
     tx.counters.used = tx.counters.used.saturating_add(bytes);
 }

@@ -67,6 +67,7 @@ pub(crate) async fn transfer(
     occupant: Option<&Entry>,
 ) -> Result<()> {
     locking::check(tx, to, Access::Bind)?;
+
     let is_shallow = transfer == Transfer::ShallowCopy;
     let cost = if is_shallow {
         quota::version_cost(to) + source.properties.cost()
@@ -85,6 +86,7 @@ pub(crate) async fn transfer(
         Some(old) => freed = old.properties.cost(),
         None => {}
     }
+
     let mut source_deletion = None;
     if transfer == Transfer::Move {
         source_deletion = Some(Deletion::plan(tx, source).await?);
@@ -99,6 +101,7 @@ pub(crate) async fn transfer(
     if let Some(deletion) = old_deletion {
         deletion.apply(tx).await?;
     }
+
     if is_shallow {
         let folder = files::add_folder(tx, to).await?;
         return files::set_properties(tx, &folder, &source.properties).await;

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::ids::Version;
 use crate::tree::Tree;
 
-/// Less than the 30 s after which servers and proxies give up.
+/// Less than the 30 s after which servers and proxies time out.
 const MAX_WAIT: Duration = Duration::from_secs(25);
 
 /// Returns the cursor of a device that has seen a version. It contains the epoch, because a restored backup gives out

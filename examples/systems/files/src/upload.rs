@@ -1,7 +1,8 @@
 //! Receives a whole file from a client that knows nothing about chunks.
 //!
-//! A small file takes one transaction. A large one is cut and stored while it arrives, and a last transaction makes it a
-//! version. If the upload fails or is canceled, its chunks are released, so it leaves neither objects nor used quota.
+//! A small file takes one transaction. A large one is chunked and stored while it arrives, and a last transaction makes
+//! it a version. If the upload fails or is canceled, its chunks are released, so it leaves neither objects nor used
+//! quota.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -52,6 +53,7 @@ impl NewFile<'_> {
 
         let mut upload = Upload::new(tree, tree.permit(&tree.app.limits.uploads).await?);
         self.check_early(tree).await?;
+
         let saved = self.receive_large(&mut upload, body).await;
         if saved.is_ok() {
             upload.has_holds = false;
@@ -79,6 +81,7 @@ impl NewFile<'_> {
             size += bytes.len() as u64;
             upload.add(&bytes).await?;
         }
+
         self.check_size(size)?;
         let hashes = upload.finish().await?;
 
@@ -88,7 +91,7 @@ impl NewFile<'_> {
         self.save(&upload.tree, tx, old, content).await
     }
 
-    /// Refuses a hopeless upload before the client sends it.
+    /// Rejects an upload that cannot succeed before the client sends its body.
     async fn check_early(&self, tree: &Tree) -> Result<()> {
         let mut tx = tree.begin().await?;
         let old = self.check(&mut tx).await?;
@@ -142,7 +145,7 @@ fn incomplete() -> Error {
     Error::invalid("body", "all bytes that were announced")
 }
 
-/// Cuts a stream into chunks, and stores them. Dropping it discards them.
+/// Splits a stream into chunks, and stores them. Dropping it discards them.
 struct Upload {
     tree: Tree,
     id: UploadId,
@@ -200,10 +203,11 @@ impl Upload {
     async fn cut(&mut self) -> Result<()> {
         let position = self.hashes.len() + self.running.len();
         check_count(position + 1)?;
+
         let full = mem::take(&mut self.buffer);
         let (end, mut full) = spawn_blocking(|| (first_chunk(&full), full)).await?;
 
-        // Buffers are used again. New ones would be spread over the arenas of the allocator, which keep them.
+        // Buffers are reused. New ones would be spread over the arenas of the allocator, which keep them.
         let used = if self.running.len() < CONCURRENCY { None } else { self.join_next().await? };
         self.buffer = used.and_then(|chunk| chunk.try_into_mut().ok()).unwrap_or_default();
         self.buffer.clear();
@@ -233,7 +237,7 @@ impl Upload {
         Ok(Some(chunk))
     }
 
-    /// On a slow line, an upload can take longer than its first holds would last.
+    /// On a slow connection, an upload can take longer than its first holds would last.
     async fn extend_holds(&mut self) -> Result<()> {
         if self.has_holds && self.held_since.elapsed() > self.tree.app.policy.keep_uploads / 2 {
             self.held_since = Instant::now();

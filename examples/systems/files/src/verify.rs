@@ -44,6 +44,7 @@ pub async fn verify(options: &Options) -> Result<(), common::Error> {
     if !damaged.is_empty() {
         return Err(format!("damaged versions: {}", damaged.len()).into());
     }
+
     println!("no version is damaged; chunks checked: {checked}");
     Ok(())
 }

@@ -52,7 +52,7 @@ fn tag(text: &str) -> Tag {
     }
 }
 
-/// RFC 9110 demands that an invalid date is ignored.
+/// RFC 9110 requires that an invalid date be ignored.
 fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
     httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
 }
@@ -61,6 +61,7 @@ fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
 fn parse_if(mut rest: &str, mount: &Mount, target: &FilePath) -> Option<Vec<List>> {
     let mut lists = Vec::new();
     let mut resource = Some(target.clone());
+
     loop {
         if take(&mut rest, "<") {
             let url: Uri = take_until(&mut rest, '>')?.parse().ok()?;
@@ -92,6 +93,7 @@ fn condition(rest: &mut &str) -> Option<Condition> {
     if !take(rest, "[") {
         return None;
     }
+
     let kind = if take(rest, "W/") { Tag::Weak } else { Tag::Strong };
     if !take(rest, "\"") {
         return None;
@@ -100,7 +102,7 @@ fn condition(rest: &mut &str) -> Option<Condition> {
     take(rest, "]").then_some(Condition { is_negated, state: State::Tag(tag) })
 }
 
-/// Removes spaces, and then `word` in any case if it follows.
+/// Skips whitespace, and then consumes `word` if it follows, ignoring case.
 fn take(rest: &mut &str, word: &str) -> bool {
     *rest = rest.trim_start();
     match rest.split_at_checked(word.len()) {

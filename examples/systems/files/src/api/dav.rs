@@ -1,4 +1,4 @@
-//! WebDAV, with the classes 1, 2, and 3 of RFC 4918.
+//! WebDAV, with classes 1, 2, and 3 of RFC 4918.
 //!
 //! Each request that changes something is one transaction, which also checks its conditions and locks. A library would
 //! copy and delete a folder entry by entry, and check before the change instead of within it.
@@ -138,8 +138,8 @@ impl Dav {
         ([(ALLOW, others.join(", "))], error).into_response()
     }
 
-    /// Returns the URL of the target as the client has spelled it, without a final slash. Clients look for that in a
-    /// response, and it may be in another normal form than the stored name.
+    /// Returns the URL of the target as the client has spelled it, without a trailing slash. Clients look for that in a
+    /// response, and it may be in a different Unicode normalization form than the stored name.
     fn href(&self) -> String {
         let names = self.head.uri.path().split('/').filter(|name| !name.is_empty());
         let names = names.map(|name| percent_decode_str(name).decode_utf8_lossy());

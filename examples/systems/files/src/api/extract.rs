@@ -25,7 +25,7 @@ impl FromRequestParts<Arc<App>> for Tree {
     }
 }
 
-/// Extracts the part of the URL after its first name: `/a/b` for `/files/a/b`.
+/// Extracts the part of the URL after its first segment: `/a/b` for `/files/a/b`.
 impl<S: Sync> FromRequestParts<S> for FilePath {
     type Rejection = Error;
 

@@ -73,6 +73,7 @@ pub(super) async fn changes(tree: Tree, Query(since): Query<Since>) -> Result<Js
         Some(seen) => (seen, sync::wait_for_changes(&tree, seen).await?),
         None => (db::owners::counters(&tree.app.db, &tree.owner).await?.latest, Vec::new()),
     };
+
     let cursor = sync::cursor(&tree.app, changes.last().map_or(seen, |last| last.version));
     Ok(Json(json!({ "cursor": cursor, "changes": changes })))
 }
@@ -97,7 +98,7 @@ pub(super) async fn download(
     send(&tree, file, &preconditions, &request).await
 }
 
-/// Answers `GET` or `HEAD` for a file.
+/// Handles `GET` or `HEAD` for a file.
 pub(super) async fn send(
     tree: &Tree,
     file: Entry,

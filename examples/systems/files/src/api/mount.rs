@@ -1,4 +1,4 @@
-//! Translates between URLs and paths. No URL leads out of its mount.
+//! Translates between URLs and paths. No URL can escape its mount (path traversal).
 
 use percent_encoding::percent_decode_str;
 
@@ -24,7 +24,7 @@ impl Mount {
         Self { prefix: format!("/s/{token}"), root }
     }
 
-    /// Returns the path for the path of a URL.
+    /// Maps the path of a URL to a path in the tree.
     pub(super) fn resolve(&self, url: &str) -> Result<FilePath> {
         let goes_up = |name| percent_decode_str(name).eq(*b"..");
         let rest = url.strip_prefix(&self.prefix);

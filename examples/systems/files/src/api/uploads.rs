@@ -1,5 +1,5 @@
 //! An upload in three steps: ask which chunks are missing, send them in any order, and save their list. To resume, a
-//! client begins again.
+//! client starts over.
 
 use axum::Json;
 use axum::body::Body;
@@ -61,6 +61,7 @@ pub(super) async fn save(
     if path.is_root() {
         return Err(Error::invalid("path", "the name of a file"));
     }
+
     let _permit = tree.permit(&tree.app.limits.uploads).await?;
     let NewVersion { chunks, base, modified } = read_json(body).await?;
     check_count(chunks.len())?;
@@ -70,6 +71,7 @@ pub(super) async fn save(
     preconditions.check_write(&mut tx, old.as_ref()).await?;
     let saved = conflicts::save_or_copy(&mut tx, &path, base.as_ref(), &chunks, modified).await?;
     tree.commit(tx).await?;
+
     Ok(Json(saved))
 }
 

@@ -12,7 +12,7 @@ use crate::path::FilePath;
 use crate::tree::Tree;
 use crate::{db, history};
 
-/// A misspelled field must not turn the purge of one version into that of all.
+/// A misspelled field must not turn the purge of one version into a purge of all versions.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct VersionQuery {

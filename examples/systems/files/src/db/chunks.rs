@@ -6,7 +6,7 @@ use super::{Result, TreeTx};
 use crate::hash::Hash;
 use crate::ids::{ObjectName, Owner};
 
-/// A chunk, and the place of its content.
+/// A chunk, and the location of its content.
 pub(crate) struct Chunk {
     pub(crate) hash: Hash,
     pub(crate) size: u64,
@@ -16,7 +16,7 @@ pub(crate) struct Chunk {
 
 db::from_row!(Chunk { hash, size, object, inline });
 
-/// What decides about the quota and the lifetime of a chunk.
+/// The state that determines the quota cost and the lifetime of a chunk.
 pub(crate) struct Status {
     pub(crate) hash: Hash,
     pub(crate) size: u64,
@@ -49,7 +49,7 @@ pub(crate) async fn exists(tx: &mut TreeTx, hash: &Hash) -> Result<bool> {
 /// Returns the chunks that a new version can rely on.
 ///
 /// In a restored backup, the object of an unused chunk may be gone. So such a chunk only counts in its own epoch, and
-/// while its time has not passed.
+/// while it has not expired.
 pub(crate) async fn usable(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<Status>> {
     let select = sql!(
         concat!(
@@ -106,7 +106,7 @@ pub(crate) async fn release(tx: &mut TreeTx, hashes: &[Hash]) -> Result<Vec<u64>
     .await
 }
 
-/// Returns the released chunks whose time ends first.
+/// Returns the released chunks that expire first.
 pub(crate) async fn oldest_released(tx: &mut TreeTx, limit: usize) -> Result<Vec<Status>> {
     tx.all(sql!(
         "select hash, size, object, is_released, keep_until from chunks

@@ -172,7 +172,7 @@ pub(crate) async fn delete(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     tx.execute(sql!(concat!("delete from files where", subtree!()), path)).await.map(drop)
 }
 
-/// Gives one entry another path, with its history and its link. Returns the number of its versions.
+/// Renames one entry, with its history and its link. Returns the number of its versions.
 pub(crate) async fn respell(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<u64> {
     let mut changed = 0;
     for update in [

@@ -9,7 +9,7 @@ use crate::path::FilePath;
 
 db::from_row!(Lock { token, path, is_shared, is_deep, holder, timeout });
 
-/// Selects the locks that hold. A lock that ends in more than an hour was made while the clock was wrong.
+/// Selects the active locks. A lock that ends in more than an hour was made while the clock was wrong.
 pub(super) fn select(owner: &Owner) -> Sql {
     sql!(
         "select token, path, shared as is_shared, deep as is_deep, holder, greatest(expires - now_ms(), 0) as timeout
@@ -22,7 +22,7 @@ pub(crate) async fn list(db: &Db, owner: &Owner) -> Result<Vec<Lock>> {
     db.all(select(owner)).await
 }
 
-/// Creates a lock, or restarts its timeout. Also removes the locks that do not hold anymore.
+/// Creates a lock, or restarts its timeout. Also removes expired locks.
 pub(crate) async fn upsert(tx: &mut TreeTx, lock: &Lock) -> Result<()> {
     let valid = db::list(tx.locks.iter().map(|lock| &lock.token));
     tx.execute(sql!("delete from locks where owner = :owner and token not in :valid", valid))
@@ -31,6 +31,7 @@ pub(crate) async fn upsert(tx: &mut TreeTx, lock: &Lock) -> Result<()> {
     let Lock { token, path, is_shared, is_deep, holder, timeout } = lock;
     let expires = tx.now + common::time::millis(*timeout);
     tx.counters.locks_until = tx.counters.locks_until.max(expires);
+
     let upsert = sql!(
         "insert into locks(owner, token, path, shared, deep, holder, expires)
          values (:owner, :token, :path, :is_shared, :is_deep, :holder, :expires)

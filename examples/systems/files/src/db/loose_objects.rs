@@ -1,12 +1,12 @@
 //! Objects that belong to no chunk. A row here exists before an object is written, and until it is deleted, so a crash
-//! leaves no object that the database does not know.
+//! leaves no orphaned object.
 
 use common::db::{self, Db, sql};
 
 use super::{Result, TreeTx};
 use crate::ids::ObjectName;
 
-/// The value of `delete_after` from which there is no way back, even if the clock jumps.
+/// The value of `delete_after` that makes a deletion irreversible, even if the clock jumps.
 pub(crate) const CONDEMNED: i64 = 0;
 
 pub(crate) async fn insert(
@@ -32,7 +32,7 @@ pub(crate) async fn condemn(db: &Db, object: &ObjectName) -> Result<bool> {
     Ok(db.execute(update).await? == 1)
 }
 
-/// Begins the deletion of some objects whose time has passed and whose names follow `after`. Returns them.
+/// Begins the deletion of some objects that are due and whose names follow `after`. Returns them.
 pub(crate) async fn condemn_due(
     db: &Db,
     after: &ObjectName,

@@ -66,7 +66,7 @@ pub(super) async fn update(tx: &mut Tx, owner: &Owner, counters: Counters) -> Re
     tx.execute(update).await.map(drop)
 }
 
-/// Returns the users who have expired holds, released chunks whose time has passed, or too many released chunks.
+/// Returns the users who have expired holds, expired released chunks, or too many released chunks.
 pub(crate) async fn with_garbage(db: &Db, max_retained: u64) -> Result<Vec<Owner>> {
     db.all(sql!(
         "select owner from owners where retained > :max_retained

@@ -9,7 +9,7 @@ use super::{Result, TreeTx};
 use crate::hash::Hash;
 use crate::ids::{ContentId, Owner};
 
-/// A chunk, and its place in a file.
+/// A chunk, and its byte range in a file.
 pub(crate) struct Part {
     pub(crate) range: Range<u64>,
     pub(crate) chunk: Chunk,

@@ -28,13 +28,14 @@ pub(crate) async fn find(db: &Db, token: &LinkToken) -> Result<Option<(Owner, Fi
         .await
 }
 
-/// Returns the link of a path, which is `token` if it has no link that works.
+/// Returns the link of a path, which is `token` if it has no active link.
 pub(crate) async fn upsert(tx: &mut TreeTx, path: &FilePath, token: &LinkToken) -> Result<Share> {
     tx.execute(sql!(
         "delete from shares where owner = :owner and (ends <= :now or ends is not null and path = :path)",
         path
     ))
     .await?;
+
     tx.one(sql!(
         "insert into shares(owner, path, token) values (:owner, :path, :token)
          on conflict(owner, path) do update set token = shares.token returning path, token",
@@ -58,7 +59,7 @@ pub(crate) async fn delete_subtree(tx: &mut TreeTx, path: &FilePath) -> Result<(
     tx.execute(sql!(concat!("delete from shares where", subtree!()), path)).await.map(drop)
 }
 
-/// Lets the link of a path wait. Returns false if the path has no link that works.
+/// Suspends the link of a path. Returns false if the path has no active link.
 pub(crate) async fn suspend(tx: &mut TreeTx, path: &FilePath, ends: i64) -> Result<bool> {
     let update = sql!(
         "update shares set ends = :ends where owner = :owner and path = :path and ends is null",

@@ -11,7 +11,7 @@ use crate::ids::{LockToken, Owner, Version};
 use crate::lock::Lock;
 use crate::options::Policy;
 
-/// A transaction that holds the row of its owner until the commit. So the changes of a tree become visible in the order
+/// A transaction that locks the row of its owner until the commit. So the changes of a tree become visible in the order
 /// of their numbers, and what a change has checked stays true. Dropping it rolls it back.
 pub(crate) struct TreeTx {
     pub(crate) owner: Owner,
@@ -20,7 +20,7 @@ pub(crate) struct TreeTx {
     pub(crate) now: i64,
     /// The commit stores them.
     pub(crate) counters: Counters,
-    /// The WebDAV locks that held at the start.
+    /// The WebDAV locks that were active at the start.
     pub(crate) locks: Vec<Lock>,
     /// The lock tokens that the request has submitted.
     pub(crate) tokens: Vec<LockToken>,

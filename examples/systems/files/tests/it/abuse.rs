@@ -17,9 +17,11 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
     let ada = site.device("ada").await;
     ada.save("/a/file", "text", None).await;
     let before = (ada.cursor().await, ada.used().await);
+
     let put = |name: &str, value: &str| ada.request("PUT /dav/a/file").header(name, value);
     let xml = |method: &str, body: String| ada.request(&format!("{method} /dav/a/file")).body(body);
     let long_path = format!("/{}", "a".repeat(200)).repeat(6);
+
     for (request, expected, words) in [
         (
             ada.request(&format!("MKCOL /dav/{}", "a".repeat(256))),
@@ -53,9 +55,11 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
         (ada.request("PROPFIND /dav").body(vec![0xc3]), 400, "UTF-8"),
     ] {
         let response = request.send().await.unwrap();
-        let (status, detail) = (response.status(), response.text().await.unwrap());
+        let status = response.status();
+        let detail = response.text().await.unwrap();
         assert!(status == expected && detail.contains(words), "{words}: {status} {detail}");
     }
+
     assert_eq!((ada.cursor().await, ada.used().await), before);
 }
 
@@ -63,7 +67,9 @@ async fn invalid_input_names_its_field_and_changes_nothing() {
 async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
     let node = start(&Data::new().with_objects(), &["--trust", "127.0.0.1"]);
     let device = async |name| Device::of(slice::from_ref(&node), name).await;
-    let (ada, bob, chunk) = (device("ada").await, device("bob").await, random(1, 1_000_000));
+    let ada = device("ada").await;
+    let bob = device("bob").await;
+    let chunk = random(1, 1_000_000);
     bytes(bob.chunk(&chunk)).await;
     bytes(bob.list_of("/huge", &vec![hash(&chunk); 5000], None)).await;
     bob.put("/small", "text").await;
@@ -91,11 +97,13 @@ async fn clients_that_neither_read_nor_finish_only_block_their_own_account() {
 #[tokio::test]
 async fn ten_strangers_block_neither_a_link_nor_its_owner() {
     let node = [start(&Data::new().with_objects(), &["--trust", "127.0.0.1"])];
-    let (bob, chunk) = (Device::of(&node, "bob").await, random(1, 1_000_000));
+    let bob = Device::of(&node, "bob").await;
+    let chunk = random(1, 1_000_000);
     bytes(bob.chunk(&chunk)).await;
     bytes(bob.list_of("/huge", &vec![hash(&chunk); 100], None)).await;
     bob.put("/small", "text").await;
-    let (link, other) = (bob.share("/huge").await, bob.share("/small").await);
+    let link = bob.share("/huge").await;
+    let other = bob.share("/small").await;
 
     let mut stuck = Vec::new();
     for stranger in 0..10 {
@@ -109,7 +117,7 @@ async fn ten_strangers_block_neither_a_link_nor_its_owner() {
     assert_eq!(bob.get("/small").await, b"text");
 }
 
-/// Reads only the head of the response.
+/// Reads only the response headers.
 async fn begin_download(device: &Device, url: &str, headers: &str) -> TcpStream {
     let mut connection = device.raw(&format!("GET {url}"), headers).await;
     assert_eq!(read_status(&mut connection).await, 200);
@@ -120,7 +128,8 @@ async fn begin_download(device: &Device, url: &str, headers: &str) -> TcpStream 
 async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users() {
     let data = Data::new().with_objects();
     let node = [start(&data, &["--trust", "127.0.0.1"])];
-    let (ada, bob) = (Device::of(&node, "ada").await, Device::of(&node, "bob").await);
+    let ada = Device::of(&node, "ada").await;
+    let bob = Device::of(&node, "bob").await;
     bob.save("/big/file", "text", None).await;
     // A listing of this folder does not fit into the buffers of a connection.
     let fill = sql!(
@@ -148,7 +157,7 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users
     ada.ok("PROPFIND /dav").await;
 }
 
-/// Sends one request more than a queue takes, and checks that the first response is a refusal.
+/// Sends one request more than a queue takes, and checks that the first response is a rejection.
 async fn fill_queue(device: &Device, line: &str, headers: &str) -> Vec<TcpStream> {
     let mut connections = join_all((0..257).map(|_| device.raw(line, headers))).await;
     let responses = connections.iter_mut().map(|connection| Box::pin(read_status(connection)));
@@ -162,6 +171,7 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
     let ada = site.device("ada").await;
     ada.save("/big/file", "text", None).await;
     ada.lock("/locked", "0").await;
+
     // Unoptimized and on a busy machine, measuring such a folder can exceed the deadline of a statement.
     let entries = if is_long() { 99_999 } else { 1 };
     let db = database(&site.data).await;
@@ -178,6 +188,7 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
         fill.push(sql!("from numbers"));
         db.with_timeout(Duration::from_mins(2)).execute(fill).await.unwrap();
     }
+
     if is_long() {
         assert_eq!(ada.status("DELETE /dav/big").await, 413);
         assert_eq!(ada.transfer("COPY", "/big", "/copy").await, 413);
@@ -195,11 +206,13 @@ async fn a_purge_of_many_long_files_needs_little_memory() {
     let node = [start(&Data::new().with_objects(), &[])];
     let ada = Device::of(&node, "ada").await;
     bytes(ada.chunk("a")).await;
+
     let mut etag = None;
     for count in 20_000..20_016 {
         let saved = ok(ada.list_of("/file", &vec![hash("a"); count], etag.as_deref())).await;
         etag = saved["etag"].as_str().map(String::from);
     }
+
     let before = node[0].peak_memory();
     eventually("all are purged", async || ada.status("DELETE /versions").await == 200).await;
     assert_eq!(each(&ada.json("GET /versions").await, "etag"), [etag.unwrap()]);

@@ -9,9 +9,12 @@ use crate::support::{Site, bytes, each, hash, read_status, text};
 async fn a_second_user_gets_nothing_with_the_names_of_the_first() {
     let site = Site::start(&[]);
     // Ada is an operator, which gives her no access either.
-    let (owner, other) = (site.device("bob").await, site.device("ada").await);
+    let owner = site.device("bob").await;
+    let other = site.device("ada").await;
     let version = owner.save("/a/secret", "text", None).await["version"].clone();
-    let (link, before) = (owner.share("/a").await, owner.json("GET /versions").await);
+    let link = owner.share("/a").await;
+    let before = owner.json("GET /versions").await;
+
     for line in [
         "GET /folders/a",
         "GET /files/a/secret",
@@ -34,10 +37,12 @@ async fn a_second_user_gets_nothing_with_the_names_of_the_first() {
         );
         assert_eq!(status(other.anonymous(line)).await, 401, "{line}");
     }
+
     assert_eq!(other.json("GET /versions/a").await, json!([]));
     assert_eq!(other.json("GET /shares").await, json!([]));
     assert_eq!(other.json("DELETE /versions/a").await["purged"], 0);
     assert_eq!(other.status(&format!("GET /changes?since={}", owner.cursor().await)).await, 410);
+
     assert_eq!(owner.json("GET /versions").await, before);
     assert_eq!(text(other.anonymous(&format!("GET {link}/secret"))).await, "text");
 }
@@ -45,11 +50,14 @@ async fn a_second_user_gets_nothing_with_the_names_of_the_first() {
 #[tokio::test]
 async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
     let site = Site::start(&[]);
-    let (ada, bob) = (site.device("ada").await, site.device("bob").await);
+    let ada = site.device("ada").await;
+    let bob = site.device("bob").await;
     ada.put("/file", "secret").await;
     ada.get("/file").await;
+
     for content in ["secret", "absent"] {
-        let (hashes, used) = ([hash(content)], bob.used().await);
+        let hashes = [hash(content)];
+        let used = bob.used().await;
         assert_eq!(bob.missing(&hashes).await, hashes);
         assert_eq!(status(bob.list_of("/file", &hashes, None)).await, 409);
         assert_eq!(
@@ -60,6 +68,7 @@ async fn a_hash_gives_away_neither_a_chunk_nor_its_existence() {
         bytes(bob.chunk(content)).await;
         assert_eq!(bob.used().await, used + 518);
     }
+
     assert_eq!(ada.get("/file").await, b"secret");
 }
 
@@ -70,8 +79,10 @@ async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
     for path in ["/open/file", "/opener/secret", "/secret"] {
         ada.save(path, "text", None).await;
     }
-    let (link, other) = (ada.share("/open").await, ada.share("/opener").await);
+    let link = ada.share("/open").await;
+    let other = ada.share("/opener").await;
     let before = ada.cursor().await;
+
     let ways = [
         "/../secret",
         "/%2e%2e/secret",
@@ -89,6 +100,7 @@ async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
             assert!([400, 403, 404].contains(&status), "{method} {way}: {status}");
         }
     }
+
     for to in [
         "/dav/../bob/x",
         "/dav/%2e%2e/x",
@@ -103,6 +115,7 @@ async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
             "{to}"
         );
     }
+
     assert_eq!(read_status(&mut ada.raw("GET /files/open/../secret", "").await).await, 422);
     for method in ["PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPPATCH", "LOCK", "PATCH", "POST"] {
         let request = ada
@@ -110,6 +123,7 @@ async fn no_path_and_no_destination_leaves_a_tree_or_a_shared_folder() {
             .header("destination", format!("{link}/x"));
         assert_eq!(status(request).await, 405, "{method}");
     }
+
     assert_eq!(ada.cursor().await, before);
 }
 
@@ -119,7 +133,9 @@ async fn a_link_shares_a_file_or_folder_until_it_is_revoked() {
     let ada = site.device("ada").await;
     ada.save("/private/open/file", "old", None).await;
     ada.put("/private/open/file", "new").await;
-    let (folder, file) = (ada.share("/private/open").await, ada.share("/private/open/file").await);
+    let folder = ada.share("/private/open").await;
+    let file = ada.share("/private/open/file").await;
+
     let visit = |line: String| ada.anonymous(&line).header("depth", "1");
     assert_eq!(text(visit(format!("GET {file}?version=3"))).await, "new");
     assert_eq!(text(visit(format!("GET {folder}/file"))).await, "new");
@@ -146,6 +162,7 @@ async fn a_page_of_another_site_changes_nothing() {
     let ada = site.device("ada").await;
     ada.put("/file", "old").await;
     ada.put("/file", "new").await;
+
     let before = (ada.json("GET /versions").await, ada.used().await);
     let chunk = format!("PUT /chunks/{}", hash("[]"));
     let lines =
@@ -157,10 +174,12 @@ async fn a_page_of_another_site_changes_nothing() {
         "DELETE /versions",
         "PUT /shares/file",
     ];
+
     for line in lines.into_iter().chain(more) {
         let request = ada.request(line).header("origin", "https://evil.example").body("[]");
         assert_eq!(status(request).await, 403, "{line}");
     }
+
     assert_eq!((ada.json("GET /versions").await, ada.used().await), before);
 }
 

@@ -1,4 +1,4 @@
-//! Clients that others wrote, and the page.
+//! Third-party clients, and the page.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -36,7 +36,8 @@ pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
 
 fn litmus(url: &str) {
     let place = Data::local();
-    let (logs, url) = (place.folder().to_str().unwrap(), format!("{url}/dav/"));
+    let logs = place.folder().to_str().unwrap();
+    let url = format!("{url}/dav/");
     if installed("litmus") {
         let output = program("env", &["-C", logs, "litmus", &url, "ada", "secret"]).unwrap();
         let passed = output
@@ -56,8 +57,10 @@ fn sync_two_folders(url: &str) {
         return;
     }
     let place = Data::local();
-    let (laptop, phone) = (folder(&place, "laptop"), folder(&place, "phone"));
+    let laptop = folder(&place, "laptop");
+    let phone = folder(&place, "phone");
     let rclone = |arguments: &str| rclone(&format!("{url}/dav"), place.folder(), arguments);
+
     // rclone compares times, of which WebDAV has only the seconds.
     let write = |path: &Path, content: &[u8], hours_ago: u64| {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -67,11 +70,13 @@ fn sync_two_folders(url: &str) {
             .set_modified(SystemTime::now() - Duration::from_secs(3600 * hours_ago))
             .unwrap();
     };
+
     for name in ["both", "edited", "deleted", "a/50% #1_x", "a/b/橋 جسر", "a/b/?&+"] {
         write(&laptop.join(name), name.as_bytes(), 9);
     }
     write(&laptop.join("large"), &random(1, 10_000_000), 9);
     write(&laptop.join("empty"), b"", 9);
+
     rclone("copy laptop server:shared");
     rclone("sync server:shared phone");
     rclone("check --download laptop server:shared");
@@ -80,6 +85,7 @@ fn sync_two_folders(url: &str) {
     for device in ["laptop", "phone"] {
         rclone(&format!("bisync --resync {device} server:shared"));
     }
+
     // Both devices work offline.
     for (device, text, hours_ago) in
         [(&laptop, "from the laptop", 2), (&phone, "from the phone", 1)]
@@ -90,9 +96,11 @@ fn sync_two_folders(url: &str) {
     write(&phone.join("edited"), b"the edit", 1);
     fs::remove_file(laptop.join("edited")).unwrap();
     fs::remove_file(laptop.join("deleted")).unwrap();
+
     for device in ["laptop", "phone", "laptop"] {
         rclone(&format!("bisync {device} server:shared"));
     }
+
     rclone("check laptop phone");
     let read = |name: &str| fs::read_to_string(laptop.join(name)).ok();
     for name in ["both", "new"] {
@@ -172,12 +180,14 @@ async fn a_content_that_rclone_overwrites_stays_in_the_history() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.put("/edited", "base").await;
+
     for (device, node) in ["laptop", "phone"].into_iter().zip(site.nodes.iter().cycle()) {
         for name in ["edited", "created"] {
             fs::write(folder(&site.data, device).join(name), device).unwrap();
         }
         rclone(&node.url("/dav"), site.data.folder(), &format!("copy {device} server:"));
     }
+
     for path in ["/edited", "/created"] {
         assert_eq!(ada.get(path).await, b"phone");
         let overwritten = &ada.json(&format!("GET /versions{path}")).await[1]["version"];

@@ -15,9 +15,11 @@ async fn devices_that_edit_or_create_the_same_file_all_keep_their_content() {
     let ada = site.device("ada").await;
     ada.ok("MKCOL /dav/edit").await;
     let base = ada.put("/edit/notes.txt", "base").await;
+
     for (folder, base) in [("/edit", Some(base.as_str())), ("/create", None)] {
-        let (path, texts) = (format!("{folder}/notes.txt"), ["laptop", "phone", "tablet"]);
-        // The second round repeats requests whose response was lost.
+        let path = format!("{folder}/notes.txt");
+        let texts = ["laptop", "phone", "tablet"];
+        // The second round retries requests whose response was lost.
         for _ in 0..2 {
             let saved = join_all(texts.map(|text| ada.save(&path, text, base))).await;
             for (entry, text) in saved.iter().zip(texts) {
@@ -33,7 +35,8 @@ async fn devices_that_edit_or_create_the_same_file_all_keep_their_content() {
 #[tokio::test]
 async fn the_longest_name_also_gets_a_conflict_copy() {
     let site = Site::start(&[]);
-    let (ada, path) = (site.device("ada").await, format!("/{}.md", "橋".repeat(84)));
+    let ada = site.device("ada").await;
+    let path = format!("/{}.md", "橋".repeat(84));
     ada.save(&path, "one", None).await;
     let copy = ada.save(&path, "two", None).await;
     assert!(copy["path"].as_str().unwrap().ends_with("橋 (conflict 1).md"));
@@ -89,7 +92,7 @@ async fn a_waiting_device_is_told_immediately() {
         let mut waiting = ada.raw(&format!("GET /changes?since={}", ada.cursor().await), "").await;
         assert!(timeout(Duration::from_millis(200), waiting.readable()).await.is_err());
         ada.put("/file", round.to_string()).await;
-        // Without news, the wait would take 25 s.
+        // Without a change, the wait would take 25 s.
         assert_eq!(timeout(Duration::from_secs(15), read_status(&mut waiting)).await, Ok(200));
     }
 }
@@ -98,12 +101,15 @@ async fn a_waiting_device_is_told_immediately() {
 async fn a_device_that_follows_parallel_writes_misses_no_change() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
-    let (mut cursor, mut seen) = (ada.cursor().await, Vec::new());
+    let mut cursor = ada.cursor().await;
+    let mut seen = Vec::new();
+
     let write = join_all((0..6).map(async |writer| {
         for number in 0..20 {
             ada.ok(&format!("MKCOL /dav/{writer}-{number}")).await;
         }
     }));
+
     let follow = async {
         while seen.last() != Some(&120) {
             let page = ada.json(&format!("GET /changes?since={cursor}")).await;
@@ -117,6 +123,7 @@ async fn a_device_that_follows_parallel_writes_misses_no_change() {
             page["cursor"].as_str().unwrap().clone_into(&mut cursor);
         }
     };
+
     tokio::join!(write, follow);
     assert_eq!(seen, (1..=120).collect::<Vec<_>>());
 }
@@ -125,12 +132,14 @@ async fn a_device_that_follows_parallel_writes_misses_no_change() {
 async fn a_device_that_has_missed_a_purged_deletion_must_list_again() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
+
     ada.put("/file", "text").await;
     let before = ada.cursor().await;
     ada.ok("DELETE /files/file").await;
     let after = ada.cursor().await;
     ada.ok("DELETE /versions").await;
     ada.put("/other", "text").await;
+
     assert_eq!(ada.status(&format!("GET /changes?since={before}")).await, 410);
     assert_eq!(
         each(&ada.json(&format!("GET /changes?since={after}")).await["changes"], "path"),

@@ -30,7 +30,9 @@ fn assert_intact(data: &Data) {
 async fn crashes_during_uploads_and_deletions_lose_nothing() {
     let mut site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
-    let (acknowledged, is_over) = (RefCell::new(Vec::new()), Cell::new(false));
+    let acknowledged = RefCell::new(Vec::new());
+    let is_over = Cell::new(false);
+
     let content = |seed: u64| {
         random(
             seed,
@@ -41,6 +43,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
             },
         )
     };
+
     let writers = (0..3).map(async |writer| {
         for step in (0..).take_while(|_| !is_over.get()) {
             // Contents that stay are unique, so that the others remain free to be deleted.
@@ -60,6 +63,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
             }
         }
     });
+
     let crashes = async {
         for round in 0..if is_long() { 12 } else { 4 } {
             let goal = acknowledged.borrow().len() + 5;
@@ -71,6 +75,7 @@ async fn crashes_during_uploads_and_deletions_lose_nothing() {
         }
         is_over.set(true);
     };
+
     tokio::join!(join_all(writers), crashes);
 
     let versions = ada.all_versions().await;
@@ -99,19 +104,23 @@ async fn a_garbage_collection_that_is_killed_continues_after_the_restart() {
     let mut site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
     ada.put("/file", large("text")).await;
+
     let chunks: Vec<_> = (0..60).map(|number| random(number, 17_000)).collect();
     for some in chunks.chunks(6) {
         join_all(some.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
     }
+
     expire_uploads(&site.data).await;
     until("the deletion begins", async || object_names(&site.data).await.len() <= chunks.len())
         .await;
+
     for node in &mut site.nodes {
         node.kill();
     }
     for node in &mut site.nodes {
         node.restart();
     }
+
     // No upload may rely on a chunk whose object is gone or about to go.
     let hashes: Vec<_> = chunks.iter().map(hash).collect();
     assert_eq!(ada.missing(&hashes).await, hashes);
@@ -126,10 +135,12 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     ada.put("/file", random(1, 2_000_000)).await;
     let before = ada.all_versions().await;
+
     disk.fill();
     assert_eq!(status(ada.request("PUT /dav/file").body(random(3, 100_000))).await, 503);
     assert_eq!(status(ada.chunk(random(3, 100_000))).await, 503);
     assert!(ada.all_versions().await == before);
+
     disk.free();
     ada.put("/file", "new").await;
     let before = ada.all_versions().await;
@@ -144,7 +155,8 @@ async fn a_full_disk_refuses_uploads_and_keeps_all_versions() {
 
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_loses_no_version() {
-    let (Some(clock), data) = (FakeClock::new("+0"), Data::local()) else { return };
+    let Some(clock) = FakeClock::new("+0") else { return };
+    let data = Data::local();
     let node = clock.start(FILES, &data, &[&OPTIONS[..], &GC_OFTEN].concat());
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     ada.put("/file", "first").await;
@@ -168,7 +180,8 @@ async fn a_clock_that_jumps_by_a_year_loses_no_version() {
 #[tokio::test]
 async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
     let site = Site::start(&[]);
-    let (ada, objects) = (site.device("ada").await, objects(&site.data));
+    let ada = site.device("ada").await;
+    let objects = objects(&site.data);
     let [good, flipped, lost] = ["good", "flipped", "lost"].map(large);
     let small = "small".to_owned();
     let files = [
@@ -178,10 +191,12 @@ async fn a_damaged_chunk_gives_an_error_until_it_is_uploaded_again() {
         ("/lost", &[&lost]),
         ("/small", &[&small]),
     ];
+
     for (path, chunks) in files {
         join_all(chunks.iter().map(|chunk| bytes(ada.chunk(chunk)))).await;
         bytes(ada.list_of(path, &chunks.iter().map(hash).collect::<Vec<_>>(), None)).await;
     }
+
     assert_intact(&site.data);
     let used = ada.used().await;
 
@@ -227,28 +242,34 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
     for path in ["/a", "/b"] {
         ada.put(path, large(path)).await;
     }
+
     // Like a bad sector, a link to itself gives an error.
     for name in object_names(&data).await {
         let path = data.folder().join("files-objects").join(name);
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();
     }
+
     let named = String::from_utf8(run(&data, &["--verify"]).stdout).unwrap();
     assert!(named.contains("ada /a (") && named.contains("ada /b ("), "{named}");
+
     ada.put("/a", large("/a")).await;
     assert!(ada.get("/a").await == large("/a").as_bytes());
 }
 
 #[tokio::test]
 async fn an_old_database_is_complete_and_devices_notice_its_restore() {
-    let (data, place) = (Data::local(), Data::local());
+    let data = Data::local();
+    let place = Data::local();
     let mut node = start(&data, &[]);
-    let (ada, backup) =
-        (Device::of(slice::from_ref(&node), "ada").await, place.folder().join("backup"));
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    let backup = place.folder().join("backup");
+
     let [saved, unused] = ["saved", "unused"].map(|word| large(word).into_bytes());
     ada.put("/file", saved.clone()).await;
     bytes(ada.chunk(&unused)).await;
     assert!(data.back_up(FILES, &backup));
+
     ada.ok("DELETE /files/file").await;
     let cursor = ada.cursor().await;
     ada.ok("DELETE /versions").await;
@@ -262,15 +283,17 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     }
     fs::copy(backup.join("files.db"), data.folder().join("files.db")).unwrap();
     node.restart();
+
     assert!(ada.get("/file").await == saved);
     // The restored database still lists the chunk whose object is gone.
     ada.put("/other", unused.clone()).await;
     assert!(ada.get("/other").await == unused);
+
     // The new version has the number in the cursor, so only the epoch reveals the restore.
     assert_eq!(ada.status(&format!("GET /changes?since={cursor}")).await, 410);
     assert_eq!(ada.status(&format!("DELETE /files/other?since={cursor}")).await, 410);
 
-    // The whole backup needs nothing from the old folder.
+    // The whole backup needs nothing from the old directory.
     node.kill();
     fs::remove_dir_all(data.folder()).unwrap();
     fs::rename(backup, data.folder()).unwrap();

@@ -126,6 +126,7 @@ impl User {
         let old = format!("/versions{}?version={}", old["path"].as_str().unwrap(), old["version"]);
 
         let action = self.random.u8(..26);
+
         match action {
             0..4 => self.put(&path, Fate::Complete).await,
             4 => self.put(&path, Fate::Overtaken).await,
@@ -162,6 +163,7 @@ impl User {
             24 => self.unlock_all().await,
             _ => self.discard().await,
         }
+
         format!("action {action} on {path}")
     }
 
@@ -204,6 +206,7 @@ impl User {
             }
             Fate::Complete => {}
         }
+
         connection.write_all(&body).await.unwrap();
         self.note(read_status(&mut connection).await);
     }
@@ -298,7 +301,7 @@ async fn a_large_upload_that_fails_halfway_leaves_no_objects_and_no_used_quota()
     let content = random(1, 20_000_000);
     let is_clean = async || ada.used().await == 0 && object_names(&site.data).await.is_empty();
 
-    // The client disconnects, or goes on beyond the quota.
+    // The client disconnects, or continues beyond the quota.
     for goes_on in [false, true] {
         let mut connection = ada.begin_put("/file", "transfer-encoding: chunked\r\n").await;
         connection.write_all(format!("{:x}\r\n", content.len()).as_bytes()).await.unwrap();

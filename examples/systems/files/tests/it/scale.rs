@@ -1,4 +1,4 @@
-//! The benchmarks of the README, and uploads on a slow line. Without `VOUSSOIR_LONG`, they run with little data.
+//! The benchmarks of the README, and uploads on a slow connection. Without `VOUSSOIR_LONG`, they run with little data.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -99,7 +99,8 @@ async fn one_large_file() {
     if !installed("curl") || !installed("rclone") {
         return;
     }
-    let (megabytes, data) = (size(10_000, 20), Data::new().with_objects());
+    let megabytes = size(10_000, 20);
+    let data = Data::new().with_objects();
     let node = start(&data, &["--cache", "128MB"]);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
     let rate = |seconds: f64| format!("{:.0} MB/s", megabytes as f64 / seconds);
@@ -124,7 +125,8 @@ async fn one_large_file() {
     println!("{beside_cache} MB of memory beside the cache, {:.1?} of CPU time", node.cpu());
     assert!(beside_cache < 200);
 
-    let (mut sent, mut received) = (Sha256::new(), Sha256::new());
+    let mut sent = Sha256::new();
+    let mut received = Sha256::new();
     generate(megabytes, |bytes| sent.update(bytes));
     let mut response = ada.request("GET /dav/large").send().await.unwrap();
     while let Some(bytes) = response.chunk().await.unwrap() {
@@ -138,7 +140,8 @@ async fn many_small_files() {
     if !installed("curl") || !installed("rclone") {
         return;
     }
-    let (count, data) = (size(10_000, 20), Data::new().with_objects());
+    let count = size(10_000, 20);
+    let data = Data::new().with_objects();
     let client = folder(&data, "client");
     for seed in 0..count {
         fs::write(client.join(seed.to_string()), random(seed, 4000)).unwrap();
@@ -231,9 +234,11 @@ async fn a_changed_byte_costs_at_most_two_chunks() {
     let node = start(&Data::new().with_objects(), &[]);
     let old = random(7, 96 << 20);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
+
     let mut changed = old.clone();
     changed[old.len() / 2] ^= 1;
     let in_front = [&[1], &old[..]].concat();
+
     for (name, content) in
         [("the first version", old), ("one byte in front", in_front), ("one byte changed", changed)]
     {

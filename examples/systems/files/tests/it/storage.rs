@@ -26,11 +26,13 @@ async fn an_upload_resumes_and_sends_its_chunks_in_parallel() {
 async fn ranges_cross_chunks_and_pages_of_their_list() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
+
     for chunk in ["abc", "de"] {
         bytes(ada.chunk(chunk)).await;
     }
     let hashes: Vec<_> = ["abc", "de"].iter().cycle().take(300).map(hash).collect();
     bytes(ada.list_of("/file", &hashes, None)).await;
+
     let whole = "abcde".repeat(150).into_bytes();
     for (first, last) in [(0, 749), (0, 0), (2, 3), (3, 4), (77, 201), (749, 749)] {
         let request =
@@ -38,6 +40,7 @@ async fn ranges_cross_chunks_and_pages_of_their_list() {
         assert_eq!(bytes(request).await, whole[first..=last]);
     }
     assert_eq!(status(ada.request("GET /files/file").header("range", "bytes=750-")).await, 416);
+
     ada.put("/empty", "").await;
     assert_eq!(ada.get("/empty").await, b"");
 
@@ -54,7 +57,9 @@ async fn a_download_that_resumes_never_mixes_two_versions() {
     let old = format!("\"{}\"", ada.put("/file", "old old").await);
     bytes(ada.request("PUT /dav/file").header("x-oc-mtime", "60").body("new new")).await;
     let new = ada.json("GET /folders").await["entries"][0]["etag"].as_str().unwrap().to_owned();
-    let (before, since) = ("Thu, 01 Jan 1970 00:00:59 GMT", "Thu, 01 Jan 1970 00:01:00 GMT");
+
+    let before = "Thu, 01 Jan 1970 00:00:59 GMT";
+    let since = "Thu, 01 Jan 1970 00:01:00 GMT";
     for url in ["/dav/file", "/files/file", &ada.share("/file").await] {
         for (conditions, expected) in [
             (&[("if-match", old.as_str())][..], 412),
@@ -82,7 +87,8 @@ async fn a_download_that_resumes_never_mixes_two_versions() {
 #[tokio::test]
 async fn an_inserted_byte_stores_one_chunk_and_a_copy_none() {
     let site = Site::start(&[]);
-    let (ada, old) = (site.device("ada").await, random(1, 30_000_000));
+    let ada = site.device("ada").await;
+    let old = random(1, 30_000_000);
     ada.put("/file", old.clone()).await;
     let chunks = object_names(&site.data).await.len();
     ada.put("/copy", old.clone()).await;
@@ -97,15 +103,18 @@ async fn an_inserted_byte_stores_one_chunk_and_a_copy_none() {
 async fn only_chunks_that_nobody_needs_are_deleted() {
     let site = Site::start(&GC_OFTEN);
     let ada = site.device("ada").await;
+
     for (path, content) in
         [("/a", "shared"), ("/b", "shared"), ("/a", "old"), ("/a", "new"), ("/b", "newer")]
     {
         ada.put(path, large(content)).await;
     }
     bytes(ada.chunk(large("abandoned"))).await;
+
     expire_uploads(&site.data).await;
     assert_eq!(ada.json("DELETE /versions/a").await["purged"], 2);
     eventually("two chunks are gone", async || object_names(&site.data).await.len() == 3).await;
+
     let contents: Vec<_> = ada.all_versions().await.into_iter().map(|version| version.1).collect();
     assert!(contents == ["newer", "new", "shared"].map(|word| large(word).into_bytes()));
 

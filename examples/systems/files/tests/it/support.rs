@@ -22,7 +22,7 @@ pub(crate) const OPTIONS: [&str; 2] = ["--demo-password", "secret"];
 /// Makes each node collect garbage ten times per second.
 pub(crate) const GC_OFTEN: [&str; 2] = ["--keep-purged", "0s"];
 
-/// One node with SQLite and a folder, or two nodes with the servers of the environment.
+/// One node with SQLite and a directory, or two nodes with the servers of the environment.
 pub(crate) struct Site {
     pub(crate) data: Data,
     pub(crate) nodes: Vec<Program>,
@@ -44,7 +44,7 @@ pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(FILES, data, &[&OPTIONS, options].concat())
 }
 
-/// Runs the program to its end, such as for `--verify`.
+/// Runs the program to completion, such as for `--verify`.
 pub(crate) fn run(data: &Data, options: &[&str]) -> Output {
     Command::new(FILES).args(data.options()).args(options).output().unwrap()
 }
@@ -83,7 +83,7 @@ pub(crate) fn large(word: &str) -> String {
     word.repeat(20_000 / word.len())
 }
 
-/// Returns a new folder that ends with the data.
+/// Returns a new directory that is deleted with the data.
 pub(crate) fn folder(data: &Data, name: &str) -> PathBuf {
     let folder = data.folder().join(name);
     std::fs::create_dir_all(&folder).unwrap();
@@ -161,7 +161,7 @@ impl Device {
         self.anonymous(line).bearer_auth(&self.token)
     }
 
-    /// Sends the head of a request as it is. reqwest would remove `..` from the path.
+    /// Sends the request line and headers verbatim. reqwest would remove `..` from the path.
     pub(crate) async fn raw(&self, line: &str, headers: &str) -> TcpStream {
         self.send(&self.head(line, headers)).await
     }
@@ -177,7 +177,7 @@ impl Device {
         connection
     }
 
-    /// Sends the head of an upload, and waits until the server asks for its body.
+    /// Sends the headers of an upload, and waits until the server asks for its body.
     pub(crate) async fn begin_put(&self, path: &str, headers: &str) -> TcpStream {
         let headers = format!("expect: 100-continue\r\n{headers}");
         let mut connection = self.raw(&format!("PUT /dav{path}"), &headers).await;

@@ -12,7 +12,7 @@ const OLD: Schema = Schema::new(
     &[include_str!("../../migrations/1.sql"), include_str!("../../migrations/2.sql")],
 );
 
-/// Both forms of `é`, a deleted folder, a property, and a chunk that a refused upload has left for a month.
+/// Both forms of `é`, a deleted folder, a property, and a chunk that a rejected upload has left for a month.
 const ROWS: [&str; 5] = [
     "insert into owners values ('ada', 7, 0, 45000000)",
     "insert into versions values

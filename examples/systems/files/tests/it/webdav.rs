@@ -15,6 +15,7 @@ pub(crate) const LOCK: &str = r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/><
 async fn names_have_no_special_characters() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
+
     let names = [
         "a", "a%", "a_", "A", "a b", "a0", "a.", "%2F", "#1?", "a\\b", "<&'\">", "橋🌉", "جسر", "é",
     ];
@@ -23,6 +24,7 @@ async fn names_have_no_special_characters() {
         ada.ok(&format!("MKCOL /dav/{url}")).await;
         ada.put(&format!("/{url}/{url}"), *name).await;
     }
+
     // Each move and each deletion must leave the later folders alone.
     for (name, url) in names.iter().zip(&urls) {
         assert_eq!(ada.transfer("MOVE", &format!("/{url}"), &format!("/new{url}")).await, 201);
@@ -30,6 +32,7 @@ async fn names_have_no_special_characters() {
         assert_eq!(ada.ok(&format!("GET /files/new{url}/{url}")).await, *name);
         ada.ok(&format!("DELETE /files/new{url}")).await;
     }
+
     assert!(ada.paths("").await.is_empty());
 }
 
@@ -90,8 +93,10 @@ async fn each_method_gives_the_status_that_the_rfcs_demand() {
     const THEN: &str = "Thu, 01 Jan 1970 00:01:00 GMT";
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
+
     ada.ok("MKCOL /dav/d").await;
     bytes(ada.request("PUT /dav/d/f").header("x-oc-mtime", "60").body("text")).await;
+
     let file = ada.request("HEAD /dav/d/f").send().await.unwrap();
     assert_eq!(file.headers()["last-modified"], THEN);
     let etag = file.headers()["etag"].to_str().unwrap();
@@ -275,6 +280,7 @@ async fn an_upload_that_breaks_off_never_replaces_a_file() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
     ada.put("/file", "old").await;
+
     let chunked = "transfer-encoding: chunked\r\n";
     let finder = format!("{chunked}x-expected-entity-length: 9\r\n");
     for (headers, body) in [
@@ -297,7 +303,8 @@ async fn an_upload_that_breaks_off_never_replaces_a_file() {
 #[tokio::test]
 async fn a_lock_holds_on_all_nodes_and_routes_but_not_for_other_users() {
     let site = Site::start(&[]);
-    let (ada, bob) = (site.device("ada").await, site.device("bob").await);
+    let ada = site.device("ada").await;
+    let bob = site.device("bob").await;
     let locked = ada.request("LOCK /dav/file").body(LOCK).send().await.unwrap();
     let token = locked.headers()["lock-token"].to_str().unwrap();
     for line in
@@ -319,18 +326,20 @@ async fn a_lock_holds_on_all_nodes_and_routes_but_not_for_other_users() {
 async fn a_listing_is_complete_or_fails() {
     let site = Site::start(&[]);
     let ada = site.device("ada").await;
+
     bytes(ada.request("PUT /files/big/0").json(&json!({ "chunks": [] }))).await;
     let db = database(&site.data).await;
     let fill = "with recursive numbers(n) as (select 1000 union all select n + 1 from numbers where n < 2199) \
                 insert into files select owner, seq, '/big/' || n, kind, content, size, modified, at, parent, '[]' \
                 from numbers, files where path = '/big/0'";
     db.execute(sql!(fill)).await.unwrap();
+
     let listing = || ada.request("PROPFIND /dav/big").header("depth", "1");
     assert_eq!(text(listing()).await.matches("<D:response>").count(), 1202);
     assert_eq!(ada.ok("PROPFIND /dav").await.matches("<D:response>").count(), 1203);
     assert_eq!(ada.paths("/big?after=1998").await.len(), 201);
 
-    // A row that cannot be read stands for a database that fails during the listing.
+    // A row that cannot be read simulates a database that fails during the listing.
     db.execute(sql!("update files set kind = '?' where path = '/big/2000'")).await.unwrap();
     assert!(async { listing().send().await?.text().await }.await.is_err());
     assert_eq!(ada.status("PROPFIND /dav/big/2000").await, 503);

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::ids::LockToken;
 use crate::path::FilePath;
 
-/// ownCloud's header for the time of a file, which rclone needs to sync in both directions.
+/// ownCloud's header for the modification time of a file, which rclone needs to sync in both directions.
 pub(super) const MTIME: &str = "x-oc-mtime";
 
 /// No lock lasts forever, because its client may have crashed.
@@ -43,7 +43,7 @@ pub(super) fn overwrite(headers: &HeaderMap) -> Result<bool> {
 }
 
 pub(super) fn destination(headers: &HeaderMap, mount: &Mount) -> Result<FilePath> {
-    // Some clients leave spaces and other letters than ASCII unencoded.
+    // Some clients leave spaces and non-ASCII characters unencoded.
     let url = text(headers, "destination").filter(|url| !url.contains('#'));
     let url = url.and_then(|url| url.replace(' ', "%20").parse::<Uri>().ok());
     let url = url.ok_or_else(|| Error::invalid("Destination", "a percent-encoded URL"))?;
@@ -82,7 +82,7 @@ pub(super) fn expected_length(headers: &HeaderMap) -> Option<u64> {
     text(headers, "x-expected-entity-length")?.parse().ok()
 }
 
-/// Returns the time of a file in milliseconds, without the fraction of a second that WebDAV cannot show.
+/// Returns the modification time of a file in milliseconds, without the fraction of a second that WebDAV cannot show.
 pub(super) fn modified(headers: &HeaderMap) -> Result<Option<i64>> {
     let Some(time) = text(headers, MTIME) else { return Ok(None) };
     let seconds = time.split('.').next().and_then(|seconds| seconds.parse::<i64>().ok());

@@ -50,10 +50,12 @@ fn parse(dav: &Dav, text: &str) -> Result<Lock> {
     if !has("locktype", "write") || is_shared == has("lockscope", "exclusive") {
         return Err(Error::invalid("body", "a `write` lock that is `exclusive` or `shared`"));
     }
+
     let holder = xml::child(info, "owner").map(xml::standalone).unwrap_or_default();
     if holder.len() > MAX_HOLDER {
         return Err(Error::TooLarge { field: "owner", limit: MAX_HOLDER, unit: "bytes" });
     }
+
     let depth = headers::depth(&dav.head.headers)?;
     if depth == Depth::One {
         return Err(Error::invalid("Depth", "0 or infinity"));
@@ -93,11 +95,13 @@ async fn refresh(dav: &Dav) -> Result<Response> {
     let Some(old) = old.cloned() else {
         return Ok(xml::error(StatusCode::PRECONDITION_FAILED, NO_SUCH_LOCK, None));
     };
+
     let entry = files::get(&mut tx, &dav.path).await?;
     dav.preconditions.check_write(&mut tx, Some(&entry)).await?;
 
     let lock = Lock { timeout: headers::timeout(&dav.head.headers), ..old };
     db::locks::upsert(&mut tx, &lock).await?;
+
     dav.tree.commit(tx).await?;
     Ok(granted(StatusCode::OK, &lock, &dav.mount, is_on_folder(&lock, &entry)))
 }
@@ -109,10 +113,12 @@ pub(super) async fn unlock(dav: &Dav) -> Result<Response> {
     if !tx.locks.iter().any(|lock| lock.token == token && lock.covers(&dav.path)) {
         return Ok(xml::error(StatusCode::CONFLICT, NO_SUCH_LOCK, None));
     }
+
     let entry = files::find(&mut tx, &dav.path).await?;
     dav.preconditions.check_write(&mut tx, entry.as_ref()).await?;
 
     db::locks::delete(&mut tx, &token).await?;
+
     dav.tree.commit(tx).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
@@ -139,6 +145,7 @@ fn active_lock(lock: &Lock, mount: &Mount, is_folder: bool) -> String {
     let depth = if lock.is_deep { "infinity" } else { "0" };
     let seconds = lock.timeout.as_millis().div_ceil(1000);
     let root = mount.url(&lock.path, is_folder);
+
     format!(
         "<D:activelock><D:lockscope><D:{scope}/></D:lockscope><D:locktype><D:write/></D:locktype>\
          <D:depth>{depth}</D:depth>{holder}<D:timeout>Second-{seconds}</D:timeout>\

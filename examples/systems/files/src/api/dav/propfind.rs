@@ -36,7 +36,7 @@ pub(super) const LIVE: [&str; 8] = [
 /// The properties of RFC 4331, which a client must ask for by name.
 pub(super) const QUOTA: [&str; 2] = ["quota-available-bytes", "quota-used-bytes"];
 
-/// The bytes after which a part of a listing is sent.
+/// A listing is sent in frames of about this many bytes.
 const FRAME: usize = 32 << 10;
 
 /// What a client asks for.
@@ -88,6 +88,7 @@ impl Selection {
         let names = |list: Option<Node<'_, '_>>| {
             xml::names(list.iter().flat_map(Node::children).filter(Node::is_element))
         };
+
         match (child("prop"), child("allprop"), child("propname")) {
             (prop @ Some(_), None, None) => Ok(Self { has_all: false, names: names(prop)?, ..all }),
             (None, Some(_), None) => Ok(Self { names: names(child("include"))?, ..all }),
@@ -119,7 +120,7 @@ struct Listing {
 }
 
 impl Listing {
-    /// An error ends the connection. A sync client would take the entries that a listing skips as deleted.
+    /// An error ends the connection. A sync client would treat the entries that a listing skips as deleted.
     fn into_body(self, first: String) -> Body {
         let next = async |(mut listing, first): (Self, Option<String>)| {
             let frame = match first {
@@ -134,7 +135,7 @@ impl Listing {
 
     /// Appends the next entries, or the end.
     async fn fill(&mut self, mut frame: String) -> Result<String> {
-        // A listing can be long work without a wait, and other clients need the thread.
+        // A listing can run for a long time without yielding, and other clients need the thread.
         tokio::task::yield_now().await;
 
         while frame.len() < FRAME {
@@ -196,6 +197,7 @@ impl Listing {
         if !missing.is_empty() {
             content.push_str(&xml::propstat(&missing, StatusCode::NOT_FOUND, ""));
         }
+
         let end = if entry.is_folder() { "/" } else { "" };
         xml::resource(
             &format!("{}{}{end}", self.href, entry.path.url_below(&self.folder)),

@@ -45,9 +45,11 @@ pub(super) async fn mkcol(dav: &Dav, body: Body) -> Result<Response> {
     if files::occupant(&mut tx, &dav.path).await?.is_some() {
         return Ok(dav.not_allowed());
     }
+
     dav.preconditions.check_write(&mut tx, None).await?;
     files::add_folder(&mut tx, &dav.path).await?;
     dav.tree.commit(tx).await?;
+
     Ok(StatusCode::CREATED.into_response())
 }
 

@@ -30,6 +30,7 @@ pub(super) async fn read(body: Body) -> Result<Option<String>> {
         let (pairs, _) = bytes.as_chunks();
         String::from_utf16(&pairs.iter().copied().map(unit).collect::<Vec<_>>()).ok()
     };
+
     let text = match *bytes {
         [0xff, 0xfe, ..] | [b'<', 0, ..] => utf16(u16::from_le_bytes),
         [0xfe, 0xff, ..] | [0, b'<', ..] => utf16(u16::from_be_bytes),
@@ -43,7 +44,7 @@ pub(super) async fn read(body: Body) -> Result<Option<String>> {
     Ok((!text.trim().is_empty()).then_some(text))
 }
 
-/// Parses a document whose root is this element of WebDAV. The parser refuses a `DOCTYPE`, and so entities.
+/// Parses a document whose root is this element of WebDAV. The parser rejects a `DOCTYPE`, and thus entities.
 pub(super) fn parse<'t>(text: &'t str, root: &str) -> Result<Document<'t>> {
     let invalid = |reason: &str| {
         Error::invalid("body", format!("well-formed XML without a DOCTYPE, but {reason:.200}"))
@@ -54,6 +55,7 @@ pub(super) fn parse<'t>(text: &'t str, root: &str) -> Result<Document<'t>> {
     if namespaces.any(|namespace| namespace.name().is_some() && namespace.uri().is_empty()) {
         return Err(invalid("a prefix has an empty namespace"));
     }
+
     if !is(document.root_element(), root) {
         return Err(Error::invalid(
             "body",
@@ -76,6 +78,7 @@ pub(super) fn child<'a, 't>(node: Node<'a, 't>, name: &str) -> Option<Node<'a, '
 pub(super) fn names<'a, 't: 'a>(elements: impl Iterator<Item = Node<'a, 't>>) -> Result<Vec<Name>> {
     let mut names = Vec::new();
     let mut bytes = 0;
+
     for element in elements {
         let tag = element.tag_name();
         let namespace = tag.namespace().unwrap_or_default();
@@ -85,6 +88,7 @@ pub(super) fn names<'a, 't: 'a>(elements: impl Iterator<Item = Node<'a, 't>>) ->
         }
         names.push(Name { namespace: namespace.to_owned(), local: tag.name().to_owned() });
     }
+
     Ok(names)
 }
 
@@ -117,7 +121,7 @@ pub(super) fn standalone(element: Node<'_, '_>) -> String {
     xml
 }
 
-/// Returns the position of the `>` or `/>` that ends a start tag. A quoted value may contain these signs.
+/// Returns the position of the `>` or `/>` that ends a start tag. A quoted value may contain these characters.
 fn end_of_start_tag(tag: &str) -> usize {
     let mut quote = None;
     for (position, sign) in tag.char_indices() {
@@ -176,7 +180,7 @@ pub(super) fn multistatus(resources: &str) -> Response {
     response(StatusCode::MULTI_STATUS, [MULTISTATUS_START, resources, MULTISTATUS_END].concat())
 }
 
-/// Answers with a precondition code of section 16.
+/// Responds with a precondition code of section 16.
 pub(super) fn error(status: StatusCode, code: &str, href: Option<&str>) -> Response {
     let href = href.map(|href| format!("<D:href>{href}</D:href>")).unwrap_or_default();
     response(status, document("error", &format!("<D:{code}>{href}</D:{code}>")))
