@@ -1,4 +1,4 @@
-//! The HTTP API. A handler validates its request, calls the design or a query, and describes the result.
+//! The HTTP API. A handler validates its request, calls the domain logic or a query, and builds the response.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
 //! units of a small query.
@@ -43,7 +43,7 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .route("/uploads/{id}", delete(tus::terminate).cost(HEAVY))
         .route_layer(from_fn(tus::check_version));
 
-    // The bandwidth is part of the path, so that it also applies to the relative addresses in a playlist.
+    // The bandwidth is part of the path, so that it also applies to the relative URLs in a playlist.
     let for_all_sites = Routes::new()
         .route("/videos/{id}/{attempt}/{file}", get(playback::send).transfer())
         .route("/kbit/{kbit}/videos/{id}/{attempt}/{file}", get(playback::send).transfer())
@@ -72,7 +72,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .with_state(Arc::clone(app))
 }
 
-/// Answers a request that the limits of the server refuse. Players and uploaders on other sites must see the status.
+/// Builds the response to a request that the server's limits reject. Players and uploaders on other sites must see the
+/// status.
 pub(crate) fn rejection(problem: Problem) -> Response {
     allow_all_sites(problem.into_response())
 }

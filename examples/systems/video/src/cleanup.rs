@@ -64,13 +64,13 @@ pub(crate) fn undo_but_keep_original(video: VideoId, error: &str) -> NewJob {
     NewJob::new(&Cleanup::Undo(Undo { video, error: error.to_owned(), is_rejected: false }))
 }
 
-/// Lets a job delete the original of a video.
+/// Enqueues a job that deletes the original of a video.
 pub(crate) async fn release_original(tx: &mut Tx, video: &VideoId) -> Result<(), DbError> {
     db::uploads::delete_parts(tx, video).await?;
     schedule_sweeps(tx, video).await
 }
 
-/// Deletes a video, and lets a job delete its objects. A worker notices it within a second, and stops ffmpeg.
+/// Deletes a video, and enqueues a job that deletes its objects. A worker notices it within a second, and stops ffmpeg.
 pub(crate) async fn delete(app: &App, video: &Video) -> Result<(), DbError> {
     let mut tx = app.db.begin().await?;
     if db::videos::delete(&mut tx, &video.id).await? {
@@ -84,7 +84,7 @@ pub(crate) async fn delete(app: &App, video: &Video) -> Result<(), DbError> {
 
 /// Starts the workers of this node.
 pub(crate) fn start(app: &Arc<App>) {
-    // A cleanup must not become a dead letter, or its video would never reach an end.
+    // A cleanup must not become a dead letter, or its video would never reach a final state.
     let options = QueueOptions { timeout: TIMEOUT, attempts: u32::MAX, ..QueueOptions::default() };
     let shared = Arc::clone(app);
 
@@ -104,7 +104,7 @@ pub(crate) async fn schedule_sweeps(tx: &mut Tx, video: &VideoId) -> Result<(), 
     jobs::enqueue_all(tx, vec![sweep.clone(), sweep.delay(SECOND_SWEEP)]).await
 }
 
-/// Undoes the steps in reverse order, and only then shows the reason to the owner. It is safe to repeat.
+/// Undoes the steps in reverse order, and only then shows the reason to the owner. It is idempotent.
 async fn undo(app: &App, job: Undo, attempt: &Attempt) -> Result<(), Error> {
     let Some(video) = db::videos::find(&app.db, &job.video).await? else {
         return sweep(app, &job.video).await;
@@ -133,6 +133,7 @@ async fn undo(app: &App, job: Undo, attempt: &Attempt) -> Result<(), Error> {
     if job.is_rejected {
         db::uploads::delete_parts(&mut tx, id).await?;
     }
+
     schedule_sweeps(&mut tx, id).await?;
     Ok(tx.commit().await?)
 }

@@ -1,9 +1,9 @@
 //! Design 6: each node caches the files of videos, as the edge of a CDN does.
 //!
-//! * **Stampede protection**: however many viewers ask for a segment, it is read once.
+//! * **Stampede protection**: however many viewers ask for a segment, it is read once (single flight).
 //! * **Negative caching**: requests for a missing file or video do not reach the storage again and again.
-//! * **Stale-if-error**: files never change, but their video can be deleted, so the node asks the database every few
-//!   seconds. While the database is slow or down, its last answer holds, and cached segments keep playing.
+//! * **Stale-if-error**: files never change, but their video can be deleted, so the node queries the database every few
+//!   seconds. While the database is slow or down, the stale result is used, and cached segments keep playing.
 //! * **Prefetching**: the start of new and popular videos is loaded before anybody asks for it.
 
 use std::sync::Arc;
@@ -31,13 +31,13 @@ const MIN_CAPACITY: u64 = 64_000_000;
 /// The memory of an entry without its content, roughly.
 const OVERHEAD: u64 = 256;
 
-/// The time for which other nodes still send the files of a deleted video, and for which a missing file is remembered.
+/// The time for which other nodes still serve the files of a deleted video, and for which a missing file is remembered.
 const TTL: Duration = Duration::from_secs(5);
 
-/// How long an expired answer can cover an outage of the database. Blocks do not expire, so this is long too.
+/// How long a stale result can cover an outage of the database. Blocks do not expire, so this is long too.
 const KEEP_STALE: Duration = Duration::from_hours(30 * 24);
 
-/// How long a viewer waits for the database if there is a stale answer. It is well below the length of a segment.
+/// How long a viewer waits for the database if there is a stale result. It is well below the length of a segment.
 const PATIENCE: Duration = Duration::from_millis(500);
 
 #[derive(Clone)]
@@ -81,7 +81,7 @@ impl Edge {
 
     /// Returns whether viewers may get the files of an attempt.
     pub(crate) async fn is_published(&self, video: &VideoId, attempt: &AttemptId) -> Result<bool> {
-        // "No" is a result. If it were an error, the stale answer would keep a deleted video playing.
+        // "No" is a result. If it were an error, the stale result would keep a deleted video playing.
         let load = |(id, attempt): (VideoId, AttemptId)| {
             let db = self.db.clone();
             client::inherit(async move {
@@ -121,14 +121,14 @@ impl Edge {
         let Some(attempt) = video.published_attempt() else { return };
         let Some(Json(media)) = &video.media else { return };
 
-        // Without this answer, the files could not be sent during an outage of the database.
+        // Without this cached result, the files could not be sent during an outage of the database.
         _ = self.is_published(&video.id, attempt).await;
         for file in media.first_files() {
             _ = self.block(format!("{}/{file}", video.id.files(attempt)).into(), 0).await;
         }
     }
 
-    /// Stops this node from sending a video that is no longer published.
+    /// Stops this node from serving a video that is no longer published.
     pub(crate) fn withdraw(&self, video: &Video) {
         if let Some(attempt) = &video.attempt {
             self.published.remove(&(video.id.clone(), attempt.clone()));

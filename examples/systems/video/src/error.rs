@@ -27,7 +27,7 @@ impl<E: Into<Error>> From<E> for Failure {
     }
 }
 
-/// Also the answer for a video that belongs to another user.
+/// Also the error for a video that belongs to another user.
 pub(crate) fn unknown(what: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, "video:unknown", format!("There is no such {what}."))
 }

@@ -1,4 +1,4 @@
-//! Design 10: each new video becomes a post in the system `feed`, in the name of its owner.
+//! Design 10: each new video becomes a post in the system `feed`, on behalf of its owner.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Feed {
         }))
     }
 
-    /// Posts a video. Repeating it adds no second post.
+    /// Posts a video. An idempotency key keeps a retry from adding a second post.
     pub(crate) async fn post(&self, video: &Video, origin: &str) -> reqwest::Result<()> {
         let Video { id, owner, title, .. } = video;
         let request = self.client.post(self.statuses.clone()).bearer_auth(&self.token);

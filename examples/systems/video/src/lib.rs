@@ -7,7 +7,8 @@
 //! 3. `saga`: a worker transcodes, stores, publishes, and announces the video. `ffmpeg` does the work on the file.
 //! 4. `cleanup`: a job deletes the original, or undoes the steps after a failure (compensation).
 //! 5. `search`: each node follows the published videos, and indexes their titles.
-//! 6. `edge`: viewers share one read of each segment, and cached segments outlast an outage of the database.
+//! 6. `edge`: viewers share one read of each segment (single flight), and cached segments outlast an outage of the
+//!    database.
 //! 7. `throttle`: each viewer gets a limited bandwidth.
 //!
 //! Three more ideas surround these steps:

@@ -11,7 +11,7 @@ use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 use crate::db;
 use crate::ids::VideoId;
 
-/// The videos whose sum of likes is outdated.
+/// The videos whose sum of likes is stale.
 pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
 /// Creates the queue, with the videos that were in it when a node stopped.

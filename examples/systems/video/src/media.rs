@@ -23,12 +23,12 @@ pub(crate) struct Media {
     pub(crate) thumbnails: usize,
 }
 
-/// The picture in one size.
+/// The video at one resolution and bit rate.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Rendition {
     pub(crate) width: u32,
     pub(crate) height: u32,
-    /// The rate that the encoder may use, in kbit/s.
+    /// The bit rate that the encoder may use, in kbit/s.
     pub(crate) kbit: u32,
 }
 

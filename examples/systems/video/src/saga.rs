@@ -1,6 +1,6 @@
 //! Design 3: a worker turns an original into a published video, in steps that `cleanup` can undo (a saga).
 //!
-//! The first steps work in a directory of one node. So after a crash, the next worker begins again under a new attempt,
+//! The first steps work in a directory of one node. So after a crash, the next worker starts over under a new attempt,
 //! unless the video is published already. The original is kept until the last step has succeeded.
 
 mod scratch;
@@ -27,7 +27,7 @@ use crate::ids::{AttemptId, UserName, VideoId};
 use crate::media::Media;
 use crate::{cleanup, db};
 
-/// The time between two reports of a step's progress, and between two writes that fail.
+/// The time between two reports of a step's progress, and between retries of a failed write.
 const TICK: Duration = Duration::from_secs(1);
 
 type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -78,7 +78,7 @@ impl<'a> Saga<'a> {
         self.step(Step::Announce, self.announce()).await
     }
 
-    /// Runs a step, and stores its progress each second. Cancels it if the video is deleted.
+    /// Runs a step, and stores its progress every second. Cancels it if the video is deleted.
     async fn step<T>(&self, step: Step, work: impl Future<Output = Result<T>>) -> Result<T> {
         let report = async {
             loop {
@@ -97,7 +97,7 @@ impl<'a> Saga<'a> {
             Ok(output)
         };
 
-        // In a box, because the futures of all steps together would be too large for the stack.
+        // Boxed, because the futures of all steps together would be too large for the stack.
         Box::pin(run).await.map_err(|failure| match failure {
             // The owner sees the error of the last attempt, but must not see our paths and addresses.
             Failure::Service(error) => {
@@ -118,7 +118,7 @@ impl<'a> Saga<'a> {
         self.percent.send_replace((100 * done / all) as u16);
     }
 
-    /// Joins the parts of the original in a new directory.
+    /// Concatenates the parts of the original in a new directory.
     async fn fetch(&self) -> Result<Scratch> {
         let App { db, objects, options, .. } = self.app;
 
@@ -147,7 +147,8 @@ impl<'a> Saga<'a> {
         Ok(scratch)
     }
 
-    /// Also returns the size of the output. A tiny file can become huge, so ffmpeg ends at the owner's quota.
+    /// Also returns the size of the output. A tiny file can become huge, so ffmpeg is stopped when it exceeds the
+    /// owner's quota.
     async fn transcode(&self, scratch: &Scratch, source: &Source) -> Result<(Media, u64)> {
         let App { db, quota, options, .. } = self.app;
         let mut tx = db.begin().await?;
@@ -216,7 +217,7 @@ impl<'a> Saga<'a> {
         if size > available { Err(over_quota(available)) } else { Ok(()) }
     }
 
-    /// Tells the cache of this node and the feed.
+    /// Warms this node's cache, and posts to the feed.
     async fn announce(&self) -> Result<()> {
         let App { db, edge, feed, .. } = self.app;
         let video = db::videos::find(db, &self.video.id).await?.ok_or_else(replaced)?;
@@ -230,7 +231,7 @@ impl<'a> Saga<'a> {
     }
 }
 
-/// Repeats a write while the database is down, because a short outage must not end hours of work. The timeout of the
+/// Retries a write while the database is down, because a short outage must not end hours of work. The timeout of the
 /// job bounds the wait.
 async fn outlast_outage<T, F>(write: impl Fn() -> F) -> Result<T, DbError>
 where

@@ -1,7 +1,7 @@
 //! Design 2: users share the workers by the estimated cost of their videos, and short videos never wait for long ones.
 //!
-//! The size of a file says nothing about its cost: three frames in 2 kB can last four hours. So each video passes two
-//! queues:
+//! The size of a file says nothing about its cost: three frames in 2 kB can last four hours. So each video passes
+//! through two queues:
 //!
 //! | Queue | Work | Workers of a node |
 //! |---|---|---|
@@ -13,8 +13,8 @@
 //! That alone would leave a clip waiting for hours, because a running job is never preempted (head-of-line blocking).
 //! So short videos have workers of their own, and a user gets only one worker of each queue.
 //!
-//! A file can deceive the estimate, for example with frames that grow after the first one. So each job has a budget
-//! of time. After an overrun, it starts again in the bulk queue, and is charged the most that a video can take.
+//! A file can deceive the estimate, for example with frames that grow after the first one. So each job has a time
+//! budget. After an overrun, it starts again in the bulk queue, and is charged the most that a video can take.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ const BULK_TOLERANCE: u32 = 8;
 /// An express job gets this fraction of `--time-limit`, which is 15 minutes by default.
 const EXPRESS_TIME_DIVISOR: u32 = 16;
 
-/// The time for all steps but ffmpeg.
+/// The time allowed for all steps except ffmpeg.
 const TRANSFER_TIME: Duration = Duration::from_secs(3600);
 
 const EXPRESS: &str = "express";

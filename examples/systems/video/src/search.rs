@@ -1,4 +1,4 @@
-//! Design 5: each node follows the published videos, and keeps their titles in an index in memory.
+//! Design 5: each node follows the published videos, and keeps their titles in an in-memory index.
 //!
 //! Each publication and each new sum of likes has a position, so a node only reads the changes after the last position
 //! that it has seen.

@@ -1,4 +1,4 @@
-//! Design 7: each viewer gets a limited bandwidth. A viewer is a network address.
+//! Design 7: bandwidth throttling for each viewer. A viewer is a network address.
 //!
 //! The limit is a token bucket whose tokens are bytes. All downloads of a viewer share it. The server itself bounds
 //! their number.

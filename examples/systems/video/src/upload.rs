@@ -1,8 +1,9 @@
 //! Design 1: the original is stored in parts, so that any node can resume after the last one.
 //!
 //! Each part becomes an object, and then a row. A part ends when it is full, or two seconds after its first byte. That
-//! second bound matters on bad lines. A phone that loses its network does not close its connection: it falls silent, and
-//! resumes on a new one long before the server gives up on the old one. By then, all that has arrived is stored.
+//! second bound matters on unreliable connections. A phone that loses its network does not close its connection: it
+//! falls silent, and resumes on a new one long before the server times out the old one. By then, all that has arrived
+//! is stored.
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ const MAX_LINGER: Duration = Duration::from_secs(8);
 const MIN_PARTS: u64 = 100;
 const MAX_PARTS: u64 = 100_000;
 
-/// The bytes that the slowest line which the server accepts sends within [`LINGER`].
+/// The bytes that the slowest connection that the server accepts sends within [`LINGER`].
 const SMALL_PART: u64 = 2048;
 
 /// The parts that may be in the memory of a node.
@@ -113,7 +114,7 @@ impl Uploads {
 
     /// Like [`find`](Self::find), but first waits for the part that this node is receiving.
     pub(crate) async fn find_settled(&self, video: &VideoId, owner: &UserName) -> Result<Upload> {
-        // Strangers must not get into the queue of an upload.
+        // Other users must not get into the queue of an upload.
         self.find(video, owner).await?;
 
         // After a timeout, the stored offset is still a valid one.
@@ -160,6 +161,7 @@ impl Uploads {
             _ = self.objects.delete(&object).await;
             return Err(conflict("Another request has continued or deleted this upload."));
         }
+
         if end == upload.length {
             scheduling::submit(&mut tx, &upload.video, &upload.owner, State::Uploading).await?;
         }
@@ -171,7 +173,7 @@ impl Uploads {
     }
 }
 
-/// Fails if an upload has no place for this many more bytes.
+/// Fails if an upload has no space for this many more bytes.
 pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     if upload.received.saturating_add(bytes) > upload.length {
         return Err(too_large(format!("The body ends after `Upload-Length`, {}.", upload.length)));
@@ -179,13 +181,13 @@ pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the number of parts after which only full ones are accepted. Each part takes a row and a block of the disk,
+/// Returns the number of parts after which only full ones are accepted. Each part takes a row and a disk block,
 /// but the quota counts only its bytes.
 fn max_parts(length: u64) -> u64 {
     (MIN_PARTS + length / SMALL_PART).min(MAX_PARTS)
 }
 
-/// Fails if a user may not add a pending video. The transaction must have the lock of the user.
+/// Fails if a user may not add a pending video. The transaction must hold the user's lock.
 async fn check_pending(tx: &mut Tx, owner: &UserName) -> Result<()> {
     if db::videos::count_pending(tx, owner).await? >= MAX_PENDING {
         return Err(conflict(format!(
@@ -195,12 +197,12 @@ async fn check_pending(tx: &mut Tx, owner: &UserName) -> Result<()> {
     Ok(())
 }
 
-/// Clients of tus retry after this status.
+/// tus clients retry after this status.
 fn locked() -> Problem {
     Problem::new(StatusCode::LOCKED, "video:locked", "Another request is writing to this upload.")
 }
 
-/// Cuts a body into parts. An error ends the body.
+/// Splits a body into parts. An error ends the body.
 struct Parts {
     /// `None` after the end.
     chunks: Option<BodyDataStream>,
@@ -213,7 +215,7 @@ impl Parts {
         Self { chunks: Some(body.into_data_stream()), pending: Bytes::new() }
     }
 
-    /// Waits until bytes are pending, or the body has ended. It is safe to cancel.
+    /// Waits until bytes are pending, or the body has ended. It is cancel safe.
     async fn has_more(&mut self) -> bool {
         while self.pending.is_empty()
             && let Some(chunks) = &mut self.chunks

@@ -25,7 +25,7 @@ const MAX_TITLE: usize = 255;
 const MAX_METADATA: usize = 4096;
 
 /// An extractor for a user. Unlike [`User`], it accepts the pages of other sites if they send a token, because a browser
-/// never adds one by itself.
+/// never adds one automatically.
 pub(super) struct Uploader(UserName);
 
 impl FromRequestParts<Arc<App>> for Uploader {
@@ -61,7 +61,7 @@ pub(super) async fn check_version(request: Request, next: Next) -> impl IntoResp
     )
 }
 
-/// Also answers the preflight requests of browsers.
+/// Handles `OPTIONS`, which includes the CORS preflight requests of browsers.
 pub(super) async fn describe(app: Shared) -> impl IntoResponse {
     let headers = [
         ("tus-extension", "creation,termination"),

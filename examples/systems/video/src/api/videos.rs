@@ -67,6 +67,7 @@ pub(super) async fn show(
         description["subscribed"] =
             db::subscriptions::exists(&app.db, user, &video.owner).await?.into();
     }
+
     Ok(Json(description))
 }
 
@@ -109,7 +110,7 @@ async fn describe_all(app: &App, videos: &[Video]) -> Result<Json<Value>> {
     Ok(Json(descriptions.into()))
 }
 
-/// Describes a published video with its addresses, and all others with their progress.
+/// Describes a published video with its URLs, and all others with their progress.
 async fn describe(app: &App, video: &Video) -> Result<Value> {
     let mut description = json!({
         "id": video.id,

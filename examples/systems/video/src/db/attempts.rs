@@ -96,7 +96,7 @@ pub(crate) async fn mark_undone(tx: &mut Tx, video: &VideoId) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Shows the video to everybody. From now on, the `size` of its files counts for the quota.
+/// Shows the video to everybody. From now on, the `size` of its files counts against the quota.
 pub(crate) async fn publish(
     tx: &mut Tx,
     video: &VideoId,

@@ -39,6 +39,7 @@ pub(crate) async fn insert(
         text
     );
     tx.execute(insert).await?;
+
     tx.commit().await?;
     Ok(Some(Comment { number, author, text: text.to_owned() }))
 }

@@ -27,12 +27,12 @@ pub(crate) async fn exists(db: &Db, video: &VideoId, user: &UserName) -> Result<
     .await
 }
 
-/// Returns some videos with likes that their sum lacks.
+/// Returns some videos with likes that are not counted yet.
 pub(crate) async fn uncounted(db: &Db) -> Result<Vec<VideoId>> {
     db.all(sql!("select distinct video from likes where liked <> counted limit 1000")).await
 }
 
-/// Adds the new likes of a video to its sum. Repeating it changes nothing.
+/// Adds the new likes of a video to its sum. It is idempotent.
 pub(crate) async fn count(db: &Db, video: &VideoId) -> Result<()> {
     let mut tx = db.begin().await?;
     let position = next_position(&mut tx).await?;

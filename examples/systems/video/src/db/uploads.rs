@@ -13,9 +13,9 @@ pub(crate) struct Upload {
     pub(crate) length: u64,
     pub(crate) received: u64,
     pub(crate) parts: u32,
-    /// The header `Upload-Metadata`.
+    /// The `Upload-Metadata` header.
     pub(crate) metadata: String,
-    /// The address under which the owner knows this service.
+    /// The origin at which the owner reaches this service.
     pub(crate) origin: String,
 }
 
@@ -87,6 +87,7 @@ pub(crate) async fn append(
         start,
         object
     );
+
     tx.execute(insert).await?;
     Ok(true)
 }
@@ -96,7 +97,7 @@ pub(crate) async fn parts(db: &Db, video: &VideoId) -> Result<Vec<String>> {
     db.all(sql!("select object from parts where video = :video order by start", video)).await
 }
 
-/// Gives up the original, so that a sweep deletes its objects.
+/// Releases the original, so that a sweep deletes its objects.
 pub(crate) async fn delete_parts(tx: &mut Tx, video: &VideoId) -> Result<()> {
     tx.execute(sql!("delete from parts where video = :video", video)).await.map(drop)
 }

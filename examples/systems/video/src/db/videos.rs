@@ -37,7 +37,7 @@ pub(crate) struct Video {
     pub(crate) title: String,
     pub(crate) state: State,
     pub(crate) error: Option<String>,
-    /// The bytes that count for the owner's quota.
+    /// The bytes that count against the owner's quota.
     pub(crate) size: u64,
     pub(crate) attempt: Option<AttemptId>,
     pub(crate) media: Option<Json<Media>>,

@@ -47,6 +47,7 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
     if picture.frames == 1 {
         filters.push("tpad=stop_mode=clone:stop=1".to_owned());
     }
+
     // A decoder can need some seconds after a key frame until it has a whole picture.
     filters.push(format!("setpts={}", first_frame_at_zero(picture.start + 10.0)));
     filters.push(format!("fps={frame_rate}:eof_action=pass"));

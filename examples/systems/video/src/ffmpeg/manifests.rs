@@ -11,7 +11,7 @@ use crate::media::{self, DASH, HLS, Media, Rendition};
 struct Encoded<'a> {
     rendition: Rendition,
     codec: &'a str,
-    /// The highest rate with sound, in bit/s.
+    /// The peak bit rate including audio, in bit/s.
     peak: u64,
 }
 
@@ -41,11 +41,13 @@ pub(super) async fn write(directory: &Path, media: &Media) -> io::Result<()> {
         (HLS.to_owned(), master(&renditions, &audio, &media.subtitles)),
         (DASH.to_owned(), with_subtitles(&with_duration(&dash, media.seconds), media)),
     ];
+
     // The player of Chromium cannot change the language, so the page loads a playlist with only one.
     for track in 0..audio.len().max(1) {
         let only = audio.get(track..=track).unwrap_or_default();
         files.push((format!("master-{track}.m3u8"), master(&renditions, only, &[])));
     }
+
     for track in 0..media.subtitles.len() {
         files
             .push((subtitle_playlist(track), one_segment(&media::subtitles(track), media.seconds)));
@@ -57,7 +59,7 @@ pub(super) async fn write(directory: &Path, media: &Media) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the highest rate of a stream's segments. A calm video stays far below the rate that it may use.
+/// Returns the peak bit rate of a stream's segments. A low-motion video stays far below the bit rate that it may use.
 #[allow(clippy::cast_sign_loss)]
 async fn peak(directory: &Path, stream: usize) -> io::Result<u64> {
     let playlist = fs::read_to_string(directory.join(media::playlist(stream))).await?;
@@ -71,7 +73,7 @@ async fn peak(directory: &Path, stream: usize) -> io::Result<u64> {
     Ok(peak)
 }
 
-/// Returns the main playlist of HLS. Players begin with its first rendition, which is the smallest.
+/// Returns the master playlist of HLS. Players begin with its first rendition, which is the smallest.
 fn master(renditions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[String]) -> String {
     let mut lines = vec!["#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-INDEPENDENT-SEGMENTS".to_owned()];
     for &(track, language) in audio {
@@ -85,6 +87,7 @@ fn master(renditions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[Strin
     let audio_codec = if audio.is_empty() { "" } else { ",mp4a.40.2" };
     let audio_group = if audio.is_empty() { "" } else { r#",AUDIO="AUDIO""# };
     let text_group = if texts.is_empty() { "" } else { r#",SUBTITLES="SUBTITLES""# };
+
     for (at, Encoded { rendition, codec, peak }) in renditions.iter().enumerate() {
         let Rendition { width, height, .. } = rendition;
         lines.push(format!(
@@ -93,6 +96,7 @@ fn master(renditions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[Strin
         ));
         lines.push(media::playlist(at));
     }
+
     lines.join("\n") + "\n"
 }
 

@@ -23,7 +23,7 @@ const MAX_FRAME_RATE: f64 = 60.0;
 /// How often the output may repeat a frame on average, unless it has the lowest rate already.
 const MAX_REPEATS: f64 = 100.0;
 
-/// The time for reading the whole file.
+/// The timeout for reading the whole file.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 /// The size of the longest description that is read. The tags of a file can have any size.
@@ -45,6 +45,7 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     audio.retain(|stream| number(&stream["sample_rate"]).is_some());
     // Not all players follow the mark of the default track, but all of them fall back to the first one.
     audio.sort_by_key(|stream| stream["disposition"]["default"] != 1);
+
     let mut subtitles = streams(&description, "subtitle");
     subtitles.retain(|stream| TEXT_CODECS.iter().any(|codec| stream["codec_name"] == *codec));
     let mut audio = tracks(&audio, "audio")?;

@@ -1,4 +1,4 @@
-//! Runs ffmpeg or ffprobe on a file from a stranger.
+//! Runs ffmpeg or ffprobe on an untrusted file.
 
 use std::env;
 use std::path::Path;
@@ -14,21 +14,21 @@ use crate::error::Failure;
 /// The name of the original in the directory. It has no extension, so only its content decides the format.
 pub(crate) const ORIGINAL: &str = "original";
 
-/// Containers that cannot name other files or addresses, as playlists and concat files do.
+/// Containers that cannot name other files or URLs, as playlists and concat files do.
 const FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,flv,ogg,asf";
 
-/// Decoders refuse pictures above 8K, which could take all memory.
+/// Decoders reject frames above 8K, which could take all memory.
 pub(super) const MAX_PIXELS: u64 = 8192 * 4320;
 
-/// The threads of each decoder, filter, and encoder. Each thread holds its own pictures, so with one thread per core, a
+/// The threads of each decoder, filter, and encoder. Each thread holds its own frames, so with one thread per core, a
 /// video would need more memory on a larger machine.
 pub(super) const THREADS: &str = "4";
 
 /// Runs a program, and kills it when the input of the shell closes. That also happens after `kill -9` of this
 /// process, which no destructor sees.
 ///
-/// `$0` is the limit of its memory in KiB. On Linux, `-d` counts all memory that the program can write, but not the
-/// addresses that it only reserves. Other systems may refuse the limit.
+/// `$0` is its memory limit in KiB. On Linux, `-d` counts all memory that the program can write, but not the
+/// addresses that it only reserves. Other systems may reject the limit.
 const SUPERVISOR: &str = r#"
 exec 3<&0
 (read -r _ <&3; kill -9 0) >/dev/null 2>&1 &
@@ -47,7 +47,7 @@ const SERVER_FAULTS: [&str; 7] = [
     "Unrecognized option",
 ];
 
-/// Messages about the limit of memory.
+/// Messages about the memory limit.
 const OUT_OF_MEMORY: [&str; 4] = [
     "allocate memory",
     "malloc of size",          // x264
@@ -106,7 +106,7 @@ pub(super) async fn run(
     command.args(["-sub_charenc_mode", "ignore"]);
     command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", input]).args(arguments);
 
-    // The environment contains the keys of S3.
+    // The environment contains the S3 credentials.
     command.current_dir(directory).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     // `kill -9 0` ends all processes of the group.
@@ -132,6 +132,7 @@ pub(super) async fn run(
     if has_crashed(status) {
         return Err(Failure::file(format!("The file makes {program} crash.")));
     }
+
     // The shell uses 126 and 127 for a program that it cannot start, and ffmpeg 255 after SIGTERM or SIGINT.
     let is_broken = matches!(status.code(), None | Some(126 | 127 | 255));
     if is_broken || SERVER_FAULTS.iter().any(|message| errors.contains(message)) {
@@ -165,13 +166,14 @@ async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
     let lines = each_line(pipe, |line| {
         // x264 explains each refusal, unless it has no memory for a thread.
         let is_unexplained = start.is_empty() && line.contains("while opening encoder");
-        // ffmpeg itself may go on for hours, skip a part of the file, and succeed.
+        // ffmpeg itself may continue for hours, skip a part of the file, and succeed.
         if is_unexplained || OUT_OF_MEMORY.iter().any(|message| line.contains(message)) {
             let limit = memory / 1_000_000;
             return Err(Failure::file(format!(
                 "The file needs more memory than the limit of {limit} MB."
             )));
         }
+
         if start.len() < 16 << 10 {
             start.extend([line, "\n"]);
         }

@@ -6,7 +6,7 @@ use crate::media::Rendition;
 const FRAMES: [(f64, f64); 4] =
     [(640.0, 360.0), (1280.0, 720.0), (1920.0, 1080.0), (3840.0, 2160.0)];
 
-/// The rate of 360p. With sound, its first segment takes about 1.3 s on a line of 1 Mbit/s.
+/// The bit rate of 360p. With audio, its first segment takes about 1.3 s at 1 Mbit/s.
 const KBIT_OF_360P: f64 = 500.0;
 
 /// Returns the renditions from 360p up to the size of the original. No rendition is larger than the original.

@@ -1,6 +1,6 @@
 //! Finds the real end of each stream by reading all packets, without decoding them.
 //!
-//! Headers cannot be trusted with that. Recordings of browsers state no duration, Matroska states only one for all
+//! Headers cannot be trusted with that. Browser recordings state no duration, Matroska states only one for all
 //! streams, and an attacker states any. ffmpeg does the reading, because it repairs timestamps that jump in the same
 //! way when it transcodes. ffprobe would report two joined recordings as long as one.
 

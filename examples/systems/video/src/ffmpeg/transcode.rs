@@ -11,16 +11,16 @@ use super::{filters, manifests, process, renditions};
 use crate::error::Failure;
 use crate::media::{self, DASH, Media, PLAIN, Rendition};
 
-/// Players can begin, and change the rendition, after one segment.
+/// Players can start, and switch renditions, after one segment.
 const SEGMENT_SECONDS: f64 = 2.0;
 
-/// A shorter rest joins the segment before it. hls.js never reaches the end if the last segment is tiny.
+/// A shorter remainder is merged into the previous segment. hls.js never reaches the end if the last segment is tiny.
 const MIN_LAST_SEGMENT_SECONDS: f64 = 0.9;
 
 const THUMBNAIL_SECONDS: u32 = 10;
 const THUMBNAIL_FRAME: (f64, f64) = (320.0, 180.0);
 
-/// The size of the largest subtitle track, in bytes. A long film has about 200 kB.
+/// The size of the largest subtitle track, in bytes. A long movie has about 200 kB.
 const MAX_SUBTITLES: u64 = 10_000_000;
 
 pub(crate) async fn transcode(
@@ -32,6 +32,7 @@ pub(crate) async fn transcode(
     let renditions = source.renditions();
     let command = command(source, &renditions);
     let arguments: Vec<_> = command.iter().map(String::as_str).collect();
+
     let report = |line: &str| {
         let micros = line.strip_prefix("out_time_us=").and_then(|done| done.parse::<f64>().ok());
         if let Some(micros) = micros {
@@ -39,6 +40,7 @@ pub(crate) async fn transcode(
             percent.send_replace((micros / 1e4 / source.seconds).clamp(0.0, 99.0) as u16);
         }
     };
+
     let outcome = process::run("ffmpeg", directory, ORIGINAL, &arguments, limits, report).await?;
     outcome.check("transcode")?;
 
@@ -109,7 +111,7 @@ fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
         outputs.push(format!("-map 0:{} {}", track.stream, media::subtitles(number)));
     }
 
-    // The tags of a phone contain the place of the recording. All streams are padded, and end at the same time.
+    // A phone's metadata contains the location of the recording. All streams are padded, and end at the same time.
     let each = format!("-map_metadata -1 -map_chapters -1 -t {:.6}", source.seconds);
     let outputs = outputs.join(&format!(" {each} "));
     let graph = filters::graph(source, renditions);
@@ -117,7 +119,7 @@ fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
     let line =
         format!("-nostdin -progress pipe:1 {threads} -filter_complex {graph} {each} {outputs}");
 
-    // Only the list of adaptation sets contains blanks, which it writes as `|`.
+    // Only the list of adaptation sets contains spaces, which it writes as `|`.
     line.split_whitespace().map(|word| word.replace('|', " ")).collect()
 }
 
@@ -161,7 +163,7 @@ fn audio(source: &Source, at: usize, track: &Track) -> String {
 }
 
 fn codecs(source: &Source) -> String {
-    // All renditions have their key frames at the same times, so that players can change between them.
+    // All renditions have their key frames at the same times, so that players can switch between them.
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
     let last_start = source.seconds - MIN_LAST_SEGMENT_SECONDS;
     let key_frames = format!("expr:not(mod(n,{frames}))*lte(t,{last_start:.3})");

@@ -25,7 +25,7 @@ impl Scratch {
     pub(super) async fn create(data: &Path) -> io::Result<Self> {
         delete_abandoned(data).await;
 
-        // Until it is locked, another worker would take a directory with the final name for abandoned.
+        // Until it is locked, another worker would treat a directory with the final name as abandoned.
         let path = data.join(PARENT).join(random_name());
         let unlocked = path.with_extension("new");
         fs::create_dir_all(&unlocked)?;
@@ -74,7 +74,8 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         let path = self.path.clone();
         spawn_blocking(move || {
-            // A canceled ffmpeg adds files until its signal arrives. After the last attempt, `delete_abandoned` is left.
+            // A canceled ffmpeg adds files until its signal arrives. After the last attempt, `delete_abandoned` takes
+            // over.
             for _ in 0..100 {
                 match fs::remove_dir_all(&path) {
                     Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {

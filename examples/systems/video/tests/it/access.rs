@@ -10,8 +10,9 @@ async fn only_the_owner_sees_continues_or_deletes_a_video() {
     let node = start(&new_data(), &NO_WORKER);
     let ada = User::new(&node, "ada").await;
     let bob = User::new(&node, "bob").await;
-    // Ada is an operator, which gives her no right to Bob's videos.
+    // Ada is an operator, which gives her no access to Bob's videos.
     let id = bob.create("Private", 10).await;
+
     for line in [
         "HEAD /uploads/ID",
         "PATCH /uploads/ID",
@@ -32,6 +33,7 @@ async fn only_the_owner_sees_continues_or_deletes_a_video() {
         let request = request.header("content-type", "application/offset+octet-stream");
         assert_eq!(status(request).await, 404, "{line}");
     }
+
     for path in ["/unfinished", "/videos?owner=bob", "/videos?q=private"] {
         assert_eq!(ok(ada.request(&format!("GET {path}"))).await, json!([]), "{path}");
     }

@@ -1,4 +1,4 @@
-//! Clients that others wrote, and the page. The players are in `files`.
+//! Third-party clients, and the page. The players are in `files`.
 
 use std::fs;
 
@@ -16,8 +16,10 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
     let path = data.folder().join("clip.mp4");
     fs::write(&path, &file).unwrap();
     let ada = User::new(&node, "ada").await;
+
     client("video-tus.mjs", &[&node.url(""), &ada.token, path.to_str().unwrap()]);
     let videos = ok(ada.request("GET /unfinished")).await;
+
     // The list is empty if the client is not installed.
     if let Some(id) = videos[0]["id"].as_str() {
         eventually("only the file is stored", async || original(&data, id).await == file).await;

@@ -48,6 +48,7 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
     let mut node = start(&data, &["--limit", "unlimited"]);
     let ada = User::new(&node, "ada").await;
     let id = ada.create("Survivor", file.len()).await;
+
     for (round, method) in [(1, "PUT"), (2, "DELETE"), (3, "PUT")] {
         let crash = async {
             let goal = ada.offset(&id).await + 5000;
@@ -61,6 +62,7 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
         assert!(get(&node, "/videos/sample/comments").await[0]["number"].as_u64() >= comment);
         assert_eq!(ada.video("sample").await["likes"], round % 2);
     }
+
     let offset = ada.offset(&id).await;
     assert_eq!(status(ada.patch(&id, offset, &file[offset..])).await, 204);
     until_nothing_is_left_over(&data, &ada.until(&id, "ready").await).await;
@@ -68,10 +70,12 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
 
 #[tokio::test]
 async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
-    let (Some(file), Some(clock)) = (tiny_clip(), FakeClock::new("+0")) else { return };
-    // The objects are in a directory, because S3 refuses the requests of a node with a wrong clock.
+    let Some(file) = tiny_clip() else { return };
+    let Some(clock) = FakeClock::new("+0") else { return };
+    // The objects are in a directory, because S3 rejects the requests of a node with a wrong clock.
     let node = clock.start(VIDEO, &Data::new(), &PASSWORD);
     let ada = User::new(&node, "ada").await;
+
     let offsets = ["+365d", "-365d", "+0"];
     for offset in offsets {
         let id = ada.create(offset, file.len()).await;
@@ -80,6 +84,7 @@ async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
         assert_eq!(status(ada.patch(&id, 100, &file[100..])).await, 204);
         ada.until(&id, "ready").await;
     }
+
     let videos = get(&node, "/videos").await;
     for (at, offset) in offsets.iter().rev().enumerate() {
         assert_eq!(videos[at]["title"], *offset);
@@ -160,7 +165,7 @@ async fn cached_segments_keep_playing_while_the_database_is_down() {
     } else {
         open_db(&data).await.execute(sql!("alter table videos rename to lost")).await.unwrap();
     }
-    // A node trusts the last answer of the database for 5 s in any case.
+    // A node trusts the last result from the database for 5 s in any case.
     let expiry = sleep(Duration::from_secs(6));
     let (listing, ()) = tokio::join!(status(http().get(node.url("/videos"))), expiry);
     assert_eq!(listing, 503);
@@ -209,6 +214,7 @@ fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
     assert!(data.back_up(VIDEO, &backup));
     // A backup contains no objects of S3, so these stay as they are.
     let objects = data.objects().map(String::from);
+
     move || {
         let _place = place;
         if is_postgres(&restored) {
@@ -229,6 +235,7 @@ async fn a_restored_backup_plays_and_continues_its_uploads() {
     let waiting = ada.upload("Whole", &file).await;
     let half = ada.create("Half", file.len()).await;
     assert_eq!(status(ada.patch(&half, 0, &file[..100])).await, 204);
+
     let restore = restore_backup_of(&data);
     assert_eq!(status(ada.patch(&half, 100, &file[100..200])).await, 204);
     let forgotten = ada.create("Later", 1).await;

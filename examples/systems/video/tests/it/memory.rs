@@ -1,4 +1,4 @@
-//! The limit of ffmpeg's memory.
+//! ffmpeg's memory limit.
 
 use std::fs;
 
@@ -39,9 +39,11 @@ async fn many_cores_get_no_more_threads_which_would_need_more_memory() {
     let file = clip(&format!("{picture} -f lavfi -i sine=duration=3 a.mp4")).unwrap();
     let node = tools.start(&new_data(), &[]);
     let ada = User::new(&node, "ada").await;
+
     let id = ada.upload("Small", &file).await;
     let percent = async || ada.video(&id).await["steps"][2]["percent"].as_u64();
     eventually("the encoders run", async || percent().await > Some(0)).await;
+
     let threads = fs::read_dir(format!("/proc/{}/task", tools.last_ffmpeg().unwrap()));
     let threads = threads.unwrap().count();
     assert!(threads < 64, "{threads} threads");

@@ -26,7 +26,8 @@ async fn a_thousand_readers_of_a_segment_cause_one_read() {
     let node = start(&new_data(), &["--workers", "0", "--trust", "127.0.0.1", "--bandwidth", "0"]);
     let client = http();
     let url = node.url(&format!("{SAMPLE}/1-3.m4s"));
-    // In two waves, because a process often has only 1,024 files.
+
+    // In two waves, because a process often has only 1,024 file descriptors.
     for wave in 0..2 {
         let readers = (0..500).map(async |reader| {
             let address = format!("10.{wave}.{}.{}", reader / 256, reader % 256);
@@ -38,6 +39,7 @@ async fn a_thousand_readers_of_a_segment_cause_one_read() {
         });
         join_all(readers).await;
     }
+
     assert_eq!(object_reads(&node).await, 1);
 }
 
@@ -99,6 +101,7 @@ async fn new_and_popular_videos_are_pushed_and_others_pulled() {
 async fn edges_behind_the_gateway_share_the_segments() {
     let data = new_data();
     let edges = [start(&data, &NO_WORKER), start(&data, &NO_WORKER)];
+
     let upstreams = edges.iter().enumerate();
     let upstreams = upstreams
         .map(|(id, edge)| format!("[[upstream]]\nid = \"e{id}\"\nurl = \"{}\"\n", edge.url("")));
@@ -107,11 +110,13 @@ async fn edges_behind_the_gateway_share_the_segments() {
     let config =
         Config::parse("gateway.toml", &(config.to_owned() + &upstreams.collect::<String>()));
     let gateway = Gateway::start(config.unwrap()).await.unwrap();
+
     // Asks three times for each of 20 segments.
     for at in (0..20).flat_map(|at| [at; 3]) {
         let url = format!("http://{}{SAMPLE}/{}-{}.m4s", gateway.address(), at / 5, at % 5);
         assert_eq!(status(http().get(url)).await, 200);
     }
+
     let reads = [object_reads(&edges[0]).await, object_reads(&edges[1]).await];
     assert!(reads[0] + reads[1] == 20 && !reads.contains(&0), "{reads:?}");
 }
@@ -123,6 +128,7 @@ async fn ranges_cross_the_blocks_of_the_cache() {
     let content = add_large_file(&data, 5 << 20).await;
     let path = format!("{SAMPLE}/large.mp4");
     let end = content.len();
+
     for (range, bytes) in [
         ("0-0", 0..1),
         ("2097151-2097152", 2_097_151..2_097_153),
@@ -133,6 +139,7 @@ async fn ranges_cross_the_blocks_of_the_cache() {
         let request = http().get(node.url(&path)).header("range", format!("bytes={range}"));
         assert!(request.send().await.unwrap().bytes().await.unwrap() == content[bytes], "{range}");
     }
+
     let beyond = http().get(node.url(&path)).header("range", format!("bytes={}-", u64::MAX));
     assert_eq!(status(beyond).await, 416);
     assert_eq!(object_reads(&node).await, 3);
@@ -143,6 +150,7 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
     let data = new_data();
     let node = start(&data, &["--workers", "0", "--bandwidth", "1000"]);
     add_large_file(&data, 31_500).await;
+
     // Each round needs at least a second. A choice above the limit of the node does not raise it.
     for (prefix, downloads) in [("", 4), ("/kbit/10000", 4), ("/kbit/300", 2)] {
         let path = format!("{prefix}{SAMPLE}/large.mp4");
@@ -150,6 +158,7 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
         join_all((0..downloads).map(|_| download(&node, &path))).await;
         assert!(start.elapsed() > Duration::from_millis(900), "{prefix}");
     }
+
     assert_eq!(status(http().get(node.url(&format!("/kbit/7{SAMPLE}/0-1.m4s")))).await, 422);
     assert_eq!(status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s%2Fa.jpg")))).await, 404);
 }
@@ -179,11 +188,13 @@ async fn a_deleted_video_leaves_all_nodes_and_does_not_come_back() {
     let second = start(&data, &NO_WORKER);
     let segment = |node: &Program| status(http().get(node.url(&format!("{SAMPLE}/0-1.m4s"))));
     assert_eq!((segment(&first).await, segment(&second).await), (200, 200));
+
     let ada = User::new(&first, "ada").await;
     assert_eq!(status(ada.request("DELETE /videos/sample")).await, 204);
     assert_eq!(segment(&first).await, 404);
     eventually("the other node refuses", async || segment(&second).await == 404).await;
     until_nothing_is_left_over(&data, &serde_json::json!({ "id": "sample" })).await;
+
     first.kill();
     first.restart();
     assert_eq!(segment(&first).await, 404);

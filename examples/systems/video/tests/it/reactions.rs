@@ -77,6 +77,7 @@ async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
     let comment = |user: &User, text: &str| {
         status(user.request("POST /videos/sample/comments").json(&json!({ "text": text })))
     };
+
     assert_eq!(comment(&ada, "First").await, 201);
     for text in [" ", "a\0b", &"a".repeat(2001)] {
         assert_eq!(comment(&bob, text).await, 422);
@@ -84,10 +85,12 @@ async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
     for _ in 2..=53 {
         assert_eq!(comment(&bob, "Again").await, 201);
     }
+
     for (user, number, expected) in [(&bob, 1, 404), (&bob, 2, 204), (&ada, 53, 204)] {
         let request = user.request(&format!("DELETE /videos/sample/comments/{number}"));
         assert_eq!(status(request).await, expected);
     }
+
     let newest = column(&get(&node, "/videos/sample/comments").await, "number");
     assert_eq!(newest, (3..=52).rev().collect::<Vec<_>>());
     assert_eq!(column(&get(&node, "/videos/sample/comments?before=3").await, "text"), ["First"]);

@@ -134,12 +134,14 @@ async fn a_failed_publication_is_undone_and_can_be_tried_again() {
     const TOKEN: &str = "a-token-for-the-video-service";
     let Some(file) = tiny_clip() else { return };
     let data = new_data();
+
     // This socket refuses connections, and keeps other tests from getting the port of the feed.
     let reserved = TcpSocket::new_v4().unwrap();
     reserved.set_reuseaddr(true).unwrap();
     reserved.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let address = reserved.local_addr().unwrap();
     let url = format!("http://{address}");
+
     let options = ["--feed", &url, "--feed-token", TOKEN, "--attempts", "2"];
     let (node, _worker) = start_nodes(&data, &options);
     let bob = User::new(&node, "bob").await;
@@ -160,9 +162,11 @@ async fn a_failed_publication_is_undone_and_can_be_tried_again() {
          --service-token video={TOKEN}",
         place.folder().display()
     );
+
     let feed = feed::start(feed::Options::parse_from(line.split_whitespace())).await.unwrap();
     assert_eq!(status(bob.request(&format!("POST /videos/{id}/retry"))).await, 204);
     until_nothing_is_left_over(&data, &bob.until(&id, "ready").await).await;
+
     let posts = ok(http().get(format!("{url}/api/v1/timelines/public")).bearer_auth(TOKEN)).await;
     let [post] = &posts.as_array().unwrap()[..] else { panic!("{posts}") };
     assert_eq!(post["account"]["username"], "bob");

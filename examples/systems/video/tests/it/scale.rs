@@ -19,7 +19,7 @@ fn is_long() -> bool {
     is_long
 }
 
-/// Returns the seconds of all cores that the children of a node have used.
+/// Returns the CPU seconds that the children of a node have used.
 fn cpu_of_children(node: &Program) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{}/stat", node.id())).unwrap();
     let ticks = stat.rsplit(") ").next().unwrap().split(' ').skip(13).take(2);
@@ -37,14 +37,17 @@ async fn transcoding_and_playback_at_one_megabit() {
     if !is_long() {
         return;
     }
+
     let Some(file) = clip(&source) else { return };
     let node = start(&new_data(), &[]);
     let video = User::new(&node, "ada").await.publish("Noise", &file).await;
+
     let cost = cpu_of_children(&node) / SECONDS;
     let cores = cost * 9.0 * 60.0 * 5e6 / 86_400.0;
     println!(
         "720p: {cost:.2} core-seconds per second, {cores:.0} cores for 5 million uploads a day"
     );
+
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/clients/video-speed.mjs");
     print!("{}", program("node", &[script, &node.url(""), text(&video["id"])]).unwrap_or_default());
 }
@@ -55,16 +58,20 @@ async fn memory_of_a_large_upload() {
     if !is_long() {
         return;
     }
+
     let node = start(&new_data(), &NO_WORKER);
     let ada = User::new(&node, "ada").await;
-    let (id, piece, start) =
-        (ada.create("Large", MIB << 20).await, vec![7; 1 << 20], Instant::now());
+    let id = ada.create("Large", MIB << 20).await;
+    let piece = vec![7; 1 << 20];
+    let start = Instant::now();
+
     let head = ada.patch_head(&id, &format!("content-length: {}", MIB << 20));
     let mut stream = send_raw(&node, &head).await;
     for _ in 0..MIB {
         stream.write_all(&piece).await.unwrap();
     }
     stream.read_u8().await.unwrap();
+
     assert_eq!(ada.offset(&id).await, MIB << 20);
     let memory = node.peak_memory() / 1_000_000;
     println!("{MIB} MiB in one request: {:.1?}, at most {memory} MB of memory", start.elapsed());
@@ -89,9 +96,11 @@ async fn cached_segments_against_nginx() {
     if !(is_long() && installed("nginx") && installed("wrk")) {
         return;
     }
+
     let data = Data::local();
     let node = start(&data, &["--workers", "0", "--bandwidth", "0"]);
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+
     let directory = data.folder().display();
     let config = data.folder().join("nginx.conf");
     let text = format!(
@@ -100,8 +109,10 @@ async fn cached_segments_against_nginx() {
                  server {{ listen {address}; root {directory}/video-objects; }} }}"
     );
     fs::write(&config, text).unwrap();
+
     let mut nginx = Command::new("nginx").arg("-c").arg(config).spawn().unwrap();
     eventually("nginx listens", async || TcpStream::connect(address).is_ok()).await;
+
     // About two seconds in 360p and in 1080p.
     for kilobytes in [150, 1000] {
         let path = format!("{SAMPLE}/{kilobytes}.m4s");
@@ -110,6 +121,7 @@ async fn cached_segments_against_nginx() {
         let theirs = requests_per_second(&format!("http://{address}{path}"));
         println!("{kilobytes} kB: {ours:.0}/s, nginx {theirs:.0}/s, ratio {:.2}", ours / theirs);
     }
+
     program("kill", &[&nginx.id().to_string()]);
     nginx.wait().unwrap();
 }

@@ -44,7 +44,7 @@ pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
 }
 
-/// Sends a `GET` as a guest.
+/// Sends a `GET` anonymously.
 pub(crate) async fn get(node: &Program, path: &str) -> Value {
     ok(http().get(node.url(path))).await
 }
@@ -142,7 +142,7 @@ impl User {
         request.header("content-type", "application/offset+octet-stream").body(bytes.to_vec())
     }
 
-    /// Returns the head of a `PATCH` at offset 0, for [`send_raw`].
+    /// Returns the request line and headers of a `PATCH` at offset 0, for [`send_raw`].
     pub(crate) fn patch_head(&self, id: &str, framing: &str) -> String {
         format!(
             "PATCH /uploads/{id} HTTP/1.1\r\nhost: localhost\r\nauthorization: Bearer {}\r\n\

@@ -43,7 +43,7 @@ pub(crate) fn long_clip(seconds: u32) -> Option<Vec<u8>> {
     clip(&format!("-f lavfi -i color=size=640x360:rate=2/{seconds} -frames 2 a.mkv"))
 }
 
-/// Returns the streams that ffprobe finds at an address.
+/// Returns the streams that ffprobe finds at a URL.
 pub(crate) fn streams(url: &str) -> Vec<Value> {
     let arguments = ["-v", "error", "-of", "json", "-show_streams", url];
     let description: Value =
@@ -64,7 +64,7 @@ impl Tools {
         tools
     }
 
-    /// Lets ffmpeg run a line of the shell before it transcodes, in which `$here` is this directory.
+    /// Lets ffmpeg run a shell command before it transcodes, in which `$here` is this directory.
     pub(crate) fn with_ffmpeg(before: &str) -> Option<Self> {
         installed("ffmpeg").then(|| {
             let tools = Self::without_ffmpeg();
@@ -123,7 +123,7 @@ impl Tools {
     }
 }
 
-/// A process that has ended has the state `Z` until its parent asks for it.
+/// A process that has exited is a zombie (state `Z`) until its parent waits for it.
 pub(crate) fn is_running(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }

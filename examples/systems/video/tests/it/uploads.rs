@@ -30,8 +30,8 @@ async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
     let first = start(&data, &NO_WORKER);
     let second = start(&data, &NO_WORKER);
     let ada = User::new(&first, "ada").await;
-    let (file, sent): (Vec<_>, _) =
-        ((0..9_usize << 20).map(|at| (at % 251) as u8).collect(), 8_500_000);
+    let file: Vec<_> = (0..9_usize << 20).map(|at| (at % 251) as u8).collect();
+    let sent = 8_500_000;
     let id = ada.create("Large", file.len()).await;
     let head = ada.patch_head(&id, &format!("content-length: {}", file.len()));
     send_raw(&first, &head).await.write_all(&file[..sent]).await.unwrap();
@@ -87,6 +87,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
     let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
     let ada = User::new(&node, "ada").await;
     let id = ada.create("Cat", 10).await;
+
     let create = |length| ada.request("POST /uploads").header("upload-length", length);
     let patch = format!("PATCH /uploads/{id}");
     for (request, expected, field) in [
@@ -109,11 +110,13 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
         let text = response.text().await.unwrap();
         assert!(status == expected && text.contains(field), "{status} {text}, expected {field}");
     }
+
     let chunks = "b\r\n0123456789!\r\n0\r\n\r\n";
     let request = ada.patch_head(&id, "transfer-encoding: chunked") + chunks;
     let mut line = [0; 12];
     send_raw(&node, &request).await.read_exact(&mut line).await.unwrap();
     assert_eq!(&line, b"HTTP/1.1 413");
+
     assert_eq!(ada.offset(&id).await, 0);
     let unfinished = ok(ada.request("GET /unfinished")).await;
     assert_eq!(unfinished.as_array().unwrap().len(), 1);
