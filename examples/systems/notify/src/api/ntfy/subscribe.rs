@@ -196,7 +196,7 @@ impl Format {
         let line = |message: Message| match self {
             Self::Json => format!("{}\n", json!(message)),
             Self::Sse => format!("id: {}\ndata: {}\n\n", message.id, json!(message)),
-            Self::Raw => format!("{}\n", message.text.replace('\n', " ")),
+            Self::Raw => format!("{}\n", message.text.replace(['\r', '\n'], " ")),
         };
         deliveries.into_iter().map(Message::from).map(line).collect()
     }
