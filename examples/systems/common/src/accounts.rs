@@ -1,4 +1,4 @@
-//! Users, services, and operators, who prove who they are with a password or a token.
+//! Authentication: users, services, and operators sign in with a password or a token.
 //!
 //! ```no_run
 //! use common::routes::{Routes, get};
@@ -119,7 +119,8 @@ create table account_devices(
 const SECRETS: &str = "create table account_secrets(name text primary key, value text not null);";
 
 /// Tags for [`Page::with_head`](crate::Page::with_head) that ask for name and password if necessary, and add
-/// buttons for changing the password and for signing out to `<header>`. In the script of the page, `await signedIn` returns `{ name, role }`.
+/// buttons for changing the password and for signing out to the `<header>`. In the script of the page, `await signedIn`
+/// returns `{ name, role }`.
 ///
 /// If the page has a `<button id="ask-sign-in" hidden>`, guests see the page, and the form waits for that button.
 pub const SIGN_IN: &str = include_str!("accounts/sign_in.html");

@@ -8,7 +8,7 @@ use crate::{ClientInfo, Problem};
 
 const GUESSES_PER_MINUTE: u32 = 30;
 
-/// An API key, with protection from brute force: a node accepts 30 wrong keys per minute from each network.
+/// An API key, with brute-force protection: a node accepts 30 wrong keys per minute from each network.
 #[allow(missing_debug_implementations)]
 pub struct ApiKey {
     account: &'static str,
@@ -27,7 +27,7 @@ impl ApiKey {
     }
 
     /// Returns whether `given` is the key. It must come from `Authorization` or `X-Api-Key`, because the request then
-    /// [counts for the account](ClientInfo::verified).
+    /// [counts against the account](ClientInfo::verified).
     ///
     /// # Errors
     ///

@@ -1,6 +1,7 @@
 //! The option `--backup`: a copy of the database and the files, made while the system may be running.
 //!
-//! * **It is atomic.** The copy grows in `TARGET.incomplete`, with which no system starts, and gets its name at the end.
+//! * **It is atomic.** The copy is written to `TARGET.incomplete`, with which no system starts, and is renamed at the
+//!   end.
 //! * **It checks itself.** The copy of the database must be intact, and each object that it refers to must be there.
 //!   To name those objects, a system creates the view `referenced_objects(name)`. A name may also be a prefix.
 //! * **It says what it leaves out**, in its output and in the file `BACKUP.txt`.
@@ -21,7 +22,7 @@ use crate::Error;
 
 const REPORT: &str = "BACKUP.txt";
 
-/// The endings of the files of SQLite, which are only consistent if SQLite itself copies them.
+/// The extensions of SQLite's files, which are only consistent if SQLite itself copies them.
 const DATABASE_FILES: [&str; 4] = ["db", "db-wal", "db-shm", "db-nodes"];
 
 /// Where a system keeps its data.
@@ -90,6 +91,7 @@ impl Source {
             _ if objects.exists() => writeln!(report.text, "objects: copied, but not checked")?,
             _ => {}
         }
+
         Ok(report)
     }
 

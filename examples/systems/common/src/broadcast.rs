@@ -1,7 +1,7 @@
-//! Hints that wake readers on all nodes, so that they need not poll the database.
+//! Pub/sub hints that wake readers on all nodes, so that they need not poll the database.
 //!
 //! The database holds the data, and a hint only says where to look. So a write never waits for Redis, equal hints are
-//! merged, and a node that may have missed some wakes all its readers. Without Redis, hints stay on this node.
+//! coalesced, and a node that may have missed some wakes all its readers. Without Redis, hints stay on this node.
 //!
 //! ```
 //! use common::Shutdown;
@@ -11,7 +11,7 @@
 //! # async fn main() -> Result<(), common::Error> {
 //! let inboxes: Broadcast<String> = Broadcast::open(None, "inboxes", &Shutdown::default())?;
 //!
-//! // A reader watches first and reads then, so that it misses no change between the two.
+//! // A reader starts to watch before it reads, so that it misses no change between the two.
 //! let mut watch = inboxes.watch("ada".to_owned());
 //!
 //! // A writer sends the hint after its commit.
@@ -21,10 +21,10 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Nobody notices the loss if a node crashes between its commit and its hint. So a reader should also look after a long
+//! Nobody notices the loss if a node crashes between its commit and its hint. So a reader should also poll after a long
 //! timeout, such as that of its keepalive.
 //!
-//! The gauge `broadcast_up` is 0 while a node cannot hear the others. A Redis user with an ACL needs
+//! The gauge `broadcast_up` is 0 while a node receives no messages from the others. A Redis user with an ACL needs
 //! `&broadcast:* +publish +subscribe`.
 
 #[cfg(feature = "redis")]
@@ -43,7 +43,7 @@ use tokio::sync::{broadcast, watch};
 pub(crate) use self::relay::register_metrics;
 use crate::{Error, Shutdown};
 
-/// The number of events that a [`Subscription`] may be behind before it loses some.
+/// The number of events that a [`Subscription`] may lag behind before it loses some.
 const BACKLOG: usize = 4096;
 
 /// A value that a [`Broadcast`] can carry, such as an id. It travels as JSON.

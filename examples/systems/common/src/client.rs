@@ -35,7 +35,7 @@ impl Client {
         Self(format!("network:{network}").into())
     }
 
-    /// Returns the client for the requests of one network that have the same tie to an account.
+    /// Returns the client for the requests of one network that have the same relation to an account.
     pub(crate) fn within(network: &str, tie: &str, account: &str) -> Self {
         Self(format!("network:{network} {tie}:{account}").into())
     }

@@ -1,6 +1,6 @@
 //! The reserve of free disk space.
 //!
-//! Even a deletion writes to the disk first. So on a full disk, nobody could sign in or make space. To prevent that,
+//! Even a deletion writes to the disk first. So on a full disk, nobody could sign in or free space. To prevent that,
 //! ordinary writes stop before the disk is full, and only work within [`with_reserve`] may use the rest.
 
 use std::io;

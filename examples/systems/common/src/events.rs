@@ -12,7 +12,7 @@ use tokio::sync::broadcast;
 use tokio_stream::wrappers::BroadcastStream;
 use tokio_util::sync::CancellationToken;
 
-/// The number of events that a slow page may be behind before it misses some.
+/// The number of events that a slow page may lag behind before it misses some.
 const BUFFER: usize = 16;
 
 /// The recent events as JSON, and the pages that wait for the next one.
@@ -35,7 +35,9 @@ impl History {
         if events.len() >= self.capacity {
             events.pop_front();
         }
+
         events.push_back(Arc::clone(&event));
+
         // Fails if no page is open.
         let _ = self.next.send(event);
     }
@@ -48,10 +50,13 @@ impl History {
         let next = self.next.subscribe();
         let history = events.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(",");
         drop(events);
+
         let history = Event::default().event("history").data(format!("[{history}]"));
+
         // Pages that are too slow miss events.
         let live = BroadcastStream::new(next).filter_map(async |event| event.ok());
         let live = live.map(|event| Event::default().event("sample").data(&*event));
+
         let events = stream::iter([history]).chain(live).map(Ok::<_, Infallible>);
         Sse::new(events.take_until(draining.cancelled_owned())).keep_alive(KeepAlive::default())
     }

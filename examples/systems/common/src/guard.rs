@@ -1,4 +1,5 @@
-//! Checks for all routes of a router: other sites, and unknown host names.
+//! Middleware for all routes of a router that rejects cross-site requests (CSRF) and unknown host names (DNS
+//! rebinding).
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use http::header::UPGRADE;
 
 use crate::{Problem, Routes, origin};
 
-/// Refuses changes and WebSocket connections that pages of other origins ask for. Links still work.
+/// Rejects changes and WebSocket connections that pages of other origins ask for. Links still work.
 pub fn same_origin<S: Clone + Send + Sync + 'static>(routes: Routes<S>) -> Routes<S> {
     routes.layer(map_request(async |request: Request| {
         let acts = !request.method().is_safe() || request.headers().contains_key(UPGRADE);
@@ -20,7 +21,7 @@ pub fn same_origin<S: Clone + Send + Sync + 'static>(routes: Routes<S>) -> Route
     }))
 }
 
-/// Like [`same_origin`], but also refuses all requests to an [unknown host](origin::has_known_host). Use it for
+/// Like [`same_origin`], but also rejects all requests to an [unknown host](origin::has_known_host). Use it for
 /// pages that need no password because only operators can reach them. `names` is the system's option `--host`.
 pub fn console<S: Clone + Send + Sync + 'static>(routes: Routes<S>, names: &[String]) -> Routes<S> {
     let names: Arc<[String]> = names.into();

@@ -1,4 +1,4 @@
-//! A job queue for work that must happen although processes crash and other services fail.
+//! A job queue for work that must happen even if processes crash and other services fail.
 //!
 //! A job is a row that is added in the same transaction as the change that causes it (a *transactional outbox*), so
 //! neither exists without the other. This guest book stores each entry together with the job that sends it to somebody:
@@ -35,7 +35,7 @@
 //! }
 //! ```
 //!
-//! # The life of a job
+//! # The lifecycle of a job
 //!
 //! 1. It is *scheduled* until it is due, and then *waiting*. [`NewJob`] sets its delay, owner, cost, key, and expiry.
 //! 2. A worker leases it. If more jobs wait than workers are free, their owners get equal shares of the total cost.
@@ -43,10 +43,10 @@
 //! 4. After its last attempt, it is a *dead letter*, which an operator can [list](Jobs::dead_letters),
 //!    [retry](Jobs::retry_dead), or [delete](Jobs::delete_dead).
 //!
-//! If a worker crashes, its leases end and another worker takes its jobs, so a job runs *at least once*. If its effect
-//! is a write, call [`Attempt::finish`] in that transaction, and the effect happens exactly once. A graceful shutdown
-//! repeats nothing that ends within [`QueueOptions::stop_timeout`]. After an outage of the database, workers get the time
-//! of one lease to renew theirs.
+//! If a worker crashes, its leases expire and another worker takes its jobs, so a job runs *at least once*. If its
+//! effect is a write, call [`Attempt::finish`] in that transaction, and the effect happens exactly once. A graceful
+//! shutdown repeats nothing that ends within [`QueueOptions::stop_timeout`]. After an outage of the database, workers
+//! get the time of one lease to renew theirs.
 //!
 //! # Metrics
 //!
@@ -100,7 +100,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     const QUEUE: &'static str;
 
     /// Returns a job to enqueue when this one dies or expires, in the same transaction. Use it to undo work: unlike the
-    /// handler, it also hears of a last attempt that crashed or timed out.
+    /// handler, it also learns of a last attempt that crashed or timed out.
     fn when_given_up(self, error: &str) -> Option<NewJob> {
         let _ = error;
         None

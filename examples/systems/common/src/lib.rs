@@ -4,21 +4,21 @@
 //! |---|---|
 //! | [`options`] | the command line: `--listen`, `--data`, `--store`, `--redis`, `--backup` |
 //! | [`routes`] | the routes of a system, each with its cost and its bounds |
-//! | [`server`] | serve HTTP with a fair share for each client, and stop without losing a request |
-//! | [`Registration`] | `--register`: join a cluster of the gateway, and leave it before the stop |
+//! | [`server`] | serve HTTP with rate limits and bulkheads per client, and shut down gracefully |
+//! | [`Registration`] | service discovery: `--register` at a cluster of the gateway, and deregister on shutdown |
 //! | [`metrics`] | traffic, errors, latency, saturation, and the service level objective, at `/metrics` |
-//! | [`trace`] | one id for a request in the logs of all systems |
+//! | [`trace`] | trace context: one id for a request in the logs of all systems |
 //! | [`time`] | the time of day in milliseconds |
 //! | [`problem`] | error responses (RFC 9457) |
-//! | [`guard`], [`origin`] | protection from pages of other sites |
+//! | [`guard`], [`origin`] | protection from cross-site requests (CSRF) and DNS rebinding |
 //! | [`ApiKey`] | the one credential of a system without accounts, with a limit for wrong guesses |
-//! | [`robots`] | requests that statistics leave out |
-//! | [`page`], [`events`] | a page for the browser, and the events that keep it up to date |
+//! | [`robots`] | detects bots and prefetches, which statistics leave out |
+//! | [`page`], [`events`] | a page for the browser, and the server-sent events that keep it up to date |
 //! | [`arcade`] | the link back to the arcade, and its tickets for signing in |
-//! | [`resp`] | the protocol of Redis, for servers that speak it |
-//! | [`broadcast`] | hints that wake readers on all nodes |
+//! | [`resp`] | the Redis protocol (RESP), for servers that speak it |
+//! | [`broadcast`] | pub/sub hints that wake readers on all nodes |
 //! | [`OptionalRedis`] | the connection of a system that also runs without Redis |
-//! | `invalidation` (feature `store`) | removes a key from the caches of all nodes |
+//! | `invalidation` (feature `store`) | cache invalidation: removes a key from the caches of all nodes |
 //! | `objects` (a feature) | uploads in a directory or in S3, their owner, and safe downloads |
 //! | `quota` (feature `store`) | a limit for the bytes that each account stores |
 //! | `limits` (feature `redis`) | the connection for shared limits, which also starts while Redis is down |
@@ -26,7 +26,7 @@
 //! | `backup` (feature `store`) | `--backup`: an atomic copy that checks itself |
 //! | [`client`], [`disk`] | the client that a task works for, and the reserve of free disk space |
 //! | `jobs` (feature `store`) | a job queue with fair scheduling, retries, and dead letters |
-//! | `accounts` (a feature) | users, services, and operators, with passwords, tokens, and a form to sign in |
+//! | `accounts` (a feature) | users, services, and operators, with passwords, tokens, and a sign-in form |
 //!
 //! A system is a library with a function `start`, and a program that passes it to [`main`]:
 //!

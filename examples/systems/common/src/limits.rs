@@ -14,7 +14,7 @@ use crate::Error;
 
 /// Connects to Redis, or later if it is down.
 ///
-/// The library logs the begin and the end of each outage. This adds at most one failed call per second while Redis is
+/// The library logs the start and the end of each outage. This adds at most one failed call per second while Redis is
 /// available, such as one for a key of another type.
 ///
 /// # Errors

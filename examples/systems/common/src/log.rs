@@ -1,5 +1,5 @@
-//! The log. A thread of its own writes it, so that the system still serves requests if nobody reads the
-//! output.
+//! Non-blocking logging. A dedicated thread writes the log, so that the system still serves requests if
+//! nobody reads the output.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
@@ -22,7 +22,9 @@ pub fn start_log(mut output: impl IsTerminal + Write + Send + 'static) -> Log {
     let default = Targets::new()
         .with_default(LevelFilter::INFO)
         .with_target("sqlx::postgres::notice", LevelFilter::WARN);
+
     let levels = env::var("RUST_LOG").ok().and_then(|levels| levels.parse().ok());
+
     // Colors do not belong in files.
     let has_colors = output.is_terminal() && env::var_os("NO_COLOR").is_none();
 

@@ -27,12 +27,12 @@ pub const BUCKETS: [f64; 12] =
 /// The names and values of `N` labels.
 type Labels<const N: usize> = [(&'static str, String); N];
 
-/// A service level objective: the share of requests that succeed in time.
+/// A service level objective: the fraction of requests that succeed in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Objective {
-    /// The share, such as 0.999.
+    /// The fraction, such as 0.999.
     pub share: f64,
-    /// The time until the response starts.
+    /// The longest latency, until the response starts.
     pub within: Duration,
 }
 
@@ -97,6 +97,7 @@ impl Metrics {
         let metrics = &*self.0;
         metrics.in_flight.inc();
         let running = InFlight(metrics);
+
         let started = Instant::now();
         let output = work.await;
         let passed = started.elapsed();
@@ -106,17 +107,20 @@ impl Metrics {
         if !status.is_server_error() && passed <= metrics.objective.within {
             metrics.met.inc();
         }
+
         metrics.latency.get_or_create(&[("route", route.to_owned())]).observe(passed.as_secs_f64());
+
         self.count_response(route, status);
+
         output
     }
 
-    /// Returns the counters of refused requests, for the [`Connections`](crate::server::Connections) of another port.
+    /// Returns the counters of rejected requests, for the [`Connections`](crate::server::Connections) of another port.
     pub fn rejections(&self) -> &Rejections {
         &self.0.rejections
     }
 
-    /// Counts a response, but not for the objective.
+    /// Counts a response, but not toward the objective.
     pub(crate) fn count_response(&self, route: &str, status: StatusCode) {
         let class = format!("{}xx", status.as_u16() / 100);
         self.0.responses.get_or_create(&[("route", route.to_owned()), ("class", class)]).inc();
@@ -133,10 +137,12 @@ impl Metrics {
 impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Inner { objective: Objective { share, within }, requests, met, .. } = &*self.0;
-        let (met, all) = (met.get(), requests.get());
+        let met = met.get();
+        let all = requests.get();
         // A request may have ended in between.
         let missed = all.saturating_sub(met) as f64 / all.max(1) as f64;
         let budget = (1.0 - missed / (1.0 - share)).max(0.0);
+
         write!(
             f,
             "{:.3}% of {all} requests succeeded within {within:?} (objective: {:.1}%), \
@@ -148,7 +154,7 @@ impl fmt::Display for Metrics {
     }
 }
 
-/// Counts a request when it ends, also if its client gives up.
+/// Counts a request when it ends, even if it is canceled.
 struct InFlight<'a>(&'a Inner);
 
 impl Drop for InFlight<'_> {

@@ -20,9 +20,9 @@
 //! The error or the warning names the value of `--take-over-objects` that makes this database the owner. The former
 //! owner then stops deleting, even if it is running.
 //!
-//! # Deadlines and space
+//! # Timeouts and disk space
 //!
-//! Each call has a timeout, and so has each piece of a stream. After five timeouts or failed connections in a row, a
+//! Each call has a timeout, and so does each chunk of a stream. After five timeouts or failed connections in a row, a
 //! circuit breaker makes calls fail fast. The metrics are `objects_up`, `objects_owned`, and `objects_calls_total`.
 //!
 //! In a directory, a write fails if it would leave less than `--keep-free` on the disk. For a limit per account, see
@@ -81,7 +81,7 @@ struct Shared {
     layout: Layout,
     /// What the mark must say. `None` if it is ignored.
     owner: Option<Owner>,
-    /// What it said at the last look.
+    /// What it said when it was last read.
     is_owned: AtomicBool,
     reserve: Reserve,
     calls: Calls,
@@ -116,7 +116,7 @@ pub fn is_hex(part: &str, length: usize) -> bool {
     part.len() == length && part.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// The description of an object.
+/// The metadata of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The whole name.
@@ -145,7 +145,7 @@ impl Objects {
     /// Like `put`, but for any size. Holds about 5 MiB in memory, and returns the size.
     ///
     /// If the stream fails, nothing is stored, and its error is returned. The time that the stream takes does not count
-    /// for the timeout.
+    /// toward the timeout.
     pub async fn put_stream<E: From<ObjectError>>(
         &self,
         name: &str,
@@ -199,7 +199,7 @@ impl Objects {
         self.0.calls.run("get", read).await
     }
 
-    /// Returns the content of an object, or a range of it, piece by piece.
+    /// Returns the content of an object, or a range of it, as a stream of chunks.
     pub async fn stream(
         &self,
         name: &str,
@@ -215,12 +215,12 @@ impl Objects {
         Ok(self.with_deadlines("get", object.into_stream()))
     }
 
-    /// Returns the description of an object.
+    /// Returns the metadata of an object.
     pub async fn entry(&self, name: &str) -> Result<Entry> {
         Ok(self.head(&path(name)?).await?.into())
     }
 
-    /// Answers a request for an object that is never replaced: see [`Download`].
+    /// Responds to a request for an object that is never replaced: see [`Download`].
     pub async fn respond(
         &self,
         name: &str,
@@ -290,7 +290,7 @@ impl Objects {
         blocking(move || directory::delete_unfinished(&root, layout, unchanged_for)).await
     }
 
-    /// Returns whether the storage works, by the latest calls and a probe every few seconds.
+    /// Returns whether the storage works, based on the latest calls and a probe every few seconds.
     pub fn is_up(&self) -> bool {
         self.0.calls.is_up()
     }
@@ -366,7 +366,7 @@ impl Objects {
     }
 }
 
-/// Cuts a stream into parts of exactly [`PART`] bytes, because some S3 servers demand equal parts.
+/// Splits a stream into parts of exactly [`PART`] bytes, because some S3 servers demand equal parts.
 struct Parts<S> {
     content: S,
     rest: Bytes,
@@ -397,7 +397,7 @@ fn path(name: &str) -> Result<Path> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_valid = name.len() <= 240 && name.bytes().all(is_plain);
 
-    // `parse` refuses `.`, `..`, and empty parts.
+    // `parse` rejects `.`, `..`, and empty parts.
     let path =
         Path::parse(name).ok().filter(|path| is_valid && !["", MARK].contains(&path.as_ref()));
     path.ok_or_else(|| ObjectError::InvalidName(name.to_owned()))

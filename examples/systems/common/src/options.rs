@@ -41,7 +41,7 @@ impl Options {
         self.listen.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, default_port).into())
     }
 
-    /// Returns the database: the given one, or the SQLite file `name.db` in the data folder, which it
+    /// Returns the database: the given one, or the SQLite file `name.db` in the data directory, which it
     /// creates.
     ///
     /// # Errors
@@ -57,7 +57,7 @@ impl Options {
     }
 
     /// Fails unless the database exists, and creates nothing. Call it before a command that only inspects the data,
-    /// which would otherwise report success for a mistyped option.
+    /// which would otherwise report success for a typo in an option.
     ///
     /// # Errors
     ///
@@ -77,11 +77,12 @@ impl Options {
             return Ok(url.clone());
         }
 
-        let folder = self.data.display();
+        let directory = self.data.display();
         let path = std::path::absolute(self.data.join(format!("{name}.db")))?;
+
         // Encodes characters such as `?`.
         let url =
-            url::Url::from_file_path(path).map_err(|()| format!("invalid folder {folder}"))?;
+            url::Url::from_file_path(path).map_err(|()| format!("invalid folder {directory}"))?;
         Ok(format!("sqlite{}?mode=rwc", url.as_str().trim_start_matches("file")))
     }
 }
@@ -109,7 +110,7 @@ fn command_line<O: Parser>() -> ArgMatches {
 ///
 /// # Errors
 ///
-/// Returns the expected form if the text is not a size such as `500MB`.
+/// Returns the expected form if the string is not a size such as `500MB`.
 pub fn size(text: &str) -> Result<u64, &'static str> {
     let units = [("kB", 3), ("MB", 6), ("GB", 9), ("TB", 12), ("", 0)];
     let bytes = units.iter().find_map(|&(unit, zeros)| {
@@ -122,7 +123,7 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see
 /// [`Running::at_hangup`]).
 ///
-/// Prints `ready on http://ADDRESS` when the system answers requests. Adds the options of [`Registration`]. With
+/// Prints `ready on http://ADDRESS` when the system serves requests. Adds the options of [`Registration`]. With
 /// the feature `store`, it also handles `--backup`, and leaves the SQLite database as one complete file. Both expect that the
 /// command has the name that the system gives to `Options::store`.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
@@ -132,36 +133,44 @@ where
 {
     let matches = command_line::<O>();
     let options = O::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+
     let _log = start_log(stderr());
     #[cfg(feature = "store")]
     let storage = storage::<O>(&matches);
+
     let run = async {
         #[cfg(feature = "store")]
         if let Some((source, Some(target))) = &storage {
             print!("{}", source.back_up(target).await?);
             return Ok(());
         }
+
         let mut signal = server::signals()?;
         let registration = Registration::from_arg_matches(&matches)?;
         let running = start(options).await?.register(registration).await;
         println!("ready on http://{}", running.address());
+
         while let (Signal::Hangup, Some(reload)) = (signal().await, &running.reload) {
             reload();
         }
+
         tracing::info!("stopping");
         if !running.stop().await {
             tracing::warn!("canceled the requests that did not end in time");
         }
+
         #[cfg(feature = "store")]
         if let Some((source, _)) = &storage {
             crate::backup::checkpoint(source).await?;
         }
         Ok(())
     };
+
     let runtime = tokio::runtime::Runtime::new().map_err(Error::from);
     if let Err(error) = runtime.and_then(|runtime| runtime.block_on(run)) {
         eprintln!("error: {error}");
         return ExitCode::FAILURE;
     }
+
     ExitCode::SUCCESS
 }

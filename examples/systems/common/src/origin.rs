@@ -1,6 +1,6 @@
-//! Finds out where a request comes from, so that pages of other sites cannot act for their visitors.
+//! Checks the origin of a request, against cross-site request forgery (CSRF) and DNS rebinding.
 //!
-//! [`JsonBody`](crate::JsonBody) and the module [`guard`](crate::guard) refuse requests with these checks.
+//! [`JsonBody`](crate::JsonBody) and the module [`guard`](crate::guard) reject requests with these checks.
 
 use std::net::IpAddr;
 
@@ -17,6 +17,7 @@ pub fn is_foreign(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
         return site != "same-origin" && site != "none";
     }
+
     let Some(page) = headers.get(ORIGIN).or_else(|| headers.get(REFERER)) else { return false };
     // `Origin: null` has no authority.
     authority(page).is_none_or(|page| Some(page) != host(headers))

@@ -13,7 +13,7 @@ pub const STYLE: &str = include_str!("page/style.css");
 
 const HELPERS: &str = include_str!("page/shared.js");
 
-/// Makes browsers refuse to load anything that the page does not need. The hashes of its scripts follow.
+/// Makes browsers block anything that the page does not need. The hashes of its scripts follow.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; \
                       img-src 'self' data: blob:; media-src 'self' blob:; \
                       base-uri 'none'; frame-ancestors 'none'; script-src";

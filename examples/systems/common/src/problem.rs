@@ -55,7 +55,7 @@ impl Problem {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail)
     }
 
-    /// Refuses a request that a [page of another origin](origin::is_foreign) has sent.
+    /// Rejects a request that a [page of another origin](origin::is_foreign) has sent.
     pub fn cross_site() -> Self {
         let detail = "Pages of other sites cannot use this service.";
         Self::new(StatusCode::FORBIDDEN, "cross-site", detail)
@@ -69,11 +69,13 @@ impl Problem {
             "status": self.status.as_u16(),
             "detail": self.detail,
         });
+
         let mut response = Response::new(problem.to_string().into());
         *response.status_mut() = self.status;
         let content_type = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(CONTENT_TYPE, content_type);
         response.headers_mut().extend(self.headers.iter().cloned());
+
         response
     }
 }
@@ -96,30 +98,30 @@ impl From<BulkheadError> for Problem {
     }
 }
 
-/// Refuses the value of a field, and says what was expected.
+/// Rejects the value of a field, and says what was expected.
 pub fn invalid(field: &str, expected: impl fmt::Display) -> Problem {
     let detail = format!("Invalid `{field}`: expected {expected}.");
     Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "invalid-field", detail)
 }
 
-/// Refuses a body that is not JSON, or that has the wrong form.
+/// Rejects a body that is not JSON, or that has the wrong form.
 pub fn invalid_json(error: &serde_json::Error) -> Problem {
     let detail = format!("The body is not the expected JSON: {error}");
     Problem::new(StatusCode::BAD_REQUEST, "invalid-json", detail)
 }
 
-/// Refuses a request for which the account lacks the right.
+/// Rejects a request for which the account lacks the permission.
 pub fn forbidden(detail: &str) -> Problem {
     Problem::new(StatusCode::FORBIDDEN, "forbidden", detail)
 }
 
-/// Refuses a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the time to wait.
+/// Rejects a request above a limit. `what` is a plural, such as `uploads`, and `seconds` is the time to wait.
 pub fn too_many(what: &str, seconds: u64) -> Problem {
     let detail = format!("There were too many {what}. Try again in {seconds} s.");
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail).with_retry_after(seconds)
 }
 
-/// Refuses a request that got no permit: with 429 if its client has too many, and otherwise with 503. `what` is a
+/// Rejects a request that got no permit: with 429 if its client has too many, and otherwise with 503. `what` is a
 /// plural, such as `uploads`.
 pub fn busy(what: &str, error: BulkheadError) -> Problem {
     if error == BulkheadError::ShareUsedUp {
@@ -131,7 +133,7 @@ pub fn busy(what: &str, error: BulkheadError) -> Problem {
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail).with_retry_after(1)
 }
 
-/// Follows the decision of a rate limiter.
+/// Enforces the decision of a rate limiter.
 ///
 /// # Errors
 ///
@@ -142,7 +144,7 @@ pub fn within_limit(decision: Decision, what: &str) -> Result<(), Problem> {
 }
 
 /// Extracts a JSON body, whatever its content type is, so that `curl -d` works without more options.
-/// Refuses requests that pages of other sites send through the browsers of their visitors.
+/// Rejects requests that pages of other sites send through the browsers of their visitors.
 #[derive(Clone, Copy, Debug)]
 pub struct JsonBody<T>(pub T);
 
@@ -153,9 +155,11 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequest<S> for JsonBody<T> {
         if origin::is_foreign(request.headers()) {
             return Err(Problem::cross_site());
         }
+
         let body = Bytes::from_request(request, state)
             .await
             .map_err(|error| Problem::new(error.status(), "unreadable-body", error.body_text()))?;
+
         serde_json::from_slice(&body).map(Self).map_err(|error| invalid_json(&error))
     }
 }

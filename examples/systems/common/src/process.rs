@@ -1,4 +1,4 @@
-//! The metrics of the process, under the names that the clients of Prometheus use.
+//! The metrics of the process, under the names that the Prometheus client libraries use.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 use std::{fmt, fs};
@@ -19,6 +19,7 @@ pub fn registry() -> Registry {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let start = ConstGauge::new(now.as_secs_f64());
     all.register("process_start_time_seconds", "Start since 1970", start);
+
     register_usage(&mut all);
     #[cfg(feature = "store")]
     all.register_collector(Box::new(crate::db::metrics::Metrics));
@@ -28,10 +29,11 @@ pub fn registry() -> Registry {
     crate::objects::register_metrics(&mut all);
     #[cfg(feature = "redis")]
     crate::broadcast::register_metrics(&mut all);
+
     all
 }
 
-/// Adds the tasks and, on Linux, the processor time, memory, and open files.
+/// Adds the tasks and, on Linux, the CPU time, memory, and open files.
 pub fn register_usage(all: &mut Registry) {
     all.sub_registry_with_prefix("process").register_collector(Box::new(Usage));
 }
@@ -44,10 +46,12 @@ impl Collector for Usage {
         let mut encode = |name, help, metric: &dyn EncodeMetric| {
             metric.encode(to.encode_descriptor(name, help, None, metric.metric_type())?)
         };
+
         if let Ok(runtime) = Handle::try_current() {
             let tasks = runtime.metrics().num_alive_tasks() as u64;
             encode("tasks", "Tasks of tokio", &ConstGauge::new(tasks))?;
         }
+
         let Some((seconds, bytes, files)) = read_usage() else { return Ok(()) };
         encode("cpu_seconds", "Processor time", &ConstCounter::new(seconds))?;
         encode("resident_memory_bytes", "Memory in use", &ConstGauge::new(bytes))?;
@@ -60,8 +64,10 @@ fn read_usage() -> Option<(f64, u64, u64)> {
     // The name of the program can contain spaces. `utime` and `stime` are the 12th and 13th field after it.
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks: f64 = times.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
+
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let kib: u64 = status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()?;
     let files = fs::read_dir("/proc/self/fd").ok()?.count();
+
     Some((ticks / TICKS_PER_SECOND, kib * 1024, files as u64))
 }

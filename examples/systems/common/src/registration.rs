@@ -21,10 +21,10 @@ use crate::Error;
 /// knows the system after the next one.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time that the gateway has to answer.
+/// The timeout for requests to the gateway.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The time for requests that the gateway sent just before the system left.
+/// The time for requests that the gateway sent just before the system deregistered.
 const LAST_REQUESTS: Duration = Duration::from_millis(200);
 
 /// The options for service discovery, which [`main`](crate::main) adds to every system.
@@ -56,9 +56,11 @@ impl Registration {
     ) -> Option<impl Future<Output = ()> + use<>> {
         // With an id of its own, a new process does not inherit the failures of the one before it.
         let id = format!("{:08x}", RandomState::new().hash_one(address) as u32);
+
         let (cluster, token) = self.register.zip(self.register_token)?;
         let mut lease = Lease { cluster, token, id, address, last_result: None };
         lease.renew().await;
+
         let stop = CancellationToken::new();
         let task = tokio::spawn(lease.keep(stop.clone()));
         Some(async move {
@@ -78,10 +80,11 @@ struct Lease {
 
 impl Lease {
     async fn keep(mut self, stop: CancellationToken) {
-        // A renewal is never canceled, because it could then arrive after the request to leave.
+        // A renewal is never canceled, because it could then arrive after the request to deregister.
         while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
             self.renew().await;
         }
+
         match self.send(Method::DELETE).await {
             Ok(()) => sleep(LAST_REQUESTS).await,
             Err(error) => tracing::warn!("cannot leave {}: {error}", self.cluster),
@@ -106,20 +109,24 @@ impl Lease {
             .header(HOST, self.cluster.authority().map_or("", Authority::as_str))
             .header(AUTHORIZATION, format!("Bearer {}", self.token))
             .body(json!({ "port": self.address.port() }).to_string())?;
+
         let exchange = async { exchange(self.connect().await?, request).await };
         timeout(TIMEOUT, exchange).await.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
     }
 
     /// Connects from the address of the system, because the gateway sends its requests there.
     async fn connect(&self) -> Result<TcpStream, Error> {
-        let (host, own) = (self.cluster.host().unwrap_or_default(), self.address.ip());
+        let host = self.cluster.host().unwrap_or_default();
+        let own = self.address.ip();
         let name = format!("{host}:{}", self.cluster.port_u16().unwrap_or(80));
         // A listener on `[::]` also accepts IPv4.
         let fits = |gateway: &SocketAddr| {
             gateway.is_ipv4() == own.is_ipv4() || own.is_ipv6() && own.is_unspecified()
         };
+
         let gateway = lookup_host(name).await?.find(fits);
         let gateway = gateway.ok_or_else(|| format!("{own} cannot reach an address of {host}"))?;
+
         let socket = if gateway.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
         if !own.is_unspecified() {
             socket.bind((own, 0).into())?;
@@ -128,14 +135,16 @@ impl Lease {
     }
 }
 
-/// Sends a request, and turns a refusal into an error.
+/// Sends a request, and turns an error response into an error.
 async fn exchange(stream: TcpStream, request: Request<String>) -> Result<(), Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     tokio::spawn(connection);
+
     let (head, body) = sender.send_request(request).await?.into_parts();
     if head.status.is_success() {
         return Ok(());
     }
+
     let body = to_bytes(Body::new(body), 4096).await.unwrap_or_default();
     let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
     Err(format!("{}: {}", head.status, problem["detail"].as_str().unwrap_or("no details")).into())

@@ -1,4 +1,4 @@
-//! The protocol of Redis, in both versions: RESP2 and RESP3.
+//! The Redis protocol, in both versions: RESP2 and RESP3.
 
 use std::fmt::Display;
 use std::io::Write;
@@ -13,13 +13,13 @@ const MAX_REQUEST: usize = 16 << 20;
 /// The maximum length of a line with a number.
 const MAX_HEADER: usize = 16;
 
-/// The answer to all other input, before the connection is closed.
+/// The reply to all other input, before the connection is closed.
 const INVALID: &str = "ERR Protocol error: expected an array of strings, with at most 16 MiB";
 
-/// The answer to a command.
+/// The reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// A short text, such as `OK`.
+    /// A simple string, such as `OK`.
     Simple(&'static str),
     /// An error, which starts with a word in capital letters.
     Error(String),
@@ -36,7 +36,7 @@ pub enum Reply {
 }
 
 impl Reply {
-    /// The answer to a command that has no result.
+    /// The reply to a command that has no result.
     pub const OK: Self = Self::Simple("OK");
 
     /// Creates a bulk string from text.
@@ -55,6 +55,7 @@ impl Reply {
             // Writing to memory does not fail.
             let _ = write!(output.writer(), "{kind}{text}\r\n");
         };
+
         match self {
             Self::Simple(text) => line(output, '+', text),
             Self::Error(text) => line(output, '-', &text.replace(['\r', '\n'], " ")),
@@ -83,11 +84,11 @@ impl Reply {
     }
 }
 
-/// The parser of one connection. It keeps its place in an incomplete command, so that a client that sends
+/// The parser of one connection. It keeps its position in an incomplete command, so that a client that sends
 /// single bytes cannot make it read megabytes again for each of them.
 #[derive(Debug, Default)]
 pub struct Parser {
-    /// The places of the complete arguments in the input.
+    /// The positions of the complete arguments in the input.
     arguments: Vec<Range<usize>>,
 }
 
@@ -106,11 +107,12 @@ impl Parser {
         let empty_lines = input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
         input.advance(empty_lines);
 
-        // Health checks and `redis-benchmark` send it. Other lines of text are refused, because a page of any site
+        // Health checks and `redis-benchmark` send it. Other lines of text are rejected, because a page of any site
         // could send them as the body of an HTTP request.
         if input.starts_with(b"PING\r\n") {
             return Ok(Some(vec![input.split_to(6).freeze().slice(..4)]));
         }
+
         let Some((count, first)) = header(input, 0, b'*')? else { return Ok(None) };
         let mut end = self.arguments.last().map_or(first, |last| last.end + 2);
         while self.arguments.len() < count {
@@ -122,6 +124,7 @@ impl Parser {
                 None => return Ok(None),
             }
         }
+
         // Copy the arguments, because a stored one would otherwise keep the whole input in memory.
         let copy = |range| Bytes::copy_from_slice(&input[range]);
         let arguments = take(&mut self.arguments).into_iter().map(copy).collect();
@@ -138,6 +141,7 @@ fn header(input: &[u8], at: usize, kind: u8) -> Result<Option<(usize, usize)>, &
         let is_valid = rest.len() < MAX_HEADER && rest.first().is_none_or(|first| *first == kind);
         return if is_valid { Ok(None) } else { Err(INVALID) };
     };
+
     let number = rest[..length]
         .strip_prefix(&[kind])
         .and_then(|number| str::from_utf8(number.trim_ascii_end()).ok()?.parse::<usize>().ok());

@@ -1,4 +1,4 @@
-//! Recognizes requests that no user has asked for, so that statistics can leave them out.
+//! Detects bots and prefetches, so that statistics can leave them out.
 
 use http::HeaderMap;
 use http::header::USER_AGENT;
@@ -7,7 +7,7 @@ use http::header::USER_AGENT;
 const NAMES: &str = "bot crawl spider preview facebookexternalhit whatsapp slack embedly headless \
                      curl/ wget/ python go-http-client";
 
-/// Returns whether a request says that it comes from a robot, or from a browser that loads a page in advance.
+/// Returns whether a request says that it comes from a bot, or from a browser that prefetches a page.
 ///
 /// Clients can lie in both directions, so never base a limit or a permission on the result.
 pub fn is_automatic(headers: &HeaderMap) -> bool {

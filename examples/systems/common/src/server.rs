@@ -1,9 +1,9 @@
-//! Serves HTTP with limits that no route can forget, and stops gracefully.
+//! Serves HTTP with rate limits, bulkheads, and timeouts that no route can forget, and shuts down gracefully.
 //!
 //! A *client* is a verified account, or else a network: an IPv4 address, or the /56 of an IPv6 address. Its request
 //! passes these steps, before any middleware of the system:
 //!
-//! | Step | Default for each client | Beyond it |
+//! | Step | Default for each client | When exceeded |
 //! |---|---|---|
 //! | [connections](Connections) | 1,024 for each network; trusted proxies have no limit | 429, and the connection closes |
 //! | rate limit | 200 per second with bursts of 1,000, by [cost](crate::routes::Route::cost) | 429 |
@@ -14,9 +14,9 @@
 //! | deadline | 30 s until the response headers | 503 |
 //!
 //! Operators change the shares with [`ServerOptions`], and systems change the rest for each
-//! [`Route`](crate::routes::Route). Each node counts for itself. Every 429 and 503 has `Retry-After`.
+//! [`Route`](crate::routes::Route). Limits are per node. Every 429 and 503 has `Retry-After`.
 //!
-//! A handler runs to its end even if its client disconnects, and keeps its permits until then. Otherwise, a client
+//! A handler runs to completion even if its client disconnects, and keeps its permits until then. Otherwise, a client
 //! could start any amount of work. If work outlives the handler, move the `Extension<RequestPermit>` into it.
 
 mod admission;
@@ -65,7 +65,7 @@ use crate::{Error, Metrics, Problem, Routes};
 /// The path of the list of all routes.
 const ROUTE_LIST: &str = "/.well-known/routes";
 
-/// The name of a part without which a node is useless, and whether that part works.
+/// The name of a dependency without which a node is useless, and whether it is up.
 type Need = (&'static str, Box<dyn Fn() -> bool + Send + Sync>);
 
 /// A builder for the HTTP server of a system.
@@ -102,7 +102,7 @@ impl Server {
         }
     }
 
-    /// Measures all routes and counts rejections. Adds `/metrics` for Prometheus, and `/healthz`, which answers while
+    /// Measures all routes and counts rejections. Adds `/metrics` for Prometheus, and `/healthz`, which responds while
     /// the process works.
     pub fn metrics(self, metrics: &Metrics) -> Self {
         Self { metrics: Some(metrics.clone()), ..self.rejections(metrics.rejections()) }
@@ -118,8 +118,9 @@ impl Server {
         Self { connections: Some(connections.clone()), ..self }
     }
 
-    /// Sets how the server answers a request that its limits refuse. No middleware of the system sees such a request,
-    /// so use this to add CORS headers, or to send the error format of another protocol. Keep the problem's headers.
+    /// Sets how the server responds to a request that its limits reject. No middleware of the system sees such a
+    /// request, so use this to add CORS headers, or to send the error format of another protocol. Keep the problem's
+    /// headers.
     pub fn rejection_response(self, respond: fn(Problem) -> Response) -> Self {
         Self { rejection_response: respond, ..self }
     }
@@ -132,8 +133,8 @@ impl Server {
 
     /// Makes `/readyz` fail while `is_up` returns `false`. It must not block.
     ///
-    /// Name only a part without which the node can serve nothing useful. Nodes usually share their dependencies, so a
-    /// load balancer would remove all of them, although they could still answer from their caches.
+    /// Name only a dependency without which the node can serve nothing useful. Nodes usually share their dependencies,
+    /// so a load balancer would remove all of them, although they could still answer from their caches.
     pub fn needs(
         mut self,
         part: &'static str,
@@ -179,6 +180,7 @@ impl Server {
         let known_browser = self.known_browser();
         let connections = self.connections.unwrap_or_else(|| Connections::new(&self.options));
         let connections = connections.rejections(&self.rejections);
+
         let admission = Arc::new(Admission {
             table,
             clients: Clients::new(self.options.clients(), known_browser),
@@ -188,6 +190,7 @@ impl Server {
             rejection_response: self.rejection_response,
             shutdown: shutdown.clone(),
         });
+
         // The limit of the route replaces axum's.
         let layers =
             (from_fn_with_state(admission, admission::respond), DefaultBodyLimit::disable());

@@ -1,8 +1,8 @@
-//! The header `traceparent` ([W3C Trace Context](https://www.w3.org/TR/trace-context/)), whose id connects
-//! the lines that one request causes in the logs of all systems.
+//! The `traceparent` header ([W3C Trace Context](https://www.w3.org/TR/trace-context/)), whose id
+//! connects the lines that one request causes in the logs of all systems.
 //!
 //! The server runs each request [`within`] its trace. Send [`current`] along with outgoing requests. Work
-//! that outlives the request, such as a job or a WebSocket, keeps the text and calls `within` itself.
+//! that outlives the request, such as a job or a WebSocket, keeps the string and calls `within` itself.
 
 use http::HeaderName;
 use tracing::Instrument;
@@ -24,6 +24,7 @@ pub async fn within<F: Future>(traceparent: Option<String>, work: F) -> F::Outpu
     let Some(header) = traceparent.filter(|header| is_valid(header.as_bytes())) else {
         return work.await;
     };
+
     // With a lower level, `RUST_LOG=warn` would remove the id from warnings.
     let span = tracing::error_span!("trace", id = header.split('-').nth(1));
     CURRENT.scope(header, work.instrument(span)).await
@@ -33,6 +34,7 @@ pub async fn within<F: Future>(traceparent: Option<String>, work: F) -> F::Outpu
 pub fn is_valid(header: &[u8]) -> bool {
     let is_hex = |text: &[u8]| text.iter().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
     let is_id = |text: &[u8]| is_hex(text) && text.iter().any(|byte| *byte != b'0');
+
     let parts: Vec<&[u8]> = header.split(|byte| *byte == b'-').collect();
     let [b"00", trace, parent, flags] = parts[..] else { return false };
     (trace.len(), parent.len(), flags.len()) == (32, 16, 2)

@@ -1,16 +1,17 @@
-//! An account, its rights, and how it was proved.
+//! An account, its role, and how it was authenticated.
 
 use serde::{Deserialize, Serialize};
 
 use crate::db;
 
-/// The sender of a request. As an extractor, it accepts `Authorization: Bearer`, `Authorization: Basic`, and
-/// the cookie of the system. It refuses writes and upgrades that come from pages of other origins.
+/// The authenticated sender of a request. As an extractor, it accepts `Authorization: Bearer`,
+/// `Authorization: Basic`, and the cookie of the system. It rejects cross-origin writes and upgrades (CSRF
+/// protection).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Account {
     /// The name, for which [`is_name`] holds.
     pub name: String,
-    /// The rights.
+    /// The role, which determines the permissions.
     pub role: Role,
     #[serde(skip)]
     pub(super) generation: Generation,
@@ -19,7 +20,8 @@ pub struct Account {
 }
 
 db::id!(
-    /// The number of revocations that an account had when it was proved. An older proof creates no tokens.
+    /// The number of revocations that an account had when it was authenticated. An older proof creates no
+    /// tokens.
     pub(super) Generation
 );
 
@@ -28,10 +30,10 @@ db::id!(
 pub(super) struct TokenHash(pub(super) String);
 db::newtype!(TokenHash(String));
 
-/// What the sender has shown.
+/// The credential that the sender has presented.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// The password, or the word of the command line.
+    /// The password, or the authority of the command line.
     Password,
     /// A cookie from signing in.
     Session(TokenHash),
@@ -59,7 +61,7 @@ impl Account {
     }
 }
 
-/// The rights of an account.
+/// The permissions of an account.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {

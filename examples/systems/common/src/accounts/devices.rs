@@ -1,6 +1,6 @@
-//! The cookie by which an account knows a browser.
+//! The device cookie, by which an account recognizes a browser.
 //!
-//! The database decides whether a browser is known. But the rate limit comes before any query, and must not refuse
+//! The database decides whether a browser is known. But the rate limit comes before any query, and must not reject
 //! the browser because others on its network guess passwords. So the cookie also has a signature, which selects a share.
 
 use http::HeaderMap;
@@ -51,6 +51,7 @@ impl Accounts {
             }
             _ => sign(key, name, &random_token()),
         };
+
         self.remember(account, &hash(&value), true).await?;
         Ok(value)
     }
@@ -93,6 +94,6 @@ fn sign(key: &str, account: &str, nonce: &str) -> String {
 }
 
 fn is_signed(key: &str, account: &str, value: &str) -> bool {
-    // The time to compare hashes tells nothing about the signature.
+    // Comparing hashes prevents a timing attack on the signature.
     value.split_once('.').is_some_and(|(nonce, _)| hash(&sign(key, account, nonce)) == hash(value))
 }

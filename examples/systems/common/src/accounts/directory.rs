@@ -57,6 +57,7 @@ impl Accounts {
         if !is_name(name) {
             return Err(AccountError::InvalidName);
         }
+
         let hash = match password {
             Some(password) => Some(self.0.passwords.hash(password).await?),
             None => None,
@@ -85,7 +86,8 @@ impl Accounts {
         Ok(self.0.db.optional(sql!("select role from accounts where name = :name", name)).await?)
     }
 
-    /// Returns an account without any proof. It is for the command line, the arcade, and tests, never for the request of a user.
+    /// Returns an account without authentication. It is for the command line, the arcade, and tests, never for the
+    /// request of a user.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! The reasons for refusing a request, and their responses.
+//! The reasons for rejecting a request, and their responses.
 
 use axum::response::{IntoResponse, Response};
 use http::header::WWW_AUTHENTICATE;

@@ -11,7 +11,7 @@ use super::error::AccountError;
 use super::middleware::Context;
 use crate::ClientInfo;
 
-/// An extractor for an [`Account`] that refuses all but operators.
+/// An extractor for an [`Account`] that rejects everyone except operators.
 #[derive(Clone, Debug)]
 pub struct Operator(pub Account);
 
@@ -66,8 +66,9 @@ async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
     }
 }
 
-/// Tells the server what the credentials in the headers of a request have proved. The request then ends after a
-/// revocation, and the next ones use the share of the account. Call it if you verify a header without the extractors.
+/// Tells the server the result of verifying the credentials in the headers of a request. The request then ends after
+/// a revocation, and the next ones use the share of the account. Call it if you verify a header without the
+/// extractors.
 pub fn record(request: &Parts, outcome: &Result<Account, AccountError>) {
     let Some(info) = request.extensions.get::<ClientInfo>() else { return };
     match outcome {
@@ -96,7 +97,7 @@ fn context(request: &Parts) -> Result<&Context, AccountError> {
 }
 
 impl Accounts {
-    /// Returns the account for the value of a header `Authorization`. `Basic` without a name takes a token
+    /// Returns the account for the value of an `Authorization` header. `Basic` without a name takes a token
     /// as its password.
     ///
     /// # Errors
@@ -111,6 +112,7 @@ impl Accounts {
         if scheme.eq_ignore_ascii_case("bearer") {
             return self.by_token(value.trim()).await;
         }
+
         let pair = BASE64_STANDARD.decode(value.trim()).unwrap_or_default();
         let pair = str::from_utf8(&pair).unwrap_or_default().split_once(':');
         match pair.filter(|_| scheme.eq_ignore_ascii_case("basic")) {

@@ -1,4 +1,4 @@
-//! Limits how fast passwords can be guessed, without letting the guesser lock the owner out.
+//! Brute-force protection: rate limits password guesses, without letting the attacker lock the owner out.
 //!
 //! | Wrong passwords per minute and node | a stranger | a known network | a known browser |
 //! |---|---|---|---|
@@ -21,7 +21,7 @@ use crate::db::sql;
 /// How long a browser or a network stays known.
 pub(super) const KNOWN_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The browsers, and the networks, that an account remembers.
+/// The number of browsers, and of networks, that an account remembers.
 const MAX_KNOWN: i64 = 20;
 
 /// What an account knows of a client.
@@ -75,10 +75,11 @@ impl Guesses {
         if *standing == Standing::Stranger {
             allow(self.accounts.check(account)).inspect_err(|_| self.warn(account))?;
         }
+
         Ok(())
     }
 
-    /// Takes back the count of a guess that was not wrong.
+    /// Refunds a guess that was not wrong.
     pub(super) fn refund(&self, Guesser { id, account, standing }: &Guesser) {
         self.pairs.refund(&(id, account), 1);
         if *standing != Standing::KnownBrowser {

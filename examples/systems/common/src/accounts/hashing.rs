@@ -1,4 +1,4 @@
-//! Argon2 with memory that is used again.
+//! Argon2 with a pool of reused memory.
 //!
 //! A hash needs 19 MiB. If each allocated its own, the allocator would keep freed memory for every thread that has ever
 //! hashed, and a few dozen sign-ins would add more than 100 MB to the process.
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::Error;
 
-/// The memory of hashes that have ended. There are at most as many as have run concurrently.
+/// The memory of finished hashes. There are at most as many buffers as hashes have run concurrently.
 static FREE_MEMORY: Mutex<Vec<Vec<Block>>> = Mutex::new(Vec::new());
 
 /// Returns the hash of a password with a new salt, as a string in the PHC format.

@@ -1,4 +1,4 @@
-//! Gives the extractors their accounts, and ends long requests whose account is revoked.
+//! Middleware that gives the extractors their accounts, and cancels long requests whose account is revoked.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::revocation::RECHECK;
 /// A read that takes longer is checked again at its end, because a long poll returns what has happened meanwhile.
 const LONG_READ: Duration = Duration::from_secs(1);
 
-/// The extension of a request through which the extractors work.
+/// The request extension through which the extractors work.
 #[derive(Clone)]
 pub(super) struct Context {
     pub(super) accounts: Accounts,
@@ -68,5 +68,6 @@ pub(super) async fn provide(
     if is_from_page && let Some(challenge) = response.headers_mut().get_mut(WWW_AUTHENTICATE) {
         *challenge = HeaderValue::from_static("Bearer");
     }
+
     response
 }

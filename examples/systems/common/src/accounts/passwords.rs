@@ -19,7 +19,7 @@ use crate::{ClientInfo, Error, problem};
 /// The time for which a correct password is not hashed again. WebDAV clients send it with each request.
 const CACHED_FOR: Duration = Duration::from_secs(10);
 
-/// The longest wait for a thread that hashes.
+/// The longest wait for a hashing thread.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// Known clients have priority 0, so that strangers cannot crowd them out.
@@ -29,7 +29,8 @@ pub(super) struct Passwords {
     /// Each hash takes a core and 19 MiB.
     threads: Bulkhead,
     guesses: Guesses,
-    /// The pairs of a password and a stored hash that match. It holds no rights: a new password has a new hash.
+    /// The pairs of a password and a stored hash that match. It holds no permissions: a new password has a new
+    /// hash.
     matches: Cache<[u8; 32], ()>,
     /// Keeps the keys of `matches` from being fast hashes of passwords.
     secret: [u8; 32],
@@ -87,14 +88,17 @@ impl Accounts {
         let PasswordRow { role, generation, known_networks, .. } =
             row.ok_or(AccountError::Unauthorized)?;
         let account = Account { name: name.to_owned(), role, generation, proof: Proof::Password };
+
         if known_networks == 0 {
             // Reading must also work while the database cannot write. The next request tries again.
             let _ = self.remember(&account, &network, false).await;
         }
+
         Ok(account)
     }
 
-    /// Compares a password with a stored hash. Concurrent requests with the same password share the work.
+    /// Compares a password with a stored hash. Concurrent requests with the same password share one hash
+    /// (single flight).
     async fn verify(
         &self,
         guesser: Guesser,
@@ -162,14 +166,16 @@ impl Passwords {
         if is_correct == Ok(false) {
             return Err(AccountError::Unauthorized);
         }
+
         self.guesses.refund(guesser);
+
         is_correct.map(drop)
     }
 }
 
 fn is_match(password: &str, stored: Option<&str>) -> bool {
     let Some(stored) = stored else {
-        // The time of the answer must not tell which names exist.
+        // Hash anyway, so that the latency does not reveal which names exist (user enumeration).
         let _ = std::hint::black_box(hashing::hash(password));
         return false;
     };

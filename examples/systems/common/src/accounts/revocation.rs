@@ -1,9 +1,9 @@
-//! Ends the rights of an account, on all nodes.
+//! Revokes the tokens and sessions of an account, on all nodes.
 //!
 //! A request checks its proof first, and creates a token later. So deleting the tokens is not enough: a thief who asks
 //! for new ones in a loop would keep the account. Each revocation therefore raises the *generation* of the account,
 //! each proof carries the generation in which it was checked, and an older proof creates nothing. No node caches a
-//! right, so the next request is refused everywhere.
+//! permission, so the next request is rejected everywhere.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -73,7 +73,7 @@ impl Accounts {
         .await
     }
 
-    /// Replaces the password of an account, and revokes all of its tokens. Returns the account, newly proved.
+    /// Replaces the password of an account, and revokes all of its tokens. Returns the account, newly authenticated.
     ///
     /// It needs the current password, so that a stolen token cannot take the account from its owner.
     pub async fn change_password(
@@ -98,7 +98,7 @@ impl Accounts {
             let periods = start.elapsed().as_secs() / RECHECK.as_secs() + 1;
             sleep_until(*start + Duration::from_secs(periods * RECHECK.as_secs())).await;
 
-            // In a box, so that idle connections stay small.
+            // Boxed, so that idle connections stay small.
             if Box::pin(batcher.call(account.clone())).await.unwrap_or(false) {
                 return;
             }

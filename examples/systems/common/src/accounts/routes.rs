@@ -74,8 +74,10 @@ impl Accounts {
         let origin = headers.get(ORIGIN);
         let is_secure = origin.is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
         let flags = if is_secure { "; Secure" } else { "" };
+
         let session = cookie(&self.session_cookie(), &session, "/", SESSION);
         let device = cookie(&self.device_cookie(&account.name), &device, "/account", KNOWN_FOR);
+
         Ok(AppendHeaders([(SET_COOKIE, session + flags), (SET_COOKIE, device + flags)]))
     }
 }

@@ -48,8 +48,10 @@ impl Accounts {
         let mut new =
             if is_demo { vec![("ada", Role::Operator), ("bob", Role::User)] } else { vec![] };
         new.extend(options.add_account.iter().map(|name| (name.as_str(), options.role)));
+
         let password =
             || options.demo_password.clone().unwrap_or_else(|| random_token().split_off(12));
+
         let mut links = Vec::new();
         for (name, role) in new {
             let password = password();
@@ -61,14 +63,17 @@ impl Accounts {
                 }
             }
         }
+
         for name in &options.reset_password {
             let password = password();
             let account = self.reset(name, &password).await?;
             links.push(self.announce(account, &password, options).await?);
         }
+
         for service in &options.service_token {
             self.add_service(service).await?;
         }
+
         Ok(Welcome(links))
     }
 
@@ -101,6 +106,7 @@ impl Accounts {
         let (name, token) = option.split_once('=').filter(|(_, token)| token.len() >= 16).ok_or(
             "invalid --service-token: expected NAME=TOKEN, with a token of at least 16 characters",
         )?;
+
         if let Err(error) = self.add(name, Role::Service, None).await
             && self.role(name).await? != Some(Role::Service)
         {
@@ -115,6 +121,7 @@ impl Accounts {
             service => service?,
         };
         self.insert(token.to_owned(), Grant::by(&service, ACCESS)?).await?;
+
         if self.by_token(token).await?.name != name {
             return Err(
                 format!("the token of the service {name:?} belongs to another account").into()

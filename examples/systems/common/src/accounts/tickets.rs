@@ -56,6 +56,6 @@ fn is_from_arcade(headers: &HeaderMap) -> bool {
     let authorization = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let given = authorization.and_then(|value| value.strip_prefix("Bearer "));
 
-    // The time that a comparison of hashes takes reveals nothing about the token.
+    // Comparing hashes prevents a timing attack on the token.
     given.zip(arcade::ticket_token()).is_some_and(|(given, token)| hash(given) == hash(token))
 }

@@ -1,4 +1,4 @@
-//! Tokens for programs and cookies, and codes that work once. The database holds only their hashes.
+//! Tokens for programs and cookies, and single-use codes. The database holds only their hashes.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub(super) fn hash(token: &str) -> TokenHash {
 pub(super) struct Grant<'a> {
     /// The account whose proof creates the token. Its revocation ends the token.
     grantor: &'a Account,
-    /// The account that the token opens.
+    /// The account that the token gives access to.
     account: &'a str,
     /// The token with which the new one ends.
     parent: Option<&'a TokenHash>,
@@ -81,8 +81,8 @@ db::from_row!(TokenRow { name, role, generation, purpose, expires, parent });
 // All of these methods fail if the database is not available, and with `Unauthorized` after a revocation.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
-    /// Returns a new token for an account. If a token or a session has proved the account, the new token ends with
-    /// it, and cannot create further tokens.
+    /// Returns a new token for an account. If a token or a session has authenticated the account, the new token
+    /// ends with it, and cannot create further tokens.
     ///
     /// An account keeps its newest 1,000 tokens of each kind: with and without a lifetime, derived and not.
     pub async fn issue(
@@ -100,7 +100,7 @@ impl Accounts {
         account: &str,
         lifetime: Duration,
     ) -> Result<String, AccountError> {
-        // Otherwise, the token would open an account that gets this name later.
+        // Otherwise, the token would give access to an account that gets this name later.
         self.role(account).await?.ok_or(AccountError::UnknownAccount)?;
 
         let grant = Grant { account, lifetime: Some(lifetime), ..Grant::by(operator, ACCESS)? };
@@ -112,7 +112,7 @@ impl Accounts {
         self.by_purpose(token, ACCESS).await
     }
 
-    /// Returns a new token for an app of a third party. Only [`by_app_token`](Self::by_app_token) with the
+    /// Returns a new token for a third-party app. Only [`by_app_token`](Self::by_app_token) with the
     /// same `scope` accepts it, so the app cannot create other tokens.
     pub async fn issue_to_app(
         &self,
@@ -122,7 +122,7 @@ impl Accounts {
         self.insert(random_token(), Grant::by(account, &format!("app {scope}"))?).await
     }
 
-    /// Returns the account of an app's token. It has only the rights of a user.
+    /// Returns the account of an app's token. It has only the permissions of a user.
     pub async fn by_app_token(&self, token: &str, scope: &str) -> Result<Account, AccountError> {
         let account = self.by_purpose(token, &format!("app {scope}")).await?;
         Ok(Account { role: Role::User, proof: Proof::Derived(hash(token)), ..account })
@@ -146,10 +146,12 @@ impl Accounts {
     ) -> Result<String, AccountError> {
         let purpose = hash(purpose).0;
         let mut grant = Grant { lifetime: Some(lifetime), ..Grant::by(account, &purpose)? };
+
         // Users sign in only to authorize an app, and expect it to keep working after they sign out.
         if let Proof::Session(_) = account.proof {
             grant.parent = None;
         }
+
         self.insert(random_token(), grant).await
     }
 
@@ -191,7 +193,7 @@ impl Accounts {
         Ok(self.0.db.optional(select).await?)
     }
 
-    /// Stores a token, unless its grantor was revoked after it was proved.
+    /// Stores a token, unless its grantor was revoked after it was authenticated.
     pub(super) async fn insert(
         &self,
         token: String,

@@ -86,6 +86,7 @@ impl Database {
             Self::Sqlite(_) => sqlite_name(source),
             Self::Postgres(_) => "postgres.sql".to_owned(),
         };
+
         let objects = match self {
             Self::Sqlite(options) => copy_sqlite(options, &directory.join(&name)).await?,
             Self::Postgres(url) => dump_postgres(url, &directory.join(&name)).await?,
@@ -124,6 +125,7 @@ async fn copy_sqlite(
     if has_table(&mut copy, "epoch").await? {
         copy.execute("delete from epoch").await?;
     }
+
     let verdict: String = sqlx::query_scalar("pragma integrity_check").fetch_one(&mut copy).await?;
     if verdict != "ok" {
         return Err(format!("the copy of the database is damaged: {verdict}").into());
@@ -133,6 +135,7 @@ async fn copy_sqlite(
     if has_table(&mut copy, "referenced_objects").await? {
         objects = Some(sqlx::query_scalar(REFERENCED_OBJECTS).fetch_all(&mut copy).await?);
     }
+
     copy.close().await?;
     Ok(objects)
 }
@@ -148,6 +151,7 @@ async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Er
     connection.execute("begin isolation level repeatable read read only").await?;
     let select = "select pg_export_snapshot(), to_regclass('schemas') is not null, \
                   to_regclass('referenced_objects') is not null";
+
     let (snapshot, has_tables, has_objects): (String, bool, bool) =
         sqlx::query_as(select).fetch_one(&mut connection).await?;
     if !has_tables {
@@ -160,6 +164,7 @@ async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Er
     dump.envs(password.map(|password| ("PGPASSWORD", password)));
     dump.args(["--no-owner", "--exclude-table-data=epoch", "--lock-wait-timeout=60000"]);
     dump.args(["--snapshot", &snapshot, "--file"]).arg(file).arg(url);
+
     let status = dump.status().map_err(|error| format!("cannot run `pg_dump`: {error}"))?;
     if !status.success() || !is_complete_dump(file)? {
         return Err(format!("`pg_dump` did not write a complete dump ({status})").into());
@@ -182,6 +187,7 @@ fn split_password(url: &str) -> Result<(String, Option<String>), Error> {
     let in_front =
         url.password().map(|it| format!("password={}", it.replace('+', "%2B").replace('&', "%26")));
     let pair = passwords.last().copied().or(in_front.as_deref()).unwrap_or_default();
+
     let password = form_urlencoded::parse(pair.as_bytes()).next().map(|(_, it)| it.into_owned());
 
     // This fails only without a host, and then there is no password.

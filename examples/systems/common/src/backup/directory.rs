@@ -33,6 +33,7 @@ impl Incomplete {
         else {
             return Err("it exists, expected a new directory".into());
         };
+
         let target = parent.canonicalize()?.join(name);
         if let Some(source) =
             sources.iter().flat_map(|it| it.canonicalize()).find(|it| target.starts_with(it))
@@ -41,7 +42,7 @@ impl Incomplete {
         }
 
         let path = target.with_added_extension("incomplete");
-        // Only the mark proves that the directory is the rest of an earlier attempt.
+        // Only the mark proves that the directory is left over from an earlier attempt.
         if let Ok(mark) = File::open(path.join(MARK)) {
             mark.try_lock().map_err(|_| "another backup is writing to it")?;
             fs::remove_dir_all(&path)?;
@@ -64,7 +65,7 @@ impl Incomplete {
         &self.path
     }
 
-    /// Writes everything to the disk, and only then gives the directory its name.
+    /// Syncs everything to disk, and only then renames the directory.
     pub(super) fn finish(self) -> io::Result<()> {
         sync_tree(&self.path)?;
         fs::remove_file(self.path.join(MARK))?;
@@ -133,6 +134,6 @@ fn sync_tree(path: &Path) -> io::Result<()> {
 }
 
 fn sync(path: &Path) -> io::Result<()> {
-    // Other systems cannot open a directory.
+    // Other operating systems cannot open a directory.
     if cfg!(unix) { File::open(path)?.sync_all() } else { Ok(()) }
 }

@@ -1,7 +1,7 @@
-//! Carries hints between the nodes, through a channel of Redis.
+//! Relays hints between the nodes, through Redis pub/sub.
 //!
-//! Each node publishes at least once per second, and expects to hear itself. This one test finds a frozen server, a
-//! silent connection, and a subscription that a failover has left on the old primary.
+//! Each node publishes a heartbeat at least once per second, and expects to receive it. This one test finds a
+//! frozen server, a silent connection, and a subscription that a failover has left on the old primary.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -25,13 +25,13 @@ use crate::{Error, Shutdown};
 
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The time that Redis has to answer.
+/// The timeout for calls to Redis.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause after a failure.
+/// The backoff after a failure.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How often readers poll while the node cannot hear the others.
+/// How often readers poll while the subscription is down.
 const POLL: Duration = Duration::from_secs(2);
 
 /// The number of different hints that may wait for Redis, which is also the size of the largest message.
@@ -51,7 +51,7 @@ struct Message<T> {
     hints: Vec<T>,
 }
 
-/// The hints that the other nodes have not heard yet.
+/// The hints that the other nodes have not received yet.
 #[derive(Debug)]
 pub(super) struct Outbox<T> {
     waiting: Mutex<Waiting<T>>,
@@ -151,6 +151,7 @@ impl<T: Hint> Relay<T> {
             Ok(message) => self.redis.publish(&self.channel, &message).await.is_ok(),
             Err(_) => false,
         };
+
         self.outbox.waiting.lock().lost |= !is_published;
         is_published
     }
@@ -172,6 +173,7 @@ impl<T: Hint> Relay<T> {
     async fn receive(&self) -> Result<std::convert::Infallible, Error> {
         let mut messages = self.redis.subscribe(&self.channel).await?.into_on_message();
         let mut deadline = Instant::now() + HEARTBEAT + TIMEOUT;
+
         // Asks for a heartbeat.
         self.outbox.added.notify_one();
 
@@ -206,7 +208,7 @@ impl<T: Hint> Relay<T> {
         }
     }
 
-    /// Returns the former state.
+    /// Returns the previous state.
     fn set_up(&self, is_up: bool) -> bool {
         self.gauge.set(is_up.into());
         self.is_up.swap(is_up, Ordering::Relaxed)

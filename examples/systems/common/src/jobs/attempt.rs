@@ -95,7 +95,7 @@ pub async fn finish_all(tx: &mut Tx, attempts: &[Attempt]) -> Result<(), DbError
 ///
 /// # Errors
 ///
-/// Returns an error if the database refuses the write or is not available.
+/// Returns an error if the database rejects the write or is not available.
 pub async fn finish_with(db: &Db, attempts: &[Attempt], write: Sql) -> Result<(), DbError> {
     for attempt in attempts {
         attempt.0.is_finishing.store(true, Ordering::SeqCst);

@@ -1,4 +1,4 @@
-//! Jobs that have failed for good, and wait for an operator.
+//! Jobs that have failed permanently (the dead-letter queue), and wait for an operator.
 
 use serde::Serialize;
 
@@ -14,8 +14,8 @@ const CHUNK: usize = 1000;
 /// Dead letters expire after this many milliseconds.
 const RETENTION: i64 = 30 * 24 * 3600 * 1000;
 
-/// A job that has failed for good. It does not count as waiting, and is deleted after 30 days, unless it is among the
-/// newest 1,000.
+/// A job that has failed permanently. It does not count as waiting, and is deleted after 30 days, unless it is among
+/// the newest 1,000.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct DeadLetter {
     /// The id of the job.
@@ -49,11 +49,13 @@ impl Dead<'_> {
     /// Returns the end of a `select` of the next `count` dead letters.
     fn after(self, after: &str, count: usize) -> Sql {
         let mut select = sql!("from jobs where dead = 1 and id > :after", after);
+
         match self {
             Self::All => {}
             Self::Queue(queue) => select.push(sql!("and queue = :queue", queue)),
             Self::Id(id) => select.push(sql!("and id = :id", id)),
         }
+
         select.push(sql!("order by id limit :count", count));
         select
     }
@@ -73,6 +75,7 @@ impl Jobs {
             "select id, queue, payload, attempts, coalesce(error, '') as error, due as died_at"
         );
         select.push(which.after(after.unwrap_or_default(), PAGE));
+
         self.db.all(select).await
     }
 
@@ -107,6 +110,7 @@ impl Jobs {
     ) -> Result<u64, DbError> {
         let mut after = String::new();
         let mut count = 0;
+
         loop {
             let mut select = sql!("select id");
             select.push(which.after(&after, CHUNK));
@@ -117,6 +121,7 @@ impl Jobs {
                 enqueue::wake(&queue);
                 count += 1;
             }
+
             after.clone_from(last);
         }
     }

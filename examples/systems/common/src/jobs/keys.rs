@@ -44,7 +44,7 @@ pub async fn first_time(
     }
 
     if ADDED.fetch_add(1, Ordering::Relaxed) == u8::MAX {
-        // Only the oldest keys, so that a clock that jumps ahead does not remove all keys at once.
+        // Only the oldest keys, so that a clock that jumps ahead does not remove all keys together.
         let delete = sql!(
             "delete from idempotency_keys where (account, key) in (
                  select account, key from idempotency_keys where at < now_ms() - :memory order by at limit 512
@@ -56,7 +56,7 @@ pub async fn first_time(
     Ok(Key::New)
 }
 
-/// Returns the result that [`first_time`] has remembered. Ask before you refuse a request, because its first
+/// Returns the result that [`first_time`] has remembered. Ask before you reject a request, because its first
 /// copy may have succeeded.
 ///
 /// # Errors

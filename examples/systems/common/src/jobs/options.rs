@@ -20,7 +20,7 @@ pub struct QueueOptions {
     /// The time after a crash until another worker takes over. A running attempt renews its lease. The default is 15
     /// seconds.
     pub lease: Duration,
-    /// The pauses after failed attempts. The default is 1, 5, 30, and then 300 seconds.
+    /// The delays after failed attempts. The default is 1, 5, 30, and then 300 seconds.
     pub backoff: Backoff,
     /// The number of attempts before a job is dead. The default is 5.
     pub attempts: u32,

@@ -111,8 +111,10 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
     for statement in statements {
         ended.extend(tx.all::<String>(statement).await?);
     }
+
     successors.retain(|(id, _)| ended.iter().any(|ended| ended == id));
     enqueue_all(&mut tx, successors.into_iter().map(|(_, job)| job).collect()).await?;
+
     tx.commit().await
 }
 

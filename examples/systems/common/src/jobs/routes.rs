@@ -94,7 +94,7 @@ fn found(count: u64) -> Result<(), Problem> {
     Ok(())
 }
 
-/// PostgreSQL refuses the character 0.
+/// PostgreSQL rejects the character 0.
 fn printable<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
     if value.contains(char::is_control) {
         Err(invalid(field, "no control characters"))

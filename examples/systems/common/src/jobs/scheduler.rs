@@ -136,6 +136,7 @@ impl<'a> Scheduler<'a> {
                 break;
             }
         }
+
         Ok(())
     }
 
@@ -178,11 +179,14 @@ impl<'a> Scheduler<'a> {
             duration = millis(self.options.lease),
             queue = self.queue
         );
+
         update.push(condition);
-        // During an outage of the database, the leases of healthy workers end too. Give them the time to renew.
+
+        // During an outage of the database, the leases of healthy workers expire too. Give them the time to renew.
         if self.failed_at.is_some_and(|time| time.elapsed() < self.options.lease) {
             update.push(sql!("and lease = 0"));
         }
+
         update.push(sql!(
             "order by coalesce(turn, due) limit :count for update skip locked
              )

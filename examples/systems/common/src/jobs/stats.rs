@@ -1,4 +1,4 @@
-//! Counts the jobs of each queue for the metrics, and does the upkeep that the counts call for.
+//! Counts the jobs of each queue for the metrics, and does the maintenance that the counts call for.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -71,7 +71,7 @@ impl Jobs {
     }
 
     /// Returns how many jobs of a queue were [pending](QueueStats::pending) on all nodes a few seconds ago. It does not
-    /// ask the database, so a request can use it for load shedding.
+    /// query the database, so a request can use it for load shedding.
     pub fn pending(&self, queue: &str) -> u64 {
         LATEST.lock().get(queue).map_or(0, QueueStats::pending)
     }
@@ -79,7 +79,7 @@ impl Jobs {
     pub(super) async fn monitor(self) {
         loop {
             let started = Instant::now();
-            if let Err(error) = self.look().await {
+            if let Err(error) = self.refresh().await {
                 tracing::warn!(%error, "cannot count the jobs");
             }
 
@@ -88,7 +88,7 @@ impl Jobs {
         }
     }
 
-    async fn look(&self) -> Result<(), DbError> {
+    async fn refresh(&self) -> Result<(), DbError> {
         let queues = self.stats().await?;
         publish(&queues);
 
@@ -98,6 +98,7 @@ impl Jobs {
         if queues.iter().map(|queue| queue.dead).sum::<u64>() > 1000 {
             self.expire_dead().await?;
         }
+
         Ok(())
     }
 

@@ -22,10 +22,10 @@ use crate::client::Client;
 use crate::db::{Db, DbError};
 use crate::{Shutdown, disk};
 
-/// The time between two looks at a queue if nothing wakes the worker, and between two calls that fail.
+/// The polling interval if nothing wakes the worker, and the delay after a failed call.
 const POLL: Duration = Duration::from_secs(1);
 
-/// The shortest time between two looks at a queue that was empty, so that a stream of jobs is leased in batches.
+/// The shortest time between two polls of a queue that was empty, so that a stream of jobs is leased in batches.
 const LINGER: Duration = Duration::from_millis(10);
 
 /// The largest number of jobs that one statement leases.
@@ -129,6 +129,7 @@ impl<J: Job> Worker<J> {
                 Err(outcome) => outcomes.push((attempt, outcome)),
             }
         }
+
         if batch.is_empty() {
             return outcomes;
         }
@@ -153,6 +154,7 @@ impl<J: Job> Worker<J> {
             };
             outcomes.push((attempt, outcome));
         }
+
         outcomes
     }
 
@@ -185,10 +187,12 @@ impl<J: Job> Worker<J> {
             let call = (self.handler)(batch);
             if frees_space { disk::with_reserve(call).await } else { call.await }
         };
+
         let call = match client {
             Some(client) => client.scope(call).left_future(),
             None => call.right_future(),
         };
+
         match timeout(self.options.timeout, AssertUnwindSafe(call).catch_unwind()).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err("the attempt panicked".into()),
@@ -214,6 +218,7 @@ impl<J: Job> Worker<J> {
             for (attempt, _) in &outcomes {
                 self.leases.lock().remove(&key(attempt));
             }
+
             self.free.add_permits(count);
             if self.options.max_per_owner.is_some() {
                 enqueue::wake(self.queue);
@@ -237,7 +242,7 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Repeats a write until it succeeds or fails for good, because giving up would repeat work that is done.
+    /// Retries a write until it succeeds or fails permanently, because giving up would repeat work that is done.
     async fn retry<F>(&self, write: impl Fn() -> F) -> Result<(), DbError>
     where
         F: Future<Output = Result<(), DbError>>,
@@ -269,7 +274,7 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Renews all leases again and again, and cancels the batches that have lost one.
+    /// Renews all leases periodically, and cancels the batches that have lost one.
     async fn renew(&self) {
         loop {
             sleep(self.options.lease / 3).await;
@@ -278,19 +283,15 @@ impl<J: Job> Worker<J> {
                 continue;
             }
 
-            let renewed: HashSet<_> = match scheduler::renew(
-                &self.db,
-                &attempts,
-                self.options.lease,
-            )
-            .await
-            {
+            let renewed = scheduler::renew(&self.db, &attempts, self.options.lease).await;
+            let renewed: HashSet<_> = match renewed {
                 Ok(renewed) => renewed.into_iter().collect(),
                 Err(error) => {
                     tracing::warn!(%error, queue = self.queue, "cannot renew the leases of jobs");
                     continue;
                 }
             };
+
             for attempt in attempts {
                 if !renewed.contains(&key(&attempt))
                     && !attempt.0.is_finishing.load(Ordering::SeqCst)

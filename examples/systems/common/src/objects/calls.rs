@@ -42,8 +42,8 @@ impl Calls {
         Ok(Self { system, policy, timeout, is_up: AtomicBool::new(true) })
     }
 
-    /// Makes a call. Only an outage counts for the breaker. An error that the storage has answered does not, because
-    /// otherwise a full disk or one client's invalid ranges would stop all reads.
+    /// Makes a call. Only an outage counts as a failure for the breaker. An error response of the storage does not,
+    /// because otherwise a full disk or one client's invalid ranges would stop all reads.
     pub(super) async fn run<T, E: Into<ObjectError>>(
         &self,
         operation: &'static str,
@@ -71,11 +71,12 @@ impl Calls {
                 }
             }
         };
+
         count(operation, outcome);
         result
     }
 
-    /// Waits for the next piece of a stream. It does not ask the breaker, so a download that still works goes on.
+    /// Waits for the next chunk of a stream. It bypasses the breaker, so a download that still works continues.
     pub(super) async fn next_piece<T>(
         &self,
         operation: &'static str,

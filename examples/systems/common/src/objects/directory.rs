@@ -76,6 +76,7 @@ fn walk<T>(
             Ok(_) => visit(name, &entry),
             Err(error) => Err(error),
         };
+
         if let Some(found @ ControlFlow::Break(_)) = unless_gone(visited)? {
             return Ok(found);
         }

@@ -1,4 +1,4 @@
-//! Responses with content that strangers have uploaded: ranges (RFC 9110), and headers that keep it from
+//! Responses with untrusted uploads: range requests (RFC 9110), and headers that keep them from
 //! running scripts.
 
 use std::ops::Range;
@@ -7,7 +7,8 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
-/// The answer to a `GET` with `Range`, `If-Range`, `If-Match`, and `If-None-Match`, with the [`safe_headers`].
+/// The response to a `GET` with `Range`, `If-Range`, `If-Match`, and `If-None-Match`, with the
+/// [`safe_headers`].
 ///
 /// The content can come from anywhere: pass the bytes of [`range`](Self::range) to
 /// [`response`](Self::response). The caller adds `Cache-Control`.
@@ -19,7 +20,7 @@ pub struct Download {
 }
 
 impl Download {
-    /// Plans the answer to a request. The `version` of the content becomes its `ETag`.
+    /// Plans the response to a request. The `version` of the content becomes its `ETag`.
     pub fn new(request: &HeaderMap, size: u64, content_type: &str, version: Option<&str>) -> Self {
         let get = |name| request.get(name).map(text);
         let etag = version.map(quoted);
@@ -27,7 +28,8 @@ impl Download {
         let tags = |name| {
             request.get_all(name).iter().flat_map(|line| text(line).split(',')).map(str::trim)
         };
-        // Clients of WebDAV find tags without quotes in listings.
+
+        // WebDAV clients find tags without quotes in listings.
         let is_expected = |tag: &str| tag == "*" || is_current(&quoted(tag));
         let has_changed =
             request.contains_key(header::IF_MATCH) && !tags(header::IF_MATCH).any(is_expected);
@@ -46,6 +48,7 @@ impl Download {
                 (StatusCode::PARTIAL_CONTENT, start..end, Some(format!("{start}-{}", end - 1)))
             }
         };
+
         let length = (status != StatusCode::NOT_MODIFIED).then_some(range.end - range.start);
         let more = [
             (header::ACCEPT_RANGES, Some("bytes".to_owned())),
@@ -53,9 +56,11 @@ impl Download {
             (header::CONTENT_RANGE, part.map(|part| format!("bytes {part}/{size}"))),
             (header::ETAG, etag),
         ];
+
         let mut headers = safe_headers(content_type);
         headers
             .extend(more.into_iter().filter_map(|(name, text)| Some((name, text?.parse().ok()?))));
+
         Self { status, headers, range }
     }
 
@@ -70,7 +75,7 @@ impl Download {
     }
 }
 
-/// Returns the headers with which browsers show pictures (not SVG), sound, and video, and save all other
+/// Returns the headers with which browsers show images (not SVG), audio, and video, and save all other
 /// content as a file. The content type may come from the uploader.
 pub fn safe_headers(content_type: &str) -> HeaderMap {
     // Browsers read `image/png;a=b,text/html` as HTML, so parameters and lists are dropped.
@@ -87,6 +92,7 @@ pub fn safe_headers(content_type: &str) -> HeaderMap {
     // Without its origin, a video cannot load itself when it is opened in a tab.
     let policy = "default-src 'none'; media-src 'self'; style-src 'unsafe-inline'; \
                   sandbox allow-same-origin allow-downloads";
+
     HeaderMap::from_iter([
         (header::CONTENT_TYPE, content_type.unwrap_or(text("application/octet-stream"))),
         (header::CONTENT_DISPOSITION, text(if is_shown { "inline" } else { "attachment" })),
@@ -110,7 +116,8 @@ fn parse_range(text: &str, size: u64) -> Option<Range<u64>> {
         ("", length) => Some(size.saturating_sub(length.parse().ok()?)..size),
         (first, "") => Some(first.parse().ok()?..size),
         (first, last) => {
-            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            let first: u64 = first.parse().ok()?;
+            let last: u64 = last.parse().ok()?;
             (first <= last).then_some(first..last.saturating_add(1).min(size))
         }
     }

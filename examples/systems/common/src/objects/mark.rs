@@ -1,4 +1,4 @@
-//! The mark that says which database owns the objects.
+//! The marker file (the *mark*) that says which database owns the objects.
 //!
 //! A system deletes the objects that its database does not refer to. That is only safe for one database: a restored
 //! backup knows nothing of the files that the running system has stored since.

@@ -55,6 +55,7 @@ impl Options {
             if !location.contains("://") {
                 std::fs::create_dir_all(&location)?;
             }
+
             let database = db.identity();
             let mut shared = self.connect(&location, layout)?;
             shared.owner = Some(Owner::new(&database, shared.directory.as_deref()));

@@ -34,6 +34,7 @@ impl Reserve {
         if free.saturating_sub(others + bytes) < self.bytes {
             return Err(ObjectError::DiskFull { free, reserve: self.bytes });
         }
+
         Ok(claim)
     }
 }

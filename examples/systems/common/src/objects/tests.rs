@@ -1,4 +1,4 @@
-//! The deadlines, with a storage that stalls in paused time.
+//! The timeouts, with a storage that stalls in paused time.
 
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
@@ -69,6 +69,7 @@ async fn the_breaker_opens_for_an_outage_but_not_for_bad_requests_or_slow_client
     for _ in 0..50 {
         objects.get_range("a/b", 100..200).await.unwrap_err();
     }
+
     let slow = stream::once(sleep(FOREVER)).map(|()| Ok::<_, ObjectError>("x".into()));
     objects.put_stream("slow", slow).await.unwrap();
 
@@ -76,6 +77,7 @@ async fn the_breaker_opens_for_an_outage_but_not_for_bad_requests_or_slow_client
     for _ in 0..5 {
         objects.get("a/b").await.unwrap_err();
     }
+
     let started = Instant::now();
     objects.get("a/b").await.unwrap_err();
     assert_eq!(started.elapsed(), Duration::ZERO);

@@ -57,7 +57,7 @@ constructors! {
 }
 
 impl<S: Clone + Send + Sync + 'static> Route<S> {
-    /// Sets how many tokens a request takes from the rate limit of its client. A simple read costs 1.
+    /// Sets how many tokens a request consumes from the rate limit of its client. A simple read costs 1.
     pub fn cost(mut self, cost: u32) -> Self {
         self.limits.cost = cost.max(1);
         self
@@ -71,7 +71,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self
     }
 
-    /// Sets the time until the response headers. After it, the handler is canceled, and the client gets status 503.
+    /// Sets the timeout for the response headers. After it, the handler is canceled, and the client gets status 503.
     /// The time for receiving the request body does not count.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.limits.timeout = timeout;
@@ -86,8 +86,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     }
 
     /// Marks a long-lived request: server-sent events, a WebSocket, or a long poll. Streams have their own share, and
-    /// do not count for the objective. The handler gets the body as a stream, and is canceled when its client
-    /// disconnects.
+    /// do not count toward the service level objective. The handler gets the body as a stream, and is canceled when its
+    /// client disconnects.
     ///
     /// After an upgrade, the permit lasts until the handler drops the socket. The handler should do so when
     /// [`draining`](crate::Shutdown::draining) is canceled.

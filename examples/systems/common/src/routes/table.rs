@@ -15,7 +15,7 @@ pub(crate) enum Kind {
     Request,
     Transfer,
     Stream,
-    /// Health checks and metrics, which must also answer during an overload.
+    /// Health checks and metrics, which must also respond during an overload.
     Monitoring,
     Unlimited,
 }

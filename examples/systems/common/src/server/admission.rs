@@ -1,4 +1,4 @@
-//! The middleware around all routes, which takes a request through the limits to its handler.
+//! Admission control: the middleware around all routes, which takes a request through the limits to its handler.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use super::{ClientInfo, Shutdown, head};
 use crate::routes::{Kind, RouteLimits, Table};
 use crate::{Metrics, Problem, disk, trace};
 
-/// The delay of a 429 of the rate limit. Even refusals take CPU time, and a client that ignores `Retry-After` could
+/// The delay of a 429 of the rate limit. Even rejections take CPU time, and a client that ignores `Retry-After` could
 /// otherwise ask for as many as the server can produce.
 const REJECTION_DELAY: Duration = Duration::from_millis(250);
 
@@ -48,12 +48,13 @@ pub(super) async fn respond(
     let info = admission.clients.identify(&request, route);
     let metrics = admission.metrics.as_ref().zip(path).filter(|_| route.kind != Kind::Monitoring);
 
-    // These refusals do not count for the objective, or any client could use up the error budget.
+    // These rejections do not count toward the objective, or any client could use up the error budget.
     if let Err(rejection) = admission.shares.check_rate(&info, route) {
         let response = admission.reject(rejection);
         if let Some((metrics, path)) = metrics {
             metrics.count_response(path, response.status());
         }
+
         tokio::time::sleep(REJECTION_DELAY).await;
         return response;
     }
@@ -75,6 +76,7 @@ pub(super) async fn respond(
     if let StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE = response.status() {
         response.headers_mut().entry(RETRY_AFTER).or_insert(HeaderValue::from_static("1"));
     }
+
     response
 }
 
@@ -105,21 +107,22 @@ impl Admission {
         }
         parts.extensions.insert(info.clone());
         let request = Request::from_parts(parts, body);
-        // In a box, so that the futures around it stay small while the request waits.
+
+        // Boxed, so that the futures around it stay small while the request waits.
         let work = Box::pin(async move {
             let response = handle(request, next, &info, &deadline).await?;
             Ok(hold_until_sent(response, open, running))
         });
 
         match route.kind {
-            Kind::Request | Kind::Transfer => self.run_to_its_end(work).await,
+            Kind::Request | Kind::Transfer => self.run_to_completion(work).await,
             Kind::Stream | Kind::Monitoring | Kind::Unlimited => work.await,
         }
     }
 
     /// Runs `work` in its own task. hyper cancels a request whose client disconnects, which would release the permits
-    /// while the queries and threads of the handler go on.
-    async fn run_to_its_end(
+    /// while the queries and threads of the handler continue.
+    async fn run_to_completion(
         &self,
         work: impl Future<Output = Result<Response, Rejection>> + Send + 'static,
     ) -> Result<Response, Rejection> {
@@ -154,13 +157,13 @@ async fn handle(
 
     let handler = Box::pin(async {
         let response = next.run(request);
-        // Users must be able to make room on a full disk.
+        // Users must be able to free space on a full disk.
         if frees_space { disk::with_reserve(response).await } else { response.await }
     });
     let handler = info.client().clone().scope(deadline.run(handler));
     let response = trace::within(traceparent, handler).await?;
 
-    // Whatever the handler has made of the error, the client must learn that its body was cut.
+    // Whatever the handler has made of the error, the client must learn that its body was truncated.
     deadline.body_error().map_or(Ok(response), Err)
 }
 

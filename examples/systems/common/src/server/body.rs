@@ -1,6 +1,8 @@
-//! Bounds the size and the time of a request body, and keeps the time of the client out of the request's deadline.
+//! Bounds the size and the time of a request body, and keeps the time spent waiting for the client out of the
+//! request's deadline.
 //!
-//! A body that is too slow ends with an error, and its handler goes on. So a resumable upload can keep what it has.
+//! A body that is too slow ends with an error, and its handler continues. So a resumable upload can keep what it
+//! has.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use crate::routes::RouteLimits;
 /// The longest pause in a body.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// The lowest average speed, in bytes per second. It can be low, because a slow body only holds its client's share.
+/// The lowest average transfer rate, in bytes per second. It can be low, because a slow body only holds its
+/// client's share.
 const MIN_SPEED: f64 = 1024.0;
 
 /// The deadline of a request, which its body extends. Clones share it.
@@ -75,7 +78,7 @@ impl Deadline {
     }
 }
 
-/// Refuses a body whose `Content-Length` is too large, before the client sends it.
+/// Rejects a body whose `Content-Length` is too large, before the client sends it.
 pub(super) fn check_length(body: &Body, route: RouteLimits) -> Result<(), Rejection> {
     if body.size_hint().lower() > route.max_body { Err(too_large(route.max_body)) } else { Ok(()) }
 }
@@ -96,7 +99,7 @@ pub(super) fn bounded(body: Body, route: RouteLimits, deadline: &Deadline) -> Bo
     })
 }
 
-/// Reads a whole body into memory. The deadline stands still meanwhile.
+/// Reads a whole body into memory. The deadline is paused meanwhile.
 pub(super) async fn buffered(
     body: Body,
     route: RouteLimits,
@@ -105,6 +108,7 @@ pub(super) async fn buffered(
     if body.is_end_stream() {
         return Ok(body);
     }
+
     let start = deadline.start();
     let began = Instant::now();
 
@@ -132,7 +136,7 @@ struct BoundedBody {
 }
 
 impl BoundedBody {
-    /// Waits until the client has used up the patience.
+    /// Waits until the client has used up its `patience`.
     fn poll_timer(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let timer = self.timer.get_or_insert_with(|| {
             let end = Instant::now() + self.patience;
@@ -167,7 +171,7 @@ impl HttpBody for BoundedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        // Otherwise, a reader that goes on after an error would get a body with a gap.
+        // Otherwise, a reader that continues after an error would get a body with a gap.
         if let Some(rejection) = self.deadline.body_error() {
             return Poll::Ready(Some(Err(self.fail(rejection))));
         }

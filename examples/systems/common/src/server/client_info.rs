@@ -1,11 +1,12 @@
-//! Finds the client for which a request counts: a verified account, or else a network.
+//! Identifies the client that a request counts against: a verified account, or else a network.
 //!
 //! Verifying a token takes a query, which itself needs a limit. So the server never verifies anything. It remembers
-//! the credentials that handlers have verified recently, and counts all other requests for their network. An invented
-//! token therefore gets no share of its own. This memory only selects a share, and never grants access.
+//! the credentials that handlers have verified recently, and counts all other requests against their network. An
+//! invented token therefore gets no share of its own. This memory only selects a share, and never grants access.
 //!
-//! In three cases, neither share fits. The request then counts for a part of its network that is tied to the account.
-//! Anonymous neighbors cannot use it up, nor can a thief elsewhere, and more credentials give no more shares.
+//! In three cases, neither share fits. The request then counts against a part of its network that is tied to the
+//! account. Anonymous neighbors cannot use it up, nor can a thief elsewhere, and more credentials give no more
+//! shares.
 //!
 //! | Tie | Request | Why not the share of the account? |
 //! |---|---|---|
@@ -31,10 +32,10 @@ use crate::Problem;
 use crate::client::Client;
 use crate::routes::RouteLimits;
 
-/// The headers that can prove an account.
+/// The headers that can authenticate an account.
 const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_static("x-api-key")];
 
-/// How long credentials count for their account after they were last verified.
+/// How long credentials count against their account after they were last verified.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
 /// How long they set their sender apart from the rest of its network.
@@ -62,7 +63,7 @@ struct Identity {
     is_service: bool,
 }
 
-/// What credentials have proved, and when.
+/// The account that credentials have authenticated, and when.
 #[derive(Clone)]
 struct Verified {
     account: Arc<str>,
@@ -70,7 +71,7 @@ struct Verified {
     at: Instant,
 }
 
-/// Returns the names and values in lines of the header `Cookie`.
+/// Returns the names and values in `Cookie` headers.
 pub(crate) fn cookies<'a>(
     lines: impl IntoIterator<Item = &'a HeaderValue>,
 ) -> impl Iterator<Item = (&'a str, &'a str)> {
@@ -79,7 +80,7 @@ pub(crate) fn cookies<'a>(
 }
 
 impl ClientInfo {
-    /// Returns the address of the client, also behind trusted proxies.
+    /// Returns the address of the client, even behind trusted proxies.
     pub fn address(&self) -> IpAddr {
         self.0.address
     }
@@ -99,9 +100,9 @@ impl ClientInfo {
         cookies(&self.0.cookies).find_map(|(found, value)| (found == name).then_some(value))
     }
 
-    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has proved an account. For 10 s, requests with the same
-    /// values count for that account instead of their network. For a week, they still do not share the limits of
-    /// anonymous clients. The extractor `Account` calls it for you.
+    /// Records that `Authorization`, `Cookie`, or `X-Api-Key` has authenticated an account. For 10 s, requests with
+    /// the same values count against that account instead of their network. For a week, they still do not share the
+    /// limits of anonymous clients. The extractor `Account` calls it for you.
     ///
     /// Do not call it for a secret from the body or the URI: other users may send the same headers.
     pub fn verified(&self, account: &str) {

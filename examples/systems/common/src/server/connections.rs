@@ -13,12 +13,12 @@ use voussoir::tower::ClientSource;
 use super::rejection::{Reason, Rejections};
 use super::{ServerOptions, Shutdown};
 
-/// The protocol in which a refused connection learns why.
+/// The protocol in which a rejected connection is told the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP without TLS.
     Http,
-    /// The protocol of Redis.
+    /// The Redis protocol.
     Resp,
     /// Any other protocol. The connection closes without a message.
     Other,
@@ -74,7 +74,7 @@ impl Connections {
         }
     }
 
-    /// Counts refused connections here.
+    /// Counts rejected connections here.
     #[must_use]
     pub fn rejections(self, rejections: &Rejections) -> Self {
         Self { rejections: rejections.clone(), ..self }
@@ -90,7 +90,7 @@ impl Connections {
         serve: &(dyn Fn(TcpStream, SocketAddr) -> BoxFuture<'static, ()> + Sync),
     ) {
         let next = async || {
-            // Backpressure: while nobody can be admitted, new connections wait in the queue of the kernel.
+            // Backpressure: while nobody can be admitted, new connections wait in the kernel's backlog.
             while self.bulkhead.available() == 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
@@ -140,7 +140,7 @@ pub(super) fn max_connections() -> u32 {
     u32::try_from(files / 2).unwrap_or(u32::MAX)
 }
 
-/// Writes without waiting, because a refused connection must hold nothing. A new socket has capacity for the message.
+/// Writes without waiting, because a rejected connection must hold nothing. A new socket has capacity for the message.
 fn refuse(stream: TcpStream, message: &str) {
     if let Ok(mut stream) = stream.into_std() {
         let _ = stream.write_all(message.as_bytes());

@@ -1,4 +1,4 @@
-//! Notices a fragment in the target of a request, as in `DELETE /photos/#1.jpg`.
+//! Detects a fragment in the target of a request, as in `DELETE /photos/#1.jpg`.
 //!
 //! Such a target is invalid (RFC 9112, section 3.2), but hyper silently cuts the fragment off, so the request would
 //! delete `/photos/`. The fragment is only visible in the bytes of the connection. This module does not parse HTTP: it
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use http::Request;
 use parking_lot::Mutex;
 
-/// The extension of a request whose target had a fragment.
+/// A request extension that says that the target had a fragment.
 #[derive(Clone, Copy)]
 pub(super) struct HadFragment;
 
@@ -56,8 +56,10 @@ mod tests {
         ] {
             let detector = FragmentDetector::default();
             let mut request = Request::delete("/a/").body(()).unwrap();
+
             detector.inspect(read.as_bytes());
             detector.mark(&mut request);
+
             assert_eq!(request.extensions().get::<HadFragment>().is_some(), is_marked, "{read}");
         }
     }

@@ -38,6 +38,7 @@ pub(super) fn check(request: &Request) -> Result<(), Rejection> {
         let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
         within(status, name.as_str(), value.len(), MAX_LINE)?;
     }
+
     Ok(())
 }
 

@@ -48,6 +48,7 @@ impl Http1 {
         let fragments = FragmentDetector::default();
         let detector = fragments.clone();
         let stream = InspectReader::new(stream, move |read| detector.inspect(read));
+
         let upgrade_permit = &Mutex::new(None::<RequestPermit>);
 
         let service = service_fn(|mut request: Request<Incoming>| {
@@ -63,6 +64,7 @@ impl Http1 {
                 response
             })
         });
+
         let is_proxy = self.clients.trusts(peer.ip().to_canonical());
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
@@ -83,7 +85,7 @@ impl Http1 {
         };
         drop(upgrade_permit.lock().take());
 
-        // In a box, so that open connections stay small.
+        // Boxed, so that open connections stay small.
         let close = Box::pin(lingering_close::close(stream));
         self.shutdown.draining.run_until_cancelled(close).await;
     }

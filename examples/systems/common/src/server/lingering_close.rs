@@ -1,8 +1,8 @@
-//! Closes a connection so that its client can read the last response.
+//! Lingering close: closes a connection so that its client can read the last response.
 //!
 //! If a server closes a socket with unread input, such as a rejected upload, the kernel resets the connection. The client
-//! then sees a broken pipe instead of a 413. So the server closes its own direction first, and discards the rest of the
-//! input ([RFC 9112, section 9.6](https://www.rfc-editor.org/rfc/rfc9112#section-9.6)).
+//! then sees a broken pipe instead of a 413. So the server shuts down its write half first, and discards the rest of
+//! the input ([RFC 9112, section 9.6](https://www.rfc-editor.org/rfc/rfc9112#section-9.6)).
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::Pin;
@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// How long a client may go on sending, as in nginx.
+/// How long a client may keep sending, as in nginx.
 const MAX_TIME: Duration = Duration::from_secs(30);
 
 /// The silence after which the client has nothing more to send.

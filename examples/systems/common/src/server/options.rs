@@ -47,7 +47,7 @@ impl ServerOptions {
         Self { no_client_limits: true, ..Self::default() }
     }
 
-    /// Returns the way to find the address of a client behind the trusted proxies.
+    /// Returns the source of the address of a client behind the trusted proxies.
     pub fn clients(&self) -> ClientSource {
         ClientSource::new(TrustedProxies::networks(self.trust.iter().copied()))
     }

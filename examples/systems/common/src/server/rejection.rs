@@ -1,4 +1,4 @@
-//! The reasons for which the server refuses a request, and their counters.
+//! The reasons for which the server rejects a request, and their counters.
 
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -6,7 +6,7 @@ use prometheus_client::registry::Registry;
 
 use crate::Problem;
 
-/// The limit that a request or a connection has met.
+/// The limit that a request or a connection has hit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     Connections,
@@ -14,7 +14,7 @@ pub(super) enum Reason {
     Head,
     Requests,
     Streams,
-    /// The client is within its share, but the server is full.
+    /// The client is within its share, but the server is at capacity (load shedding).
     Overload,
     Body,
     SlowBody,
@@ -37,14 +37,14 @@ impl Reason {
     }
 }
 
-/// A refused request.
+/// A rejected request.
 #[derive(Clone, Debug)]
 pub(super) struct Rejection {
     pub(super) reason: Reason,
     pub(super) problem: Problem,
 }
 
-/// The number of refused requests and connections, by reason. Clones share their counters.
+/// The number of rejected requests and connections, by reason. Clones share their counters.
 #[derive(Clone, Debug, Default)]
 pub struct Rejections(Family<[(&'static str, &'static str); 1], Counter>);
 

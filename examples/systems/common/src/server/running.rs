@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use super::{Server, ServerOptions, Shutdown};
 use crate::{Error, Registration, Routes};
 
-/// The time that running requests get to end when the system stops.
+/// The grace period for running requests when the system stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A running system. It runs until you call [`stop`](Self::stop), even if you drop this value.
@@ -17,7 +17,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Running {
     address: SocketAddr,
     shutdown: Shutdown,
-    /// Ends the registration at a gateway.
+    /// Deregisters from a gateway.
     leave: Option<BoxFuture<'static, ()>>,
     last: Vec<BoxFuture<'static, ()>>,
     pub(crate) reload: Option<Box<dyn Fn() + Send>>,
@@ -72,10 +72,12 @@ impl Running {
         if let Some(leave) = self.leave {
             leave.await;
         }
+
         let ended = self.shutdown.run(STOP_TIMEOUT).await;
         for task in self.last {
             task.await;
         }
+
         ended
     }
 }

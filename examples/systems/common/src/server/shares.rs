@@ -77,7 +77,7 @@ impl Shares {
         let rate = if info.is_service() { &self.services } else { &self.clients };
         // A flood through an untrusted proxy must not fail the health checks of that proxy.
         let key = (info.client().as_str(), route.kind == Kind::Monitoring);
-        // A low limit must not close expensive routes for good.
+        // A low limit must not block expensive routes permanently.
         let cost = route.cost.min(rate.capacity).max(1);
 
         match rate.limiter.check_n(&key, cost).into_result() {

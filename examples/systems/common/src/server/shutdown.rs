@@ -1,5 +1,5 @@
-//! A graceful shutdown. First, the server accepts nothing new while running requests end. Then the remaining ones
-//! are canceled.
+//! A graceful shutdown. First, the server accepts no new connections while running requests drain. Then the
+//! remaining ones are canceled.
 
 use std::pin::{Pin, pin};
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tokio_util::task::TaskTracker;
 pub struct Shutdown {
     /// Canceled when the shutdown begins.
     pub draining: CancellationToken,
-    /// Canceled when the time for running requests is over.
+    /// Canceled when the grace period for running requests is over.
     pub canceled: CancellationToken,
     /// The connections of clients, and other work that the shutdown waits for.
     pub connections: TaskTracker,
@@ -30,13 +30,15 @@ impl Shutdown {
     pub async fn run(&self, timeout: Duration) -> bool {
         self.draining.cancel();
         self.connections.close();
+
         let ended = tokio::time::timeout(timeout, self.connections.wait()).await.is_ok();
+
         self.canceled.cancel();
         self.connections.wait().await;
         ended
     }
 
-    /// Runs a connection of hyper until it ends. During a shutdown, it ends after its running requests,
+    /// Runs a hyper connection until it ends. During a shutdown, it ends after its running requests,
     /// which `finish` asks for.
     pub async fn run_connection<C>(self, connection: C, finish: impl FnOnce(Pin<&mut C>))
     where

@@ -23,6 +23,7 @@ pub fn signals() -> io::Result<impl AsyncFnMut() -> Signal> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut hangup = signal(SignalKind::hangup())?;
+
     Ok(async move || {
         tokio::select! {
             _ = interrupt.recv() => Signal::Stop,

@@ -82,15 +82,19 @@ async fn a_cookie_works_for_its_own_origin_until_the_user_signs_out() {
     let system = System::start().await;
     let sign_in = system.request(Method::POST, "/account/session");
     let response = sign_in.body(r#"{"name": "bob", "password": "secret"}"#).send().await.unwrap();
+
     let (cookie, flags) =
         response.headers()["set-cookie"].to_str().unwrap().split_once(';').unwrap();
     assert!(cookie.starts_with("test_session=") && flags.ends_with("HttpOnly; SameSite=Lax"));
+
     let request =
         |method, path| system.request(method, path).header("cookie", format!("a=b; {cookie}"));
     assert_eq!(request(Method::POST, "/name").send().await.unwrap().text().await.unwrap(), "bob");
+
     let foreign = |method| request(method, "/name").header("origin", "http://127.0.0.1:1");
     assert_eq!(status(foreign(Method::POST)).await, 403);
     assert_eq!(status(foreign(Method::GET).header("upgrade", "websocket")).await, 403);
+
     assert_eq!(status(request(Method::DELETE, "/account/session")).await, 204);
     let refused = request(Method::GET, "/name").send().await.unwrap();
     assert!(refused.headers()["www-authenticate"].as_bytes().starts_with(b"Basic"));
@@ -99,10 +103,12 @@ async fn a_cookie_works_for_its_own_origin_until_the_user_signs_out() {
 #[tokio::test]
 async fn guesses_are_limited_without_locking_out_other_clients() {
     let system = System::start().await;
+
     let guess = |client, password| {
         let request = system.request(Method::GET, "/name").header("x-forwarded-for", client);
         request.basic_auth("ada", Some(password))
     };
+
     let correct = join_all((0..30).map(|_| status(guess("192.0.2.1", "secret"))));
     assert_eq!(correct.await, [200; 30]);
 
@@ -143,12 +149,14 @@ async fn a_system_that_runs_alone_accepts_no_tickets() {
 #[tokio::test]
 async fn only_operators_add_accounts() {
     let system = System::start().await;
+
     for (by, name, expected) in
         [("bob", "eve", 403), ("ada", "../eve", 400), ("ada", "eve", 201), ("ada", "eve", 409)]
     {
         let request = system.request(Method::POST, "/accounts").basic_auth(by, Some("secret"));
         assert_eq!(status(request.body(format!(r#"{{"name": "{name}"}}"#))).await, expected);
     }
+
     assert_eq!(system.accounts.role("eve").await, Ok(Some(Role::User)));
     assert_eq!(status(system.request(Method::GET, "/name").basic_auth("eve", Some(""))).await, 401);
 }
@@ -158,6 +166,7 @@ async fn a_code_works_once_and_a_token_until_it_ends() {
     let System { accounts, db, .. } = &System::start().await;
     let bob = accounts.without_proof("bob").await.unwrap();
     let code = accounts.issue_code(&bob, "access").await.unwrap();
+
     assert_eq!(accounts.by_token(&code).await, Err(AccountError::Unauthorized));
     assert_eq!(accounts.redeem(&code, "other").await, Err(AccountError::Unauthorized));
     assert_eq!(accounts.redeem(&code, "access").await.unwrap().name, "bob");
@@ -179,6 +188,7 @@ async fn options_replace_passwords_and_the_tokens_of_services() {
     let accounts = &system.accounts;
     let stolen = system.token("bob").await;
     accounts.set_disabled("bob", true).await.unwrap();
+
     for service in ["chat=the-first-long-token", "chat=the-second-long-token"] {
         let options = AccountOptions {
             service_token: vec![service.to_owned()],
@@ -188,6 +198,7 @@ async fn options_replace_passwords_and_the_tokens_of_services() {
         };
         drop(accounts.set_up(&options).await.unwrap());
     }
+
     assert!(accounts.by_token("the-second-long-token").await.unwrap().acts_for("ada"));
     assert!(!accounts.by_password("bob", "new", &client()).await.unwrap().acts_for("ada"));
     accounts.by_password("bob", "secret", &client()).await.unwrap_err();
@@ -203,7 +214,7 @@ enum Revocation {
     DisableAndEnable,
 }
 
-/// Proves bob in every way that exists. Returns the proofs, and the tokens among them.
+/// Authenticates bob in every way that exists. Returns the proofs, and the tokens among them.
 async fn prove_bob(accounts: &Accounts, password: &str) -> (Vec<Account>, Vec<String>) {
     let by_password = accounts.by_password("bob", password, &client()).await.unwrap();
     let token = accounts.issue(&by_password, None).await.unwrap();
@@ -281,6 +292,7 @@ async fn each_revocation_ends_all_that_any_earlier_proof_derives_on_any_node() {
             assert_eq!(here.redeem(code, "app").await.err(), refused, "{revocation:?}");
             assert_eq!(here.by_app_token(token, "read").await.err(), refused, "{revocation:?}");
         }
+
         // This node has just verified the old password.
         assert_eq!(here.by_password("bob", &old, &client()).await.is_ok(), old == password);
     }
@@ -304,6 +316,7 @@ async fn what_a_token_creates_ends_with_it() {
 
     accounts.revoke(&stolen).await.unwrap();
     let late = accounts.issue(&thief, None).await.unwrap_or_default();
+
     for token in [child, as_bob, late] {
         assert_eq!(accounts.by_token(&token).await, Err(AccountError::Unauthorized));
     }
@@ -333,6 +346,7 @@ async fn sockets_and_uploads_end_after_a_revocation() {
         testing::skip("only with VOUSSOIR_LONG, because it takes 10 seconds");
         return;
     }
+
     let system = System::start().await;
     let (proofs, tokens) = prove_bob(&system.accounts, "secret").await;
     let mut upload = tokio::net::TcpStream::connect(system.running.address()).await.unwrap();
@@ -341,6 +355,7 @@ async fn sockets_and_uploads_end_after_a_revocation() {
          expect: 100-continue\r\ncontent-length: 9\r\n\r\n",
         tokens[0]
     );
+
     upload.write_all(head.as_bytes()).await.unwrap();
     let mut answer = [0; 25];
     upload.read_exact(&mut answer).await.unwrap();
@@ -418,6 +433,7 @@ async fn guessing_cannot_lock_out_a_known_browser_or_network() {
         }
     };
     let attack = stream::iter(0..).for_each_concurrent(104, guess);
+
     let owner = async {
         // The browser is on a network that has used up its own guesses, too.
         is_locked.notified().await;
@@ -427,6 +443,7 @@ async fn guessing_cannot_lock_out_a_known_browser_or_network() {
         assert_eq!(system.sign_in("203.0.113.1", &device, "secret").await.status(), 200);
         assert_eq!(system.sign_in("192.0.2.1", "", "secret").await.status(), 200);
     };
+
     tokio::select! {
         () = attack => {}
         () = owner => {}
@@ -443,7 +460,7 @@ async fn an_account_has_one_share_for_all_of_its_tokens_and_a_service_a_larger_o
         request.header("x-forwarded-for", format!("192.0.2.{number}"))
     };
 
-    // The first request with each token counts for its network.
+    // The first request with each token counts against its network.
     let tokens = [system.token("bob").await, system.token("bob").await];
     for (number, expected) in (0..).zip([200, 200, 200, 200, 200, 429]) {
         assert_eq!(status(ask(&tokens[usize::from(number % 2)], number)).await, expected);
@@ -509,6 +526,7 @@ async fn a_browser_keeps_its_device_cookie_until_the_password_changes() {
     let [_, device] = cookies(&system.sign_in("192.0.2.1", "", "secret").await);
     let [_, again] = cookies(&system.sign_in("192.0.2.1", &device, "secret").await);
     assert_eq!(again, device);
+
     let browsers = sql!("select count(*) from account_devices where is_browser = 1");
     let browsers: i64 = system.db.one(browsers).await.unwrap();
     assert_eq!(browsers, 1);

@@ -82,12 +82,14 @@ async fn a_restored_backup_has_the_same_id_and_a_new_epoch() {
     let url = empty
         .postgres()
         .map_or_else(|| options(&system.target).store("album").unwrap(), String::from);
+
     if empty.postgres().is_some() {
         testing::program(
             "psql",
             &[&url, "--file", system.target.join("postgres.sql").to_str().unwrap()],
         );
     }
+
     let restored = Db::open(&url, &[SCHEMA]).await.unwrap();
 
     assert_eq!(restored.one::<String>(sql!("select name from photos")).await.unwrap(), "2024/cat");
@@ -112,7 +114,7 @@ async fn a_backup_says_what_it_leaves_out() {
 }
 
 #[tokio::test]
-async fn a_mistyped_option_is_an_error_and_creates_nothing() {
+async fn a_typo_in_an_option_is_an_error_and_creates_nothing() {
     let system = System::new(|_, _| None).await;
     let typo = system.target.with_file_name("typo");
     let empty = Data::new();
@@ -124,6 +126,7 @@ async fn a_mistyped_option_is_an_error_and_creates_nothing() {
     ] {
         source.back_up(&system.target).await.unwrap_err();
     }
+
     common::Options { store, ..options(&typo) }.require_store("album").await.unwrap_err();
     assert_eq!(fs::read_dir(system.target.parent().unwrap()).unwrap().count(), 0);
 

@@ -26,7 +26,7 @@ async fn expect_lost(events: &mut Subscription<u32>) {
     expect(events, |event| *event == Event::Lost).await;
 }
 
-/// Sends a hint until the other node hears it. It may reconnect at any time on a busy machine.
+/// Sends a hint until the other node receives it. It may reconnect at any time on a busy machine.
 async fn expect_to_reach(from: &Broadcast<u32>, to: &mut Subscription<u32>, sent: u32) {
     let repeat = async {
         loop {
@@ -50,6 +50,7 @@ impl Server {
         if !testing::installed("redis-server") {
             return None;
         }
+
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let data = Data::local();
         let file = data.folder().join("redis.conf");
@@ -58,6 +59,7 @@ impl Server {
         let mut command = Command::new("redis-server");
         command.arg(file).args(options).current_dir(data.folder()).stdout(Stdio::null());
         let server = Self { process: command.spawn().unwrap(), port, _data: data };
+
         let listens = async || TcpStream::connect(("127.0.0.1", port)).await.is_ok();
         testing::until("Redis listens", listens).await;
         Some(server)
@@ -164,6 +166,7 @@ async fn sentinel_and_cluster_urls_work() {
         "sentinel monitor main 127.0.0.1 {} 1\nsentinel auth-pass main secret",
         primary.port
     );
+
     let sentinel = Server::start(&monitor, &["--sentinel"]).await.unwrap();
 
     let bus = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();

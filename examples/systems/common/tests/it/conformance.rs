@@ -74,7 +74,7 @@ fn own_routes() -> [Route; 6] {
     ]
 }
 
-/// Plays one scene with a changed description, and checks that it fails for the right reason.
+/// Runs one scene with a changed description, and checks that it fails for the right reason.
 fn finds(scene: &str, problem: &str, change: impl Fn(Description) -> Description + Sync) {
     let failures = conformance::play(&Notes(change), scene);
     assert!(failures.iter().any(|failure| failure.problem.contains(problem)), "{failures:#?}");

@@ -120,6 +120,7 @@ async fn the_jobs_of_an_older_version_survive_the_migration() {
             include_str!("../../src/jobs/migrations/2-keys.sql"),
         ],
     );
+
     let data = Data::new();
     let old = Db::open(&data.store("jobs"), &[OLD]).await.unwrap();
     let insert = sql!(
@@ -140,6 +141,7 @@ async fn a_job_waits_until_it_is_due_even_if_the_clock_went_back() {
     let db = open(&data).await;
     let due = time::now() + 2000;
     enqueue(&db, [number(7).at(due)]).await;
+
     let a_year_ahead =
         sql!("update jobs set due = due + 31536000000, scheduled = scheduled + 31536000000");
     db.execute(a_year_ahead).await.unwrap();
@@ -153,6 +155,7 @@ async fn an_attempt_renews_its_lease_and_is_canceled_if_it_loses_it() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, [number(7)]).await;
+
     let options =
         QueueOptions { workers: 1, lease: Duration::from_millis(300), ..QueueOptions::default() };
     let mut node = Node::<Number>::start(&db, options);
@@ -160,11 +163,13 @@ async fn an_attempt_renews_its_lease_and_is_canceled_if_it_loses_it() {
 
     let due = async || -> i64 { db.one(sql!("select due from jobs")).await.unwrap() };
     let first = due().await;
+
     until("the lease is renewed", async || due().await > first + 600).await;
     assert!(!call.result.is_closed());
 
     db.execute(sql!("update jobs set lease = 2, due = due + 60000")).await.unwrap();
     timeout(PATIENCE, call.result.closed()).await.unwrap();
+
     let mut tx = db.begin().await.unwrap();
     assert!(matches!(call.attempt.finish(&mut tx).await, Err(DbError::NoRow)));
 }
@@ -212,6 +217,7 @@ async fn a_shutdown_waits_for_attempts_and_returns_the_jobs_that_take_too_long()
         stop_timeout: Duration::from_secs(1),
         ..QueueOptions::default()
     };
+
     let mut node = Node::<Number>::start(&db, options.clone());
     let quick = node.next().await;
     let slow = node.next().await;
@@ -259,6 +265,7 @@ async fn an_owner_has_at_most_its_number_of_running_jobs_on_all_nodes() {
     let mut next = async || {
         tokio::select! { call = first.next() => call, call = second.next() => call }
     };
+
     enqueue(&db, [number(100).owner(Client::account("ada")).cost(1000)]).await;
     assert_eq!(next().await.job, Number(100));
 
@@ -275,6 +282,7 @@ async fn dead_letters_are_paged_retried_and_deleted_and_do_not_count_as_waiting(
     enqueue(&db, (0..1150).map(|n| number(n).queue(if n < 1100 { "sms" } else { "mail" }))).await;
     db.execute(sql!("update jobs set dead = 1, error = 'broken'")).await.unwrap();
     let jobs = Jobs::start(&db, &Shutdown::default());
+
     let counts = async || {
         let stats = jobs.stats().await.unwrap();
         stats.iter().map(|queue| (queue.pending(), queue.dead)).collect::<Vec<_>>()

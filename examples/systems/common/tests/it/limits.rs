@@ -122,6 +122,7 @@ async fn every_listed_route_has_a_rate_limit_unless_it_opts_out() {
         for _ in 0..(6 / route["cost"].as_u64().unwrap()).max(1) {
             assert_eq!(status(site.request(&client, &line)).await, 200, "{route}");
         }
+
         let response = site.request(&client, &line).send().await.unwrap();
         if field("kind") == "unlimited" {
             return assert_eq!(response.status(), 200);
@@ -129,6 +130,7 @@ async fn every_listed_route_has_a_rate_limit_unless_it_opts_out() {
         assert_eq!(response.status(), 429, "{route}");
         assert!(response.headers()["retry-after"].to_str().unwrap().parse::<u32>().unwrap() > 1);
     };
+
     futures_util::future::join_all(routes.iter().enumerate().map(check)).await;
     site.assert_rejected("rate").await;
 }
@@ -184,6 +186,7 @@ async fn work_holds_its_permit_after_the_client_disconnects() {
             tokio::spawn(finish.cancelled_owned()).await.unwrap();
         }
     };
+
     let routes = Routes::new()
         .route("/work", get(work))
         .route("/", get(()))
@@ -215,6 +218,7 @@ async fn a_client_that_never_reads_holds_few_responses() {
             vec![0_u8; 16 << 20]
         }
     };
+
     let routes = Routes::new()
         .route("/large", get(large))
         .route("/", get(()))
@@ -224,6 +228,7 @@ async fn a_client_that_never_reads_holds_few_responses() {
     let sockets: Vec<_> =
         stream::iter(0..50).then(|_| site.send(EVE, "GET /large", "\r\n")).collect().await;
     site.until_in_flight(42).await;
+
     assert_eq!(status(site.request(EVE, "GET /impatient")).await, 503);
     assert_eq!(status(site.request(ADA, "GET /")).await, 200);
     assert_eq!(made.load(SeqCst), 8);
@@ -258,6 +263,7 @@ async fn streams_and_sockets_have_their_own_share_until_they_end() {
         tokio::spawn(async { TokioIo::new(upgrade.await.unwrap()).read_u8().await });
         (StatusCode::SWITCHING_PROTOCOLS, [("upgrade", "test")])
     };
+
     let routes = Routes::new()
         .route("/events", get(events).stream())
         .route("/socket", get(socket).stream())
@@ -305,6 +311,7 @@ async fn other_protocols_share_their_connections_too() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let options = ServerOptions { client_connections: 1, ..ServerOptions::default() };
+
     tokio::spawn(async move {
         let serve = |mut stream: TcpStream, _| {
             async move {
@@ -335,6 +342,7 @@ async fn each_part_of_a_request_has_a_bound() {
         .route("/large", put(read).max_body(3_000_000))
         .route("/goes-on", put(count).max_body(10).transfer());
     let site = Site::start(ServerOptions::default(), routes).await;
+
     let text = |length| "a".repeat(length);
     let field = |name, length| format!("{name}: {}\r\n", text(length));
     let chunked = |length| {

@@ -17,9 +17,11 @@ async fn metrics_count_each_route_and_the_objective() {
     let broken = async || Problem::new(StatusCode::BAD_GATEWAY, "test:broken", "Out of order.");
     let app = Routes::new().route("/users/{id}", get(async || "ada")).route("/broken", get(broken));
     let url = start(&metrics, app).await;
+
     for path in ["/users/1", "/users/2", "/broken", "/users/3", "/unknown"] {
         reqwest::get(format!("{url}{path}")).await.unwrap();
     }
+
     let text = reqwest::get(format!("{url}/metrics")).await.unwrap().text().await.unwrap();
     for line in [
         "test_responses_total{route=\"/users/{id}\",class=\"2xx\"} 3",
@@ -31,6 +33,7 @@ async fn metrics_count_each_route_and_the_objective() {
     ] {
         assert!(text.contains(line), "missing {line}:\n{text}");
     }
+
     let expected = "75.000% of 4 requests succeeded within 5s (objective: 90.0%), \
                     0% of the error budget is left";
     assert_eq!(metrics.to_string(), expected);
@@ -42,20 +45,24 @@ async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
         tokio::time::sleep(Duration::from_millis(300)).await;
         "done"
     });
-    let (app, address) = (Routes::new().route("/", slow), ([127, 0, 0, 1], 0).into());
+    let app = Routes::new().route("/", slow);
+    let address = ([127, 0, 0, 1], 0).into();
     let running = Running::start(address, app, Shutdown::default()).await.unwrap();
+
     let (written, last) = tokio::sync::oneshot::channel();
     let running = running.at_stop(async { written.send(()).unwrap() });
+
     let url = format!("http://{}/", running.address());
     let request = tokio::spawn(async { reqwest::get(url).await.unwrap().text().await.unwrap() });
     tokio::time::sleep(Duration::from_millis(100)).await;
+
     assert!(running.stop().await);
     assert_eq!(request.await.unwrap(), "done");
     last.await.unwrap();
 }
 
 #[tokio::test]
-async fn a_request_whose_client_gives_up_misses_the_objective() {
+async fn a_canceled_request_misses_the_objective() {
     let metrics = Metrics::new("test", Objective { share: 0.9, within: Duration::from_secs(5) });
     let work = metrics.measure("/", std::future::pending(), |()| StatusCode::OK);
     tokio::time::timeout(Duration::from_millis(50), work).await.unwrap_err();

@@ -40,14 +40,18 @@ async fn a_prefix_contains_only_its_own_objects() {
     for name in ["v/7/a", "v/7/b/c", "v/70/a"] {
         objects.put(name, name.into()).await.unwrap();
     }
+
     assert_eq!(names(&objects, "v/7/").await, ["v/7/a", "v/7/b/c"]);
+
     for _ in 0..2 {
         objects.delete_all("v/7").await.unwrap();
         objects.delete("v/7/a").await.unwrap();
     }
+
     for name in ["", "/", "..", "v/../..", "v//70", "v\\70", "a#1"] {
         assert!(matches!(objects.delete_all(name).await, Err(ObjectError::InvalidName(_))));
     }
+
     assert_eq!(names(&objects, "").await, ["v/70/a"]);
     assert_eq!(objects.get("v/70/a").await.unwrap(), "v/70/a");
     assert!(matches!(objects.get("v/7/a").await, Err(ObjectError::NotFound(_))));
@@ -63,6 +67,7 @@ async fn a_stream_is_stored_completely_or_not_at_all() {
     let objects = open(&data).await;
     assert_eq!(objects.put_stream("whole", six_megabytes()).await.unwrap(), 6 << 20);
     assert_eq!(objects.get("whole").await.unwrap()[(5 << 20) - 1..][..2], [4, 5]);
+
     let broken = six_megabytes().chain(stream::iter([Err("cut".into())]));
     assert_eq!(objects.put_stream("half", broken).await.unwrap_err().to_string(), "cut");
     assert_eq!(names(&objects, "").await, ["whole"]);
@@ -92,6 +97,7 @@ async fn half_written_files_are_deleted() {
     let objects = open(&data).await;
     let files =
         |name| data.folder().join("test-objects").join(name).read_dir().map_or(0, Iterator::count);
+
     for folder in ["a", "b"] {
         let name = format!("{folder}/half");
         let mut put = Box::pin(objects.put_stream(&name, six_megabytes().chain(stream::pending())));
@@ -102,10 +108,12 @@ async fn half_written_files_are_deleted() {
         // As in a crash, no destructor runs.
         std::mem::forget(put);
     }
+
     objects.put("b/whole", "x".into()).await.unwrap();
     objects.delete_all("a").await.unwrap();
     objects.delete_unfinished(Duration::from_hours(1)).await.unwrap();
     assert_eq!((files("a"), files("b")), (0, 2));
+
     objects.delete_unfinished(Duration::ZERO).await.unwrap();
     assert_eq!((files("b"), names(&objects, "").await), (1, vec!["b/whole".to_owned()]));
 }
@@ -117,6 +125,7 @@ async fn responses_contain_the_requested_range() {
     objects.put("a", "0123456789".into()).await.unwrap();
     let whole = objects.respond("a", "video/mp4", &HeaderMap::new()).await.unwrap();
     let etag = whole.headers()["etag"].to_str().unwrap();
+
     for (range, condition, expected) in [
         ("bytes=2-4", None, "206 bytes 2-4/10 234"),
         ("bytes=8-", None, "206 bytes 8-9/10 89"),
@@ -133,6 +142,7 @@ async fn responses_contain_the_requested_range() {
         for (name, value) in condition.into_iter().chain([("range", range)]) {
             request.insert(name, value.parse().unwrap());
         }
+
         let (head, body) = objects.respond("a", "video/mp4", &request).await.unwrap().into_parts();
         let part = head.headers.get("content-range").map_or("", |part| part.to_str().unwrap());
         let body = to_bytes(body, 10).await.unwrap();
@@ -141,7 +151,7 @@ async fn responses_contain_the_requested_range() {
 }
 
 #[test]
-fn browsers_show_only_pictures_sound_and_video() {
+fn browsers_show_only_images_audio_and_video() {
     for (given, sent, disposition) in [
         ("audio/webm; codecs=opus", "audio/webm", "inline"),
         ("image/png;a=b,text/html", "image/png", "inline"),

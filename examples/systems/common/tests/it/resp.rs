@@ -1,4 +1,4 @@
-//! The protocol of Redis.
+//! The Redis protocol.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,10 @@ use common::resp::Parser;
 #[test]
 fn a_long_command_can_arrive_byte_by_byte() {
     let text = format!("*200000\r\n{}*1\r\n$0\r\n\r\n", "$1\r\na\r\n".repeat(200_000));
-    let (mut parser, mut input, mut commands) = (Parser::default(), BytesMut::new(), Vec::new());
+    let mut parser = Parser::default();
+    let mut input = BytesMut::new();
+    let mut commands = Vec::new();
+
     let start = Instant::now();
     for byte in text.bytes() {
         input.put_u8(byte);
@@ -16,6 +19,7 @@ fn a_long_command_can_arrive_byte_by_byte() {
         // A parser that starts again for each byte reads more than 10^11 arguments.
         assert!(start.elapsed() < Duration::from_secs(60));
     }
+
     assert!(commands == [vec!["a"; 200_000], vec![""]]);
 }
 
@@ -26,6 +30,7 @@ fn empty_lines_between_commands_are_ignored_wherever_the_input_is_split() {
         let mut parser = Parser::default();
         let mut input = BytesMut::new();
         let mut commands = Vec::new();
+
         for part in text.chunks(size) {
             input.put_slice(part);
             commands.extend(std::iter::from_fn(|| parser.next_command(&mut input).unwrap()));

@@ -76,6 +76,7 @@ async fn mistakes_of_the_caller_are_permanent() {
             "{statement}"
         );
     }
+
     let no_row =
         sqlx::query("select 1 from counters where id = 3").fetch_one(&mut connection).await;
     assert_eq!(classify(&no_row.map(drop).unwrap_err()), ErrorClass::Permanent);
@@ -103,6 +104,7 @@ async fn a_write_that_finds_a_lock_is_retried_and_happens_once() {
     let policy = Policy::builder().retry(Retry::default()).build().unwrap();
     let mut connection = database.connect().await;
     let mut call = policy.retry_loop();
+
     let result = loop {
         match call.attempt_with(|_| connection.execute(INCREMENT), classify, |_, _| {}).await {
             Some(result) => break result,

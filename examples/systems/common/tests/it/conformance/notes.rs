@@ -96,6 +96,7 @@ async fn run(options: Options) -> Result<(), Error> {
     let db = Db::open(&url, &[accounts::SCHEMA]).await?;
     let accounts = Accounts::new(db.clone(), "notes")?;
     drop(accounts.set_up(&options.accounts).await?);
+
     let app = Arc::new(App {
         accounts: accounts.clone(),
         objects: options.objects.open(&options.service, &db, LAYOUT).await?,
@@ -123,7 +124,7 @@ async fn run(options: Options) -> Result<(), Error> {
     signal().await;
     running.stop().await;
 
-    // As `common::main` does. Otherwise, the log of SQLite would count as stored data.
+    // As `common::main` does. Otherwise, SQLite's write-ahead log would count as stored data.
     if url.starts_with("sqlite") {
         let mut connection = sqlx::SqliteConnection::connect(&url).await?;
         sqlx::query("pragma wal_checkpoint(truncate)").execute(&mut connection).await?;
@@ -136,6 +137,7 @@ fn routes(app: Arc<App>) -> Routes {
     if app.defect == Some(Defect::NoRateLimit) {
         reading = reading.unlimited();
     }
+
     Routes::new()
         .route("/notes/{name}", [reading, put(write).cost(5)])
         .route("/version", get(async || "1").unlimited())
@@ -231,6 +233,7 @@ async fn serve_side(
 async fn serve_connection(mut stream: TcpStream, app: Arc<App>) -> Result<(), Error> {
     let mut first = [0];
     stream.peek(&mut first).await?;
+
     if first == *b"P" {
         let hello = service_fn(async |request: http::Request<_>| {
             let is_too_long =
@@ -248,6 +251,7 @@ async fn serve_connection(mut stream: TcpStream, app: Arc<App>) -> Result<(), Er
     let mut parser = resp::Parser::default();
     let mut input = BytesMut::new();
     let mut account = None;
+
     while input.len() < 10_000 && stream.read_buf(&mut input).await? > 0 {
         while let Some(command) = parser.next_command(&mut input)? {
             let reply = match &command[..] {
@@ -259,6 +263,7 @@ async fn serve_connection(mut stream: TcpStream, app: Arc<App>) -> Result<(), Er
                 [_, text] if account.is_some() => Reply::Array(vec![Reply::Bulk(text.clone())]),
                 _ => Reply::Error("NOAUTH send a token first".to_owned()),
             };
+
             let mut output = BytesMut::new();
             reply.encode(false, &mut output);
             stream.write_all(&output).await?;
@@ -274,6 +279,7 @@ async fn watch_peers(peers: Vec<SocketAddr>, peers_up: Gauge) {
         stream.write_all(b"*1\r\n$4\r\nPING\r\n").await?;
         stream.read_u8().await
     };
+
     loop {
         let pings =
             peers.clone().into_iter().map(|peer| timeout(Duration::from_secs(2), ping(peer)));

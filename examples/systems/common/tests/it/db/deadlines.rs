@@ -1,4 +1,4 @@
-//! Each wait ends, and the database works again afterward.
+//! Each wait has a timeout, and the database works again afterward.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,7 @@ async fn an_endless_statement_is_canceled() {
         "with recursive n(x) as (select 1 union all select x from n) select count(*) from n";
     const WRITE: &str = "with recursive n(x) as (select 1 union all select x from n) \
                          insert into notes(id) select count(*) from n";
+
     let data = Data::new();
     let db = open(&data).await;
 
@@ -102,6 +103,7 @@ async fn an_outage_shows_without_traffic_and_then_fails_fast() {
 #[tokio::test]
 async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
     const LOCK: &str = "select id from notes where id = 1 for update";
+
     let Some(data) = postgres() else { return };
     let proxy = Proxy::start(&data).await;
     let frozen = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
@@ -120,6 +122,7 @@ async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
         other.one(sql!(waiting)).await.unwrap()
     })
     .await;
+
     proxy.freeze();
     let since = Instant::now();
 

@@ -1,4 +1,4 @@
-//! One client cannot crowd out the others. The tests count turns instead of measuring time.
+//! One client cannot starve the others. The tests count turns instead of measuring time.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
@@ -71,6 +71,7 @@ async fn a_flood_of_one_client_does_not_delay_another() {
 async fn a_client_that_disconnects_keeps_its_turn_until_its_work_ends() {
     const ENDLESS: &str =
         "with recursive n(x) as (select 1 union all select x from n) select count(*) from n";
+
     let data = Data::new();
     let db = open(&data).await;
 

@@ -67,6 +67,7 @@ async fn values_survive_as_parameters_as_rows_and_in_lists() {
             "insert into items values (:id, :state, :text, :bytes, :score, :flag, :ttl, :tags)";
         db.execute(sql!(insert, id, state, text, bytes, score, flag, ttl, tags)).await.unwrap();
     }
+
     for (portion, added) in [(&[][..], 0), (rest, 40), (&items, 0)] {
         let rows = portion
             .iter()
@@ -75,6 +76,7 @@ async fn values_survive_as_parameters_as_rows_and_in_lists() {
             sql!("insert into items values :rows on conflict do nothing", rows = db::rows(rows));
         assert_eq!(db.execute(insert).await.unwrap(), added);
     }
+
     assert_eq!(db.all::<Item>(sql!("select * from items order by id")).await.unwrap(), items);
 
     for item in items.iter().filter(|it| it.text.is_some() && it.bytes.is_some()) {

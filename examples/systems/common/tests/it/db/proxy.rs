@@ -71,6 +71,7 @@ async fn relay(mut near: TcpStream, server: String, shared: Arc<Shared>) {
             to_far.write_all(&buffer[..length]).await.ok();
         }
     };
+
     tokio::select! {
         biased;
         () = silence.cancelled() => std::future::pending().await,

@@ -73,6 +73,7 @@ async fn concurrent_writes_that_fail_or_are_canceled_spare_the_others() {
         ids(&db).await == Vec::from_iter(expected)
     })
     .await;
+
     for (id, is_stored) in (1..).zip(results) {
         assert!(is_stored.is_none_or(|it| it == hooks.lock().contains(&id)), "{id}: {is_stored:?}");
     }
@@ -163,7 +164,7 @@ async fn the_reserve_of_the_disk_is_left_for_sign_in_and_deletion() {
     disk::with_reserve(write(2)).await.unwrap();
     assert_eq!(ids(&nearly_full).await, [2]);
 
-    // A deletion makes space for ordinary writes.
+    // A deletion frees space for ordinary writes.
     nearly_full.execute(sql!("delete from notes")).await.unwrap();
     write(3).await.unwrap();
     assert!(matches!(write(4).await, Err(DbError::DiskFull)));
@@ -174,6 +175,7 @@ async fn each_step_of_a_schema_runs_once_or_not_at_all() {
     const NOTES: &str = "create table notes(id bigint primary key)";
     const AUTHOR: &str = "alter table notes add column author text not null default 'ada'";
     const OLD: Schema = Schema::new("notes", &[NOTES]);
+
     let data = Data::new();
     let url = data.store("notes");
 

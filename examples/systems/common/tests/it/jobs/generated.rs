@@ -18,7 +18,7 @@ use voussoir::breaker::Backoff;
 
 use super::{Node, Number, PATIENCE, Undo, enqueue, open, pending};
 
-/// Plays four seeds concurrently, because most of the time goes by in waits.
+/// Runs four seeds concurrently, because most of the time is spent waiting.
 async fn for_seeds(play: impl AsyncFn(u64)) {
     for round in 0..if testing::is_long() { 10 } else { 1 } {
         join_all((0..4).map(|seed| play(4 * round + seed))).await;
@@ -158,6 +158,7 @@ async fn no_job_is_lost_and_no_effect_happens_twice() {
                 jobs::enqueue(&mut tx, job).await.unwrap();
                 scripts.push(script);
             }
+
             if is_committed {
                 tx.commit().await.unwrap();
             } else {
@@ -224,6 +225,7 @@ async fn owners_get_equal_shares_of_the_cost_whenever_they_arrive() {
         let db = open(&data).await;
 
         let largest = [(); OWNERS].map(|()| random.choice([2, 10, 30]).unwrap());
+
         let arrival = [0, 0, random.usize(1..20), random.usize(20..40)];
         let mut all: Vec<(usize, u32)> = Vec::new();
         let mut arrive = async |step| {

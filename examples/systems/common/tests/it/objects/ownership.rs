@@ -44,6 +44,7 @@ fn copy_of(data: &Data, is_local: bool) -> Data {
 async fn older_database(system: &'static str) -> Data {
     let data = Data::new();
     let db = Db::open(&data.store("test"), &[Schema::new(system, &[])]).await.unwrap();
+
     for undo in [
         "drop table epoch",
         "drop table identity",
@@ -103,6 +104,7 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
 
     let copy = copy_of(&data, true);
     let objects = Some(data.folder().join("test-objects").display().to_string());
+
     assert_destroys_nothing(
         &open_with(&copy, &Options { objects, ..Options::default() }).await.unwrap(),
     )
