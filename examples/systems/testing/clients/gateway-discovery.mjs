@@ -12,7 +12,7 @@ await call("PUT");
 await server.locator("[data-f=rate]").getByText(/^[1-9]/).waitFor();
 await call("DELETE");
 await server.waitFor({ state: "detached" });
-// The requests that the picture still shows have lost their server.
+// The requests that the diagram still shows have lost their server.
 await page.evaluate(() => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done))));
 clearInterval(traffic);
 await browser.close();

@@ -15,7 +15,7 @@ export async function site(html) {
   return open("about:blank", [`--host-resolver-rules=${names}`, "--no-proxy-server", "--user-agent=Mozilla/5.0 Chrome/140"]);
 }
 
-// Saves pictures of a page for a desktop and for a phone in the dark, if `PICTURES` names a folder.
+// Saves screenshots of a page for a desktop and for a phone in dark mode, if `PICTURES` names a directory.
 export async function pictures(page, name) {
   if (!process.env.PICTURES) return;
   for (const [width, colorScheme] of [[380, "dark"], [1100, "light"]]) {

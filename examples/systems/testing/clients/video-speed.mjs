@@ -1,4 +1,4 @@
-// Measures the time to the first picture in Chromium's own player, and counts its stalls.
+// Measures the time to the first frame in Chromium's own player, and counts its stalls.
 import { open } from "./browser.mjs";
 
 const [url, id] = process.argv.slice(2);

@@ -1,4 +1,4 @@
-//! Runs clients that others wrote. If one is missing, the test says that it is skipped, and fails in CI.
+//! Runs third-party clients. If one is missing, the test says that it is skipped, and fails in CI.
 
 use std::io::{Write, stderr};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ pub fn client(script: &str, arguments: &[&str]) {
 /// Returns whether [`client`] can run scripts.
 pub fn has_clients() -> bool {
     let hint = "run `npm ci` in examples/systems/testing/clients first";
-    installed("node") && require(folder().join("node_modules").is_dir(), hint)
+    installed("node") && require(directory().join("node_modules").is_dir(), hint)
 }
 
 /// Runs a script of `examples/systems/testing/clients` with Python. The script must print `passed` at its end.
@@ -32,8 +32,8 @@ pub fn program(name: &str, arguments: &[&str]) -> Option<String> {
 
 /// Returns whether a program is in `PATH`.
 pub fn installed(name: &str) -> bool {
-    let folders = env::var_os("PATH").unwrap_or_default();
-    let found = env::split_paths(&folders).any(|folder| folder.join(name).is_file());
+    let directories = env::var_os("PATH").unwrap_or_default();
+    let found = env::split_paths(&directories).any(|directory| directory.join(name).is_file());
     require(found, &format!("{name} is not installed"))
 }
 
@@ -64,12 +64,13 @@ pub fn skip(reason: &str) {
     _ = stderr().write_all(line.as_bytes());
 }
 
-fn folder() -> PathBuf {
+fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("clients")
 }
 
 fn run_script(interpreter: &str, script: &str, arguments: &[&str]) {
-    let text = output(Command::new(interpreter).arg(script).args(arguments).current_dir(folder()));
+    let text =
+        output(Command::new(interpreter).arg(script).args(arguments).current_dir(directory()));
     assert!(text.ends_with("passed\n"), "{script} ended early:\n{text}");
 }
 

@@ -3,8 +3,9 @@
 //! A system implements [`System`], and calls [`check`] in a test. The README of this package lists what the scenes
 //! demand, and shows how a system joins. The suite needs Linux.
 //!
-//! A *scene* starts a *deployment* of its own, which is a single node or a cluster with its servers. It then does one
-//! thing to it, such as attacking a route or freezing PostgreSQL, while a *probe* does what a well-behaved user does.
+//! A *scene* is one test scenario. It starts a *deployment* of its own, which is a single node or a cluster with its
+//! servers. It then does one thing to it, such as attacking a route or freezing PostgreSQL, while a *probe* does what
+//! a well-behaved user does.
 
 /// Returns an error with a formatted message unless a condition holds.
 #[macro_export]
@@ -56,15 +57,15 @@ pub use system::{Dependency, Description, Role, System};
 /// The result of a step. An error fails its scene.
 pub type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
-/// Plays the suite, and panics if a scene fails.
+/// Runs the suite, and panics if a scene fails.
 ///
 /// | Environment variable | Effect |
 /// |---|---|
-/// | none | plays a sample of the scenes |
-/// | `VOUSSOIR_LONG=1` | plays all scenes |
-/// | `VOUSSOIR_SCENE=PART` | plays the scenes whose names contain `PART` |
+/// | none | runs a sample of the scenes |
+/// | `VOUSSOIR_LONG=1` | runs all scenes |
+/// | `VOUSSOIR_SCENE=PART` | runs the scenes whose names contain `PART` |
 /// | `VOUSSOIR_SEED=7` | chooses another sample, and other times within the scenes; the default is 1 |
-/// | `VOUSSOIR_RELEASE=DIRECTORY` | takes the program from this directory, and applies the bars for release builds |
+/// | `VOUSSOIR_RELEASE=DIRECTORY` | takes the program from this directory, and applies the thresholds for release builds |
 pub fn check(system: &impl System) {
     let filter = env::var("VOUSSOIR_SCENE").ok().or_else(|| crate::is_long().then(String::new));
     let failures = scene::play(system, filter.as_deref());
@@ -73,7 +74,7 @@ pub fn check(system: &impl System) {
     assert!(failures.is_empty(), "{} scenes failed:\n\n{}", failures.len(), reports.join("\n\n"));
 }
 
-/// Plays the scenes whose names contain `part`, and returns their failures.
+/// Runs the scenes whose names contain `part`, and returns their failures.
 pub fn play(system: &impl System, part: &str) -> Vec<Failure> {
     scene::play(system, Some(part))
 }

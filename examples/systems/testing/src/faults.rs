@@ -1,4 +1,4 @@
-//! A wrong clock and a full disk, for programs that know nothing about the test.
+//! Fault injection: clock skew and a full disk, for programs that know nothing about the test.
 
 use std::fs::{self, File};
 use std::io;
@@ -14,28 +14,29 @@ use crate::program::{Data, Program};
 #[derive(Debug)]
 pub struct FakeClock {
     library: PathBuf,
-    folder: TempDir,
+    directory: TempDir,
 }
 
 impl FakeClock {
     /// Creates a clock with an offset, such as `+0`, `-30` for seconds, or `+365d`. Returns `None` if
     /// libfaketime is missing.
     pub fn new(offset: &str) -> Option<Self> {
-        let folders = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
-        let mut paths = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
+        let directories = fs::read_dir("/usr/lib").into_iter().flatten().flatten();
+        let mut paths = directories.map(|entry| entry.path().join("faketime/libfaketimeMT.so.1"));
         let library = paths.find(|path| path.is_file());
         require(library.is_some(), "faketime is not installed");
-        let clock = Self { library: library?, folder: TempDir::new().unwrap() };
+
+        let clock = Self { library: library?, directory: TempDir::new().unwrap() };
         clock.set(offset);
         Some(clock)
     }
 
-    /// Changes the offset at once.
+    /// Changes the offset immediately.
     pub fn set(&self, offset: &str) {
         // The program must never read half a file.
-        let next = self.folder.path().join("next");
+        let next = self.directory.path().join("next");
         fs::write(&next, offset).unwrap();
-        fs::rename(next, self.folder.path().join("offset")).unwrap();
+        fs::rename(next, self.directory.path().join("offset")).unwrap();
     }
 
     /// Like [`Program::start`], but the program reads this clock.
@@ -50,27 +51,28 @@ impl FakeClock {
         vec![
             "env".into(),
             format!("LD_PRELOAD={}", self.library.display()),
-            format!("FAKETIME_TIMESTAMP_FILE={}/offset", self.folder.path().display()),
+            format!("FAKETIME_TIMESTAMP_FILE={}/offset", self.directory.path().display()),
             "FAKETIME_NO_CACHE=1".into(),
             "FAKETIME_DONT_FAKE_MONOTONIC=1".into(),
         ]
     }
 }
 
-/// A disk of 64 MiB for the data folder of one program. Its content ends with the process.
+/// A disk of 64 MiB for the data directory of one program. Its content is lost when the process exits.
 #[derive(Debug)]
 pub struct SmallDisk {
     filler: PathBuf,
 }
 
 impl SmallDisk {
-    /// Like [`Program::start`], but the data folder is on a new disk. Use it with [`Data::local`]. Returns
-    /// `None` if the test cannot create a mount namespace.
+    /// Like [`Program::start`], but the data directory is on a new disk. Use it with [`Data::local`].
+    /// Returns `None` if the test cannot create a mount namespace.
     pub fn start(path: &str, data: &Data, options: &[&str]) -> Option<(Program, Self)> {
         let tried = Command::new("unshare").args(["-Urm", "true"]).status();
         if !require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {
             return None;
         }
+
         let folder = data.folder().to_str().unwrap();
         let mount = r#"mount -t tmpfs -o size=64m small "$0" && exec "$@""#;
         let command = ["unshare", "-Urm", "sh", "-c", mount, folder, path];

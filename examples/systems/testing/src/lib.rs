@@ -1,8 +1,8 @@
-//! Starts, kills, and restarts programs in tests, and runs clients that others wrote.
+//! Starts, kills, and restarts programs in tests, and runs third-party clients.
 //!
 //! By default, each test has its own SQLite file. If `TEST_STORE` contains the address of a PostgreSQL
 //! server, each test creates a database there instead. `TEST_REDIS` contains the address of a Redis server.
-//! `TEST_OBJECTS` names a bucket of S3. If `VOUSSOIR_RELEASE` names a directory, programs are taken from there.
+//! `TEST_OBJECTS` names an S3 bucket. If `VOUSSOIR_RELEASE` names a directory, programs are taken from there.
 //!
 //! With the feature `conformance`, the module of that name has the suite that attacks every system.
 
@@ -42,7 +42,8 @@ pub async fn until<F: Future<Output = bool>>(what: &str, condition: impl Fn() ->
     }
 }
 
-/// Like [`until`], but with enough time for the leases of a crashed node to end, or for nodes to copy their data.
+/// Like [`until`], but with enough time for the leases of a crashed node to expire, or for nodes to copy their
+/// data.
 pub async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
     let end = Instant::now() + Duration::from_secs(if is_long() { 300 } else { 120 });
     while !condition().await {

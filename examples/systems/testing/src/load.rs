@@ -1,4 +1,4 @@
-//! Measures how fast a program answers.
+//! A load generator, which measures the throughput and the latency of a program.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -18,16 +18,16 @@ pub struct Load {
     pub failures: usize,
     /// The length of the measurement.
     pub duration: Duration,
-    /// The time that the program used of all cores together.
+    /// The CPU time that the program used on all cores together.
     pub cpu: Duration,
-    /// Half of the responses were faster. If there were any to GET, only those count.
+    /// The median latency. If there were any `GET` requests, only those count.
     pub p50: Duration,
-    /// 99% of these responses were faster.
+    /// The 99th percentile of the same latencies.
     pub p99: Duration,
 }
 
 impl Load {
-    /// Returns how many responses one core would give per second.
+    /// Returns the throughput in responses per CPU second.
     pub fn per_core(&self) -> f64 {
         self.responses as f64 / self.cpu.as_secs_f64()
     }
@@ -45,18 +45,23 @@ impl fmt::Display for Load {
     }
 }
 
-/// Sends requests over some connections, each as fast as the program answers. `request` returns the
-/// method, the path, and the body of a request from its number.
+/// Sends requests over some connections, each as fast as the program responds. `request` returns
+/// the method, the path, and the body of a request from its number.
 pub async fn load(
     program: &Program,
     connections: usize,
     duration: Duration,
     request: impl Fn(usize) -> (&'static str, String, String) + Sync,
 ) -> Load {
-    let (start, cpu) = (Instant::now(), program.cpu());
+    let start = Instant::now();
+    let cpu = program.cpu();
+
     let clients = (0..connections).map(async |client| {
-        let (mut latencies, mut requests, mut failures) = (Vec::new(), 0, 0);
+        let mut latencies = Vec::new();
+        let mut requests = 0;
+        let mut failures = 0;
         let mut connection = None;
+
         while start.elapsed() < duration {
             let (method, path, body) = request(client + connections * requests);
             let sent = Instant::now();
@@ -70,13 +75,16 @@ pub async fn load(
         }
         (latencies, requests, failures)
     });
+
     let clients = join_all(clients).await;
     let failures = clients.iter().map(|(.., failures)| failures).sum();
     let responses = clients.iter().map(|(_, requests, _)| requests).sum();
+
     let mut latencies: Vec<_> = clients.into_iter().flat_map(|(latencies, ..)| latencies).collect();
     let has_reads = latencies.iter().any(|&(is_read, _)| is_read);
     latencies.retain(|&(is_read, _)| is_read || !has_reads);
     latencies.sort_unstable();
+
     Load {
         responses,
         failures,
@@ -100,6 +108,7 @@ async fn exchange(
         stream.set_nodelay(true)?;
         *connection = Some(BufReader::new(stream));
     }
+
     let connection = connection.as_mut().expect("just connected");
     let request = format!(
         "{method} {path} HTTP/1.1\r\nhost: {}\r\ncontent-length: {}\r\n\r\n{body}",
@@ -107,7 +116,10 @@ async fn exchange(
         body.len()
     );
     connection.get_mut().write_all(request.as_bytes()).await?;
-    let (mut line, mut status, mut length) = (String::new(), 0, 0);
+
+    let mut line = String::new();
+    let mut status = 0;
+    let mut length = 0;
     loop {
         line.clear();
         if connection.read_line(&mut line).await? == 0 {
@@ -121,6 +133,7 @@ async fn exchange(
             break;
         }
     }
+
     let mut body = vec![0; length];
     connection.read_exact(&mut body).await?;
     Ok(status)

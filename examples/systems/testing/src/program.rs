@@ -1,4 +1,4 @@
-//! A running system, and the place for its data.
+//! A running system, and the storage for its data.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use tokio::net::TcpSocket;
 
 use crate::release::executable;
 
-/// A place for the data of a test. Several nodes can share it.
+/// The storage for the data of a test. Several nodes can share it.
 #[derive(Clone, Debug)]
 pub struct Data {
     folder: Arc<TempDir>,
@@ -21,11 +21,12 @@ pub struct Data {
 }
 
 impl Data {
-    /// Creates an empty place, on the servers that the environment names.
+    /// Creates empty storage, on the servers that the environment names.
     pub fn new() -> Self {
         let Self { folder, mut options, has_client_limits } = Self::local();
+
         if let Ok(server) = std::env::var("TEST_STORE") {
-            // The name of the folder is unique, but contains a dot.
+            // The name of the directory is unique, but contains a dot.
             let name = folder.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
             let create = format!("create database \"{name}\"");
             let psql =
@@ -34,20 +35,22 @@ impl Data {
             let (host, _) = server.rsplit_once('/').expect("TEST_STORE names a database");
             options.extend(["--store".to_owned(), format!("{host}/{name}")]);
         }
+
         if let Ok(redis) = std::env::var("TEST_REDIS") {
             options.extend(["--redis".to_owned(), redis]);
         }
+
         Self { folder, options, has_client_limits }
     }
 
-    /// Creates an empty folder, and uses no servers.
+    /// Creates an empty directory, and uses no servers.
     pub fn local() -> Self {
         let folder = TempDir::new().unwrap();
         let options = vec!["--data".to_owned(), folder.path().to_str().unwrap().to_owned()];
         Self { folder: Arc::new(folder), options, has_client_limits: false }
     }
 
-    /// Creates an empty folder, for a program that has no option `--data`.
+    /// Creates an empty directory, for a program that has no option `--data`.
     pub fn without_options() -> Self {
         Self { options: Vec::new(), ..Self::local() }
     }
@@ -59,7 +62,7 @@ impl Data {
         Self { has_client_limits: true, ..self }
     }
 
-    /// Adds `--objects` with an empty place in S3, if the environment names a bucket.
+    /// Adds `--objects` with an empty prefix in S3, if the environment names a bucket.
     #[must_use]
     pub fn with_objects(mut self) -> Self {
         if let Ok(bucket) = std::env::var("TEST_OBJECTS") {
@@ -74,7 +77,7 @@ impl Data {
         self.options.iter().map(String::as_str).skip_while(|word| *word != "--objects").nth(1)
     }
 
-    /// Returns the folder.
+    /// Returns the data directory.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
@@ -114,12 +117,12 @@ impl Default for Data {
     }
 }
 
-/// A running program. Ends with this value.
+/// A running program. Dropping it kills it.
 #[derive(Debug)]
 pub struct Program {
     command: Vec<String>,
     options: Vec<String>,
-    /// Keeps the folder.
+    /// Keeps the directory.
     data: Data,
     process: Child,
     pub(crate) address: SocketAddr,
@@ -162,23 +165,23 @@ impl Program {
         self.process.id()
     }
 
-    /// Returns the most memory that the program has used so far, in bytes.
+    /// Returns the peak memory of the program so far, in bytes.
     pub fn peak_memory(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap();
         let mut words = status.split_whitespace().skip_while(|word| *word != "VmHWM:");
         1024 * words.nth(1).unwrap().parse::<u64>().unwrap()
     }
 
-    /// Returns how much time of all cores the program has used.
+    /// Returns the CPU time that the program has used on all cores.
     pub fn cpu(&self) -> Duration {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id())).unwrap();
-        // The name of the program, in parentheses, may contain blanks.
+        // The name of the program, in parentheses, may contain spaces.
         let fields = stat.rsplit(") ").next().unwrap().split(' ');
         let ticks: u64 = fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum();
         Duration::from_millis(10 * ticks)
     }
 
-    /// Ends the program at once, as `kill -9` does.
+    /// Kills the program immediately, as `kill -9` does.
     pub fn kill(&mut self) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
@@ -233,13 +236,16 @@ fn start(
     let listen = listen.to_string();
     let mut command = Command::new(&words[0]);
     command.args(&words[1..]).args(["--listen", &listen]).args(options).stdout(Stdio::piped());
+
     if data.has_client_limits {
         command.env_remove("NO_CLIENT_LIMITS");
     } else if std::env::var_os("NO_CLIENT_LIMITS").is_none() {
         command.env("NO_CLIENT_LIMITS", "true");
     }
+
     // A program that watches its input then ends with the test, even if the test is killed.
     command.stdin(Stdio::piped());
+
     let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));
     let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
     let address = lines

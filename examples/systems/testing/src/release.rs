@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::clients::require;
 
-/// Returns whether the program under test is optimized, so that bars for speed apply.
+/// Returns whether the program under test is optimized, so that performance thresholds apply.
 pub fn is_optimized() -> bool {
     !cfg!(debug_assertions) || env::var_os("VOUSSOIR_RELEASE").is_some()
 }

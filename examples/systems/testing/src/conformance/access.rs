@@ -14,7 +14,7 @@ use super::system::System;
 const REVOCATION: Duration = Duration::from_secs(1);
 
 pub(super) async fn play(deployment: &Deployment<'_, impl System>) -> Result<String> {
-    // An operator has the most rights that could outlive a revocation.
+    // An operator has the most permissions that could outlive a revocation.
     let mut former = deployment.operator().await?;
     former.is_patient = true;
     let revoked = deployment.system.revoke(former).await?;
@@ -31,6 +31,7 @@ pub(super) async fn play(deployment: &Deployment<'_, impl System>) -> Result<Str
         }
     }
     ensure!(problems.is_empty(), "{}", problems.join("\n  "));
+
     Ok(format!("{} routes, {} kinds of revoked credentials", routes.len(), revoked.len()))
 }
 
@@ -66,6 +67,7 @@ async fn try_route(
     let stranger = deployment.user(node + 1).await?.with_ids_of(&owner);
     let is_restricted = matches!(route.access, Access::Owner | Access::Operator);
     try_as("another user", &stranger, route, is_restricted, &owner).await?;
+
     if is_public {
         return Ok(());
     }

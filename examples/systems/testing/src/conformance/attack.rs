@@ -23,10 +23,11 @@ use super::request::{Protocol, Request};
 /// The connections of an attack. That is far more than the database connections or the permits of any system.
 const CONNECTIONS: usize = 200;
 
-/// The concurrent streams on a connection of HTTP/2 that reads its responses.
+/// The concurrent streams on an HTTP/2 connection that reads its responses.
 const STREAMS: usize = 4;
 
-/// The most requests that a client sends on one connection without reading a response, and how many at a time.
+/// The maximum number of requests that a client sends on one connection without reading a response, and how many at a
+/// time.
 const UNREAD: usize = 200;
 const BATCH: usize = 20;
 
@@ -36,11 +37,11 @@ const TRICKLE_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attack {
-    /// Sends requests as fast as the server answers. Keeps endless responses open.
+    /// Sends requests as fast as the server responds. Keeps endless responses open.
     Flood,
     /// Sends a request, and closes the connection, or resets the stream, within a few milliseconds.
     Disconnect,
-    /// Sends most of a body, which the server must keep, and then one byte now and then.
+    /// Sends most of a body, which the server must keep, and then one byte at a time (slow POST).
     Trickle,
     /// Sends requests, and reads no response.
     NeverRead,
@@ -60,7 +61,7 @@ impl fmt::Display for Attack {
     }
 }
 
-/// A running attack. It ends with this value.
+/// A running attack. Dropping it stops it.
 pub(super) struct Attacker {
     shared: Arc<Shared>,
     connections: usize,
@@ -74,7 +75,7 @@ struct Shared {
     /// How many of the connections have been tried.
     started: AtomicUsize,
     answers: AtomicUsize,
-    /// The first answer that no client may get.
+    /// The first response that no client may get.
     violation: Mutex<Option<String>>,
 }
 
@@ -94,7 +95,7 @@ impl Attacker {
         let thread = Background::start(async move {
             for index in 0..connections {
                 tokio::spawn(Arc::clone(&for_tasks).run(random.fork()));
-                // If all connected together, they would overflow the queue of the listener. The probe would then wait
+                // If all connected together, they would overflow the listener's backlog. The probe would then wait
                 // a second for the kernel, however well the system behaves.
                 if index % 32 == 31 {
                     sleep(Duration::from_millis(20)).await;
@@ -104,7 +105,7 @@ impl Attacker {
         Self { shared, connections, _thread: thread }
     }
 
-    /// Returns whether the attack has its full strength.
+    /// Returns whether the attack has reached its full strength.
     pub(super) fn has_started(&self) -> bool {
         self.shared.started.load(Ordering::Relaxed) == self.connections
     }
@@ -139,6 +140,7 @@ impl Shared {
         if self.attack != Attack::Disconnect || random.bool() {
             socket.set_zero_linger()?;
         }
+
         let stream = self.client.connect_with(socket, &self.request).await?;
 
         let opened = if (self.attack, self.request.protocol) == (Attack::NeverRead, Protocol::Http2)
@@ -147,6 +149,7 @@ impl Shared {
         } else {
             Connection::open(stream, &self.client.fill(&self.request)).await?
         };
+
         let connection = match opened {
             Opened::Ready(connection) => connection,
             Opened::Refused(response) => {
@@ -182,7 +185,7 @@ impl Shared {
                 if message.is_endless && response.status == 200 {
                     return copy(reader, &mut sink()).await.map(drop);
                 }
-                // After an early answer, the rest of the body may not have been sent.
+                // After an early response, the rest of the body may not have been sent.
                 if response.status >= 400 && message.body.iter().any(|part| part.len() > 1 << 15) {
                     return Ok(());
                 }

@@ -15,10 +15,10 @@ use super::Result;
 use super::connection::{Connection, Opened};
 use super::request::{Message, Request};
 
-/// The time in which an answer must arrive that the server gives at its deadline, even on a busy machine.
+/// The extra time for a response that the server sends at its deadline, even on a busy machine.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// How long a patient client repeats a request that gets 429 or 503.
+/// How long a patient client retries a request that gets 429 or 503.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The addresses of a node, by the options that set them.
@@ -35,7 +35,7 @@ pub struct Client {
     values: BTreeMap<String, String>,
     /// The examples that it signs up for.
     pub(super) examples: Vec<Request>,
-    /// Whether it waits and repeats a request after 429 and 503, as it does to prepare a scene.
+    /// Whether it waits and retries a request after 429 and 503, as it does to prepare a scene.
     pub(super) is_patient: bool,
     /// Shared with its clones.
     log: Arc<Mutex<Vec<Exchange>>>,
@@ -101,6 +101,7 @@ impl Client {
     pub async fn send(&self, request: impl Into<Request>) -> Result<Response> {
         let request = request.into();
         let start = Instant::now();
+
         loop {
             let response = self.send_once(&request).await?;
             if !(self.is_patient && response.is_overload() && start.elapsed() < PATIENCE) {
@@ -171,10 +172,11 @@ impl Client {
         values.insert("token".to_owned(), token.unwrap_or("none").to_owned());
         let mut message = request.fill(values);
 
-        // Systems leave the requests of robots out of their statistics, which would spare them work.
+        // Systems leave the requests of bots out of their statistics, which would spare them work.
         let agent = ("user-agent".to_owned(), "Mozilla/5.0 Firefox/140.0".to_owned());
         let host = ("host".to_owned(), self.server(request).to_string());
         let credentials = self.credentials.clone().filter(|_| !request.is_anonymous);
+
         for header in [host, agent].into_iter().chain(credentials) {
             if message.headers.iter().all(|(name, _)| *name != header.0) {
                 message.headers.push(header);
@@ -216,10 +218,10 @@ fn next_address() -> Ipv4Addr {
     Ipv4Addr::new(127, high, low, 2)
 }
 
-/// The answer of the system.
+/// The response of the system.
 #[derive(Clone, Debug)]
 pub struct Response {
-    /// The status of HTTP, or its equivalent in the [other protocols](Request::websocket).
+    /// The HTTP status, or its equivalent in the [other protocols](Request::websocket).
     pub status: u16,
     /// The body. It is empty if the response is [endless](Request::endless).
     pub body: Vec<u8>,

@@ -1,4 +1,4 @@
-//! The protocols on the wire. Ordinary client libraries refuse to misbehave, so attacks need their own.
+//! The wire protocols. Ordinary client libraries refuse to misbehave, so attacks need their own.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind};
@@ -24,7 +24,7 @@ pub(super) enum Connection {
 
 pub(super) enum Opened {
     Ready(Connection),
-    /// The server has refused the upgrade, or a message before the last one.
+    /// The server has rejected the upgrade, or a message before the last one.
     Refused(Response),
 }
 
@@ -37,6 +37,7 @@ impl Connection {
 
         let (reader, mut writer) = stream.into_split();
         let mut reader = BufReader::new(reader);
+
         if message.protocol == Protocol::WebSocket {
             let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
                            sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
@@ -69,7 +70,7 @@ impl Connection {
     pub(super) async fn exchange(&mut self, message: &Message) -> io::Result<Response> {
         match self {
             Self::Serial(reader, writer) => {
-                // A server may answer, and even close the connection, before it has the whole request.
+                // A server may respond, and even close the connection, before it has the whole request.
                 let parts = encode(message);
                 let mut response = pin!(read(reader, message));
                 tokio::select! {
@@ -115,7 +116,7 @@ fn head(message: &Message, more_headers: &str) -> Vec<u8> {
     (head + more_headers + "\r\n").into_bytes()
 }
 
-/// Returns a text frame of a WebSocket (RFC 6455, 5.2), or a command of RESP.
+/// Returns a WebSocket text frame (RFC 6455, 5.2), or a RESP command.
 fn frame(protocol: Protocol, payload: &[u8]) -> Vec<u8> {
     if protocol == Protocol::Resp {
         let words: Vec<_> = payload.split(|&byte| byte == b' ').collect();
@@ -147,6 +148,7 @@ async fn read_http(reader: &mut Reader, message: &Message) -> io::Result<Respons
     let line = read_line(reader).await?;
     let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
     let mut response = Response::new(status.ok_or_else(|| invalid(&line))?, Vec::new());
+
     while let Some((name, value)) = read_line(reader).await?.split_once(':') {
         response.headers.push((name.to_owned(), value.trim().to_owned()));
     }
@@ -198,7 +200,7 @@ async fn read_websocket(reader: &mut Reader, refusal: Option<&str>) -> io::Resul
     }
 }
 
-/// Reads a reply of RESP2. The body has one line for each of its values.
+/// Reads a RESP2 reply. The body has one line for each of its values.
 async fn read_resp(reader: &mut Reader) -> io::Result<Response> {
     let mut response = Response::new(200, Vec::new());
     let mut missing = 1;
@@ -250,7 +252,7 @@ fn invalid(line: &str) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, format!("unexpected {line:?} in the response"))
 }
 
-/// Starts a stream of HTTP/2. Sends the body only if `is_complete`.
+/// Starts an HTTP/2 stream. Sends the body only if `is_complete`.
 pub(super) async fn send_http2(
     sender: &SendRequest<Bytes>,
     message: &Message,
@@ -286,6 +288,7 @@ async fn read_http2(response: ResponseFuture, message: &Message) -> Result<Respo
         let value = String::from_utf8_lossy(value.as_bytes()).into_owned();
         response.headers.push((name.to_string(), value));
     }
+
     if message.is_endless && response.status == 200 {
         return Ok(response);
     }

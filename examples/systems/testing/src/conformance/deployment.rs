@@ -202,6 +202,7 @@ impl<'a, S: System> Deployment<'a, S> {
             command
                 .arg(option.replace("{peer}", &peers[index]).replace("{peers}", &peers.join(",")));
         }
+
         Process::start(command, node.directory.with_extension("log"))
     }
 }

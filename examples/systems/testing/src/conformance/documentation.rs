@@ -58,6 +58,7 @@ impl<'a> Reader<'a> {
             let wide = description.readme_ports.iter().find(|(port, _)| *port == default);
             ports.push((default, PortRange::reserve(wide.map_or(BLOCK, |(_, count)| *count))?));
         }
+
         let directory = TempDir::new()?;
         Ok(Self { description, nodes: BTreeMap::new(), servers: BTreeMap::new(), ports, directory })
     }
@@ -192,6 +193,7 @@ impl<'a> Reader<'a> {
         let program = self.description.program.display();
         let script = format!("{variables} exec '{program}' {options}");
         let mut process = self.spawn(&script, &format!("{}-{is_task}.log", listen.port()))?;
+
         match process.wait(|| !is_task && is_listening(listen))? {
             None => _ = self.nodes.insert(listen, process),
             Some(status) => {
@@ -216,6 +218,7 @@ impl<'a> Reader<'a> {
         let fields = shown
             .split_inclusive("\":")
             .filter_map(|part| part.strip_suffix("\":")?.rsplit('"').next());
+
         for field in fields {
             ensure!(
                 printed.contains(&format!("\"{field}\":")),

@@ -14,22 +14,22 @@ use super::route::{Access, Route};
 use super::system::System;
 use super::{Result, largest};
 
-/// The bar for the median latency of each request of the probe.
+/// The threshold for the median latency of each request of the probe.
 const LATENCY: Duration = Duration::from_millis(300);
 
-/// The same without optimization, where it only finds a probe that starves. Such a build is about ten times slower, and
-/// on a busy machine, even the requests within a client's rate limit take all of its CPU time.
+/// The same without optimization, where it only detects a probe that starves. Such a build is about ten times slower,
+/// and on a busy machine, even the requests within a client's rate limit take all of its CPU time.
 const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(10);
 
 /// By how many bytes the memory of a node may grow, beyond its caches.
 const MEMORY: u64 = 100_000_000;
 
-/// The least number of times that the probe runs during an attack, and the pause after each.
+/// The minimum number of times that the probe runs during an attack, and the pause after each.
 const ROUNDS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(150);
 
-/// A flood lasts until it has this many answers, so that a slow machine does not make it harmless, but at most so long.
-/// That uses up the default burst of a client.
+/// A flood lasts until it has this many responses, so that a slow machine does not make it harmless, but at most
+/// `FLOOD_TIME`. That uses up the default burst of a client.
 const FLOOD_ANSWERS: usize = 1_200;
 const FLOOD_TIME: Duration = Duration::from_secs(4);
 
@@ -50,15 +50,17 @@ pub(super) async fn play(
         (Attack::Trickle, &largest),
         (Attack::NeverRead, &largest),
     ];
+
     for (attack, request) in attacks {
         let withstood = withstand(deployment, attack, route, request, &memory, random);
         let outcome =
             withstood.await.map_err(|error| format!("while a client {attack}, {error}"))?;
         latency = latency.max(outcome.latency);
     }
+
     let growth = memory.growth(deployment)?;
 
-    // Only a node that has stopped has stored everything, and has merged the log of SQLite into its file.
+    // Only a node that has stopped has stored everything, and has merged SQLite's write-ahead log into its file.
     deployment.stop_nodes()?;
     let before = deployment.stored()?;
     deployment.start_nodes(&[])?;
@@ -99,6 +101,7 @@ pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) 
     let memory = Memory::of(deployment, 0)?;
     let mut random = Rng::with_seed(0);
     let mut latency = Duration::ZERO;
+
     for route in routes {
         let request = &route.request;
         let withstood = withstand(deployment, Attack::Hoard, route, request, &memory, &mut random);
@@ -106,6 +109,7 @@ pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) 
             |error| format!("while a client hoards connections to {}, {error}", request.port);
         latency = latency.max(withstood.await.map_err(context)?.latency);
     }
+
     Ok(format!("median {} ms", latency.as_millis()))
 }
 
@@ -141,6 +145,7 @@ async fn withstand(
         rounds += 1;
         sleep(PAUSE).await;
     }
+
     if let Some(violation) = attacker.violation() {
         return Err(format!("it got {violation}").into());
     }
@@ -151,6 +156,7 @@ async fn withstand(
         latency < bar,
         "the probe's `{line}` has a median latency of {latency:.0?}: expected {bar:?}"
     );
+
     Ok(Outcome { latency, answers: attacker.answers() })
 }
 

@@ -36,6 +36,7 @@ pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
         let length = longest(scout, route, with_text).await?;
         request = with_text(length.unwrap_or(ORDINARY_TEXT));
     }
+
     if request.protocol == Protocol::Resp {
         return Ok(request);
     }
@@ -58,6 +59,7 @@ pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
             request
         },
     ];
+
     for pad in paddings {
         let padded = pad(request.clone());
         let with_text = |length| padded.with_text(length).expect("it has a `{text}`");
@@ -77,6 +79,7 @@ async fn longest(
 ) -> Result<Option<usize>> {
     let mut accepted = None;
     let mut lengths = &LENGTHS[..];
+
     while !lengths.is_empty() {
         let middle = lengths.len() / 2;
         if is_accepted(scout, route, with_length(lengths[middle])).await? {
@@ -91,7 +94,7 @@ async fn longest(
 
 async fn is_accepted(scout: &Client, route: &Route, request: Request) -> Result<bool> {
     let is_http = matches!(request.protocol, Protocol::Http1 | Protocol::Http2);
-    // A server may close the connection instead of answering. New addresses avoid the limits for anonymous clients.
+    // A server may close the connection instead of responding. New addresses avoid the limits for anonymous clients.
     let Ok(response) = scout.moved().send(request).await else { return Ok(false) };
     ensure!(response.status != 500, "a large field got {response}");
 

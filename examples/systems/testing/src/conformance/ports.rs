@@ -7,7 +7,7 @@ use super::Result;
 /// Ranges consist of blocks with this many ports.
 pub(super) const BLOCK: u16 = 20;
 
-/// Consecutive ports, below those that Linux gives to outgoing connections.
+/// Consecutive ports, below Linux's ephemeral ports.
 #[derive(Debug)]
 pub(super) struct PortRange {
     first: u16,
@@ -23,6 +23,7 @@ impl PortRange {
             let first = fastrand::u16(28_000 / BLOCK..(32_700 - count) / BLOCK) * BLOCK;
             let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
             let claim = |port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port));
+
             if let Ok(claims) = (first..first + count).step_by(BLOCK.into()).map(claim).collect()
                 && (first..first + count).all(is_free)
             {

@@ -1,4 +1,4 @@
-//! A node or a server that the suite can kill, freeze, and start again.
+//! A node or a server that the suite can kill, freeze, and restart.
 
 use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
@@ -9,10 +9,11 @@ use std::time::{Duration, Instant};
 
 use super::Result;
 
-/// The longest time for a start or a stop, on a busy machine.
+/// The timeout for starting or stopping, on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A process with its children. It ends with this value, or else with the thread that has started it.
+/// A process with its children. It is killed when this value is dropped, or when the thread that has started it
+/// exits.
 #[derive(Debug)]
 pub(super) struct Process {
     command: Command,
@@ -45,11 +46,13 @@ impl Process {
     /// Waits until `is_ready` returns `true`, or the process ends. Returns its status if it has ended.
     pub(super) fn wait(&mut self, is_ready: impl Fn() -> bool) -> Result<Option<ExitStatus>> {
         let start = Instant::now();
+
         loop {
             let status = self.child.try_wait()?;
             if status.is_some() || is_ready() {
                 return Ok(status);
             }
+
             ensure!(start.elapsed() < TIMEOUT, "waited {TIMEOUT:?} for a process\n{}", self.tail());
             sleep(Duration::from_millis(20));
         }

@@ -1,4 +1,4 @@
-//! A TCP proxy that fails as networks do: without a word to either side.
+//! A TCP proxy that fails as networks do: silently, without a reset to either side.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::background::Background;
 
-/// A TCP proxy on a thread of its own. It ends with this value.
+/// A TCP proxy on a dedicated thread. Dropping it stops it.
 #[derive(Debug)]
 pub(super) struct Proxy {
     address: SocketAddr,
@@ -42,12 +42,13 @@ impl Proxy {
         self.address
     }
 
-    /// Silences all existing connections for good, as a failover or a restarted NAT does. New connections work.
+    /// Silences all existing connections permanently, as a failover or a restarted NAT does.
+    /// New connections work.
     pub(super) fn drop_connections(&self) {
         self.is_open.send_replace(true);
     }
 
-    /// Silences all connections for good, including new ones, until the next call of
+    /// Silences all connections permanently, including new ones, until the next call of
     /// [`drop_connections`](Self::drop_connections).
     pub(super) fn partition(&self) {
         self.is_open.send_replace(false);
@@ -58,6 +59,7 @@ async fn forward(mut client: TcpStream, server: SocketAddr, mut state: watch::Re
     if !*state.borrow_and_update() {
         return pending().await;
     }
+
     let Ok(mut server) = TcpStream::connect(server).await else { return };
     _ = client.set_nodelay(true);
     _ = server.set_nodelay(true);

@@ -49,6 +49,7 @@ fn split<'a>(commands: impl Iterator<Item = &'a str>, program: &str) -> Vec<Step
         let name = command.split_whitespace().find(|word| !word.contains('='));
         name == Some("cargo") || name == Some(program)
     };
+
     let commands: Vec<_> = commands.collect();
     let groups = commands.chunk_by(|one, next| !stands_alone(one) && !stands_alone(next));
     groups.map(|group| Step::new(&group.join("\n"))).collect()

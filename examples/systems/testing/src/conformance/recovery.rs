@@ -1,4 +1,4 @@
-//! Recovery: a dependency fails, every request still gets an answer, `/metrics` shows the fault, and the probe works
+//! Recovery: a dependency fails, every request still gets a response, `/metrics` shows the fault, and the probe works
 //! soon after it.
 
 use std::fmt;
@@ -36,9 +36,9 @@ pub(super) enum Fault {
     Kill,
     /// SIGSTOP, and SIGCONT.
     Freeze,
-    /// The existing connections stay silent for good, but new ones work.
+    /// The existing connections stay silent permanently, but new ones work.
     Disconnect,
-    /// All connections stay silent for good, until new ones work again.
+    /// All connections stay silent permanently. New ones work again when the fault ends.
     Partition,
 }
 
@@ -77,6 +77,7 @@ pub(super) async fn play<S: System>(
     for node in 0..USERS {
         users.push(deployment.user(node).await?);
     }
+
     let probed = probe_together(system, &users).await;
     probed.map_err(|error| format!("before the fault, the probe failed: {error}"))?;
 
@@ -98,12 +99,13 @@ pub(super) async fn play<S: System>(
     let (failures, recovery) = tokio::join!(loading, disturbing);
     let recovery = recovery?;
 
-    // Nobody can expect an answer from a node that is dead or frozen.
+    // Nobody can expect a response from a node that is dead or frozen.
     let is_down = is_peer && matches!(outage.fault, Fault::Kill | Fault::Freeze);
     let nodes = deployment.nodes.len();
     let served =
         users.iter().enumerate().filter(|(index, _)| !is_down || index % nodes != nodes - 1);
     let mut slowest = Duration::ZERO;
+
     for exchange in served.flat_map(|(_, user)| user.take_log()) {
         if let Some(violation) = exchange.violation {
             return Err(violation.into());
@@ -115,10 +117,11 @@ pub(super) async fn play<S: System>(
     let failures: usize = failures.iter().sum();
     let is_noticed = failures > 0 && !is_peer;
     ensure!(!is_noticed || monitor.has_seen_fault(), "{}", invisible(outage));
+
     Ok(format!("{failures} failures, slowest answer {slowest:.1?}, recovered after {recovery:.1?}"))
 }
 
-/// Begins and ends the fault. Returns the time from its end until the probe has worked.
+/// Injects the fault, and ends it. Returns the time from its end until the probe has worked.
 async fn disturb(
     deployment: &mut Deployment<'_, impl System>,
     outage: Outage,
@@ -146,7 +149,8 @@ async fn disturb(
             let worked = first_success(system, &first, Instant::now(), bar).await;
             worked.map_err(|error| format!("while the peer is down, {error}"))?;
         } else if outage.is_busy {
-            // The fault lasts until this has its answer, so that the end of the fault cannot hide a missing deadline.
+            // The fault lasts until this has its response, so that the end of the fault cannot hide a missing
+            // deadline.
             _ = system.probe(&first).await;
         }
         end(deployment, outage).await?;
@@ -224,7 +228,7 @@ fn invisible(outage: Outage) -> String {
 }
 
 async fn probe_together(system: &impl System, users: &[Client]) -> Result {
-    // All run to their end, so that each request is judged by its deadline.
+    // All run to completion, so that each request is judged by its deadline.
     join_all(users.iter().map(|user| system.probe(user))).await.into_iter().collect()
 }
 
@@ -247,7 +251,7 @@ async fn keep_probing(
     failures
 }
 
-/// Repeats the probe until it works, and returns the time since `start`.
+/// Retries the probe until it works, and returns the time since `start`.
 async fn first_success(
     system: &impl System,
     user: &Client,
@@ -261,12 +265,13 @@ async fn first_success(
             sleep(Duration::from_millis(500)).await;
         }
     };
+
     let is_in_time = timeout(bar.saturating_sub(start.elapsed()), attempts).await.is_ok();
     ensure!(is_in_time, "the probe does not work within {bar:?}: {last_error}");
     Ok(start.elapsed())
 }
 
-/// Reads a metric of the first node again and again, as Prometheus does.
+/// Scrapes a metric of the first node periodically, as Prometheus does.
 struct Monitor {
     has_changed: Arc<AtomicBool>,
     _thread: Background,
@@ -285,6 +290,7 @@ impl Monitor {
             let earlier = std::mem::replace(&mut healthy, read().await?);
             if earlier == healthy {
                 let has_changed = Arc::new(AtomicBool::new(false));
+
                 let flag = Arc::clone(&has_changed);
                 let thread = Background::start(async move {
                     while !read().await.is_ok_and(|value| value != healthy) {

@@ -11,7 +11,7 @@ use serde_json::Value;
 /// The option that sets the main port of every system.
 pub(super) const LISTEN: &str = "--listen";
 
-/// The greatest length of a `{text}`, in bytes.
+/// The maximum length of a `{text}`, in bytes.
 pub(super) const MAX_TEXT: usize = 4 << 20;
 
 /// The length of a `{text}` in an ordinary request.
@@ -51,7 +51,7 @@ pub struct Request {
     pub(super) method: String,
     pub(super) target: String,
     pub(super) headers: Vec<(String, String)>,
-    /// The body of HTTP, or the last message, which attacks repeat.
+    /// The HTTP body, or the last message, which attacks repeat.
     body: Vec<u8>,
     /// The messages before the last one.
     opening: Vec<Vec<u8>>,
@@ -85,7 +85,7 @@ impl Request {
         Self::session(Protocol::WebSocket, &format!("GET {target}"), messages)
     }
 
-    /// Creates commands in the protocol of Redis, such as `["AUTH {token}", "GET {key}"]`. Spaces separate arguments.
+    /// Creates commands in the Redis protocol, such as `["AUTH {token}", "GET {key}"]`. Spaces separate arguments.
     ///
     /// The last reply is the body of the response. Its status is 200, 401 for `NOAUTH` and `WRONGPASS`, 403 for
     /// `NOPERM`, or 400 for other errors. The name of the route is `RESP` and the last command, such as `RESP GET`.
@@ -94,7 +94,7 @@ impl Request {
         Self::session(Protocol::Resp, &format!("RESP {name}"), commands)
     }
 
-    /// Sends the request to another [port](super::Description::port) than that of `--listen`.
+    /// Sends the request to a [port](super::Description::port) other than that of `--listen`.
     pub fn port(mut self, option: &'static str) -> Self {
         self.port = option;
         self
@@ -129,7 +129,7 @@ impl Request {
         self
     }
 
-    /// Gives the status 403 to a reply of a WebSocket that contains this string.
+    /// Gives the status 403 to a WebSocket reply that contains this string.
     pub fn refused_with(mut self, part: &'static str) -> Self {
         self.refusal = Some(part);
         self

@@ -75,6 +75,7 @@ pub(super) async fn are_limited(deployment: &mut Deployment<'_, impl System>) ->
         // A server may close the connection of a rejected upload before the client has read the status.
         let responses = join_all(requests).await;
         let has_429 = responses.iter().flatten().any(|response| response.status == 429);
+
         ensure!(
             has_429,
             "`{}` has no rate limit: {TOO_MANY} requests got no 429",
@@ -82,6 +83,7 @@ pub(super) async fn are_limited(deployment: &mut Deployment<'_, impl System>) ->
         );
         Ok(())
     };
+
     for some in routes.chunks(8) {
         try_join_all(some.iter().map(is_limited)).await?;
     }

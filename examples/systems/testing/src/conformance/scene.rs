@@ -1,4 +1,4 @@
-//! Lists the scenes of a system, chooses a sample, and plays them.
+//! Lists the scenes of a system, chooses a sample, and runs them.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -60,7 +60,7 @@ enum Scene {
     Documentation,
 }
 
-/// Plays the scenes whose names contain `filter`, or else a sample.
+/// Runs the scenes whose names contain `filter`, or else a sample.
 pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     let description = system.describe();
     let seed = env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().expect("a number as seed"));
@@ -77,6 +77,7 @@ pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     if scenes.iter().any(Scene::needs_servers) && !kinds.all(Server::is_installed) {
         scenes.retain(|scene| !scene.needs_servers());
     }
+
     let shared = [Dependency::Postgres, Dependency::S3].into_iter();
     let shared =
         shared.filter(|&kind| description.needs(kind) && scenes.iter().any(Scene::is_cluster));
@@ -121,6 +122,7 @@ fn sample(mut scenes: Vec<Scene>, random: &mut Rng) -> Vec<Scene> {
     random.shuffle(&mut scenes);
     let mut dependencies = Vec::new();
     let mut layouts = Vec::new();
+
     scenes.retain(|scene| match scene {
         Scene::Recovery(outage) => is_first(&mut dependencies, outage.dependency),
         Scene::Isolation(layout, _) => is_first(&mut layouts, *layout),
@@ -152,6 +154,7 @@ impl<S: System> Stage<'_, S> {
             let found: Vec<_> = scenes.filter_map(|scene| self.report(&scene, &test)).collect();
             failures.lock().unwrap().extend(found);
         };
+
         thread::scope(|scope| {
             for queue in queues {
                 // A note about a skipped step names its thread.
@@ -162,7 +165,7 @@ impl<S: System> Stage<'_, S> {
         failures.into_inner().unwrap()
     }
 
-    /// Plays a scene, prints a line about it, and returns its failure.
+    /// Runs a scene, prints a line about it, and returns its failure.
     fn report(&self, scene: &Scene, test: &str) -> Option<Failure> {
         let name = scene.to_string();
         let mut hasher = DefaultHasher::new();

@@ -111,7 +111,7 @@ impl Server {
         };
     }
 
-    /// Returns the bytes that a namespace stores for good. Those of dead rows do not count.
+    /// Returns the bytes that a namespace stores permanently. Those of dead rows do not count.
     pub(super) fn stored(&self, namespace: &str) -> Result<u64> {
         match self.kind {
             Dependency::Postgres => {
@@ -129,6 +129,7 @@ impl Server {
     fn stored_objects(&self, namespace: &str) -> Result<u64> {
         let mut total = 0;
         let mut last = String::new();
+
         loop {
             let marker = last.replace('/', "%2F");
             let page = s3(self.address(), "GET", &format!("?marker={marker}&prefix={namespace}"))?;
@@ -183,6 +184,7 @@ fn prepare_postgres(directory: &Path, ports: &PortRange) -> Result<Command> {
     if is_root {
         output(Command::new("chown").arg("postgres").arg(directory))?;
     }
+
     let command = |program: &str| {
         let mut command = Process::command(directory);
         if is_root {
@@ -215,6 +217,7 @@ fn prepare_s3(directory: &Path, ports: &PortRange) -> Command {
     command.args(["-master.peers=none", "-master.volumeSizeLimitMB=1000", "-volume.max=100"]);
     // By default, the first write makes it create seven volumes, which blocks other writes for 15 s after a start.
     command.env("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1");
+
     for (index, part) in (0..).step_by(2).zip(["s3", "master", "volume", "filer"]) {
         command.arg(format!("-{part}.port={}", ports.address(index).port()));
         command.arg(format!("-{part}.port.grpc={}", ports.address(index + 1).port()));

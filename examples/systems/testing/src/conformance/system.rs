@@ -21,7 +21,7 @@ pub trait System: Sync {
     /// If the client stores a value as `secret`, no other client may ever get it in a response.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result;
 
-    /// Does once what a well-behaved user does, and checks the answers.
+    /// Does once what a well-behaved user does, and checks the responses.
     ///
     /// The probe should need each dependency, so that it notices one that has not recovered. It runs up to five times
     /// per second, for up to ten seconds.
@@ -40,7 +40,7 @@ pub trait System: Sync {
     }
 }
 
-/// The rights of a client.
+/// The role of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// An ordinary user.
@@ -96,6 +96,7 @@ impl Description {
         let program = program.as_ref();
         let name = program.file_name().expect("the path of a program").to_string_lossy();
         let executable = executable(program.to_str().expect("a path in UTF-8"));
+
         Self {
             name: name.into_owned(),
             is_optimized: Path::new(&executable) != program || !cfg!(debug_assertions),
@@ -183,7 +184,7 @@ impl Description {
         self
     }
 
-    /// Sets the time within which the system answers every request. The default is 30 s, as in `common`.
+    /// Sets the time within which the system responds to every request. The default is 30 s, as in `common`.
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
