@@ -1,4 +1,4 @@
-//! The HTTP API. A handler validates its request, calls the design or a query, and describes the result.
+//! The HTTP API. A handler validates its request, calls a design module or a query, and builds the response.
 //!
 //! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
 //! units of a redirect.

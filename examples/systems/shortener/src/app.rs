@@ -66,7 +66,7 @@ impl App {
         })
     }
 
-    /// Runs the work in the background. Never returns.
+    /// Runs the background tasks. Never returns.
     pub(crate) async fn run(self: Arc<Self>) {
         tokio::join!(self.clicks.run(), self.retention.run(&self.links), self.domains.follow());
     }
@@ -78,7 +78,7 @@ impl App {
         self.db.is_up() || !self.cache.is_empty()
     }
 
-    /// Delivers what only this process knows, after the last request.
+    /// Flushes what is only in memory, after the last request.
     pub(crate) async fn flush(&self) {
         tokio::join!(self.clicks.flush(), self.cache.flush());
     }

@@ -3,9 +3,9 @@
 //! Links are read far more often than they change, and a few of them get most of the clicks. The cache also protects the
 //! database, and covers its outages:
 //!
-//! * **Stampede protection**: concurrent misses for a link share one query.
+//! * **Stampede protection**: concurrent misses for a link share one query (single flight).
 //! * **Negative caching**: an unknown code is cached, too, so a dead link in a newsletter does not reach the database.
-//! * **Stale-if-error**: if the database is slow or down, an expired entry still answers.
+//! * **Stale-if-error**: if the database is slow or down, a stale entry is served.
 //! * **Invalidation**: a change removes the entry on all nodes, through Redis. The TTL is the safety net.
 
 use std::sync::Arc;
@@ -63,6 +63,7 @@ impl LinkCache {
         // No bound on staleness: while Redis is down, the TTL is enough, and clearing would lose the stale entries.
         let invalidator = Invalidator::start(redis, &db, "links", &entries, None)?;
         invalidator.register_metrics(registry);
+
         Ok(Self { db, entries, invalidator })
     }
 

@@ -4,7 +4,7 @@
 //! gets. The queue keeps them through an outage of the database. The price is that `kill -9` loses what is in the queue,
 //! which is normally the last half second.
 //!
-//! Only a link with a limit of clicks writes before it answers, because its limit must hold for all nodes together.
+//! Only a link with a click limit writes before it responds, because its limit must hold for all nodes together.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +24,13 @@ use crate::link::{Domain, Link, LinkId};
 use crate::retention::Retention;
 use crate::visit::Visit;
 
-/// The most pairs of a link and a minute in the queue.
+/// The maximum number of pairs of a link and a minute in the queue.
 const CAPACITY: usize = 100_000;
 
 /// The memory for the details of queued clicks, in bytes. Clicks that do not fit are still counted.
 const DETAILS_CAPACITY: usize = 8 << 20;
 
-/// The time to store the last clicks when the node stops.
+/// The timeout for storing the last clicks when the node stops.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Clicks {
@@ -99,7 +99,7 @@ impl Clicks {
             return Ok(false);
         }
 
-        // Robots count here, because any visitor could claim to be one.
+        // Bots count here, because any visitor could claim to be one.
         let (minute, details) = self.describe(&link.id, &link.domain, visit);
         db::counts::add(&mut tx, &[(link.id, minute, 1)]).await?;
         db::clicks::insert(&mut tx, &details).await?;
@@ -107,7 +107,7 @@ impl Clicks {
         Ok(true)
     }
 
-    /// Counts a click in the background, unless a robot only looks at the link.
+    /// Counts a click in the background, unless a bot only looks at the link.
     pub(crate) fn count(&self, link: &LinkId, domain: &Domain, visit: &Visit) {
         if visit.is_automatic() {
             return;
@@ -128,7 +128,7 @@ impl Clicks {
         self.queue.run().await;
     }
 
-    /// Stores all clicks, unless the database does not answer.
+    /// Stores all clicks, unless the database does not respond.
     pub(crate) async fn flush(&self) {
         if let Err(error) = self.queue.flush_within(FLUSH_TIMEOUT).await {
             tracing::warn!(%error, "some clicks are lost");

@@ -34,7 +34,7 @@ pub(crate) struct Scope {
     pub(crate) domain: Option<Domain>,
 }
 
-/// A part of a list. Shlink's API numbers its pages, so they cannot use a cursor.
+/// A page of a list. Shlink's API numbers its pages, so pagination cannot use a cursor.
 #[derive(Clone, Copy)]
 pub(crate) struct Page {
     pub(crate) size: i64,

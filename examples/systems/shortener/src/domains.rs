@@ -25,7 +25,7 @@ pub(crate) struct Domains {
 
 struct Snapshot {
     domains: Arc<BTreeMap<Domain, Redirects>>,
-    /// When its query began.
+    /// When its query started.
     read_at: Instant,
 }
 
@@ -42,7 +42,7 @@ impl Domains {
     /// Returns the domain that a `Host` header names, or else the default domain.
     ///
     /// `go.example.` and `go.example:443` reach the same server as `go.example`. If they meant the default domain, an
-    /// anonymous client's link would answer in place of the team's.
+    /// anonymous client's link would be served in place of the team's.
     pub(crate) fn of_host(&self, host: &str) -> Domain {
         let Ok(host) = host.parse::<Authority>() else { return Domain::DEFAULT };
         let name = host.host().trim_end_matches('.').to_lowercase();

@@ -5,7 +5,7 @@ use http::StatusCode;
 
 pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 
-/// Refuses the input of a client.
+/// Rejects the input of a client.
 pub(crate) fn invalid(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::BAD_REQUEST, "shortener:invalid-link", detail)
 }

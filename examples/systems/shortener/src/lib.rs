@@ -47,7 +47,7 @@ use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 use app::App;
 pub use options::Options;
 
-/// Redirects that take less feel immediate.
+/// Redirects within this latency feel immediate.
 const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(100) };
 
 /// Starts the service.

@@ -1,8 +1,8 @@
 //! Design 2: a write returns when it is durable, and then invalidates the link on all nodes.
 //!
 //! The database decides who gets a name, so nodes need no other coordination. The cache is invalidated after the commit,
-//! because a reader could otherwise put the old row back. It is not updated, because two writers could do that in another
-//! order than they committed.
+//! because a reader could otherwise put the old row back. It is not updated, because two writers could do that in a
+//! different order than they committed.
 
 use common::db::Db;
 use common::{Problem, jobs};
@@ -14,7 +14,7 @@ use crate::error::Result;
 use crate::link::{self, Link, LinkId, LinkName};
 use crate::retention::DeleteClicks;
 
-/// The number of taken codes after which a node gives up.
+/// The number of collisions after which a node gives up.
 const ATTEMPTS: usize = 100;
 
 pub(crate) struct Links {
@@ -68,7 +68,7 @@ impl Links {
         Ok(is_created.then_some(link))
     }
 
-    /// Replaces the link of a name with the result of `change`, in one transaction. `None` stands for no link.
+    /// Replaces the link of a name with the result of `change`, in one transaction. `None` means no link.
     ///
     /// Returns whether something has changed.
     pub(crate) async fn change(
@@ -91,6 +91,7 @@ impl Links {
                 jobs::enqueue(&mut tx, &DeleteClicks(old.id.clone())).await?;
             }
         }
+
         if let Some(new) = &new
             && !db::links::insert(&mut tx, new).await?
         {

@@ -5,11 +5,11 @@ use crate::link::LinkId;
 /// A kind of visit without a link.
 #[derive(Clone, Copy)]
 pub(crate) enum Orphan {
-    /// A visit of the home page.
+    /// A visit to the home page.
     Home,
-    /// A visit of a code that is unknown or has expired.
+    /// A visit to a code that is unknown or has expired.
     Code,
-    /// A visit of a path that cannot be a code.
+    /// A visit to a path that cannot be a code.
     Path,
 }
 

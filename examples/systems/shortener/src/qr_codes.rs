@@ -31,7 +31,7 @@ impl QrCodes {
         let permit = self.threads.for_key(&Client::current()).acquire_async().await;
         let permit = permit.map_err(|error| problem::busy("QR codes", error))?;
 
-        // The thread holds the permit, because it goes on if the request is canceled.
+        // The thread holds the permit, because it keeps running if the request is canceled.
         let drawing = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             let code = QrCode::new(&url);

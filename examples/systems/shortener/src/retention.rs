@@ -40,7 +40,7 @@ const KEEP_MINUTES: i64 = 48 * 60;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The most rows that one transaction deletes.
+/// The maximum number of rows that one transaction deletes.
 const BATCH: u64 = 2_000;
 
 /// Deletes the clicks of a link that no longer exists.
@@ -82,7 +82,7 @@ impl Retention {
         self.details.check_n(client, bytes).is_allowed()
     }
 
-    /// Refuses the link of a client without the key if there are too many of them.
+    /// Rejects the link of a client without the key if there are too many of them.
     pub(crate) fn admit_public_link(&self) -> Result<(), Problem> {
         if self.public_links.load(Ordering::Relaxed) < self.max_public_links.into() {
             return Ok(());
@@ -95,14 +95,14 @@ impl Retention {
         self.public_links.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Applies the bounds for all clients. Each node does so, which needs no leader. Never returns.
+    /// Applies the global bounds. Each node does so, which needs no leader. Never returns.
     pub(crate) async fn run(&self, links: &Links) {
         loop {
             // Deleting needs space for the log of the database, even on a disk that is almost full.
             if let Err(error) = disk::with_reserve(self.sweep()).await {
                 tracing::warn!(%error, "cannot delete old clicks");
             }
-            if let Err(problem) = disk::with_reserve(self.make_room(links)).await {
+            if let Err(problem) = disk::with_reserve(self.delete_expired(links)).await {
                 tracing::warn!(error = %problem.detail, "cannot delete expired links");
             }
 
@@ -125,10 +125,10 @@ impl Retention {
         Ok(())
     }
 
-    /// Deletes expired anonymous links until a tenth of the capacity is free. The others go on answering 410.
+    /// Deletes expired anonymous links until a tenth of the capacity is free. The others keep returning 410.
     ///
     /// Their codes are not generated again, because the counter only grows.
-    async fn make_room(&self, links: &Links) -> Result<(), Problem> {
+    async fn delete_expired(&self, links: &Links) -> Result<(), Problem> {
         let target = u64::from(self.max_public_links) * 9 / 10;
 
         loop {
@@ -147,7 +147,7 @@ impl Retention {
             let stays = |link: &Link| link.by_team || !link.has_expired_at(now);
             for name in names {
                 links.change(&name, |link| link.filter(stays)).await?;
-                // Also if another node was first, or each node would delete the whole excess.
+                // Even if another node was first. Otherwise, each node would delete the whole excess.
                 self.public_links.fetch_sub(1, Ordering::Relaxed);
             }
         }
@@ -165,7 +165,7 @@ impl Retention {
         let db = self.db.clone();
         jobs.spawn(QueueOptions::default(), move |DeleteClicks(link), _| {
             let db = db.clone();
-            // If an attempt runs out of time, the next one continues where it ended.
+            // If an attempt times out, the next one continues where it ended.
             async move { Ok(delete_clicks(&db, link).await.map(drop)?) }
         });
     }

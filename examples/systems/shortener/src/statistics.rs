@@ -49,6 +49,7 @@ impl StatisticsCache {
 
     pub(crate) async fn get(&self, link: &LinkId) -> Result<Arc<Statistics>> {
         let load = |link| client::inherit(load(self.db.clone(), link));
+
         self.entries
             .get_or_load_async(link, load)
             .await

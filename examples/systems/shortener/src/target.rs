@@ -1,6 +1,6 @@
 //! Design 4: where a link leads is a pure function of the link and the visit.
 //!
-//! A link carries its rules, so one cached entry answers all visitors, and a redirect needs no I/O.
+//! A link carries its rules, so one cached entry serves all visitors, and a redirect needs no I/O.
 
 use std::collections::HashSet;
 

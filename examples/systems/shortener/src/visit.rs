@@ -6,7 +6,8 @@ use voussoir::tower::Network;
 
 use crate::link::Domain;
 
-/// Parts of `User-Agent`, with their system and kind of device. Most agents name several, so the order matters.
+/// Parts of `User-Agent`, with their operating system and kind of device. Most agents name several, so the
+/// order matters.
 pub(crate) const DEVICES: [(&str, [&str; 2]); 7] = [
     ("Android", ["android", "mobile"]),
     ("iPhone", ["ios", "mobile"]),
@@ -64,7 +65,7 @@ impl Visit {
     }
 }
 
-/// Returns the system and the kind of device of a `User-Agent`.
+/// Returns the operating system and the kind of device of a `User-Agent`.
 pub(crate) fn device(agent: &str) -> Option<[&str; 2]> {
     DEVICES.iter().find(|(part, _)| agent.contains(part)).map(|(_, names)| *names)
 }

@@ -39,11 +39,12 @@ impl Caller {
             Some((key, given)) => key.verify(given.as_bytes(), client)?,
             None => false,
         };
+
         let owner = if is_team { "team" } else { client.network() }.to_owned();
         Ok(Self { app, is_team, owner, base })
     }
 
-    /// Refuses anonymous clients if the service is private.
+    /// Rejects anonymous clients if the service is private.
     pub(super) fn admit(&self) -> Result<()> {
         if self.app.options.private && !self.is_team {
             let detail = "This service is private. Sign in, or send the header X-Api-Key.";
@@ -79,7 +80,8 @@ impl Caller {
     }
 }
 
-/// Keeps the caller in the extensions of the request, so that later layers see it, and a wrong key counts only once.
+/// Keeps the caller in the extensions of the request, so that later middleware sees it, and a wrong key counts only
+/// once.
 impl FromRequestParts<Arc<App>> for Caller {
     type Rejection = Problem;
 

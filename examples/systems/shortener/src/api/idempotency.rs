@@ -7,10 +7,10 @@ use voussoir::tower::{IdempotencyLayer, IdempotencyTable, Refusal};
 use super::shorten::owner;
 use crate::app::App;
 
-/// Enough for any new link. An error can repeat its request, so a client could otherwise store 64 KiB with each key.
+/// Enough for any new link. An error can echo its request, so a client could otherwise store 64 KiB with each key.
 const MAX_RESPONSE: usize = 2 << 10;
 
-/// Creates a layer that keeps its responses in Redis if the nodes have one, and otherwise in memory.
+/// Creates middleware that stores its responses in Redis if the nodes have one, and otherwise in memory.
 #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
 pub(super) fn layer(app: &App) -> IdempotencyLayer {
     #[cfg(feature = "redis")]
@@ -25,7 +25,7 @@ pub(super) fn layer(app: &App) -> IdempotencyLayer {
         .max_response(MAX_RESPONSE)
 }
 
-/// Adds the reason to a refusal of the layer.
+/// Adds the reason to a rejection by the middleware.
 pub(super) async fn explain(response: Response) -> Response {
     let Some(refusal) = response.extensions().get::<Refusal>() else { return response };
     let problem = Problem::new(refusal.status(), "shortener:idempotency", refusal.to_string());

@@ -1,5 +1,5 @@
 //! `GET /{code}`: the redirect, and what belongs to it: `/{code}+` (statistics), `/{code}.json` (the same for programs),
-//! and `/{code}.svg` (a QR code). Also answers the visits that reach no link.
+//! and `/{code}.svg` (a QR code). Also handles the visits that reach no link.
 
 use std::sync::Arc;
 
@@ -93,9 +93,10 @@ async fn statistics(caller: &Caller, link: &Link) -> Result<Response> {
     caller.admit()?;
     let clicks = caller.app.statistics.get(&link.id).await?;
 
-    // The statistics must not reveal a target that the redirect would refuse.
+    // The statistics must not reveal a target that the redirect would reject.
     let is_open =
         link.is_valid_at(time::now()) && link.max_clicks.is_none() && link.rules.is_empty();
+
     let body = json!({
         "short_url": caller.short_url(link),
         "url": (is_open || caller.is_team).then_some(&link.url),
@@ -112,7 +113,7 @@ async fn qr_code(app: &App, url: String) -> Result<Response> {
     Ok((headers, svg).into_response())
 }
 
-/// Answers a visit of a missing link. Browsers get a page, because they would show a problem as JSON.
+/// Responds to a visit to a missing link. Browsers get a page, because they would show a problem as JSON.
 fn missing(app: &App, visit: &Visit, orphan: Orphan, status: StatusCode) -> Response {
     if let Some(redirect) = count_orphan(app, visit, orphan) {
         return redirect;
@@ -122,6 +123,7 @@ fn missing(app: &App, visit: &Visit, orphan: Orphan, status: StatusCode) -> Resp
         StatusCode::GONE => ("shortener:expired", "This link has expired"),
         _ => ("shortener:unknown-code", "This link does not exist"),
     };
+
     if visit.header(ACCEPT).contains("text/html") {
         return (status, pages::notice(title)).into_response();
     }

@@ -101,7 +101,7 @@ async fn with_permit(
     Ok(next.run(request).await)
 }
 
-/// Refuses requests without the API key.
+/// Rejects requests without the API key.
 async fn authorize(caller: Caller, request: Request) -> Result<Request> {
     if !caller.is_team {
         let (name, detail) = if caller.app.options.api_key.is_none() {

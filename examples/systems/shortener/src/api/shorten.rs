@@ -68,10 +68,12 @@ async fn shorten(caller: Caller, JsonBody(new): JsonBody<NewLink>) -> Result<imp
     if !caller.is_team {
         app.retention.admit_public_link()?;
     }
+
     let Some(link) = app.links.create(link, codes::LENGTH).await? else {
         let detail = "This alias is taken.";
         return Err(Problem::new(StatusCode::CONFLICT, "shortener:alias-taken", detail));
     };
+
     if !caller.is_team {
         app.retention.count_public_link();
     }

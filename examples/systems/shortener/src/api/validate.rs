@@ -11,7 +11,7 @@ const MAX_URL: usize = 8_000;
 /// The longest title, tag, or domain, in bytes.
 const MAX_TEXT: usize = 512;
 
-/// Validates a target. `bases` are the starts of the short URLs of all domains.
+/// Validates a target. `bases` are the prefixes of the short URLs of all domains.
 pub(super) fn target(url: &str, mut bases: impl Iterator<Item = Url>) -> Result<String> {
     at_most(MAX_URL, url.len(), "bytes in the URL")?;
     let url = Url::parse(url).map_err(|error| {

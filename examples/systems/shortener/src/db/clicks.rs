@@ -7,7 +7,7 @@ use super::{Page, Result, Scope};
 use crate::link::{Domain, LinkId};
 use crate::visit::Visit;
 
-/// The most bytes that are stored of each string that a visitor chooses.
+/// The maximum number of bytes that are stored of each string that a visitor chooses.
 const MAX_FIELD: usize = 512;
 
 /// About what a row takes in the table and its indexes, in addition to these strings.

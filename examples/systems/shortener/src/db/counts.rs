@@ -17,7 +17,7 @@ pub(crate) struct Minute(pub(crate) i64);
 db::newtype!(Minute(i64));
 
 impl Minute {
-    /// Stands for all minutes that have been rolled up.
+    /// A placeholder for all minutes that have been rolled up.
     const LONG_AGO: Self = Self(0);
 
     pub(crate) fn at(millis: i64) -> Self {
@@ -124,6 +124,7 @@ pub(crate) async fn roll_up(db: &Db, before: Minute, limit: u64) -> Result<u64> 
 
     let sums: Vec<_> = old.into_iter().map(|(link, n)| (link, Minute::LONG_AGO, n)).collect();
     add(&mut tx, &sums).await?;
+
     tx.commit().await?;
     Ok(sums.len() as u64)
 }

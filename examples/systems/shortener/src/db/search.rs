@@ -70,6 +70,7 @@ pub(crate) async fn list(
 ) -> Result<Vec<CountedLink>> {
     let mut query = select();
     query.push(conditions(filter));
+
     query.push(match order.by {
         OrderBy::Creation => sql!("order by created_at"),
         OrderBy::Name => sql!("order by name"),
@@ -80,6 +81,7 @@ pub(crate) async fn list(
     // The name breaks ties, so that pages do not overlap.
     query.push(if order.is_descending { sql!("desc, name") } else { sql!(", name") });
     query.push(page.limit());
+
     db.all(query).await
 }
 

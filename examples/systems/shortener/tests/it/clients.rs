@@ -35,8 +35,10 @@ async fn the_clients_also_work_through_the_gateway() {
          [[upstream]]\nid = \"shortener\"\nurl = \"{}\"\n",
         node.url("")
     );
+
     let gateway = Gateway::start(Config::parse("gateway.toml", &config).unwrap()).await.unwrap();
     let url = format!("http://{}", gateway.address());
+
     client("shlink.mjs", &[&url, "secret"]);
     client("shortener.mjs", &[&format!("{url}/")]);
 }
@@ -47,6 +49,7 @@ async fn the_command_of_the_readme_shortens_a_link() {
     let command = readme.lines().find(|line| line.starts_with("curl -d")).unwrap();
     let node = start(&Data::new(), &[]);
     let command = command.replace("localhost:7100", node.url("").strip_prefix("http://").unwrap());
+
     if installed("curl") {
         let output = program("sh", &["-c", &format!("{command} --silent")]).unwrap();
         let answer: serde_json::Value = serde_json::from_str(&output).unwrap();

@@ -9,15 +9,17 @@ use testing::{Data, is_long, until};
 
 use crate::{clicks, client, code, database, example, open, start};
 
-/// Two nodes share a database. Both are killed again and again while clients create links.
+/// Two nodes share a database. Both are killed repeatedly while clients create links.
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
     let data = Data::new();
     let mut nodes = [start(&data, &[]), start(&data, &[])];
     let addresses = nodes.each_ref().map(|node| node.url("/shorten"));
     let done = AtomicBool::new(false);
+
     let clients = (0..16_usize).map(async |number| {
-        let (client, mut created) = (client(), Vec::new());
+        let client = client();
+        let mut created = Vec::new();
         for link in 0.. {
             if done.load(Ordering::Relaxed) {
                 break;
@@ -36,6 +38,7 @@ async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
         }
         created
     });
+
     let kills = async {
         for kill in 0..6 {
             tokio::time::sleep(Duration::from_millis(700)).await;
@@ -44,10 +47,12 @@ async fn kill_9_loses_no_acknowledged_link_and_repeats_no_code() {
         }
         done.store(true, Ordering::Relaxed);
     };
+
     let (created, ()) = tokio::join!(join_all(clients), kills);
     let created: Vec<_> = created.into_iter().flatten().collect();
     println!("{} links were created during 6 kills", created.len());
     assert!(created.len() > 100, "only {} links", created.len());
+
     let codes: HashMap<_, _> = created.iter().cloned().collect();
     assert_eq!(codes.len(), created.len(), "a code was given twice");
     for (code, target) in &codes {
@@ -62,11 +67,14 @@ async fn all_nodes_notice_a_change_before_the_ttl_ends() {
     if !data.options().contains(&"--redis".to_owned()) {
         return testing::skip("not without Redis");
     }
+
     let nodes = [(); 2].map(|()| start(&data, &["--api-key", "secret"]));
     assert_eq!(open(&nodes[1], "sale").await.0, 404);
+
     let alias = json!({ "url": "https://example.com/sale", "alias": "sale" });
     code(&nodes[0], alias).await;
     until("the other node finds the alias", async || open(&nodes[1], "sale").await.0 == 302).await;
+
     let delete =
         client().delete(nodes[1].url("/rest/v3/short-urls/sale")).header("x-api-key", "secret");
     assert_eq!(delete.send().await.unwrap().status(), 204);
@@ -80,19 +88,23 @@ async fn an_alias_may_look_like_a_later_code() {
     if data.postgres().is_some() {
         return testing::skip("only with SQLite");
     }
+
     let first = start(&data, &[]);
     code(&first, example("")).await;
     first.stop();
+
     let copy = Data::new();
     for file in std::fs::read_dir(data.folder()).unwrap() {
         let file = file.unwrap();
         std::fs::copy(file.path(), copy.folder().join(file.file_name())).unwrap();
     }
     let next = code(&start(&copy, &[]), example("")).await;
+
     let node = start(&data, &[]);
     code(&node, json!({ "url": "https://example.com/alias", "alias": next })).await;
     let other = code(&node, example("other")).await;
     assert_ne!(other, next);
+
     assert_eq!(open(&node, &next).await.1, "https://example.com/alias");
     assert_eq!(open(&node, &other).await.1, "https://example.com/other");
 }
@@ -105,9 +117,11 @@ async fn a_popular_link_works_without_the_database() {
             "only with SQLite and VOUSSOIR_LONG, because it takes more than a minute",
         );
     }
+
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     assert_eq!(open(&node, &code).await.0, 302);
+
     lose_links(&data).await;
     for _ in 0..140 {
         assert_eq!(open(&node, &code).await.0, 302);
@@ -122,8 +136,10 @@ async fn no_link_is_called_unknown_without_the_database() {
     if data.postgres().is_some() {
         return testing::skip("only with SQLite");
     }
+
     let node = start(&data, &[]);
     assert_eq!(open(&node, "launch").await.0, 404);
+
     lose_links(&data).await;
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert_eq!(open(&node, "launch").await.0, 503);

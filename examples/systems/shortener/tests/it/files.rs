@@ -8,28 +8,34 @@ use crate::{PROGRAM, api, clicks, client, code, database, example, open, shorten
 
 #[tokio::test]
 async fn after_a_stop_one_file_contains_all_links() {
-    let (data, copy) = (Data::local(), Data::local());
+    let data = Data::local();
+    let copy = Data::local();
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     open(&node, &code).await;
+
     // With another connection, SQLite does not complete the file on its own.
     let _reader = database(&data).await;
     node.stop();
+
     fs::copy(data.folder().join("shortener.db"), copy.folder().join("shortener.db")).unwrap();
     assert_eq!(clicks(&start(&copy, &[]), &code).await, 1);
 }
 
 #[tokio::test]
 async fn a_backup_of_a_running_node_can_be_restored() {
-    let (data, restored) = (Data::new(), Data::new());
+    let data = Data::new();
+    let restored = Data::new();
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
     fs::write(data.folder().join("key"), "other files").unwrap();
+
     let backup = |data: &Data| data.back_up(PROGRAM, restored.folder());
     fs::remove_dir(restored.folder()).unwrap();
     assert!(!backup(&Data::local()), "an empty folder was backed up");
     assert!(backup(&data));
     assert!(!backup(&data), "a backup was overwritten");
+
     let dump = restored.folder().join("postgres.sql");
     if dump.exists() {
         program("psql", &[&restored.store(""), "--file", dump.to_str().unwrap()]);
@@ -40,12 +46,13 @@ async fn a_backup_of_a_running_node_can_be_restored() {
 
 /// The first version did not record its steps.
 #[tokio::test]
-async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions() {
+async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_batches() {
     const ROWS: &str = "insert into urls values ('old', 'https://example.com/old', 1, null, 0);
         insert into urls values ('ended', 'https://example.com/', 1, 2, 0);
         with recursive n(id) as (select 1 union all select id + 1 from n where id < 5000)
         insert into clicks select id, 'old', 2, '', '', '' from n;
         insert into clicks_by_minute values ('old', 0, 5000)";
+
     let data = Data::new();
     let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
     let db = Db::open(&data.store("shortener"), &[first]).await.unwrap();
@@ -54,8 +61,10 @@ async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_portions
     let node = start(&data, &["--api-key", "secret"]);
     let takeover = json!({ "url": "https://evil.test/", "alias": "ended" });
     assert_eq!(shorten(&node, takeover).await.status(), 409);
+
     assert_eq!(clicks(&node, "old").await, 5_000);
     assert_eq!(open(&node, "old").await, (302, "https://example.com/old".to_owned()));
+
     assert_eq!(api(&node, "DELETE", "short-urls/old", json!({})).await.0, 204);
     let left = "select (select count(*) from clicks) + (select count(*) from click_counts)";
     let left = async || db.one::<i64>(sql!(left)).await.unwrap();

@@ -9,7 +9,9 @@ use crate::{clicks, client, code, example, open, shorten, start};
 #[tokio::test]
 async fn a_code_has_seven_characters_and_redirects() {
     let node = start(&Data::new(), &[]);
-    let [first, second] = [code(&node, example("a")).await, code(&node, example("b")).await];
+    let first = code(&node, example("a")).await;
+    let second = code(&node, example("b")).await;
+
     for code in [&first, &second] {
         assert!(code.len() == 7 && code.bytes().all(|byte| byte.is_ascii_alphanumeric()), "{code}");
     }
@@ -20,12 +22,14 @@ async fn a_code_has_seven_characters_and_redirects() {
 }
 
 #[tokio::test]
-async fn a_new_alias_works_at_once_and_only_once() {
+async fn a_new_alias_works_immediately_and_only_once() {
     let node = start(&Data::new(), &[]);
     assert_eq!(open(&node, "sale").await.0, 404);
+
     let link = json!({ "url": "https://example.com/sale", "alias": "sale" });
     assert_eq!(code(&node, link.clone()).await, "sale");
     assert_eq!(open(&node, "sale").await, (302, "https://example.com/sale".to_owned()));
+
     let again = shorten(&node, link).await;
     assert_eq!(again.status(), 409);
     assert_eq!(again.json::<Value>().await.unwrap()["detail"], "This alias is taken.");
@@ -38,11 +42,13 @@ async fn an_expired_link_is_gone_and_its_code_is_free() {
     let start = Instant::now();
     let code = code(&node, json!({ "url": url, "expires_in": 2, "permanent": true })).await;
     let response = client().get(node.url(&format!("/{code}"))).send().await.unwrap();
+
     if start.elapsed() < Duration::from_secs(1) {
         assert_eq!(response.status(), 301);
         // Browsers must not remember the redirect for longer than the link exists.
         assert_eq!(response.headers()[CACHE_CONTROL], "private, max-age=1");
     }
+
     until("the link has expired", async || open(&node, &code).await.0 == 410).await;
     assert!(start.elapsed() >= Duration::from_secs(2));
     assert_eq!(shorten(&node, json!({ "url": url, "alias": code })).await.status(), 201);
@@ -65,6 +71,7 @@ async fn parameters_are_passed_on_but_replace_none_of_the_target() {
 #[tokio::test]
 async fn invalid_links_are_refused_with_a_reason() {
     let node = start(&Data::new(), &[]);
+
     for (link, reason) in [
         (json!({ "url": "javascript:alert(1)" }), "expected http or https"),
         (json!({ "url": "example.com" }), "Invalid URL"),
@@ -100,10 +107,11 @@ async fn visitors_of_a_missing_link_see_a_page() {
 }
 
 #[tokio::test]
-async fn only_people_count_as_clicks() {
+async fn bots_and_prefetches_do_not_count_as_clicks() {
     let node = start(&Data::new(), &[]);
     let code = code(&node, example("")).await;
     let url = node.url(&format!("/{code}"));
+
     for agent in [
         "Slackbot-LinkExpanding 1.0",
         "WhatsApp/2.23",
@@ -115,12 +123,15 @@ async fn only_people_count_as_clicks() {
             302
         );
     }
+
     assert_eq!(client().head(&url).send().await.unwrap().status(), 302);
     client().get(&url).header("sec-purpose", "prefetch").send().await.unwrap();
+
     for _ in 0..3 {
         let visit = client().get(&url).header("referer", "https://news.example/today?id=1");
         visit.header(USER_AGENT, "Mozilla/5.0 (CUBOT X30) Firefox/140.0").send().await.unwrap();
     }
+
     until("the clicks are stored", async || clicks(&node, &code).await >= 3).await;
     let statistics = client().get(node.url(&format!("/{code}.json"))).send().await.unwrap();
     let statistics = &statistics.json::<Value>().await.unwrap()["clicks"];
@@ -144,14 +155,16 @@ async fn a_stop_stores_the_last_clicks() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_create_links_without_end() {
+async fn creating_links_is_rate_limited() {
     let data = Data::new();
     let path = env!("CARGO_BIN_EXE_shortener");
     let node = testing::Program::start(path, &data, &["--limit", "3/h"]);
+
     let mut refused = None;
     for _ in 0..4 {
         refused = Some(shorten(&node, example("")).await);
     }
+
     let refused = refused.unwrap();
     assert_eq!(refused.status(), 429);
     assert!(refused.headers().contains_key("retry-after"));
@@ -162,12 +175,15 @@ async fn a_new_link_does_not_inherit_clicks() {
     let node = start(&Data::new(), &["--api-key", "secret"]);
     let link = json!({ "url": "https://example.com/", "alias": "sale" });
     code(&node, link.clone()).await;
+
     // These clicks are not stored yet when the link is deleted.
     for _ in 0..5 {
         open(&node, "sale").await;
     }
+
     let delete = client().delete(node.url("/rest/v3/short-urls/sale"));
     assert_eq!(delete.header("x-api-key", "secret").send().await.unwrap().status(), 204);
+
     code(&node, link).await;
     open(&node, "sale").await;
     until("the new click is stored", async || clicks(&node, "sale").await > 0).await;

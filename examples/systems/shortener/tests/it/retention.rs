@@ -21,6 +21,7 @@ async fn a_flood_is_counted_but_stores_few_details_and_displaces_none() {
         let request = http.get(node.url(&format!("/{path}?{field}"))).header("user-agent", field);
         status(request.header("referer", field).header("x-forwarded-for", address))
     };
+
     let large = "x".repeat(1_000);
     for _ in 0..150 {
         for path in [&code, "unknown", "no/code", ""] {
@@ -90,7 +91,7 @@ async fn anonymous_links_have_a_bound_that_outlives_a_restart_and_spares_the_tea
 }
 
 #[tokio::test]
-async fn expired_anonymous_links_make_room() {
+async fn expired_anonymous_links_free_capacity() {
     let data = Data::new();
     let options = ["--max-public-links", "2"];
     let node = start(&data, &options);

@@ -16,17 +16,20 @@ async fn redirects_take_less_than_100_ms_while_links_are_created() {
     for link in 0..500 {
         codes.push(code(&node, example(&link.to_string())).await);
     }
+
     let read = |number: usize| {
         ("GET", format!("/{}", codes[number * number % codes.len()]), String::new())
     };
     let reads = measure(&node, read).await;
     println!("redirects alone: {reads}");
+
     let mixed = measure(&node, |number| {
         let body = example(&number.to_string()).to_string();
         if number.is_multiple_of(11) { ("POST", "/shorten".to_owned(), body) } else { read(number) }
     });
     let mixed = mixed.await;
     println!("ten redirects per new link: {mixed}");
+
     assert_eq!(reads.failures + mixed.failures, 0);
     // Without optimization, 32 connections saturate the node, and the latency only shows how busy the machine is.
     assert!(cfg!(debug_assertions) || mixed.p99 < Duration::from_millis(100), "{mixed}");
@@ -36,10 +39,12 @@ async fn redirects_take_less_than_100_ms_while_links_are_created() {
 async fn many_clients_create_links_in_one_file() {
     let data = Data::local();
     let node = start(&data, &[]);
+
     let create =
         |number| ("POST", "/shorten".to_owned(), example(&format!("{number:095}")).to_string());
     let links = measure(&node, create).await;
     node.stop();
+
     let bytes =
         data.folder().join("shortener.db").metadata().unwrap().len() / links.responses as u64;
     println!("new links of 115 characters: {links}, {bytes} bytes each");
@@ -54,6 +59,7 @@ async fn measure(
     let seconds = if is_long() { 20 } else { 2 };
     let start = node.cpu();
     let mut load = load(node, 32, Duration::from_secs(seconds), request).await;
+
     for _ in 0..20 {
         let before = load.cpu;
         tokio::time::sleep(Duration::from_secs(1)).await;

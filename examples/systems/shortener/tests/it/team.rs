@@ -10,11 +10,13 @@ async fn a_private_node_only_redirects_strangers() {
     let options = ["--private", "--api-key", "secret", "--limit", "1/h"];
     let node = Program::start(PROGRAM, &Data::new(), &options);
     assert_eq!(shorten(&node, example("")).await.status(), 401);
+
     let link = json!({ "url": "https://example.com/", "alias": "sale" });
     let create = client().post(node.url("/shorten")).header("x-api-key", "secret").json(&link);
     assert_eq!(create.send().await.unwrap().status(), 201);
     let create = client().post(node.url("/shorten")).header("x-api-key", "secret");
     assert_eq!(status(create.json(&example(""))).await, 201);
+
     assert_eq!(open(&node, "sale").await.0, 302);
     assert_eq!(open(&node, "sale.json").await.0, 401);
 }
@@ -26,12 +28,14 @@ async fn a_client_that_guesses_learns_nothing_more_and_locks_out_no_other() {
         let request = client().get(node.url("/rest/v3/tags")).header("x-forwarded-for", address);
         status(request.header("x-api-key", key))
     };
+
     assert_eq!(ask("10.0.0.1", "guess").await, 401);
     // On a slow machine, the limit can refill between the two requests.
     until("the right key is refused", async || {
         ask("10.0.0.1", "guess").await == 429 && ask("10.0.0.1", "secret").await == 429
     })
     .await;
+
     for _ in 0..40 {
         assert_eq!(ask("10.0.0.2", "secret").await, 200);
     }
@@ -44,6 +48,7 @@ async fn strangers_can_neither_take_nor_read_an_expired_link_of_the_team() {
     let link =
         json!({ "longUrl": url, "customSlug": "sale", "validUntil": "2001-01-01T00:00:00Z" });
     assert_eq!(api(&node, "POST", "short-urls", link.clone()).await.0, 200);
+
     assert_eq!(shorten(&node, json!({ "url": url, "alias": "sale" })).await.status(), 409);
     let statistics = client().get(node.url("/sale.json")).send().await.unwrap();
     assert_eq!(statistics.json::<Value>().await.unwrap().get("url"), Some(&Value::Null));
@@ -51,17 +56,19 @@ async fn strangers_can_neither_take_nor_read_an_expired_link_of_the_team() {
 }
 
 #[tokio::test]
-async fn an_alias_and_a_limit_of_visits_hold_for_all_nodes_and_for_robots() {
+async fn an_alias_and_a_visit_limit_hold_for_all_nodes_and_for_bots() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &["--api-key", "secret"]));
     let link = json!({ "longUrl": "https://example.com/", "customSlug": "gift", "maxVisits": 3 });
     let created = join_all((0..10).map(|n| api(&nodes[n % 2], "POST", "short-urls", link.clone())));
     assert_eq!(created.await.iter().filter(|(status, _)| *status != 400).count(), 1);
+
     let client = client();
     let visits = (0..20).map(async |n| {
         let visit = client.get(nodes[n % 2].url("/gift")).header("user-agent", "Googlebot");
         visit.send().await.unwrap().status().as_u16()
     });
+
     let mut statuses = join_all(visits).await;
     statuses.sort_unstable();
     assert_eq!(statuses, [&[302; 3][..], &[410; 17]].concat());
@@ -114,6 +121,7 @@ async fn the_statistics_do_not_reveal_a_target_that_a_rule_hides() {
     let early = json!({ "type": "before-date", "matchValue": "2999-01-01T00:00:00Z" });
     let rule = json!({ "longUrl": "https://example.com/soon", "conditions": [early] });
     api(&node, "POST", "short-urls/new/redirect-rules", json!({ "redirectRules": [rule] })).await;
+
     assert_eq!(open(&node, "new").await.1, "https://example.com/soon");
     let statistics = client().get(node.url("/new.json")).send().await.unwrap();
     assert_eq!(statistics.json::<Value>().await.unwrap().get("url"), Some(&Value::Null));

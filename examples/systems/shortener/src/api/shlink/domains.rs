@@ -18,6 +18,7 @@ pub(super) async fn list(caller: Caller) -> Json<Value> {
             "redirects": redirects(&caller, domain),
         })
     };
+
     let data: Value = caller.app.domains.all().keys().map(describe).collect();
     let defaults = redirects(&caller, &Domain::DEFAULT);
     Json(json!({ "domains": { "data": data, "defaultRedirects": defaults } }))

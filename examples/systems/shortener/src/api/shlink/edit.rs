@@ -20,7 +20,7 @@ use crate::domains::Redirects;
 use crate::error::{Result, invalid};
 use crate::link::Link;
 
-/// The most tags of a link.
+/// The maximum number of tags of a link.
 const MAX_TAGS: usize = 50;
 
 /// A field that a client can leave out to keep its value, or set to `null` to remove its value.
@@ -50,7 +50,7 @@ pub(super) struct Changes {
 }
 
 impl Changes {
-    /// Validates the strings, and brings them into their stored form.
+    /// Validates the strings, and normalizes them.
     fn validate(mut self, caller: &Caller) -> Result<Self> {
         if let Some(url) = &mut self.long_url {
             *url = caller.target(url)?;
@@ -129,6 +129,7 @@ pub(super) async fn create(caller: Caller, Json(new): Json<NewLink>) -> Answer {
     if !app.domains.all().contains_key(&link.domain) {
         app.domains.save(&link.domain, Redirects::new()).await?;
     }
+
     let Some(link) = app.links.create(link, length).await? else {
         return Err(problem(StatusCode::BAD_REQUEST, "non-unique-slug", "This alias is taken."));
     };

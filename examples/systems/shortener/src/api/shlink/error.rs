@@ -1,4 +1,4 @@
-//! Errors in the form that clients of Shlink expect.
+//! Errors in the format that Shlink's clients expect.
 
 use axum::Json;
 use axum::body::to_bytes;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::error::Result;
 
-/// The start of the types of problems.
+/// The prefix of the problem types.
 const TYPES: &str = "https://shlink.io/api/error/";
 
 pub(super) type Answer = Result<Json<Value>>;
@@ -24,11 +24,13 @@ pub(super) fn not_found(kind: &str) -> Problem {
     problem(StatusCode::NOT_FOUND, &format!("{kind}-not-found"), &format!("Unknown {kind}."))
 }
 
-/// Gives each error this form, including those of axum. Shlink's SDK ends its process if an error is not JSON.
+/// Gives each error this format, including those of axum. Shlink's SDK ends its process if an error is not
+/// JSON.
 pub(super) async fn as_json(response: Response) -> Response {
     if response.status().as_u16() < 400 {
         return response;
     }
+
     let (mut head, body) = response.into_parts();
     let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
 

@@ -22,7 +22,7 @@ use crate::error::{Result, invalid};
 use crate::link::{Link, LinkName};
 use crate::rules::Rule;
 
-/// The most conditions in all rules of a link. Each visit may check all of them.
+/// The maximum number of conditions in all rules of a link. Each visit may check all of them.
 const MAX_CONDITIONS: usize = 100;
 
 /// Extracts the link that the path and the parameter `domain` name.
@@ -112,7 +112,7 @@ pub(super) fn describe(caller: &Caller, CountedLink { link, clicks }: &CountedLi
     })
 }
 
-/// Describes a number of clicks. The visits of robots are not stored.
+/// Describes a number of clicks. The visits of bots are not stored.
 pub(super) fn summary(clicks: i64) -> Value {
     json!({ "total": clicks, "nonBots": clicks, "bots": 0 })
 }

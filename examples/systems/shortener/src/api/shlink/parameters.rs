@@ -1,4 +1,5 @@
-//! The parameters of lists. A list takes those that it knows and refuses the rest, so no filter is ignored.
+//! The query parameters of lists. A list takes those that it knows and rejects the rest, so no filter is
+//! ignored.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -15,7 +16,7 @@ use crate::api::validate::at_most;
 use crate::db::{Page, Scope};
 use crate::error::{Result, invalid};
 
-/// The most rows on a page. Shlink's web interface asks for this many visits.
+/// The maximum number of rows on a page. Shlink's web interface asks for this many visits.
 pub(super) const MAX_PAGE: i64 = 5_000;
 
 pub(super) struct Parameters(Vec<(String, String)>);
@@ -24,7 +25,7 @@ impl<S: Sync> FromRequestParts<S> for Parameters {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self> {
-        // PostgreSQL refuses this character.
+        // PostgreSQL rejects this character.
         let query = parts.uri.query().unwrap_or_default().replace("%00", "+");
         let pairs = url::form_urlencoded::parse(query.as_bytes()).into_owned();
         let pairs: Vec<_> = pairs.filter(|(_, value)| !value.is_empty()).collect();

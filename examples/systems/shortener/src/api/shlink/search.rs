@@ -1,4 +1,4 @@
-//! The list of links, with its filters and orders.
+//! The list of links, with its filters and sort orders.
 
 use std::collections::BTreeSet;
 

@@ -47,6 +47,7 @@ pub(super) struct Renaming {
 pub(super) async fn rename(caller: Caller, Json(names): Json<Renaming>) -> Result<StatusCode> {
     let old = validate::tag(&names.old_name)?;
     let new = validate::tag(&names.new_name)?;
+
     if db::tags::rename(&caller.app.db, &old, &new).await? {
         return Ok(StatusCode::NO_CONTENT);
     }

@@ -91,7 +91,7 @@ async fn list_in(
     scope: Scope,
     mut parameters: Parameters,
 ) -> Answer {
-    // No stored visit is marked as the visit of a robot.
+    // No stored visit is marked as the visit of a bot.
     parameters.take::<bool>("excludeBots")?;
     let page = parameters.into_page(MAX_PAGE)?;
 
@@ -110,6 +110,7 @@ fn describe(click: &Click) -> Value {
         "visitLocation": null,
         "potentialBot": false,
     });
+
     if let Some(orphan) = Orphan::ALL.into_iter().find(|orphan| orphan.id() == click.link) {
         visit["type"] = orphan.name().into();
     }
