@@ -1,4 +1,4 @@
-//! The tasks of operators, which talk to a running node from outside the cluster.
+//! The admin commands, which talk to a running node from outside the cluster.
 
 mod backup;
 mod remove;
@@ -22,12 +22,13 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    /// Connects to a node. With `expected`, refuses a node of any other cluster.
+    /// Connects to a node. With `expected`, rejects a node of any other cluster.
     pub(crate) async fn connect(address: &str, expected: Option<ClusterId>) -> Result<Self, Error> {
         let greeting = greet(address).await;
         let greeting =
             greeting.map_err(|error| format!("{address} cannot be reached ({error})"))?;
         let cluster = greeting.cluster.clone().ok_or(NO_CLUSTER)?;
+
         let checked = greeting.check(expected.unwrap_or(cluster.id), &greeting.node);
         checked.map_err(|mismatch| format!("{address} {mismatch}"))?;
 

@@ -17,16 +17,18 @@ use crate::topology::{NodeId, Topology};
 /// How often a node compares itself with the next other node.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The number of ranges that a node copies at the same time, so that small ones share an `fsync`.
+/// The number of ranges that a node copies concurrently, so that small ones share an `fsync`.
 const RANGES: usize = 16;
 
 impl Node {
-    /// Compares this node with one other node after the next, forever.
+    /// Compares this node with the other nodes, round robin, forever.
     pub(crate) async fn compare_in_turns(self: Arc<Self>) {
         for round in 0.. {
             sleep(COMPARE_INTERVAL).await;
+
             let topology = self.topology();
             let others = topology.others(&self.me);
+
             // A node that is recovering copies the same records already.
             if !self.is_recovering() && !others.is_empty() {
                 let other = &others[round % others.len()];
@@ -94,12 +96,14 @@ impl Node {
         range: RangeInclusive<u64>,
     ) -> Result<(), Error> {
         let mut after = None;
+
         loop {
             let task = Task::Range { with: Some(self.me.clone()), range: range.clone(), after };
             let Response::Range(records, last) = self.ask(topology, from, task).await? else {
                 return Err(UNEXPECTED.into());
             };
             self.metrics.repairs.inc_by(self.merge(records).await?.changed);
+
             let Some(last) = last else { return Ok(()) };
             after = Some(last);
         }

@@ -1,4 +1,5 @@
-//! How a node finds its cluster: its directory names it, or it joins one, or it founds one with the other `--members`.
+//! Bootstrapping, or how a node finds its cluster: its directory names it, or it joins one, or it founds one with the
+//! other `--members`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -61,11 +62,12 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
             stored.node
         ));
     }
+
     if let Some(expected) = options.cluster.filter(|expected| *expected != id) {
         return Err(format!("belongs to the cluster {id}, but --cluster is {expected}"));
     }
 
-    // The other nodes have a say, so that neither a wrong clock nor a higher `--grace` gets an old copy in.
+    // The other nodes are asked too, so that neither a wrong clock nor a higher `--grace` admits a stale copy.
     let others = stored.members.present().map(|member| &member.node).filter(|node| *node != me);
     let ask = async |node: &NodeId| greet(node).await.ok().filter(|it| it.check(id, node).is_ok());
     let greetings: Vec<_> = join_all(others.map(ask)).await.into_iter().flatten().collect();
@@ -119,6 +121,7 @@ async fn join(me: &NodeId, options: &Options) -> Result<Metadata, Error> {
             }
             return Ok(metadata);
         }
+
         if start.elapsed() > JOIN_TIMEOUT {
             return Err(format!("cannot join: {}", problems.join("; ")).into());
         }
@@ -137,8 +140,8 @@ fn founders(me: &NodeId, options: &Options) -> Result<Members, Error> {
 impl Node {
     /// Waits until the `--members` have a cluster, and enters it. With `expected`, it only enters that cluster.
     ///
-    /// The first of them draws the id, but only if all of them are empty and have the same list. Otherwise, a node that
-    /// has lost its disk would found a second cluster.
+    /// The first of them generates the id, but only if all of them are empty and have the same list. Otherwise, a node
+    /// that has lost its disk would found a second cluster.
     pub(crate) async fn found(&self, expected: Option<ClusterId>) {
         while self.metadata.get().is_err() {
             match self.try_to_found(expected).await {

@@ -35,7 +35,7 @@ const SYNC_INTERVAL: Duration = Duration::from_millis(4);
 /// The size of the changes that may wait for a slow disk.
 const MAX_QUEUED: usize = 256 << 20;
 
-/// How often a batch that does not fit looks for free space.
+/// How often a batch that does not fit polls for free space.
 const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The store of one node.
@@ -116,11 +116,13 @@ impl Store {
             (None, Some((_, record))) => (record.clone(), *number),
             (None, None) => (self.disk.get(key)?.unwrap_or_default(), 0),
         };
+
         let mut record = old.clone();
         let result = change(&mut record);
         if record == old {
             return Ok((result, batch));
         }
+
         if record.exists() && !self.disk.has_space_for_repairs() {
             return Err(DiskState::Full.to_string().into());
         }
@@ -158,10 +160,12 @@ impl Store {
                 store.build(Trees::new(topology, secret, store.me.clone())?)?;
             }
             *built = version;
+
             let _writing = store.writing.lock();
             let tree = store.trees.lock().as_ref().and_then(|all| all.by_node.get(&other).cloned());
             Ok(tree.ok_or("the node is not a member")?)
         };
+
         tokio::task::spawn_blocking(tree).await?
     }
 
@@ -171,6 +175,7 @@ impl Store {
         let snapshot = self.disk.snapshot();
         *self.trees.lock() = Some(empty);
         drop(writing);
+
         for entry in snapshot {
             let (key, record) = entry?;
             if let Some(trees) = &mut *self.trees.lock() {
@@ -185,11 +190,13 @@ impl Store {
     fn write_batches(&self) {
         let mut queue = self.queue.lock();
         let mut synced = Instant::now();
+
         loop {
             self.more.wait_while(&mut queue, |queue| queue.next.changes.is_empty());
             let pause = SYNC_INTERVAL.saturating_sub(synced.elapsed());
             MutexGuard::unlocked(&mut queue, || thread::sleep(pause));
             synced = Instant::now();
+
             let batch = Arc::new(std::mem::take(&mut queue.next));
             queue.current = Arc::clone(&batch);
             queue.number += 1;

@@ -1,5 +1,5 @@
-//! Each node asks each other one for a sign of life, on the connection that commands use. The answers show
-//! which links work, spread changes of the members, and let the nodes compare their clocks.
+//! Heartbeats: each node pings every other one, on the connection that commands use. The responses show
+//! which links work, spread membership changes, and let the nodes compare their clocks.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,6 +20,7 @@ impl Node {
         let mut tasks = HashMap::new();
         let mut was_wrong = false;
         let mut last_disk_problem = None;
+
         loop {
             let others = self.topology().others(&self.me);
             for (gone, _) in tasks.extract_if(|node, _| !others.contains(node)) {
@@ -50,6 +51,7 @@ impl Node {
                 }
                 last_disk_problem = disk_problem;
             }
+
             sleep(INTERVAL).await;
         }
     }
@@ -64,7 +66,7 @@ impl Node {
         tokio::join!(heartbeats, self.hand_over_hints(&other));
     }
 
-    /// Asks a node for a sign of life, and records the result.
+    /// Sends a heartbeat to a node, and records the result.
     pub(crate) async fn heartbeat(&self, other: &NodeId) {
         let asked = Instant::now();
         let ask = |known: Arc<_>| async move { self.ask(&known, other, Task::Heartbeat).await };

@@ -1,4 +1,5 @@
-//! Hinted handoff: a coordinator notes the keys that a replica has missed, and sends them when it is back.
+//! Hinted handoff: a coordinator records the keys that a replica has missed, and sends them when it is
+//! back.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use crate::message::Task;
 use crate::node::Node;
 use crate::topology::NodeId;
 
-/// How often a node looks for hints to hand over.
+/// How often a node polls for hints to hand over.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 impl Node {
@@ -22,6 +23,7 @@ impl Node {
         loop {
             sleep(INTERVAL).await;
             self.hints.lock().expire(Clock::system().now());
+
             if self.links.is_up(to)
                 && let Err(error) = self.send_hints(to).await
             {

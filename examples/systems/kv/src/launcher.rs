@@ -23,7 +23,7 @@ use crate::time::wall;
 use crate::topology::{Members, Topology, position};
 use processes::{Action, Processes};
 
-/// How often the page gets news.
+/// How often the page gets an update.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 struct Launcher {
@@ -40,8 +40,10 @@ pub(crate) async fn start(options: Options) -> Result<Running, Error> {
         topology: Mutex::new(Topology::new(Members::default())?),
         history: History::new(1),
     });
+
     let shutdown = Shutdown::default();
     shutdown.spawn(watch(Arc::clone(&launcher)));
+
     let page = Page::new(
         "voussoir key-value store",
         include_str!("../web/style.css"),
@@ -53,6 +55,7 @@ pub(crate) async fn start(options: Options) -> Result<Running, Error> {
         ("DvvSet", "kv/src/record.rs"),
         ("MerkleTree", "kv/src/anti_entropy.rs"),
     ]);
+
     let shown = Arc::clone(&launcher);
     let draining = shutdown.draining.clone();
     let app = Routes::new()
@@ -63,19 +66,22 @@ pub(crate) async fn start(options: Options) -> Result<Running, Error> {
         .route("/actions", post(act))
         .with_state(Arc::clone(&launcher));
     let app = common::guard::console(app, &options.host);
+
     let running = Server::new(&options.server).start(address, app, shutdown).await?;
     Ok(running.at_stop(async move { launcher.processes.stop().await }))
 }
 
-/// Asks all members how they are, including those on other machines, and tells the page.
+/// Asks all members for their status, including those on other machines, and updates the page.
 async fn watch(launcher: Arc<Launcher>) {
     let processes = &launcher.processes;
     let mut members = Members::default();
+
     loop {
         let local = processes.all();
         let remote = members.present().map(|it| &it.node).filter(|node| !local.contains(node));
         let nodes: Vec<_> = local.iter().chain(remote).cloned().collect();
         let statuses = join_all(nodes.iter().map(|it| admin::status(&processes.peers, it))).await;
+
         for status in statuses.iter().flatten() {
             if members.view.merge(&status.view)
                 && let Ok(topology) = Topology::new(members.clone())
@@ -83,15 +89,19 @@ async fn watch(launcher: Arc<Launcher>) {
                 *launcher.topology.lock() = topology;
             }
         }
+
         let shown = nodes.iter().zip(statuses).map(|(node, status)| {
             let at = processes.clients(node).filter(|_| local.contains(node));
             let runs = at.is_none() || processes.runs(node);
             let state = members.view.state(node);
             json!({ "node": node, "clients": at, "runs": runs, "state": state, "status": status.ok() })
         });
-        let (shown, ring): (Vec<_>, _) = (shown.collect(), members.view.version().to_string());
-        let news = json!({ "nodes": shown, "ring": ring, "time": wall() });
-        launcher.history.push(news.to_string().into());
+
+        let shown: Vec<_> = shown.collect();
+        let ring = members.view.version().to_string();
+        let update = json!({ "nodes": shown, "ring": ring, "time": wall() });
+        launcher.history.push(update.to_string().into());
+
         sleep(INTERVAL).await;
     }
 }
@@ -103,7 +113,7 @@ async fn act(launcher: State<Arc<Launcher>>, action: Json<Action>) -> Result<Sta
         .map_err(|error| Problem::new(StatusCode::CONFLICT, "kv:action-failed", error.to_string()))
 }
 
-/// Returns the ranges of the ring: where each ends, as a share of the circle, and the node that owns it.
+/// Returns the ranges of the ring: where each ends, as a fraction of the circle, and its owner.
 async fn ring(State(launcher): State<Arc<Launcher>>) -> Json<Value> {
     let topology = launcher.topology.lock();
     let ranges = topology.ring.ranges().map(|(range, node)| (share(range.through()), node.id()));
@@ -113,6 +123,7 @@ async fn ring(State(launcher): State<Arc<Launcher>>) -> Json<Value> {
 /// Returns where a key is on the ring, and what each of its replicas has.
 async fn key(State(launcher): State<Arc<Launcher>>, Path(key): Path<String>) -> Json<Value> {
     let owners = launcher.topology.lock().owners(key.as_bytes());
+
     let replicas = owners.into_iter().map(async |node| {
         let request = Request::Replica(None, Task::Read { key: key.clone().into(), values: true });
         let Ok(Response::Record(record)) = launcher.processes.peers.call(&node, request).await
@@ -125,6 +136,7 @@ async fn key(State(launcher): State<Arc<Launcher>>, Path(key): Path<String>) -> 
         });
         json!({ "node": node, "answers": true, "values": values.collect::<Vec<_>>() })
     });
+
     let replicas = join_all(replicas).await;
     Json(json!({ "position": share(position(key.as_bytes())), "replicas": replicas }))
 }

@@ -10,10 +10,10 @@ use crate::db::DiskState;
 use crate::message::{Heartbeat, Progress};
 use crate::topology::NodeId;
 
-/// The pause between two heartbeats.
+/// The interval between two heartbeats.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The difference in milliseconds up to which two clocks agree: half of what replicas accept.
+/// The clock skew in milliseconds up to which two clocks agree: half of what replicas accept.
 const MAX_OFFSET: u64 = 250;
 
 /// How long a reading of another clock is used. Clocks drift apart by about 60 ms in this time.
@@ -38,8 +38,8 @@ struct Answer {
 }
 
 impl Links {
-    /// Records the answer to a heartbeat, or why there was none. Returns whether the link has changed between up and
-    /// down.
+    /// Records the response to a heartbeat, or why there was none. Returns whether the link has changed between up
+    /// and down.
     pub(crate) fn record(
         &self,
         node: &str,
@@ -100,9 +100,10 @@ impl Links {
         let now = Instant::now();
         let mut times = Vec::new();
         let mut against = 0;
+
         let answers = links.values().filter_map(|link| link.last);
         for answer in answers.filter(|answer| now - answer.asked < MAX_AGE) {
-            // The node has read its clock at some moment between the question and the answer.
+            // The node has read its clock at some moment between the request and the response.
             let [earliest, latest] = [answer.received, answer.asked]
                 .map(|read| answer.heartbeat.time.saturating_add((now - read).as_millis() as u64));
             against += usize::from(ours.clamp(earliest, latest).abs_diff(ours) > MAX_OFFSET);

@@ -1,7 +1,7 @@
-//! Recovers, joins, and leaves, all in the same way: after its start and after each change of the members, a node runs
-//! anti-entropy with all others, and reports its progress in its heartbeats.
+//! Membership: recovering, joining, and leaving all work in the same way. After startup and after each membership
+//! change, a node runs anti-entropy with all others, and reports its progress in its heartbeats.
 //!
-//! A replica that took part in anti-entropy refuses older topologies. So if at most one node was left out, no quorum of
+//! A replica that took part in anti-entropy rejects older topologies. So if at most one node was left out, no quorum of
 //! an older topology exists any more, and the node has found all its writes.
 //!
 //! A forced removal takes the same steps, but nobody waits for the *abandoned* node. It stays on the ring until the
@@ -42,10 +42,11 @@ impl Node {
                 "the cluster needs {REPLICAS} nodes, but {remaining} would remain: first start more with --join"
             )));
         }
+
         self.learn(&members).await.map_err(unavailable)
     }
 
-    /// Follows the changes of the members until this node has left.
+    /// Follows membership changes until this node has left.
     pub(crate) async fn follow_members(&self) {
         while let topology = self.topology()
             && topology.members.state(&self.me) != Gone
@@ -54,6 +55,7 @@ impl Node {
             let mut missing: Reasons = others.map(|node| (node, COPYING.to_owned())).collect();
             let mut partial = Vec::new();
             let is_recovering = |node: &NodeId| self.links.progress(node) == Progress::Recovering;
+
             if self.is_recovering() || is_changing(&topology) {
                 *self.waiting_for.lock() = missing.clone();
             }
@@ -105,6 +107,7 @@ impl Node {
             }
             self.finish_recovery().await?;
         }
+
         if !is_changing(topology) {
             return Ok(Reasons::new());
         }
@@ -117,9 +120,11 @@ impl Node {
                 left_out.entry(node).or_insert_with(|| RECOVERING.to_owned());
             }
         }
+
         if misses_running_node || !self.can_do_without(topology, &left_out) {
             return Ok(left_out);
         }
+
         *self.progress.lock() = Progress::Synced(topology.version);
 
         if members.state(&self.me) == Joining {
@@ -127,6 +132,7 @@ impl Node {
             self.metadata.update(|metadata| metadata.members.merge(&promoted)).await?;
             return Ok(Reasons::new());
         }
+
         self.finish_removals(topology).await
     }
 
@@ -163,7 +169,7 @@ impl Node {
             }
         }
 
-        // All nodes have the same view here, so nodes that leave at the same time know of each other.
+        // All nodes have the same view here, so nodes that leave concurrently know of each other.
         for node in others.iter().filter(|node| members.state(node) == Leaving) {
             let mut behind = behind.clone();
             behind.remove(node);
@@ -185,7 +191,7 @@ impl Node {
         Ok(waits)
     }
 
-    /// Returns whether a change of the members may proceed without these nodes, none of which is abandoned.
+    /// Returns whether a membership change may proceed without these nodes, none of which is abandoned.
     fn can_do_without(&self, topology: &Topology, nodes: &Reasons) -> bool {
         match topology.nodes.iter().filter(|node| topology.members.is_abandoned(node)).count() {
             // Each acknowledged write is on two nodes.

@@ -20,7 +20,7 @@ pub(crate) type Reasons = BTreeMap<NodeId, String>;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     /// A task, with the version of the sender's topology if the sender is a node. A replica with another
-    /// version answers with [`Response::Members`].
+    /// version responds with [`Response::Members`].
     Replica(Option<u64>, Task),
     /// Asks a replica to coordinate a write. Answered with [`Response::Written`].
     Write(Bytes, Write, Consistency),
@@ -32,7 +32,7 @@ pub(crate) enum Request {
     CutOff(Vec<NodeId>),
 }
 
-/// A request that a replica answers without other nodes. It is safe to repeat.
+/// A request that a replica handles without other nodes. It is idempotent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Task {
     /// Asks for the record of a key, with or without its values.
@@ -51,7 +51,7 @@ pub(crate) enum Task {
     Sweep(SweepRound, Records),
     /// Removes these records, unless they have changed.
     Forget(Records),
-    /// Asks for a sign of life.
+    /// Checks that the node is alive.
     Heartbeat,
     /// Asks for the status that operators see.
     Status,
@@ -77,7 +77,7 @@ pub(crate) struct Consistency {
     pub(crate) write: ConsistencyLevel,
 }
 
-/// The answer of another node.
+/// The response of another node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     Record(Option<Record>),
@@ -129,7 +129,7 @@ pub(crate) struct Status {
     pub(crate) disk: DiskState,
     /// Whether the node still runs anti-entropy with the others after its start.
     pub(crate) recovering: bool,
-    /// The nodes that keep this one from starting, from recovering, or from finishing a change of the members.
+    /// The nodes that keep this one from starting, from recovering, or from finishing a membership change.
     pub(crate) waiting_for: Reasons,
     /// The members that do not answer, have no usable disk, or whose address belongs to somebody else.
     pub(crate) down: Vec<NodeId>,

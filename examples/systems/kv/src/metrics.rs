@@ -57,6 +57,7 @@ impl Metrics {
         self.commands.inc();
         self.seconds.inc_by(time.as_secs_f64());
         self.latency.observe(time.as_secs_f64());
+
         if let Some(failure @ (Failure::Unavailable(_) | Failure::Indeterminate(_))) = failure {
             self.failures.inc();
             *self.last_failure.lock() = Some(failure.to_string());
@@ -75,12 +76,14 @@ impl Metrics {
         let mut registry = Registry::default();
         common::process::register_usage(&mut registry);
         let all = registry.sub_registry_with_prefix("kv");
+
         all.register("commands", "Commands of clients", self.commands.clone());
         all.register("failures", "Valid commands that failed", self.failures.clone());
         all.register("latency_seconds", "Time of commands", self.latency.clone());
         all.register("peer_failures", "Failed requests to a node", self.peer_failures.clone());
         all.register("peer_latency_seconds", "Time of requests", self.peer_latency.clone());
         self.rejections.register(all);
+
         all.register("repairs", "Records that a replica lacked", self.repairs.clone());
         all.register("future_records", "Records that were refused", self.future_records.clone());
         all.register(

@@ -39,7 +39,7 @@ pub(crate) struct Node {
     pub(crate) actor: Actor,
     pub(crate) metrics: Metrics,
     pub(crate) progress: Mutex<Progress>,
-    /// The nodes that keep this one from starting, from recovering, or from finishing a change of the members.
+    /// The nodes that keep this one from starting, from recovering, or from finishing a membership change.
     pub(crate) waiting_for: Mutex<Reasons>,
     /// The keys that other nodes have missed.
     pub(crate) hints: Mutex<HintStore<NodeId, Bytes>>,
@@ -86,7 +86,7 @@ impl Node {
         self.metadata.topology()
     }
 
-    /// Runs an operation, and runs it again if it was refused while the members changed.
+    /// Runs an operation, and retries it if it was rejected during a membership change.
     pub(crate) async fn with_topology<T, F: Future<Output = Outcome<T>>>(
         &self,
         operation: impl Fn(Arc<Topology>) -> F,
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Takes over what is later in `members`. Ends the process if they show that its directory is from another life of
+    /// Merges `members` into those of this node. Exits if they show that its directory is from another incarnation of
     /// this address.
     pub(crate) async fn learn(&self, members: &Members) -> Result<(), Error> {
         let me = &self.me;
@@ -110,7 +110,7 @@ impl Node {
             Ordering::Greater => Some(
                 "has left and joined again since this directory was written, so deleted keys could come back",
             ),
-            // Only a node itself ends its join. So it has lost a disk, and has then asked a node that was cut off.
+            // Only a node itself ends its join. So it has lost a disk, and has then asked a node that was partitioned.
             Ordering::Equal
                 if ours.state(me) == Joining && matches!(members.state(me), Up | Leaving) =>
             {
@@ -120,10 +120,12 @@ impl Node {
             }
             _ => None,
         };
+
         if let Some(problem) = problem {
             eprintln!("error: {me} {problem}; {START_EMPTY}");
             std::process::exit(1);
         }
+
         self.metadata.update(|metadata| metadata.members.merge(members)).await
     }
 
@@ -140,9 +142,10 @@ impl Node {
         *self.progress.lock() == Progress::Recovering
     }
 
-    /// Notes whom this node waits for, and logs what is new.
+    /// Records whom this node waits for, and logs what is new.
     pub(crate) fn wait_for(&self, waits: Reasons) {
         let before = self.waiting_for.lock().clone();
+
         for (node, reason) in
             waits.iter().filter(|(node, reason)| before.get(*node) != Some(reason))
         {

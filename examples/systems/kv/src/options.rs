@@ -11,7 +11,7 @@ use common::ServerOptions;
 use crate::cluster::ClusterId;
 use crate::topology::NodeId;
 
-/// The default distance between the ports of a node for Redis clients and for HTTP.
+/// The default offset between the ports of a node for Redis clients and for HTTP.
 pub(crate) const HTTP_PORTS: u16 = 50;
 
 /// A distributed key-value store for Redis clients.

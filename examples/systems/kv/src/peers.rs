@@ -1,4 +1,4 @@
-//! Connections between nodes, on which many requests wait at the same time.
+//! Connections between nodes, each of which multiplexes many concurrent requests.
 //!
 //! After the `handshake`, a frame is its length in 4 bytes, followed by a request number and a message in `postcard`.
 
@@ -27,14 +27,14 @@ use crate::topology::NodeId;
 use handshake::Mismatch;
 pub(crate) use handshake::{Greeting, greet};
 
-/// How long a node waits for the answer of a replica.
+/// How long a node waits for the response of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many timeouts a request waits while the node answers others. Closing the connection to a node that is
+/// How many timeouts a request waits while the node responds to others. Closing the connection to a node that is
 /// only busy would fail all its requests.
 const BUSY_TIMEOUTS: u8 = 3;
 
-/// How long a page of records may take. If heartbeats fail, the wait ends earlier.
+/// The timeout for a page of records. If heartbeats fail, the wait ends earlier.
 const BULK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum length of a frame. A record can hold up to 100 siblings.
@@ -49,7 +49,7 @@ pub(crate) struct Peers {
     cluster: OnceLock<ClusterId>,
     strangers: Arc<Strangers>,
     connections: Mutex<HashMap<(NodeId, Traffic), Connection>>,
-    /// Nodes that this one pretends not to reach, to try out partitions.
+    /// Nodes that this one pretends not to reach, to simulate partitions.
     pub(crate) cut_off: Mutex<Vec<NodeId>>,
 }
 
@@ -64,7 +64,7 @@ enum Traffic {
 struct Connection {
     calls: mpsc::Sender<Call>,
     closed: CancellationToken,
-    /// Changes with each answer.
+    /// Changes with each response.
     heard: watch::Receiver<()>,
 }
 
@@ -75,7 +75,7 @@ type Call = (Request, oneshot::Sender<Outcome<Response>>);
 struct Strangers(Mutex<HashMap<NodeId, Mismatch>>);
 
 impl Strangers {
-    /// Notes the result of a handshake, and logs a stranger once.
+    /// Records the result of a handshake, and logs a stranger once.
     fn note(&self, address: &str, mismatch: Option<&Mismatch>) {
         let Some(mismatch) = mismatch.filter(|it| **it != Mismatch::NoCluster) else {
             self.0.lock().remove(address);
@@ -95,12 +95,12 @@ impl Peers {
         self.cluster.get_or_init(|| id);
     }
 
-    /// Sends a request and waits for the answer.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
     ///
     /// Returns [`Failure::Unavailable`] if the request was not sent, [`Failure::Indeterminate`] if there is no
-    /// answer in time, or the error of the other node.
+    /// response in time, or the error of the other node.
     pub(crate) async fn call(&self, to: &NodeId, request: Request) -> Outcome<Response> {
         use Task::{Forget, HandOver, Hashes, Range, Sweep};
 
@@ -108,6 +108,7 @@ impl Peers {
         if self.cut_off.lock().contains(to) {
             return Err(unavailable(format!("{to} is cut off")));
         }
+
         let (traffic, limit) = match request {
             Request::Replica(
                 _,
@@ -137,7 +138,7 @@ impl Peers {
         Err(Failure::Indeterminate(format!("{to} does not answer")))
     }
 
-    /// Ends the repairs that wait for a node.
+    /// Cancels the repairs that wait for a node.
     pub(crate) fn cancel_bulk(&self, to: &NodeId) {
         if let Some(connection) = self.connections.lock().remove(&(to.clone(), Traffic::Bulk)) {
             connection.closed.cancel();
@@ -165,6 +166,7 @@ impl Peers {
         let (calls, mut queue) = mpsc::channel(MAX_REQUESTS);
         let (on_answer, heard) = watch::channel(());
         let connection = Connection { calls, closed: CancellationToken::new(), heard };
+
         let to = to.clone();
         let closed = connection.closed.clone();
         let strangers = Arc::clone(&self.strangers);
@@ -185,6 +187,7 @@ impl Peers {
                 let _ = answer.send(Err(unavailable(format!("{to} {problem}"))));
             }
         });
+
         connections.insert(key, connection.clone());
         connection
     }
@@ -204,7 +207,7 @@ async fn open(cluster: ClusterId, to: &NodeId, strangers: &Strangers) -> Result<
     }
 }
 
-/// Sends the requests to a node, and hands out its answers.
+/// Sends the requests to a node, and dispatches its responses.
 async fn exchange(
     mut stream: TcpStream,
     queue: &mut mpsc::Receiver<Call>,
@@ -226,6 +229,7 @@ async fn exchange(
         }
         Ok(())
     };
+
     let receive = async {
         let mut reader = FramedRead::new(reader, frames());
         while let Some(frame) = reader.try_next().await? {
@@ -245,8 +249,8 @@ async fn exchange(
     }
 }
 
-/// Answers the requests of another node until it closes the connection. While that node does not read, its
-/// requests wait.
+/// Serves the requests of another node until it closes the connection. While that node does not read, its
+/// requests wait (backpressure).
 pub(crate) async fn serve<F: Future<Output = Outcome<Response>>>(
     mut stream: TcpStream,
     greeting: Greeting,

@@ -1,4 +1,4 @@
-//! Reads on a quorum of replicas, which any node coordinates. Writes use the same [`Operation`].
+//! Quorum reads with read repair, which any node coordinates. Writes use the same [`Operation`].
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl Node {
     }
 }
 
-/// One attempt to read or write a key, with one version of the members.
+/// One attempt to read or write a key, with one version of the membership.
 pub(crate) struct Operation {
     pub(crate) node: Arc<Node>,
     pub(crate) key: Bytes,
@@ -66,6 +66,7 @@ impl Operation {
         let up = plan.up(|replica| node.links.is_up(replica));
         let down = plan.nodes_of(plan.up(|_| true) - up);
         let problems = Mutex::new(down.filter_map(|replica| node.links.problem(replica)).collect());
+
         let node = Arc::clone(node);
         let key = key.clone();
         Ok(Self { node, key, plan, levels, quorum, up, topology, problems })
@@ -77,13 +78,13 @@ impl Operation {
         self.quorum.reads_see_writes() && level != ConsistencyLevel::One
     }
 
-    /// Gives a task to a replica, and notes why it failed.
+    /// Sends a task to a replica, and records why it failed.
     pub(crate) async fn ask(&self, replica: u8, task: Task) -> Option<Response> {
         let response = self.node.ask(&self.topology, &self.plan[replica], task).await;
         response.inspect_err(|failure| self.problems.lock().push(failure.reason().into())).ok()
     }
 
-    /// Like [`ask`](Self::ask), but refuses a record from the future.
+    /// Like [`ask`](Self::ask), but rejects a record from the future.
     pub(crate) async fn ask_to_read(&self, replica: u8, task: Task) -> ReadReply<DvvSet<Item>> {
         match self.ask(replica, task).await {
             Some(Response::Record(Some(record))) if self.node.time.is_future(record.time()) => {
@@ -107,10 +108,11 @@ impl Operation {
         } else {
             ReadMode::RepairAsync
         };
+
         let mut read = self.plan.read_op(&self.quorum, mode)?;
         let (result, outcome) = oneshot::channel();
 
-        // A task of its own, because repairs continue after the answer.
+        // A separate task, because read repair continues after the reply.
         tokio::spawn(async move {
             let send = |replica, repair: Option<&DvvSet<Item>>| {
                 self.node.metrics.repairs.inc_by(repair.is_some().into());
@@ -128,6 +130,7 @@ impl Operation {
             };
             read.run(self.up, send, done).await;
         });
+
         outcome.await.map_err(|_| unavailable("the node is stopping"))?
     }
 }

@@ -1,4 +1,4 @@
-//! How a replica answers, and the rule that both nodes must know the same members.
+//! How a replica handles requests, and the rule that both nodes must know the same members.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::time::wall;
 use crate::topology::{NodeId, Topology, position};
 
 impl Node {
-    /// Answers a request of another node, or of an operator.
+    /// Handles a request of another node, or of an operator.
     pub(crate) async fn answer(self: Arc<Self>, request: Request) -> Outcome<Response> {
         match request {
             Request::Replica(version, task) => self.serve(version, task).await,
@@ -36,7 +36,7 @@ impl Node {
         }
     }
 
-    /// Gives a task to a replica, which can be this node. Fails if `topology` turns out to be outdated.
+    /// Sends a task to a replica, which can be this node. Fails if `topology` turns out to be stale.
     pub(crate) async fn ask(
         &self,
         topology: &Topology,
@@ -50,23 +50,25 @@ impl Node {
             } else {
                 self.call(to, Request::Replica(version, task.clone())).await?
             };
+
             let Response::Members(theirs) = response else { return Ok(response) };
 
             Box::pin(self.learn(&theirs)).await.map_err(unavailable)?;
             if self.topology().version != topology.version {
                 return Err(unavailable("the members have changed"));
             }
+
             // The other node is the one that is behind.
             self.call(to, Request::Members(topology.members.clone())).await?;
         }
     }
 
-    /// Carries out a task, or returns the members if the sender has another version of them.
+    /// Executes a task, or returns the members if the sender has another version of them.
     pub(crate) async fn serve(&self, version: Option<u64>, task: Task) -> Outcome<Response> {
         let agrees = |topology: &Topology| version.is_none_or(|theirs| theirs == topology.version);
         let topology = self.topology();
         if agrees(&topology) {
-            let response = self.carry_out(topology, task).await;
+            let response = self.execute(topology, task).await;
             // A new replica may have copied this node's data while the write was on its way to the disk.
             if agrees(&self.topology()) {
                 return response.map_err(|error| unavailable(format!("{}: {error}", self.me)));
@@ -75,7 +77,7 @@ impl Node {
         Ok(Response::Members(self.topology().members.clone()))
     }
 
-    async fn carry_out(&self, topology: Arc<Topology>, task: Task) -> Result<Response, Error> {
+    async fn execute(&self, topology: Arc<Topology>, task: Task) -> Result<Response, Error> {
         let disk = &self.store.disk;
         if !matches!(task, Task::Heartbeat | Task::Status) {
             disk.health.ensure_usable()?;
@@ -134,6 +136,7 @@ impl Node {
         let mut merged = Merged::default();
         let mut last = 0;
         let now = self.time.now();
+
         for (key, record) in records {
             if self.time.is_future(record.time()) {
                 tracing::warn!(?key, "refused a record from the future: use REPAIR on its key");
@@ -146,6 +149,7 @@ impl Node {
             last = last.max(batch);
             merged.changed += u64::from(batch > 0);
         }
+
         self.store.durable(last).await?;
         Ok(merged)
     }

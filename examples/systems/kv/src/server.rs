@@ -21,7 +21,7 @@ use crate::options::{HTTP_PORTS, Options};
 use crate::peers::{self, TIMEOUT};
 use crate::topology::NodeId;
 
-/// Ends idle connections whose other machine has disappeared.
+/// Closes idle connections whose other machine has disappeared.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
 
 /// Starts a node.
@@ -33,10 +33,11 @@ pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error
             std::process::exit(0)
         });
     }
+
     let shutdown = Shutdown::default();
     let node = bootstrap::open(&me, &options).await?;
 
-    // All addresses must be free before the cluster hears of this node.
+    // All addresses must be free before the cluster learns of this node.
     let default_http = ([127, 0, 0, 1], options.resp.port().saturating_add(HTTP_PORTS)).into();
     let http = options.listen.unwrap_or(default_http);
     let others = listen(&options.bind.map_or(me, |address| address.to_string())).await?;
@@ -58,6 +59,7 @@ pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error
     }
 
     let running = serve_http(&node, &options, http, &shutdown).await?;
+
     let coordinator = Arc::clone(&node);
     let shares = Shares::new(&options.server);
     accept(connections(), clients, Protocol::Resp, &shutdown, move |stream, client| {

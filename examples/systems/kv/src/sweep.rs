@@ -1,7 +1,7 @@
 //! Garbage collection: removes old tombstones, and the records of keys that other nodes store now.
 //!
-//! A tombstone goes only when every member confirms that it has had no other version for the grace period. So no copy of
-//! a member's directory that is younger than that has the deleted value, and `bootstrap` refuses older ones.
+//! A tombstone is removed only when every member confirms that it has had no other version for the grace period. So no
+//! copy of a member's directory that is younger than that has the deleted value, and `bootstrap` rejects older ones.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,13 +21,15 @@ use crate::topology::Topology;
 const SWEEPS: u32 = 1440;
 
 impl Node {
-    /// Sweeps from time to time, and after each change of the members.
+    /// Sweeps periodically, and after each membership change.
     pub(crate) async fn sweep_regularly(self: Arc<Self>) {
         let grace = self.tombstones.grace();
         let mut swept = (Instant::now(), None);
+
         loop {
             sleep(Duration::from_secs(1)).await;
             let topology = self.topology();
+
             let is_due = swept.0.elapsed() > grace / SWEEPS || swept.1 != Some(topology.version);
             // A node that was removed may have values whose tombstones are gone.
             if is_due && topology.nodes.contains(&self.me) {
@@ -54,6 +56,7 @@ impl Node {
             });
             self.give_away(topology, foreign).await?;
             self.remove_tombstones(topology, ours).await?;
+
             let Some(last) = last else { return Ok(()) };
             after = Some(last);
             tokio::task::yield_now().await;
@@ -63,6 +66,7 @@ impl Node {
     /// Sends records to their replicas, and removes those that all their replicas have stored.
     async fn give_away(&self, topology: &Topology, mut records: Records) -> Result<(), Error> {
         records.retain(|(_, record)| !self.time.is_future(record.time()));
+
         for owner in &topology.nodes {
             let owns = |key: &[u8]| topology.owners(key).contains(owner);
             let theirs: Records = records.iter().filter(|(key, _)| owns(key)).cloned().collect();
@@ -75,6 +79,7 @@ impl Node {
             }
             records.retain(|(key, _)| !owns(key));
         }
+
         if records.is_empty() {
             return Ok(());
         }
@@ -97,7 +102,7 @@ impl Node {
             }
         }
 
-        // Ask all nodes: one that was cut off may still have keys that it no longer owns.
+        // Ask all nodes: one that was partitioned may still have keys that it no longer owns.
         let mut sweep = self.tombstones.sweep(&topology.nodes, old);
         while let Some(round) = sweep.next_round() {
             let task = &Task::Sweep(round, sweep.tombstones().to_vec());
@@ -117,7 +122,7 @@ impl Node {
         Ok(())
     }
 
-    /// Answers one round of a sweep, which this node or another one runs.
+    /// Handles one round of a sweep, which this node or another one runs.
     pub(crate) async fn answer_sweep(
         &self,
         round: SweepRound,

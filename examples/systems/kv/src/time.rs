@@ -16,7 +16,8 @@ pub(crate) struct Time {
     writer: Mutex<Writer>,
 }
 
-/// The source of stamps. Each clock has a new id, because it can repeat the readings of an earlier one.
+/// The source of timestamps. Each clock has a new id, because it can repeat the readings of an earlier
+/// one.
 struct Writer {
     actor: ActorId,
     clock: Hlc,
@@ -36,6 +37,7 @@ impl Time {
     pub(crate) fn warning(&self) -> Option<String> {
         let ours = wall();
         let theirs = self.links.outvote(ours)?;
+
         let direction = if ours > theirs { "ahead of" } else { "behind" };
         let seconds = ours.abs_diff(theirs) as f64 / 1000.0;
         Some(format!("the clock is {seconds:.1} s {direction} the other nodes"))

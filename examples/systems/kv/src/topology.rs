@@ -10,7 +10,7 @@ use voussoir::quorum::{Member, MemberState, ReplicaPlan, ReplicaPlanError, View}
 /// A node is named by the host and port at which other nodes reach it.
 pub(crate) type NodeId = String;
 
-/// The number of points of each node on the ring. Fewer than the default, so that the page can draw them.
+/// The number of virtual nodes of each node. Fewer than the default, so that the page can draw them.
 const VNODES: u32 = 64;
 
 /// The number of replicas of each key.
@@ -25,7 +25,7 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Takes over what is later in `other`.
+    /// Merges `other` into these members. The later state of each node wins.
     pub(crate) fn merge(&mut self, other: &Self) {
         self.view.merge(&other.view);
         self.abandoned.extend(other.abandoned.iter().cloned());
@@ -129,6 +129,7 @@ impl Topology {
             }
             start = end;
         }
+
         100.0 * positions / u64::MAX as f64
     }
 

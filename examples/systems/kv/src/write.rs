@@ -1,4 +1,4 @@
-//! Writes on a quorum of replicas. A replica of the key coordinates them: it creates the new version, and sends
+//! Quorum writes. A replica of the key coordinates them: it creates the new version, and sends
 //! it to the others.
 
 use std::sync::Arc;
@@ -24,6 +24,7 @@ impl Node {
     ) -> Outcome<bool> {
         check_key(key)?;
         let _running = self.running.acquire().await;
+
         let plan = self.topology().plan(key).map_err(unavailable)?;
         let mut replicas: Vec<_> = plan.nodes().iter().take(plan.replicas().into()).collect();
         replicas.retain(|node| self.links.is_up(node));
@@ -36,6 +37,7 @@ impl Node {
             } else {
                 self.call(replica, Request::Write(key.clone(), write.clone(), levels)).await
             };
+
             match response {
                 Ok(Response::Written(existed)) => return Ok(existed),
                 Err(failure @ Failure::Unavailable(_)) => refusal = refusal.or(Some(failure)),
@@ -73,7 +75,7 @@ impl Node {
 }
 
 impl Operation {
-    /// Creates the new version on this replica, unless there is nothing to do. Returns it with the answer for
+    /// Creates the new version on this replica, unless there is nothing to do. Returns it with the reply for
     /// the client. After an error, nothing has changed.
     async fn create(&self, write: &Write) -> Outcome<Option<(Record, bool)>> {
         let Node { me, time, .. } = &*self.node;
@@ -116,7 +118,7 @@ impl Operation {
         Ok(Some((record, known.value(time.now()).is_some())))
     }
 
-    /// Refuses a new value if this replica, or too many others, would need their reserve for it.
+    /// Rejects a new value if this replica, or too many others, would need their reserve for it.
     fn check_space(&self) -> Outcome<()> {
         let Node { me, store, links, .. } = &*self.node;
         if store.disk.health.state() == DiskState::Full {
@@ -137,6 +139,7 @@ impl Operation {
             let ours = self.node.store.disk.get(&self.key).map_err(unavailable)?;
             return Ok(ours.unwrap_or_default());
         }
+
         let mut query = self.plan.query_op(&self.quorum)?;
         let send = |to| self.ask_to_read(to, Task::Read { key: self.key.clone(), values: false });
         match query.run(self.up, send).await {
@@ -150,6 +153,7 @@ impl Operation {
         let mut all = Record::default();
         let mut is_needed = false;
         let time = &self.node.time;
+
         for replica in self.plan.up(|_| true).iter() {
             let answer =
                 self.ask(replica, Task::Read { key: self.key.clone(), values: true }).await;
@@ -158,6 +162,7 @@ impl Operation {
             is_needed |= time.is_future(record.time());
             all.0.sync(&record.0);
         }
+
         let items = all.0.values().map(|item| {
             if time.is_future(item.stamp().time) { item.backdated() } else { item.clone() }
         });
@@ -191,7 +196,7 @@ impl Operation {
         let mut write = self.plan.write_op(&self.quorum, Hints::Off)?;
         let (result, outcome) = oneshot::channel();
 
-        // A task of its own, because the slowest replica answers after the client has its result.
+        // A separate task, because the slowest replica responds after the client has its result.
         tokio::spawn(async move {
             let send = |replica, _| {
                 let answer = self.ask(replica, Task::Store(self.key.clone(), record.clone()));
@@ -213,6 +218,7 @@ impl Operation {
                 }
             }
         });
+
         outcome.await.map_err(|_| unavailable("the node is stopping"))?
     }
 }

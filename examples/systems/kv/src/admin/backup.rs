@@ -30,6 +30,7 @@ impl Admin {
             )
             .into());
         }
+
         if !force {
             self.confirm_members().await?;
         }
@@ -59,7 +60,7 @@ impl Admin {
         Ok(())
     }
 
-    /// Asks the other nodes, because a node that is cut off cannot know that it has missed a change of the members.
+    /// Asks the other nodes, because a node that is partitioned cannot know that it has missed a membership change.
     async fn confirm_members(&self) -> Result<(), Error> {
         let node = self.node();
         let ours = &self.greeting.members;
@@ -70,12 +71,14 @@ impl Admin {
         for theirs in answers.iter().flatten() {
             newest.merge(theirs);
         }
+
         if newest != *ours {
             return Err(format!(
                 "{node} has missed a change of the members; try again when it has caught up"
             )
             .into());
         }
+
         if answers.iter().all(Result::is_err) {
             return Err(format!(
                 "no other node answers, so the data of {node} may be outdated; use --force to copy it anyway"
@@ -88,6 +91,7 @@ impl Admin {
     async fn copy_records(&self, disk: &Disk) -> Result<usize, Error> {
         let mut after = None;
         let mut count = 0;
+
         loop {
             let task = Task::Range { with: None, range: 0..=u64::MAX, after };
             let page = call(&self.peers, self.node(), Request::Replica(None, task)).await?;

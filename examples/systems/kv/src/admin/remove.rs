@@ -38,6 +38,7 @@ impl Admin {
                 }
                 print_loss(&topology, &without_data.iter().cloned().collect::<Vec<_>>());
             }
+
             if nodes.iter().all(|node| status.view.state(node) == Some(Gone)) {
                 println!("removed {names}");
                 return Ok(());

@@ -42,6 +42,7 @@ impl Admin {
                 "the cluster is not empty, so keys that were deleted from it can come back".into(),
             );
         }
+
         if !force && !risks.is_empty() {
             return Err(format!(
                 "nothing was restored: {}; to accept that, add --force",
@@ -49,6 +50,7 @@ impl Admin {
             )
             .into());
         }
+
         for risk in risks {
             println!("warning: {risk}");
         }
@@ -82,6 +84,7 @@ impl Admin {
                 )
                 .into());
             }
+
             if let Some(first) =
                 sources.first().map(|it| it.metadata.cluster.id).filter(|it| *it != id)
             {
@@ -162,6 +165,7 @@ impl Admin {
                 Ok(Status { problem: Some(problem), .. }) => problem,
                 Err(error) => error.to_string(),
             };
+
             if start.elapsed() > READY_TIMEOUT {
                 return Err(format!("{node} is not ready: {problem}").into());
             }
@@ -174,6 +178,7 @@ impl Admin {
         let mut after = None;
         let mut count = 0;
         let mut refused = 0;
+
         loop {
             let (records, last) = match source.disk.range(&(0..=u64::MAX), after.as_deref(), PAGE) {
                 // The operator has accepted that this source may count for nothing.
@@ -196,7 +201,7 @@ impl Admin {
         Ok(count)
     }
 
-    /// Sends a node those of the records that it owns. Returns how many it has refused.
+    /// Sends a node those of the records that it owns. Returns how many it has rejected.
     async fn send(
         &self,
         records: &Records,

@@ -1,4 +1,4 @@
-//! The commands of Redis that a store without consensus can offer, and a few of its own.
+//! The Redis commands that a store without consensus can offer, and a few of its own.
 
 mod arguments;
 mod many;
@@ -19,11 +19,11 @@ use crate::record::{Item, Record};
 use arguments::{expiry, limited, number};
 pub(crate) use arguments::{level, needs_consensus};
 
-/// All commands, including those that the session answers. No other one runs.
+/// All commands, including those that the session handles. No other one runs.
 const SUPPORTED: &str = "CLIENT COMMAND CONFIG CONSISTENCY DBSIZE DEL ECHO EXISTS EXPIRETIME GET GETRANGE HELLO INFO \
     MGET MSET PEXPIRETIME PING PSETEX PTTL QUIT REPAIR SCAN SELECT SET SETEX STRLEN TIME TTL TYPE UNLINK VGET VSET";
 
-/// Commands that read and write in one step, which two nodes could do at the same time.
+/// Commands that must read and write atomically, although two nodes could run them concurrently.
 const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPIRE EXPIREAT FCALL GETDEL \
     GETEX GETSET INCR INCRBY INCRBYFLOAT MSETNX PERSIST PEXPIRE PEXPIREAT RENAME RENAMENX SETBIT SETNX \
     SETRANGE UNWATCH WATCH";
@@ -47,6 +47,7 @@ impl Command {
             consistency = level(&request[1]).map(|both| Consistency { read: both, write: both });
             request.drain(..if consistency.is_some() { 2 } else { 0 });
         }
+
         let name = String::from_utf8_lossy(&request.remove(0)).to_uppercase();
         Self { name, arguments: request, consistency }
     }
@@ -84,6 +85,7 @@ impl Command {
     pub(crate) async fn run(&self, node: &Arc<Node>, levels: Consistency) -> Outcome<Reply> {
         let start = Instant::now();
         let result = self.result(node, self.consistency.unwrap_or(levels)).await;
+
         node.metrics.on_command(start.elapsed(), result.as_ref().err());
         result
     }
@@ -101,6 +103,7 @@ impl Command {
                 expires: expiry(options, now)?,
             })
         };
+
         let unknown = || invalid(format!("unknown command '{name:.64}', or wrong arguments"));
         if !SUPPORTED.split(' ').any(|it| it == name) {
             let is_atomic = NEED_CONSENSUS.split(' ').any(|it| it == name);
@@ -174,10 +177,11 @@ impl Command {
     }
 }
 
-/// Answers `TTL` and its relatives: -2 if the key does not exist, and -1 if it never expires.
+/// Handles `TTL` and its relatives: -2 if the key does not exist, and -1 if it never expires.
 fn lifetime(command: &str, record: &Record, now: u64) -> Reply {
     let start = if command.ends_with("TTL") { now } else { 0 };
     let unit = if command.starts_with('P') { 1 } else { 1000 };
+
     Reply::Integer(match record.value(now).and(record.latest()).map(Item::expires) {
         None => -2,
         Some(0) => -1,
@@ -185,7 +189,7 @@ fn lifetime(command: &str, record: &Record, now: u64) -> Reply {
     })
 }
 
-/// Answers `GETRANGE`. Negative positions count from the end.
+/// Handles `GETRANGE`. Negative positions count from the end.
 fn part(value: &Bytes, first: isize, last: isize) -> Reply {
     let index = |at| usize::try_from(at).unwrap_or(value.len().saturating_add_signed(at));
     let end = (index(last) + 1).min(value.len());

@@ -33,7 +33,7 @@ struct Connection {
     output: BytesMut,
 }
 
-/// Answers the commands of a client until it disconnects.
+/// Serves the commands of a client until it disconnects.
 pub(crate) async fn serve(node: Arc<Node>, share: Arc<Share>, stream: TcpStream) -> io::Result<()> {
     let mut connection =
         Connection { node, share, stream, session: Session::default(), output: BytesMut::new() };
@@ -42,9 +42,11 @@ pub(crate) async fn serve(node: Arc<Node>, share: Arc<Share>, stream: TcpStream)
     loop {
         let (commands, error) = input.parse();
         connection.run(&commands).await?;
+
         if let Some(error) = error {
             return connection.close(error.to_owned()).await;
         }
+
         connection.flush().await?;
         if connection.session.has_quit {
             return Ok(());

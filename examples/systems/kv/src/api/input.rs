@@ -1,4 +1,5 @@
-//! The bytes that a client has sent. A long command needs permits from the client's share before the node reads on.
+//! The bytes that a client has sent. A long command needs permits from the client's share before the node reads
+//! more.
 
 use std::io;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::error::Outcome;
 /// The number of commands that a connection parses ahead.
 const MAX_COMMANDS: usize = 64;
 
-/// The most bytes of one read, and the length from which a command is large.
+/// The maximum size of one read, and the length from which a command is large.
 const CHUNK: usize = 32 << 10;
 
 /// The length from which a command is huge. One with a single value is shorter.

@@ -14,12 +14,12 @@ pub(crate) struct Session {
     pub(crate) resp3: bool,
     pub(crate) consistency: Consistency,
     pub(crate) has_quit: bool,
-    /// Clients send a whole transaction before they see that `MULTI` was refused. None of it may run.
+    /// Clients send a whole transaction before they see that `MULTI` was rejected. None of it may run.
     in_transaction: bool,
 }
 
 impl Session {
-    /// Answers a command that needs only the connection. Returns `None` for other commands.
+    /// Handles a command that needs only the connection. Returns `None` for other commands.
     pub(crate) fn answer(&mut self, command: &Command) -> Option<Outcome<Reply>> {
         Some(match (&*command.name, &*command.arguments) {
             ("QUIT", _) => {
@@ -44,12 +44,14 @@ impl Session {
         if arguments.iter().skip(1).step_by(2).any(|option| option.eq_ignore_ascii_case(b"AUTH")) {
             return Err(invalid(NO_PASSWORDS));
         }
+
         self.resp3 = match arguments.first().map(|version| &**version) {
             None => self.resp3,
             Some(b"2") => false,
             Some(b"3") => true,
             Some(_) => return Ok(Reply::Error("NOPROTO expected version 2 or 3".into())),
         };
+
         Ok(Reply::Map(vec![
             ("server", Reply::text("voussoir-kv")),
             ("version", Reply::text(env!("CARGO_PKG_VERSION"))),
@@ -65,6 +67,7 @@ impl Session {
             Some([read, write]) => Consistency { read: *read, write: *write },
             _ => return Err(invalid("expected ONE, TWO, QUORUM, or ALL")),
         };
+
         let Consistency { read, write } = self.consistency;
         Ok(Reply::Array(vec![Reply::text(&read), Reply::text(&write)]))
     }

@@ -1,6 +1,6 @@
 //! The share of each client in the work and the memory of a node. A client is a network, with all its connections.
 //!
-//! The protocol of Redis has no reply for "too many requests". So a client that has used up its share waits
+//! The Redis protocol has no reply for "too many requests". So a client that has used up its share waits
 //! (backpressure), while others continue.
 
 use std::collections::HashMap;
@@ -54,6 +54,7 @@ impl Shares {
         if clients.len() == clients.capacity() {
             clients.retain(|_, share| share.strong_count() > 0);
         }
+
         let known = clients.entry(self.source.network(address)).or_default();
         let share = known.upgrade().unwrap_or_else(new);
         *known = Arc::downgrade(&share);

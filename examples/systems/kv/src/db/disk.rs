@@ -61,7 +61,7 @@ pub(crate) struct Disk {
     db: Database,
     data: Keyspace,
     meta: Keyspace,
-    /// Orders the commits, as the engine would anyway. Readers do not need it.
+    /// Serializes the commits, as the engine would anyway. Readers do not need it.
     last_commit: Mutex<(Seal, Witness)>,
 }
 
@@ -82,7 +82,7 @@ impl Disk {
     fn try_open(directory: &Path) -> Result<(Self, Option<Metadata>), Error> {
         let db = Database::builder(directory).open()?;
         let data = db.keyspace("data", || {
-            // Values above 1 KiB are stored apart, so that compactions do not copy them.
+            // Values above 1 KiB are stored separately, so that compactions do not copy them.
             let apart = Some(KvSeparationOptions::default());
             let options = KeyspaceCreateOptions::default().with_kv_separation(apart);
             options.max_memtable_size(MEMTABLE_BYTES)
@@ -233,12 +233,13 @@ impl Disk {
 
     /// Uses the disk regularly until it fails, so that an idle node notices a fault before a client does.
     pub(super) fn probe(&self) {
-        // A handle of its own, so that no commit waits for this `fsync`.
+        // A separate handle, so that no commit waits for this `fsync`.
         let Ok(mut witness) =
             self.health.check(Witness::open(&self.directory).map_err(Error::from))
         else {
             return;
         };
+
         while self.health.watch(|| Ok(witness.sync()?)).is_ok() {
             self.has_space_for(0);
             thread::sleep(PROBE_INTERVAL);

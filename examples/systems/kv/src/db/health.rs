@@ -1,4 +1,4 @@
-//! The health of the disk. A node can answer heartbeats although its disk hangs, so it must say so itself.
+//! The health of the disk. A node can answer heartbeats while its disk hangs, so it must report that itself.
 
 use std::fmt::{self, Display};
 use std::sync::OnceLock;
@@ -85,7 +85,7 @@ impl Health {
         self.is_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Runs a write, and notes if it hangs or fails.
+    /// Runs a write, and records if it hangs or fails.
     pub(super) fn watch(&self, write: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
         let start = Instant::now();
         self.writes.lock().push(start);
@@ -98,7 +98,7 @@ impl Health {
         result
     }
 
-    /// Notes if an operation has failed.
+    /// Records if an operation has failed.
     pub(super) fn check<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.inspect_err(|error| _ = self.failure.set(error.to_string()))
     }

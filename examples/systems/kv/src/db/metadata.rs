@@ -40,7 +40,7 @@ pub(crate) struct MetadataStore {
     /// `None` until the node belongs to a cluster.
     current: RwLock<Option<Arc<Metadata>>>,
     topology: RwLock<Arc<Topology>>,
-    /// Orders the changes. A hung disk then occupies only one thread.
+    /// Serializes the changes. A hung disk then occupies only one thread.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -74,6 +74,7 @@ impl MetadataStore {
             change(&mut new);
             (new != *old).then_some(new)
         };
+
         if changed(self.get()?).is_none() {
             return Ok(());
         }
@@ -87,7 +88,7 @@ impl MetadataStore {
         saved.await.map_err(|_| DiskState::Hung.to_string())?
     }
 
-    /// Runs to its end on another thread, so that a canceled caller cannot leave the disk ahead of the memory.
+    /// Runs to completion on another thread, so that a canceled caller cannot leave the disk ahead of the memory.
     async fn save(self: &Arc<Self>, new: Metadata, turn: OwnedMutexGuard<()>) -> Result<(), Error> {
         let this = Arc::clone(self);
         let save = move || {

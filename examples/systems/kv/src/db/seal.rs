@@ -17,7 +17,7 @@ const FILE: &str = "commits";
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Seal {
     pub(super) commits: u64,
-    /// The sum of the [`checksum`] of all records. It shows writes that are missing from the middle of the log.
+    /// The sum of the [`checksum`] of all records. It detects writes that are missing from the middle of the log.
     pub(super) checksum: u64,
 }
 
@@ -26,7 +26,7 @@ pub(super) fn checksum(key: &[u8], version: Option<&[u8]>) -> u64 {
     version.map_or(0, |version| position(&[key, version].concat()))
 }
 
-/// A file beside the database with the number of commits. It shows writes that are missing from the end of the log.
+/// A file beside the database with the number of commits. It detects writes that are missing from the end of the log.
 pub(super) struct Witness(File);
 
 impl Witness {
@@ -45,7 +45,7 @@ impl Witness {
         Ok(bytes.first_chunk().copied().map_or(0, u64::from_be_bytes))
     }
 
-    /// Notes a commit that is durable. It needs no `fsync`, because a number that is too low raises no false alarm.
+    /// Records a commit that is durable. It needs no `fsync`, because a number that is too low raises no false alarm.
     pub(super) fn record(&mut self, commits: u64) -> io::Result<()> {
         self.0.rewind()?;
         ignore_full_disk(self.0.write_all(&commits.to_be_bytes()))

@@ -34,6 +34,7 @@ impl Trees {
         if !owners.contains(&self.me) {
             return;
         }
+
         for (_, tree) in self.by_node.iter_mut().filter(|(node, _)| owners.contains(node)) {
             let hash = |version: Option<&[u8]>| version.map(|version| tree.hash(key, version));
             tree.update(position(key), hash(old), hash(new));

@@ -1,4 +1,4 @@
-//! The nodes of a local cluster, as processes of their own.
+//! The nodes of a local cluster, as separate processes.
 
 use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
@@ -20,7 +20,7 @@ use crate::topology::NodeId;
 /// The file with the addresses of the nodes.
 const LIST: &str = "cluster.json";
 
-/// The distance between the ports of a node for clients and for other nodes.
+/// The offset between the ports of a node for clients and for other nodes.
 const PEER_PORTS: u16 = 100;
 
 const RECOVERY_WAIT: Duration = Duration::from_secs(10);
@@ -55,12 +55,14 @@ impl Processes {
         std::fs::create_dir_all(&options.data)?;
         let list = std::fs::read(options.data.join(LIST));
         let this = Self { options, peers: Peers::default(), children: Mutex::default() };
+
         let (option, nodes): (_, Vec<_>) = if let Ok(list) = list {
             ("--join", serde_json::from_slice(&list)?)
         } else {
             let nodes = (0..this.options.nodes).map(|index| this.address(index));
             ("--members", nodes.collect::<Result<_, _>>()?)
         };
+
         nodes.iter().try_for_each(|node| this.spawn(node, option, &nodes))?;
         try_join_all(nodes.iter().map(|node| this.wait_for(node))).await?;
         this.save()?;
@@ -90,6 +92,7 @@ impl Processes {
     pub(super) async fn act(&self, action: Action) -> Result<(), Error> {
         let nodes = self.all();
         let node = |index: usize| nodes.get(index).ok_or("unknown node");
+
         match action {
             Action::Kill(index) => {
                 self.children.lock().get_mut(index).ok_or("unknown node")?.1.start_kill()?;
@@ -161,6 +164,7 @@ impl Processes {
 
         let child =
             command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true).spawn()?;
+
         let mut children = self.children.lock();
         match children.iter_mut().find(|(known, _)| known == node) {
             Some((_, earlier)) => *earlier = child,
@@ -174,7 +178,7 @@ impl Processes {
         Ok(std::fs::write(self.options.data.join(LIST), serde_json::to_vec(&self.all())?)?)
     }
 
-    /// Waits until a node answers. The first one that does names the cluster.
+    /// Waits until a node responds. The first one that does names the cluster.
     async fn wait_for(&self, node: &NodeId) -> Result<(), Error> {
         loop {
             if let Some(id) = greet(node).await.ok().and_then(|greeting| greeting.cluster_id()) {

@@ -77,7 +77,7 @@ pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStrea
     let handshake = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        // Closing discards unsent bytes. Otherwise, they would share a slow link with their own repetition.
+        // Closing discards unsent bytes. Otherwise, they would share a slow link with their own retry.
         socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
         write(&mut stream, &hello).await?;
 

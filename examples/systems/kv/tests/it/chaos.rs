@@ -89,9 +89,11 @@ impl Log {
             Some(NIL) => format!("DEL {key}"),
             Some(value) => format!("SET {key} {value}"),
         };
+
         let start = self.began.elapsed();
         let reply = run(client, &command).await;
         let end = reply.is_ok().then(|| self.began.elapsed());
+
         if let Err(error) = &reply {
             self.fail(format!("{command}: {error}"));
             // This error promises that nothing has changed. If a client reads the value, the check fails.
@@ -99,6 +101,7 @@ impl Log {
                 return false;
             }
         }
+
         let value = write.or_else(|| redis::from_redis_value(reply.unwrap()).unwrap());
         let call = Call { writes: write.is_some(), value: value.unwrap_or(NIL), start, end };
         self.calls.lock().entry(key).or_default().push(call);
@@ -120,6 +123,7 @@ async fn use_the_store(log: Arc<Log>, id: u64) {
         let Ok(mut client) = connected.map_err(|error| log.fail(format!("{node}: {error}"))) else {
             continue;
         };
+
         for _ in 0..10 {
             value += CLIENTS;
             let shared = format!("shared:{}", random.random_range(0..SHARED));
@@ -240,6 +244,7 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
     let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
     eprintln!("VOUSSOIR_SEED={seed}");
     let mut random = SmallRng::seed_from_u64(seed);
+
     let (calls, failures) = Default::default();
     let log = Arc::new(Log { began: Instant::now(), nodes: lab.running().into(), calls, failures });
     let users = try_join_all((0..CLIENTS).map(|id| tokio::spawn(use_the_store(log.clone(), id))));
@@ -272,17 +277,20 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
         let read = async |key: &String| log.perform(&mut client.clone(), key.clone(), None).await;
         assert!(!join_all(keys.iter().map(read)).await.contains(&false));
     }
+
     let calls = log.calls.lock();
     let failures = log.failures.lock();
     for (key, calls) in &*calls {
         history::check(calls).unwrap_or_else(|call| panic!("{key}: no order explains {call:?}"));
     }
+
     let ends = || calls.values().flatten().filter_map(|call| call.end);
     for time in &calm {
         let failed: Vec<_> = failures.iter().filter(|(at, _)| time.contains(at)).collect();
         assert!(failed.is_empty(), "commands failed in {time:?}: {failed:?}");
         assert!(ends().any(|end| time.contains(&end)), "no command ended in {time:?}");
     }
+
     let succeeded = ends().count();
     let failed = failures.len();
     eprintln!("{count} faults: {succeeded} commands succeeded, {failed} failed, all linearizable");

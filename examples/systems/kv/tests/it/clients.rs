@@ -1,4 +1,4 @@
-//! Clients and a browser that others wrote.
+//! Third-party clients, and a browser.
 
 use testing::{client, program, python};
 
@@ -25,10 +25,12 @@ async fn redis_cli_and_redis_benchmark_work() {
     let (host, port) = address.split_once(':').unwrap();
     let program =
         |name, arguments: &[&str]| program(name, &[&["-h", host, "-p", port], arguments].concat());
+
     let Some(answer) = program("redis-cli", &["SET", "a", "1"]) else { return };
     assert_eq!(answer, "OK\n");
     assert_eq!(program("redis-cli", &["-3", "GET", "a"]).unwrap(), "1\n");
     assert_eq!(program("redis-cli", &["--scan"]).unwrap(), "a\n");
+
     let load = ["-n", "2000", "-r", "1000", "-P", "8", "-t", "ping,set,get", "--csv"];
     if let Some(table) = program("redis-benchmark", &load) {
         assert!(table.contains("\"SET\"") && table.contains("\"GET\""), "{table}");

@@ -20,10 +20,12 @@ async fn a_node_with_a_wrong_clock_says_so_and_no_command_fails() {
         assert_eq!(lab.metric(&[2, 3, 4, 5], "kv_wrong_clock").await, 0);
         eventually("it says so", async || lab.log(1).contains("s ahead of the other nodes")).await;
     }
+
     lab.kill(1);
     lab.set_clock(1, "+1h");
     lab.join(1);
     lab.until_ready(&lab.running()).await;
+
     each_key(1, "SET @ once").await;
     each_key(1, "SET @ twice").await;
     assert_eq!(lab.metric(&lab.running(), "kv_future_records_total").await, 0);
@@ -34,6 +36,7 @@ async fn records_from_the_future_do_not_spread_or_stop_a_recovery_and_can_be_rep
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "SET @ fine").await;
     let mut client = client(1).await;
+
     // If all clocks are wrong, no node can know.
     for offset in ["+1h", "+0"] {
         (1..=3).for_each(|node| lab.set_clock(node, offset));
@@ -42,6 +45,7 @@ async fn records_from_the_future_do_not_spread_or_stop_a_recovery_and_can_be_rep
         eventually("it is written", async || run(&mut client.clone(), &command).await.is_ok())
             .await;
     }
+
     let error = run(&mut client, "SET at+1h other").await.unwrap_err().to_string();
     assert!(error.contains("use REPAIR"), "{error}");
 

@@ -29,6 +29,7 @@ impl Cluster {
             &data,
             &[&["--resp", &resp], options].concat(),
         );
+
         let cluster = Self { program, http: reqwest::Client::new(), data };
         cluster.until_all_up(cluster.nodes().await.len()).await;
         cluster
@@ -53,13 +54,14 @@ impl Cluster {
         self.act(json!({ "start": node })).await;
     }
 
-    /// Returns the latest news of the page.
+    /// Returns the latest update of the page.
     pub(crate) async fn news(&self) -> Json {
         let mut events = self.http.get(self.program.url("/events")).send().await.unwrap();
         let mut text = String::new();
         while !text.contains("event: sample") || !text.ends_with("\n\n") {
             text.push_str(&String::from_utf8_lossy(&events.chunk().await.unwrap().unwrap()));
         }
+
         let (_, sample) = text.rsplit_once("data: ").unwrap();
         serde_json::from_str(sample.trim()).unwrap()
     }
@@ -98,7 +100,7 @@ impl Cluster {
         holders["replicas"].as_array().unwrap().clone()
     }
 
-    /// Cuts the network between the first two nodes and the others.
+    /// Partitions the network between the first two nodes and the others.
     pub(crate) async fn cut(&self) {
         self.act(json!({ "partition": [0, 1] })).await;
     }
@@ -130,7 +132,7 @@ impl Cluster {
     }
 }
 
-/// Returns the first of the ports for a cluster. They are below those that the system gives to outgoing
+/// Returns the first of the ports for a cluster. They are below the ephemeral ports of outgoing
 /// connections, which could take the port of a node that is down.
 fn free_ports() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);

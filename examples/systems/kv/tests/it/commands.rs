@@ -58,6 +58,7 @@ async fn a_scan_returns_every_key_once() {
     }
     pipe.cmd("SET").arg("other").arg(1);
     let _: Vec<String> = pipe.query_async(&mut client).await.unwrap();
+
     // A record with several large values can be longer than a page.
     let (token, _) = siblings(&mut client, "key:large").await;
     for value in ["a", "b", "c", "d", "e", "f"] {
@@ -76,6 +77,7 @@ async fn a_scan_returns_every_key_once() {
             break;
         }
     }
+
     assert_eq!(keys.len(), 501);
     keys.sort_unstable();
     keys.dedup();
@@ -98,13 +100,15 @@ async fn writes_without_a_token_become_siblings_and_writes_with_one_merge_them()
 }
 
 #[tokio::test]
-async fn many_clients_can_set_one_key_at_the_same_time() {
+async fn many_clients_can_set_one_key_concurrently() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     let address = cluster.address(0).await;
+
     let mut clients = Vec::new();
     for _ in 0..200 {
         clients.push(connect(&address).await.unwrap());
     }
+
     try_join_all(clients.iter_mut().map(|client| run(client, "SET busy value"))).await.unwrap();
     assert_eq!(siblings(&mut clients[0], "busy").await.1, ["value"]);
 }
@@ -134,6 +138,7 @@ async fn a_node_survives_requests_that_are_not_valid() {
         "1".repeat(100_000),
         "GET / HTTP/1.1\r\nhost: localhost\r\n\r\n".to_owned(),
     ];
+
     for request in requests {
         let mut connection = TcpStream::connect(&address).await.unwrap();
         // The node may close the connection before it has read everything.
@@ -143,6 +148,7 @@ async fn a_node_survives_requests_that_are_not_valid() {
             assert_eq!(answer, b"-ERR Protocol error:", "{}", &request[..10]);
         }
     }
+
     let mut client = cluster.connect(0).await.unwrap();
     let mut pipe = redis::pipe();
     for index in 0..10_000 {
@@ -153,18 +159,21 @@ async fn a_node_survives_requests_that_are_not_valid() {
 }
 
 #[tokio::test]
-async fn commands_that_arrive_together_run_at_the_same_time() {
+async fn pipelined_commands_run_concurrently() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
+
     let start = Instant::now();
     for index in 0..100 {
         run(&mut client, &format!("SET one:{index} {index}")).await.unwrap();
     }
     let one_by_one = start.elapsed();
+
     let mut pipe = redis::pipe();
     for index in 0..300 {
         pipe.cmd("SET").arg(format!("many:{index}")).arg(index).ignore();
     }
+
     let start = Instant::now();
     let () = pipe.query_async(&mut client).await.unwrap();
     assert!(start.elapsed() < one_by_one, "{:?} and {one_by_one:?}", start.elapsed());

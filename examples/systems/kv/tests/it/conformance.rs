@@ -1,4 +1,4 @@
-//! A cluster of three nodes in the conformance suite, with its HTTP routes and all commands of Redis.
+//! A cluster of three nodes in the conformance suite, with its HTTP routes and all Redis commands.
 
 use std::time::{Duration, Instant};
 

@@ -58,6 +58,7 @@ async fn a_forced_removal_says_what_it_loses_and_keeps_the_rest() {
         each_key(node, "EXISTS @").await.iter().filter(|it| **it == Value::Int(1)).count()
     };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
+
     let dead = [4, 5, 6];
     for node in dead {
         lab.kill(node);
@@ -86,6 +87,7 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
     for index in 0..KEYS {
         run(&mut writer, &format!("CONSISTENCY ALL SET key:{index} {value}")).await.unwrap();
     }
+
     each_key(1, "CONSISTENCY ALL SET deleted-@ value").await;
     back_up(1, "/run/1").await.unwrap();
     each_key(1, "CONSISTENCY ALL DEL deleted-@").await;
@@ -93,6 +95,7 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
         back_up(node, &format!("/run/{node}")).await.unwrap();
     }
     assert!(back_up(1, "/run/1").await.unwrap_err().contains("is not empty"));
+
     shell("cp -r /run/2 /run/damaged");
     disk::truncate_log("/run/damaged");
 
@@ -100,6 +103,7 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
     assert!(restore(1, "/run/1 --force").await.unwrap_err().contains("is from this cluster"));
     (5..=7).for_each(|node| lab.spawn(node, "--members", &[5, 6, 7]));
     lab.until_ready(&[5, 6, 7]).await;
+
     for (options, expected) in [
         ("/run/1", "in none of the backups"),
         ("/run/1,/run/nothing", "is not a backup"),
@@ -115,6 +119,7 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
     assert!(output.contains("Later writes can be lost"), "{output}");
     assert_eq!(lab.metric(&[5, 6, 7], "kv_copies").await, 3 * KEYS);
     expect_keys(6, Some(&value)).await;
+
     assert!(restore(5, "/run/1,/run/2").await.unwrap_err().contains("is not empty"));
     let output = restore(5, "/run/1 --force").await.unwrap();
     assert!(output.contains("are lost") && output.contains("restored"), "{output}");
@@ -123,9 +128,11 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
 #[tokio::test]
 async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
     const GRACE: Duration = Duration::from_secs(8);
+
     let Some(mut lab) = Lab::start(3, &["--grace", "8s"]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
     back_up(3, "/run/old").await.unwrap();
+
     cut(&[3], &[1, 2, 4]);
     lab.spawn(4, "--join", &[1]);
     lab.until_ready(&[1, 2, 4]).await;
@@ -133,7 +140,8 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
     each_key(1, "DEL @").await;
     sleep(GRACE).await;
 
-    // The backup is new, but has values that the node is about to give away. Only its answer delays their tombstones.
+    // The backup is new, but has values that the node is about to give away. Only its response delays their
+    // tombstones.
     assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a change"));
     back_up(3, "/run/new --force").await.unwrap();
     heal();
@@ -163,6 +171,7 @@ async fn a_backup_from_before_a_node_left_and_joined_again_is_refused() {
     back_up(4, "/run/backup").await.unwrap();
     remove(1, 4).await.unwrap();
     lab.until_ready(&[1, 2, 3]).await;
+
     lab.kill(4);
     disk::wipe(4);
     lab.join(4);

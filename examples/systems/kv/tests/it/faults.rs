@@ -45,13 +45,14 @@ impl Load {
         let mut client = cluster.connect(0).await.unwrap();
         let mut acknowledged = 0;
         let mut failed = 0;
+
         for writer in self.writers {
             let (keys, errors) = writer.await.unwrap();
             failed += errors;
             for (key, (last, sent)) in keys {
                 let found = text(&mut client, &format!("GET {key}")).await;
                 let found: u64 = found.map_or(0, |found| found.parse().unwrap());
-                // A write without an answer may or may not have taken effect.
+                // A write without a response may or may not have taken effect.
                 let is_kept = (last..=sent).contains(&found);
                 assert!(is_kept, "{key}: {last} was acknowledged, found {found}");
                 acknowledged += last / 20;
@@ -70,10 +71,12 @@ async fn write(addresses: Vec<String>, writer: usize, stop: Arc<AtomicBool>) -> 
         if stop.load(Ordering::Relaxed) {
             break;
         }
+
         if connection.is_none() {
             connection =
                 connect(&addresses[(writer + number as usize) % addresses.len()]).await.ok();
         }
+
         let key = format!("{writer}:{}", number % 20);
         let (acknowledged, sent) = keys.entry(key.clone()).or_insert((0, 0));
         *sent = number;
@@ -82,6 +85,7 @@ async fn write(addresses: Vec<String>, writer: usize, stop: Arc<AtomicBool>) -> 
             *acknowledged = number;
             continue;
         }
+
         errors += 1;
         connection = None;
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -102,6 +106,7 @@ async fn no_acknowledged_write_is_lost_when_a_node_is_killed_every_two_seconds()
         cluster.until_recovered().await;
         tokio::time::sleep(Duration::from_secs(2).saturating_sub(start.elapsed())).await;
     }
+
     load.stop();
     let (acknowledged, failed) = load.check(&cluster).await;
     eprintln!("about {acknowledged} writes acknowledged, {failed} without an answer, none lost");
@@ -112,19 +117,23 @@ async fn no_acknowledged_write_is_lost_when_a_node_is_killed_every_two_seconds()
 async fn a_node_that_was_down_gets_the_writes_that_it_missed() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
+
     cluster.kill(4).await;
     for index in 0..200 {
         run(&mut client, &format!("SET key:{index} {index}")).await.unwrap();
     }
+
     let hints = async || {
         let nodes = cluster.nodes().await;
         let hints = nodes.iter().filter_map(|node| node["status"]["hints"].as_array());
         hints.flatten().filter_map(|hint| hint[1].as_u64()).sum::<u64>()
     };
     assert!(hints().await > 50, "about 120 of the 200 keys have a replica on each node");
+
     cluster.restart(4).await;
     until("the hints are handed over", async || hints().await == 0).await;
     cluster.until_recovered().await;
+
     for index in 0..200 {
         for replica in cluster.replicas(&format!("key:{index}")).await {
             assert_eq!(replica["values"][0]["value"], index.to_string(), "{replica}");
@@ -138,6 +147,7 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
     let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, "SET key value").await.unwrap();
     run(&mut client, "DEL key").await.unwrap();
+
     let (never_written, _) = siblings(&mut client, "other").await;
     assert_ne!(siblings(&mut client, "key").await.0, never_written, "deleted just now");
     // Reads repair replicas, which must not bring the tombstone back.
@@ -145,6 +155,7 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
         siblings(&mut client.clone(), "key").await.0 == never_written
     })
     .await;
+
     run(&mut client, "SET key again").await.unwrap();
     assert_eq!(text(&mut client, "GET key").await.as_deref(), Some("again"));
 
@@ -181,6 +192,7 @@ async fn both_sides_of_a_partition_accept_writes_and_merge_them_without_loss() {
         replicas.iter().all(|replica| replica["values"].as_array().unwrap().len() == 2)
     })
     .await;
+
     let (token, both) = siblings(&mut left, &key).await;
     assert_eq!(both, ["eggs", "milk"]);
     run(&mut left, &format!("VSET {key} eggs+milk {token}")).await.unwrap();
@@ -188,10 +200,11 @@ async fn both_sides_of_a_partition_accept_writes_and_merge_them_without_loss() {
 }
 
 #[tokio::test]
-async fn a_cluster_under_load_stops_at_once_and_keeps_its_data() {
+async fn a_cluster_under_load_stops_immediately_and_keeps_its_data() {
     let mut cluster = Cluster::start().await;
     let load = Load::start(&cluster).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
+
     cluster.program.signal("-TERM");
     // After 20 seconds, the launcher would kill the nodes, and this test would fail.
     until("all nodes have stopped", async || {
@@ -208,19 +221,22 @@ async fn a_cluster_under_load_stops_at_once_and_keeps_its_data() {
     load.check(&cluster).await;
 }
 
-/// A node cannot tell a proper stop from a restored backup.
+/// A node cannot tell a graceful shutdown from a restored backup.
 #[tokio::test]
-async fn a_node_writes_as_a_new_actor_after_a_proper_stop() {
+async fn a_node_writes_as_a_new_actor_after_a_graceful_shutdown() {
     let mut cluster = Cluster::start().await;
     run(&mut cluster.connect(0).await.unwrap(), "SET key before").await.unwrap();
     let nodes = join_all((0..5).map(|node| cluster.address(node))).await;
+
     cluster.program.signal("-TERM");
     until("all nodes have stopped", async || {
         join_all(nodes.iter().map(|node| connect(node))).await.iter().all(Result::is_err)
     })
     .await;
+
     cluster.program.restart();
     cluster.until_all_up(5).await;
+
     let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, "SET key after").await.unwrap();
     let (token, values) = siblings(&mut client, "key").await;

@@ -37,6 +37,7 @@ pub(crate) fn check(calls: &[Call]) -> Result<(), Call> {
         events.extend(end.map(|end| (end.max(call.start), true, index)));
     }
     events.sort_unstable();
+
     let mut states = vec![State::default()];
     let mut running = BTreeSet::new();
     let mut deletions = 0;
@@ -74,6 +75,7 @@ fn finish(
             finished.push(state);
             continue;
         }
+
         for &index in running.difference(&state.done) {
             let Call { writes, value, .. } = calls[index];
             let fits = writes || value == state.value;
@@ -97,6 +99,7 @@ fn the_check_agrees_with_stateright_on_short_histories() {
         let mut random = rand::rngs::SmallRng::seed_from_u64(seed);
         let mut calls = Vec::new();
         let mut events = Vec::new();
+
         for index in 0..6 {
             let writes = index < 3;
             let is_nil = random.random_bool(0.3);
@@ -108,6 +111,7 @@ fn the_check_agrees_with_stateright_on_short_histories() {
             events.push((start, false, index));
             events.extend(end.map(|end| (end, true, index)));
         }
+
         events.sort_unstable();
         let mut oracle = LinearizabilityTester::new(Register(NIL));
         for (_, ends, index) in events {
@@ -120,6 +124,7 @@ fn the_check_agrees_with_stateright_on_short_histories() {
             }
             .unwrap();
         }
+
         assert_eq!(check(&calls).is_ok(), oracle.is_consistent(), "seed {seed}: {calls:?}");
         valid += usize::from(oracle.is_consistent());
     }

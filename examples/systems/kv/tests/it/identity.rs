@@ -55,6 +55,7 @@ async fn empty_nodes_found_a_cluster_only_if_all_their_members_are_empty() {
         disk::wipe(node);
         lab.spawn(node, "--members", &[1, 2, 3]);
     }
+
     lab.until_waiting_for(1, &[3]).await;
     assert!(lab.status(1).await["cluster"].is_null());
     assert!(lab.health(1).await.unwrap_err().contains(&name(3)));

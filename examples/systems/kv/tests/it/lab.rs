@@ -142,7 +142,7 @@ impl Lab {
         }
     }
 
-    /// Returns the status of a node, or `null` if it does not answer.
+    /// Returns the status of a node, or `null` if it does not respond.
     pub(crate) async fn status(&self, node: u8) -> Json {
         self.get(node, "/").await.map_or(Json::Null, |text| serde_json::from_str(&text).unwrap())
     }

@@ -16,9 +16,9 @@ type History = LinearizabilityTester<u64, Register<u64>>;
 
 static CLIENTS: AtomicU64 = AtomicU64::new(0);
 
-/// Performs an operation and records when it began and ended. Returns whether there was an answer.
+/// Performs an operation and records when it began and ended. Returns whether there was a reply.
 ///
-/// An operation without an answer may take effect at any later time, so it stays open in the history.
+/// An operation without a reply may take effect at any later time, so it stays open in the history.
 async fn perform(
     connection: &mut MultiplexedConnection,
     history: &Mutex<History>,
@@ -28,10 +28,12 @@ async fn perform(
 ) -> bool {
     let operation = write.map_or(RegisterOp::Read, RegisterOp::Write);
     history.lock().on_invoke(client, operation).unwrap();
+
     let command = match write {
         Some(number) => format!("CONSISTENCY {level} SET {key} {number}"),
         None => format!("CONSISTENCY {level} GET {key}"),
     };
+
     let Ok(answer) = run(connection, &command).await else { return false };
     let answer = if write.is_some() {
         RegisterRet::WriteOk
@@ -50,6 +52,7 @@ async fn histories_of_concurrent_clients_are_linearizable_while_nodes_are_killed
     for node in 0..5 {
         addresses.push(cluster.address(node).await);
     }
+
     let done = Arc::new(AtomicBool::new(false));
     let clients = {
         let done = Arc::clone(&done);
@@ -90,6 +93,7 @@ async fn histories_of_concurrent_clients_are_linearizable_while_nodes_are_killed
             checked
         })
     };
+
     for node in (0..5).cycle() {
         if done.load(Ordering::Relaxed) || clients.is_finished() {
             break;
@@ -100,6 +104,7 @@ async fn histories_of_concurrent_clients_are_linearizable_while_nodes_are_killed
         cluster.until_recovered().await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
+
     eprintln!("{} operations in 300 histories, all linearizable", clients.await.unwrap());
 }
 
@@ -110,6 +115,7 @@ async fn the_check_finds_a_stale_read_of_one_replica() {
     let mut left = cluster.connect(left).await.unwrap();
     let mut right = cluster.connect(right).await.unwrap();
     let history = Mutex::new(History::new(Register(0)));
+
     cluster.cut().await;
     assert!(perform(&mut left, &history, 1, ("ONE", &key), Some(7)).await);
     assert!(perform(&mut right, &history, 2, ("ONE", &key), None).await);

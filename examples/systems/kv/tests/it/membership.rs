@@ -8,12 +8,12 @@ use testing::{eventually, is_long, until};
 
 use crate::cluster::{Cluster, connect, run, text};
 
-/// With many keys, writes would time out if they had to wait while a node builds its hash trees.
+/// With many keys, writes would time out if they had to wait while a node builds its Merkle trees.
 fn key_count() -> usize {
     if is_long() { 250_000 } else { 2_000 }
 }
 
-/// Reads all keys again and again, and writes some of them. Panics if one is not available. Returns the
+/// Reads all keys repeatedly, and writes some of them. Panics if one is not available. Returns the
 /// number of operations.
 async fn use_all_keys(address: String, stop: Arc<AtomicBool>) -> usize {
     let mut client = connect(&address).await.unwrap();
@@ -48,8 +48,10 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
         let address = cluster.address(node).await;
         users.push(tokio::spawn(use_all_keys(address, Arc::clone(&stop))));
     }
+
     cluster.act(json!("join")).await;
     eventually("the new node has joined", async || cluster.nodes().await[5]["state"] == "up").await;
+
     let keys = async |node: usize| cluster.nodes().await[node]["status"]["keys"].as_u64().unwrap();
     let share = keys(5).await as f64 / key_count() as f64;
     // The number is approximate: it includes old versions.
@@ -57,6 +59,7 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
 
     cluster.act(json!({ "leave": 1 })).await;
     eventually("the node has left", async || cluster.nodes().await[1]["state"] == "gone").await;
+
     stop.store(true, Ordering::Relaxed);
     let mut operations = 0;
     for user in users {

@@ -17,15 +17,18 @@ async fn no_connection_survives_a_partition_and_writes_succeed_after_it() {
     let list = format!("nsenter --net=/run/netns/1 ss -Htn state connected dst {}", name(3));
     let is_connected = || shell(&list).lines().any(|line| !line.starts_with("SYN-SENT"));
     assert!(is_connected());
+
     cut(&[1, 2], &[3, 4, 5]);
     let errors = try_each_key(1, "SET @ during").await.into_iter().filter_map(Result::err);
     let errors: Vec<_> = errors.map(|error| error.to_string()).collect();
     assert!(errors.iter().any(|error| error.contains(&ip(3))), "{errors:?}");
     assert_eq!(lab.metric(&[1], "kv_failures_total").await, errors.len() as u64);
+
     until("the connections are closed", async || !is_connected()).await;
     if is_long() {
         sleep(Duration::from_secs(65)).await;
     }
+
     heal();
     sleep(Duration::from_secs(5)).await;
     for node in 1..=5 {
@@ -40,6 +43,7 @@ async fn one_broken_link_fails_no_command() {
     let failures = format!("kv_peer_failures_total{{peer=\"{}\"}}", name(2));
     lab.until_down(&[1], &[2]).await;
     lab.until_down(&[2], &[1]).await;
+
     let start = Instant::now();
     let before = lab.metric(&[1], &failures).await;
     for round in 0..4 {
@@ -47,6 +51,7 @@ async fn one_broken_link_fails_no_command() {
     }
     let failed = lab.metric(&[1], &failures).await - before;
     assert!(failed <= 2 + start.elapsed().as_secs() / 2, "not only heartbeats tried: {failed}");
+
     for node in 1..=3 {
         each_key(node, "SET @ value").await;
         expect_keys(node, Some("value")).await;
@@ -56,25 +61,29 @@ async fn one_broken_link_fails_no_command() {
 #[tokio::test]
 async fn hints_cross_a_slow_link_once() {
     const BYTES: u64 = 12 << 20;
+
     let Some(lab) = Lab::start(3, &[]).await else { return };
     cut(&[3], &[1, 2]);
     lab.until_down(&[1], &[3]).await;
+
     let mut client = client(1).await;
     let value = "x".repeat(BYTES as usize / 48);
     for index in 0..96 {
         run(&mut client, &format!("SET large:{} {value}", index % 48)).await.unwrap();
     }
     until("all hints wait", async || lab.metric(&[1], "kv_hints").await == 96).await;
+
     // The values take 4 s, which is twice the timeout of a command.
     slow_down(3, "25mbit");
     heal();
     eventually("the hints are handed over", async || {
         run(&mut client.clone(), "GET other").await.unwrap();
-        // A comparison may copy the same values at the same time.
+        // A comparison may copy the same values concurrently.
         assert!(received(3) < BYTES * 5 / 2, "{} bytes", received(3));
         lab.metric(&[1], "kv_hints").await == 0
     })
     .await;
+
     assert_eq!(lab.metric(&[3], "kv_copies").await, 48);
     eprintln!("{} bytes crossed the link for {BYTES} bytes of values", received(3));
 }
@@ -83,13 +92,15 @@ async fn hints_cross_a_slow_link_once() {
 async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_replicas() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(2, "SET @ old").await;
+
     let others = [2, 3, 4, 5, 6, 7, 8];
     cut(&[1], &others);
     (5..=8).for_each(|node| lab.spawn(node, "--join", &[2]));
     lab.until_ready(&others).await;
     lab.until_down(&others, &[1]).await;
     each_key(2, "SET @ new").await;
-    // No other node can connect to node 1 and tell it the news before it asks.
+
+    // No other node can connect to node 1 and tell it of the change before it asks.
     let rule = format!("priority 8 to {} ipproto tcp dport 7700 blackhole", ip(1));
     shell(&format!("ip rule add {rule}"));
     heal();
@@ -102,6 +113,7 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
         replies.iter().all(Result::is_ok)
     })
     .await;
+
     each_key(1, "SET @ newest").await;
     shell(&format!("ip rule delete {rule}"));
     lab.until_ready(&[1, 2]).await;
@@ -112,13 +124,16 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
 async fn deleted_keys_stay_deleted_after_a_partition_that_outlasts_the_grace_period() {
     let Some(mut lab) = Lab::start(4, &["--grace", "1s"]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
+
     cut(&[4], &[1, 2, 3, 5]);
     // Node 4 now also has keys that it no longer owns.
     lab.spawn(5, "--join", &[1]);
     lab.until_ready(&[1, 2, 3, 5]).await;
     lab.until_down(&[1, 2, 3, 5], &[4]).await;
+
     each_key(1, "DEL @").await;
     sleep(Duration::from_secs(3)).await;
+
     heal();
     lab.until_ready(&lab.running()).await;
     let replies = each_key(4, "CONSISTENCY ALL GET @").await;

@@ -15,6 +15,7 @@ async fn dead_nodes_and_old_addresses_can_be_removed() {
     each_key(1, "CONSISTENCY ALL SET @ value").await;
     lab.kill(4);
     lab.kill(5);
+
     let error = run(&mut client(1).await, "SCAN 0").await.unwrap_err().to_string();
     assert!(error.contains(&name(4)) && error.contains(&name(5)), "{error}");
     let moved = kv(&format!("--node {} --data {}", name(6), disk::data(5))).await;
@@ -23,10 +24,12 @@ async fn dead_nodes_and_old_addresses_can_be_removed() {
     kv(&format!("--node {} --remove {} --force", name(1), name(4))).await.unwrap();
     lab.until_ready(&[1, 2, 3]).await;
     expect_keys(1, Some("value")).await;
+
     remove(1, 5).await.unwrap();
     lab.until_ready(&[1, 2, 3]).await;
     assert_eq!(lab.metric(&[1, 2, 3], "kv_copies").await, 3 * KEYS);
     assert!(remove(1, 5).await.unwrap_err().contains("is not a member"));
+
     lab.kill(3);
     expect_keys(1, Some("value")).await;
     each_key(1, "SET @ again").await;
@@ -38,17 +41,20 @@ async fn dead_nodes_and_old_addresses_can_be_removed() {
 }
 
 #[tokio::test]
-async fn nodes_that_leave_at_once_wait_until_enough_others_remain() {
+async fn nodes_that_leave_concurrently_wait_until_enough_others_remain() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(1, "SET @ value").await;
+
     // Neither side can know that the other one lets a node go.
     cut(&[1, 3], &[2, 4]);
     let leaving = [tokio::spawn(remove(1, 3)), tokio::spawn(remove(2, 4))];
     let count = async |node| lab.status(node).await["view"].to_string().matches("leaving").count();
     eventually("both are leaving", async || count(1).await + count(2).await == 2).await;
+
     heal();
     lab.until_down(&[1, 2, 3, 4], &[]).await;
     eventually("both sides know", async || count(1).await + count(2).await == 4).await;
+
     tokio::time::sleep(Duration::from_secs(2)).await;
     expect_keys(1, Some("value")).await;
     assert_eq!(count(1).await, 2);
@@ -66,12 +72,14 @@ async fn a_node_with_a_backup_or_an_empty_directory_hides_no_acknowledged_write(
     each_key(1, "SET @ old").await;
     kv(&format!("--node {} --backup /run/backup", name(1))).await.unwrap();
     shell("mkdir /run/empty");
+
     for (directory, value) in [("/run/backup", "new"), ("/run/empty", "newer")] {
         lab.kill(3);
         each_key(1, &format!("SET @ {value}")).await;
         lab.kill(1);
         lab.kill(2);
         disk::replace(1, directory);
+
         // Only node 2 has the writes now.
         lab.spawn(1, "--members", &[1, 2, 3]);
         lab.join(3);
@@ -79,6 +87,7 @@ async fn a_node_with_a_backup_or_an_empty_directory_hides_no_acknowledged_write(
         lab.until_ready(&[3]).await;
         lab.until_waiting_for(1, &[2]).await;
         assert!(try_each_key(3, "GET @").await.iter().all(Result::is_err));
+
         lab.join(2);
         lab.until_ready(&[1, 2, 3]).await;
         expect_keys(1, Some(value)).await;
@@ -93,6 +102,7 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
     lab.kill(1);
     lab.kill(3);
     disk::wipe(1);
+
     // Only node 3 has the writes now, and only node 1 can copy them from there.
     cut(&[3], &[2, 4]);
     lab.spawn(1, "--members", &[1, 2, 3]);
@@ -100,10 +110,12 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
     lab.join(4);
     lab.until_ready(&[2]).await;
     lab.until_down(&[1, 2, 4], &[3]).await;
+
     // Node 4 compares itself with the empty node 1.
     tokio::time::sleep(Duration::from_secs(4)).await;
     lab.join(3);
     lab.until_ready(&[4]).await;
+
     let copies = lab.metric(&[4], "kv_copies").await;
     assert!(copies > KEYS / 2, "a full member has {copies} of {KEYS} keys");
     expect_keys(4, Some("value")).await;
@@ -119,11 +131,13 @@ async fn backups_of_busy_nodes_restore_a_whole_cluster_at_its_addresses() {
         let options = format!("--node {} --backup /run/{node}", name(node));
         tokio::join!(kv(&options), each_key(node, "SET other-@ value")).0.unwrap();
     }
+
     (1..=3).for_each(|node| lab.kill(node));
     for node in 1..=3 {
         disk::replace(node, &format!("/run/{node}"));
         lab.spawn(node, "--members", &[1, 2, 3]);
     }
+
     lab.until_ready(&[1, 2, 3]).await;
     expect_keys(2, Some(&value)).await;
     eventually("it warns", async || lab.log(1).contains("later writes are lost")).await;
@@ -134,6 +148,7 @@ async fn replicas_agree_after_a_directory_was_replaced_with_an_older_copy() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "SET @ first").await;
     let data = disk::data(1);
+
     for (from, to, value) in [(&*data, "/run/copy", "second"), ("/run/copy", &*data, "third")] {
         lab.kill(1);
         shell(&format!("rm -rf {to}; cp -r {from} {to}"));
@@ -154,6 +169,7 @@ async fn mistakes_at_the_start_get_a_clear_error() {
         let meta = db.keyspace("meta", fjall::KeyspaceCreateOptions::default).unwrap();
         meta.insert("node", "as the first format stored it").unwrap();
     }
+
     for (directory, options, expected) in [
         (&old, ["--node", "localhost:1"], "another version of kv wrote it"),
         (&empty, ["--node", "localhost:1"], "expected --join, or --members"),

@@ -13,6 +13,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
     if !testing::installed("redis-server") {
         return;
     }
+
     let cluster = Cluster::start().await;
     let socket = cluster.data.folder().join("redis");
     let mut server = tokio::process::Command::new("redis-server");
@@ -22,6 +23,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
     let config = redis::AsyncConnectionConfig::new().set_response_timeout(None);
     let connect = || redis.get_multiplexed_async_connection_with_config(&config);
     until("Redis answers", async || connect().await.is_ok()).await;
+
     let mut theirs = connect().await.unwrap();
     let mut ours = cluster.connect(0).await.unwrap();
     run(&mut ours, "CONSISTENCY ALL").await.unwrap();
@@ -35,6 +37,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
         let expected = run(&mut theirs, command).await.ok();
         assert_eq!(run(&mut ours, command).await.ok(), expected, "{command}");
     }
+
     for pattern in r"k[12] k[^1] k[3-2] k\* k[\*1] k? *1 **/* *k*1* k[1 k[] ? k".split(' ') {
         let mut found = Vec::new();
         for client in [&mut ours, &mut theirs] {
@@ -45,6 +48,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
         }
         assert_eq!(found[0], found[1], "{pattern}");
     }
+
     assert!(matches!(run(&mut ours, "TTL p").await, Ok(Value::Int(900..=1000))));
     assert!(matches!(run(&mut ours, "PTTL s").await, Ok(Value::Int(900_000..=1_000_000))));
     let (seconds, _): (u64, u64) = redis::cmd("TIME").query_async(&mut ours).await.unwrap();
@@ -62,6 +66,7 @@ async fn transactions_databases_and_passwords_are_refused_without_an_effect() {
         }
         assert_eq!(text(&mut client, "GET a").await, None);
     }
+
     redis::pipe()
         .get("a")
         .cmd("MULTI")
@@ -80,6 +85,7 @@ async fn a_forged_token_does_not_enter_the_record() {
     let token = |actors| -> VectorClock {
         (0..actors).map(|actor| Dot::new(ActorId::from_bits(actor), u64::MAX)).collect()
     };
+
     run(&mut client, &format!("VSET cart milk {}", token(1_000))).await.unwrap();
     assert_eq!(siblings(&mut client, "cart").await.0.parse::<VectorClock>().unwrap().len(), 1);
     let error = run(&mut client, &format!("VSET cart eggs {}", token(50_000))).await.unwrap_err();
@@ -92,9 +98,11 @@ async fn clients_that_do_not_read_stop_no_others_and_are_disconnected() {
     let address = cluster.address(0).await;
     let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, &format!("SET k {}", "x".repeat(200_000))).await.unwrap();
+
     // Without other replicas, the replies cost little, and no timeout can replace them with short errors.
     cluster.kill(1).await;
     cluster.kill(2).await;
+
     let get = redis::cmd("CONSISTENCY").arg(&["ONE", "GET", "k"]).get_packed_command();
     let mut silent = Vec::new();
     for _ in 0..20 {
@@ -105,10 +113,12 @@ async fn clients_that_do_not_read_stop_no_others_and_are_disconnected() {
     for stream in &mut silent {
         assert_eq!(stream.read_u8().await.unwrap(), b'$');
     }
+
     // A command that had not ended would hold a permit. Each connection runs 16 reads at a time.
     let info = text(&mut client, "INFO").await.unwrap();
     let (_, count) = info.split_once("total_commands_processed:").unwrap();
     assert!(count.lines().next().unwrap().parse::<u32>().unwrap() > 20 * 16, "{info}");
+
     run(&mut client, "CONSISTENCY ONE SET other value").await.unwrap();
     let is_closed = |stream: &TcpStream| stream.try_write(b"PING\r\n").is_err();
     eventually("they are disconnected", async || silent.iter().all(is_closed)).await;

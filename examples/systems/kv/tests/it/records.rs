@@ -1,4 +1,4 @@
-//! Records that a replica must refuse, sent as another node would send them.
+//! Records that a replica must reject, sent as another node would send them.
 
 use std::io;
 use std::time::Duration;
@@ -47,6 +47,7 @@ async fn send(
     let item = [[time.to_bits(), 7, 0].map(u64::to_be_bytes).as_flattened(), b"sent"].concat();
     let mut record = DvvSet::new();
     record.put(&WriteContext::new(), &Actor::random(), item).unwrap();
+
     // The number of the request, and the variants `Request::Replica` and `Task::Store`.
     let frame = postcard::to_allocvec(&(1_u64, 0_u8, view, 1_u8, key, record.to_bytes())).unwrap();
     write_frame(&mut stream, &frame).await?;
@@ -67,6 +68,7 @@ async fn a_record_from_the_future_is_refused_and_blocks_no_write() {
     let mut client = cluster.connect(0).await.unwrap();
     send_to_all(&cluster, "present", Duration::ZERO).await;
     assert_eq!(text(&mut client, "GET present").await.as_deref(), Some("sent"));
+
     send_to_all(&cluster, "future", Duration::from_secs(3600)).await;
     assert_eq!(text(&mut client, "GET future").await, None);
     run(&mut client, "SET future now").await.unwrap();
@@ -77,6 +79,7 @@ async fn a_replica_refuses_a_request_for_another_cluster_node_or_view() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     let node = cluster.nodes().await[0]["node"].as_str().unwrap().to_owned();
     let id = id_of(&cluster).await;
+
     for (id, name) in [(id ^ 1, &*node), (id, "db2:7700")] {
         send(open(&node, id, name).await, None, "key", Duration::ZERO).await.unwrap_err();
     }

@@ -46,6 +46,7 @@ async fn follow(lab: &mut Lab, block: &str, id: &str) {
             );
             continue;
         };
+
         let node = machine(prompt).unwrap();
         if let Some(options) = command.strip_prefix("kv ").and_then(|rest| rest.strip_suffix(" &"))
         {

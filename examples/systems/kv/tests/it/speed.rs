@@ -10,14 +10,15 @@ use crate::cluster::{Cluster, connect, run};
 
 const CLIENTS: usize = 16;
 
-/// Half and 99% of the operations were faster, and the number of operations per second.
+/// The median and the 99th percentile of the latency, and the throughput in operations per second.
 struct Speed {
     p50: Duration,
     p99: Duration,
     rate: f64,
 }
 
-/// Runs the same command from many clients for some seconds. `@` stands for a random number.
+/// Runs the same command from many clients for some seconds. `@` is a placeholder for a random
+/// number.
 async fn measure(addresses: &[String], command: &str) -> Speed {
     let start = Instant::now();
     let clients = (0..CLIENTS).map(async |client| {
@@ -33,6 +34,7 @@ async fn measure(addresses: &[String], command: &str) -> Speed {
         }
         latencies
     });
+
     let mut latencies = join_all(clients).await.concat();
     latencies.sort_unstable();
     Speed {
@@ -62,11 +64,13 @@ async fn the_speed_is_measured_beside_one_redis_server() {
         testing::skip("only with VOUSSOIR_LONG, because it takes a minute");
         return;
     }
+
     let cluster = Cluster::start().await;
     let mut nodes = Vec::new();
     for node in 0..5 {
         nodes.push(cluster.address(node).await);
     }
+
     let directory = tempfile::tempdir().unwrap();
     let options =
         ["--port", "7651", "--save", "", "--appendonly", "yes", "--appendfsync", "always"];

@@ -32,6 +32,7 @@ pub(super) fn expiry(options: &[Bytes], now: u64) -> Outcome<u64> {
     if let Some(name) = ["NX", "XX", "GET", "KEEPTTL", "IFEQ"].into_iter().find(is_given) {
         return Err(needs_consensus(&format!("SET with {name}")));
     }
+
     let [name, rest @ ..] = options else { return Ok(0) };
     let (time, unit, start) = match (&*name.to_ascii_uppercase(), rest) {
         (b"EX", [time]) => (time, 1000, now),
@@ -40,6 +41,7 @@ pub(super) fn expiry(options: &[Bytes], now: u64) -> Outcome<u64> {
         (b"PXAT", [time]) => (time, 1, 0),
         _ => return Err(invalid("syntax error: expected EX, PX, EXAT, or PXAT, and a number")),
     };
+
     let expires = number::<u64>(time)?.saturating_mul(unit).saturating_add(start);
     if expires == start || i64::try_from(expires).is_err() {
         return Err(invalid("invalid expire time"));

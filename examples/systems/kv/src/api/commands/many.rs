@@ -1,4 +1,4 @@
-//! The commands for several keys. Each key is an operation of its own, so they are not atomic.
+//! The multi-key commands. Each key is an operation of its own, so they are not atomic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,16 +24,19 @@ pub(super) async fn read(
 ) -> Outcome<Vec<Option<Bytes>>> {
     let mut values = Vec::new();
     let mut bytes = 0;
+
     for keys in keys.chunks((MAX_COST / READ_COST) as usize) {
         for record in try_join_all(keys.iter().map(|key| node.read(key, levels))).await? {
             let value = record.value(node.time.now()).map(keep);
             bytes += value.as_ref().map_or(0, Bytes::len);
             values.push(value);
         }
+
         if bytes > MAX_REPLY {
             return Err(invalid("reply too long: at most 16 MiB"));
         }
     }
+
     Ok(values)
 }
 
@@ -44,11 +47,13 @@ pub(super) async fn write(
     levels: Consistency,
 ) -> Outcome<usize> {
     writes.keys().try_for_each(|key| check_key(key))?;
+
     let mut results = Vec::new();
     for writes in Vec::from_iter(writes).chunks(MAX_COST as usize) {
         let writes = writes.iter().map(|(key, write)| node.write(key, write.clone(), levels));
         let written = join_all(writes).await;
         results.extend_from_slice(&written);
+
         let Some(failure) = written.into_iter().find_map(Result::err) else { continue };
         // The other errors promise that nothing has changed.
         if results.iter().any(|result| matches!(result, Ok(_) | Err(Failure::Indeterminate(_)))) {
@@ -56,5 +61,6 @@ pub(super) async fn write(
         }
         return Err(failure);
     }
+
     Ok(results.iter().filter(|result| **result == Ok(true)).count())
 }

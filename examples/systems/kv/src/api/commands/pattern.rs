@@ -1,9 +1,9 @@
-//! The patterns of Redis: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. Libraries for file
-//! names have other rules, and do not take bytes.
+//! The glob patterns of Redis: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. Libraries for
+//! file names have other rules, and do not take bytes.
 
 /// Returns whether the whole key matches the pattern.
 pub(super) fn matches(mut pattern: &[u8], mut key: &[u8]) -> bool {
-    // Only the last `*` ever has to take more bytes, so no pattern takes exponential time.
+    // Only the last `*` ever has to backtrack, so no pattern takes exponential time.
     let mut retry = None;
     while let [byte, later @ ..] = key {
         if let [b'*', rest @ ..] = pattern {
@@ -26,6 +26,7 @@ fn take(pattern: &[u8], byte: u8) -> Option<&[u8]> {
         [b'[', rest @ ..] => (rest, true),
         [b'\\', one, rest @ ..] | [one, rest @ ..] => return (*one == byte).then_some(rest),
     };
+
     let mut found = false;
     loop {
         let (from, to, rest) = match class {

@@ -1,4 +1,4 @@
-//! The commands that ask all nodes: `SCAN` and `DBSIZE`.
+//! The commands that fan out to all nodes: `SCAN` and `DBSIZE`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ pub(super) async fn scan(node: &Node, cursor: &[u8], options: &[Bytes]) -> Outco
     let from = number(cursor)?;
     let mut limit = 10;
     let mut pattern = &b"*"[..];
+
     for option in options.chunks(2) {
         match (&*option[0].to_ascii_uppercase(), option.get(1)) {
             (b"COUNT", Some(count)) => limit = number::<usize>(count)?.clamp(1, 10_000),
@@ -51,13 +52,15 @@ pub(super) async fn count(node: &Node) -> Outcome<Reply> {
     Ok(Reply::count(copies.div_ceil(answers.len().max(1) * usize::from(REPLICAS))))
 }
 
-/// Returns the answers of all nodes but at most one. Two nodes may have the only copies of a key.
+/// Returns the responses of all nodes but at most one. Two nodes may have the only copies of a key.
 async fn ask_all(node: &Node, topology: Arc<Topology>, task: Task) -> Outcome<Vec<Response>> {
     let _running = node.running.acquire().await;
+
     let (up, mut missing): (Vec<_>, Vec<_>) =
         topology.nodes.iter().cloned().partition(|to| node.links.is_up(to));
     let answers = join_all(up.iter().map(|to| node.ask(&topology, to, task.clone()))).await;
     missing.extend(up.into_iter().zip(&answers).filter_map(|(to, it)| it.is_err().then_some(to)));
+
     if missing.len() > 1 {
         return Err(unavailable(format!("keys may be missing without {}", missing.join(", "))));
     }

@@ -1,5 +1,5 @@
 //! A router in a private network namespace, and one more namespace for each node. The router drops packets
-//! without a word, so TCP behaves as it does with a broken cable.
+//! silently, so TCP behaves as it does with a broken cable.
 
 use std::process::Command;
 
@@ -20,6 +20,7 @@ pub(super) fn enter() -> bool {
         ));
         return true;
     }
+
     let tried = Command::new("unshare").args(["-Urnm", "true"]).status();
     if require(tried.is_ok_and(|status| status.success()), "`unshare -Urnm` fails")
         && installed("ip")

@@ -9,7 +9,7 @@ use super::Lab;
 use super::network::ip;
 use crate::cluster::{connect, run};
 
-/// Three nodes on one machine. They end with this value.
+/// Three nodes on one machine. Dropping it kills them.
 pub(crate) struct Stranger {
     processes: Vec<Child>,
     /// The address for Redis clients, which no client of the first cluster knows.
@@ -28,6 +28,7 @@ impl Stranger {
             );
             lab.kv_command(node, &options).spawn().unwrap()
         };
+
         let stranger =
             Self { processes: (0..3).map(spawn).collect(), address: format!("{ip}:7610") };
 
