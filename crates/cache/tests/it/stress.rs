@@ -109,7 +109,7 @@ fn an_observer_may_call_the_cache_and_panic() {
                 cache.insert(key + 1000, 0);
                 cache.remove(&(key + 1000));
             }
-            assert!(call % 3 != 0, "as planned");
+            assert!(!call.is_multiple_of(3), "as planned");
         }))
         .build()
         .unwrap();
