@@ -1,4 +1,4 @@
-//! An HTTP service with a limit for each account, a cached lookup, and retries.
+//! An HTTP service with a rate limit for each account, a cached lookup, and retries.
 //!
 //! ```sh
 //! cargo run --features axum --example axum
@@ -29,7 +29,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .breaker(CircuitBreaker::builder())
         .build()?;
 
-    // Concurrent requests for the same user share one query.
+    // Concurrent requests for the same user share one query (single flight).
     let users = Cache::<u32, String>::builder(10_000).ttl(Duration::from_secs(60)).build()?;
     let user = move |Path(id): Path<u32>| async move {
         let load = |id| async move { database.call_async(|_attempt| query(id)).await };
@@ -41,6 +41,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 }
 
 async fn query(id: u32) -> std::io::Result<String> {
-    tokio::time::sleep(Duration::from_millis(5)).await; // stands for your database
+    tokio::time::sleep(Duration::from_millis(5)).await; // a placeholder for your database
     Ok(format!("user {id} "))
 }
