@@ -1,4 +1,4 @@
-//! A payment endpoint that is safe to retry, also if its process dies. It needs a Redis server.
+//! A payment endpoint that is safe to retry, even if its process dies. It needs a Redis server.
 //! Run it with `cargo run --features axum,redis --example payments`.
 
 use std::{env, error::Error, time::Duration};
@@ -9,7 +9,7 @@ use redis::aio::ConnectionManager;
 use voussoir::redis::{Redis, SharedIdempotencyTable};
 use voussoir::tower::{IdempotencyLayer, Rerun};
 
-/// Stands for a transaction of your database. It commits the payment together with its key.
+/// A placeholder for a transaction of your database. It commits the payment together with its key.
 const PAY: &str = "
     local earlier = redis.call('HGET', KEYS[1], ARGV[1])
     if earlier then return earlier end
@@ -36,7 +36,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     Ok(axum::serve(listener, app.with_state(database)).await?)
 }
 
-/// Stands for your authentication.
+/// A placeholder for your authentication.
 fn account(headers: &HeaderMap) -> Option<&'static str> {
     (headers.get("x-api-key")? == "secret").then_some("ada")
 }

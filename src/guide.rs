@@ -1,5 +1,6 @@
 // The chapters are also read as files, so their links lead to files. In markdown, the first definition of a label
-// wins: `rustdoc-links.txt` comes first, and leads to pages instead. Its paths start at a page in `target/doc`.
+// wins: `rustdoc-links.txt` comes first, and leads to pages instead. docs.rs has no page for a test, so these labels
+// lead to a section of `outages.md` that says how to find it.
 #![doc = include_str!("rustdoc-links.txt")]
 #![doc = include_str!("guide/README.md")]
 

@@ -11,7 +11,7 @@ use crate::network::{Condition, Network, get, trickle};
 use crate::service::{MS, SECOND};
 use crate::traffic::{Phase, get_root};
 
-/// Lets a client misbehave 60 times at once, twice a second, while others send their requests.
+/// Lets a client misbehave in 60 concurrent requests, twice a second, while others send their requests.
 async fn assert_harmless<F>(misbehave: impl Fn(Network) -> F)
 where
     F: Future<Output: Send> + Send + 'static,
@@ -19,6 +19,7 @@ where
     for algorithm in Algorithm::ALL {
         for (servers, hedges) in [(1, false), (3, false), (3, true), (5, true)] {
             let network = Network::new(servers, algorithm, hedges);
+
             let bad_client = async {
                 for _ in 0..6 {
                     sleep(500 * MS).await;
@@ -26,6 +27,7 @@ where
                 }
             };
             let (times, ()) = tokio::join!(network.load(6), bad_client);
+
             let case = format!("{algorithm}, {servers} servers, hedges {hedges}");
             assert!(times.await.iter().all(|time| *time <= 15 * MS), "{case}");
             assert_eq!(network.breaker().stats().failures, 0, "{case}");
@@ -44,7 +46,7 @@ fn put(body: Body) -> Request<Body> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_that_leave_early_are_harmless() {
+async fn clients_that_cancel_early_are_harmless() {
     for (path, millis) in [("/", 1), ("/slow", 16), ("/stream", 100)] {
         assert_harmless(|network| timeout(millis * MS, network.time(get(path)))).await;
     }

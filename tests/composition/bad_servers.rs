@@ -1,4 +1,4 @@
-//! Servers that fail, in the simulated network. `--nocapture` prints the figures.
+//! Servers that fail, in the simulated network. `--nocapture` prints the measurements.
 
 use std::future::pending;
 use std::io;
@@ -31,10 +31,13 @@ async fn assert_hardly_noticed(condition: Condition) {
         for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
             let network = Network::new(servers, algorithm, hedges);
             drop(network.load(2).await);
+
             network.set(bad, condition);
             drop(network.load(2).await);
             let times = network.load(60).await.await;
-            let (failed, slow) = (percent_over(1_100 * MS, &times), percent_over(500 * MS, &times));
+
+            let failed = percent_over(1_100 * MS, &times);
+            let slow = percent_over(500 * MS, &times);
             println!(
                 "{condition:?}, {bad} of {servers}, {algorithm}, hedges {hedges}: {failed:.2}% failed, {slow:.2}% slow"
             );
@@ -67,7 +70,7 @@ async fn servers_that_refuse_are_hardly_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn servers_that_fail_after_the_head_are_hardly_noticed() {
+async fn servers_that_fail_after_the_headers_are_hardly_noticed() {
     assert_hardly_noticed(BreaksBodies).await;
     assert_hardly_noticed(FailsInTrailers).await;
 }
@@ -79,9 +82,11 @@ async fn servers_that_come_back_get_requests_again() {
             let network = Network::new(servers, algorithm, hedges);
             network.set(bad, Hangs);
             drop(network.load(5).await);
+
             network.set(bad, Well);
             let before = network.balancer.backends()[0].calls;
             assert!(network.load(70).await.await.iter().all(|time| *time < 20 * MS), "{algorithm}");
+
             let calls = network.balancer.backends()[0].calls - before;
             assert!(calls >= 100, "{algorithm}: {calls} calls");
         }
@@ -115,14 +120,18 @@ async fn an_outage_of_all_servers_opens_the_breaker_and_long_streams_close_it() 
 async fn a_broken_body_is_one_failure_and_a_long_one_also_a_success() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let counts = || (network.breaker().stats().calls, network.breaker().stats().failures);
+
     network.set(1, BreaksBodies);
     network.clone().time(get("/")).await;
     assert_eq!(counts(), (1, 1));
+
     let stream = tokio::spawn(network.clone().time(get("/stream")));
     sleep(250 * MS).await;
     assert_eq!(counts(), (1, 1));
+
     sleep(20 * MS).await;
     assert_eq!(counts(), (2, 1));
+
     stream.await.unwrap();
     assert_eq!(counts(), (1, 1), "the others have left the window");
 }
