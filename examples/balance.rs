@@ -1,5 +1,5 @@
-//! Balance calls over servers: slow servers get fewer calls, failing ones get none, and a server can
-//! be stopped without losing calls.
+//! Balance load over servers: slow servers get fewer calls, outlier detection ejects failing ones, and a
+//! server can be drained without losing calls.
 //!
 //! ```text
 //! cargo run --example balance --features balance
@@ -13,7 +13,7 @@ use voussoir::balance::{Algorithm, Backend, Balancer, NoBackend};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Stands for a server: how long a call takes, and whether calls fail.
+/// A placeholder for a server: how long a call takes, and whether calls fail.
 #[derive(Clone, Copy)]
 struct Server {
     time: Duration,
@@ -28,8 +28,8 @@ impl Server {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (fast, slow) =
-        (Server { time: 2 * MS, is_broken: false }, Server { time: 20 * MS, is_broken: false });
+    let fast = Server { time: 2 * MS, is_broken: false };
+    let slow = Server { time: 20 * MS, is_broken: false };
     let balancer = Balancer::builder(Algorithm::LeastConnections)
         .observer(|event| println!("  event: {event}"))
         .backend(Backend::new("fast", fast))
@@ -72,10 +72,12 @@ fn call(balancer: &Balancer<Server>) -> Result<(), NoBackend> {
         first.success();
         return Ok(());
     }
+
     let failed = first.id().to_owned();
     first.failure();
     let second = balancer.pick_if(|backend| backend.id() != failed)?;
     let result = second.value().call();
+
     if result.is_ok() {
         second.success();
     } else {

@@ -1,5 +1,5 @@
-//! Call an unreliable service: repeat failed calls, stop calling while the service is down, and show
-//! the last known answer instead.
+//! Call an unreliable service: retry failed calls, fail fast with a circuit breaker while the service is
+//! down, and fall back to the last known value.
 //!
 //! ```text
 //! cargo run --example breaker --features breaker
@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let backoff = Backoff::exponential(10 * MS).jitter();
     let policy = Policy::builder()
         .timeout(Duration::from_secs(1))
-        // Asking twice does no harm, so every error can be retried.
+        // The call is idempotent, so every error can be retried.
         .retry(Retry::new(backoff).max_attempts(3).idempotent())
         // Opens when nothing has succeeded for a second, and closes with the next success.
         .breaker(CircuitBreaker::builder())
@@ -42,7 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Stands for a call over the network.
+/// A placeholder for a call over the network.
 fn items_in_stock(time: Duration) -> Result<u128, &'static str> {
     let is_down = (300 * MS..2500 * MS).contains(&time);
     if is_down { Err("connection refused") } else { Ok(100 - time.as_millis() / 100) }

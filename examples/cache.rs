@@ -1,4 +1,4 @@
-//! Cache a database: load each user only once, and survive an outage.
+//! Cache a database: concurrent misses share one query (stampede protection), and stale values cover an outage.
 //!
 //! ```text
 //! cargo run --example cache --features cache
@@ -13,7 +13,7 @@ use voussoir::cache::{Cache, CacheEvent, EvictionPolicy, RemovalCause};
 
 const MS: Duration = Duration::from_millis(1);
 
-/// Stands for a database that takes 50 ms for each query.
+/// A placeholder for a database that takes 50 ms for each query.
 #[derive(Default)]
 struct Database {
     is_down: AtomicBool,
@@ -45,9 +45,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             _ => {}
         })
         .build()?;
+
     let get = |user| {
         let name = users.get_or_load(&user, |user| database.name_of(user));
-        // Each error of this database is an outage, so an old name is better.
+        // Each error of this database is an outage, so a stale name is better.
         name.or_else(|outage| users.get_stale(&user).ok_or(outage))
     };
 

@@ -1,4 +1,4 @@
-//! Spread keys over nodes: find the nodes that store a key, and what to copy when nodes change.
+//! Shard keys with consistent hashing: find the nodes that store a key, and what to copy when nodes change.
 //!
 //! ```text
 //! cargo run --example hashring --features hashring
@@ -50,13 +50,17 @@ fn compare<P, E>(
     get: for<'a> fn(&'a P, &[u8]) -> Option<&'a Node>,
 ) -> Result<(), E> {
     let nodes = |count| (0..count).map(|node| format!("node-{node}")).collect();
-    let (nine, ten) = (build(nodes(9))?, build(nodes(10))?);
-    let (mut moved, mut counts) = (0, HashMap::new());
+    let nine = build(nodes(9))?;
+    let ten = build(nodes(10))?;
+
+    let mut moved = 0;
+    let mut counts = HashMap::new();
     for key in (0..100_000).map(u32::to_le_bytes) {
         let owner = get(&ten, &key);
         moved += u32::from(owner != get(&nine, &key));
         *counts.entry(owner).or_default() += 1;
     }
+
     let busiest = counts.into_values().max().unwrap_or(0);
     let [moved, busiest] = [moved, busiest].map(|keys| f64::from(keys) / 1000.0);
     println!("  {name:10} {moved:4.1}% of the keys move, and the busiest node has {busiest:.1}%");

@@ -19,10 +19,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
 
     let id = ids.next()?;
-    let (time, parts) = (Layout::TWITTER.time(id), Layout::TWITTER.parts(id));
+    let time = Layout::TWITTER.time(id);
+    let parts = Layout::TWITTER.parts(id);
     println!("\nWhat an id reveals:");
     println!("  made {} ms after 1970 by worker {}", time.as_duration().as_millis(), parts.worker);
-    let (min, max) = (Layout::TWITTER.min_id_at(time), Layout::TWITTER.max_id_at(time));
+
+    let min = Layout::TWITTER.min_id_at(time);
+    let max = Layout::TWITTER.max_id_at(time);
     println!("  all orders of that millisecond: WHERE id BETWEEN {min} AND {max}");
 
     // Keep the key: with another one, existing links lead to other pages.

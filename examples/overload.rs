@@ -1,4 +1,4 @@
-//! Keep a service responsive under overload: it refuses requests that it cannot serve soon, and ends those that hang.
+//! Keep a service responsive under overload: it sheds the load that it cannot serve soon, and times out requests that hang.
 //!
 //! ```text
 //! cargo run --example overload --features axum
@@ -19,7 +19,7 @@ const MS: Duration = Duration::from_millis(1);
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // 3 requests run at the same time. 2 others may wait for up to 200 ms.
+    // 3 requests run concurrently. 2 others may wait for up to 200 ms.
     let bulkhead = Bulkhead::builder(3).queue(2).max_wait(200 * MS).build();
     let app = Router::new()
         .route("/report", get(|| sleep(100 * MS)))
@@ -28,10 +28,12 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .layer(BulkheadLayer::new(bulkhead));
 
     println!("8 requests arrive at once, and one of them hangs.\n");
-    let (start, mut requests) = (Instant::now(), JoinSet::new());
+    let start = Instant::now();
+    let mut requests = JoinSet::new();
     for path in ["/stuck"].into_iter().chain(["/report"; 7]) {
         requests.spawn(app.clone().oneshot(Request::get(path).body(Body::empty())?));
     }
+
     while let Some(response) = requests.join_next().await {
         println!("{:>4} ms  {}", start.elapsed().as_millis(), response??.status());
     }

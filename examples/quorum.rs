@@ -1,5 +1,5 @@
 //! Replicate a register: three replicas store a value, and two of them are enough to read and write. Then
-//! concurrent writes, and what a replica must refuse or keep.
+//! concurrent writes, and what a replica must reject or keep.
 //!
 //! ```text
 //! cargo run --example quorum --features quorum
@@ -28,6 +28,7 @@ impl Register {
     fn write(&mut self, value: &'static str) -> Result<WriteOutcome, Box<dyn Error>> {
         let stamp = Stamp::new(self.clock.tick()?, self.actor);
         let mut write = WriteOp::new(&self.quorum);
+
         let mut steps = vec![write.start(self.up)];
         while let Some(step) = steps.pop() {
             match step {
@@ -46,6 +47,7 @@ impl Register {
 
     fn read(&mut self) -> Result<&'static str, Box<dyn Error>> {
         let mut read = ReadOp::<Stamp>::new(&self.quorum, ReadMode::Linearizable)?;
+
         let mut steps = vec![read.start(self.up)];
         while let Some(step) = steps.pop() {
             match step {
@@ -77,9 +79,11 @@ impl Register {
 }
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (quorum, clock) = (Quorum::nrw(3, 2, 2)?, Hlc::builder().build()?);
+    let quorum = Quorum::nrw(3, 2, 2)?;
+    let clock = Hlc::builder().build()?;
     let available = quorum.write_rule().availability(0.99) * 100.0;
     println!("if each replica is up 99% of the time, {available:.2}% of the writes succeed");
+
     let mut register = Register {
         replicas: [None; 3],
         up: ReplicaSet::first(3),
@@ -87,14 +91,19 @@ fn main() -> Result<(), Box<dyn Error>> {
         clock,
         actor: ActorId::random(),
     };
+
     println!("all replicas are up\n  write \"red\": {}", register.write("red")?);
+
     register.up = ReplicaSet::from([0, 1]);
     println!("replica 2 is down\n  write \"blue\": {}", register.write("blue")?);
+
     register.up = ReplicaSet::from([1, 2]);
     println!("replica 2 is back with the old value, and replica 0 is down");
     println!("  read: {:?}", register.read()?);
+
     register.up = ReplicaSet::one(2);
     println!("only replica 2 is up\n  write \"green\": {}", register.write("green")?);
+
     concurrent_writes(&register.clock)?;
     safeguards(&register.clock)
 }
@@ -126,6 +135,7 @@ fn safeguards(clock: &Hlc) -> Result<(), Box<dyn Error>> {
     }
     let mut replica = coordinator.clone();
     replica.set("d", 1, MemberState::Up);
+
     while coordinator.version() != replica.version() {
         println!("  refused: the nodes exchange their views, and the coordinator plans again");
         coordinator.merge(&replica);
@@ -136,6 +146,7 @@ fn safeguards(clock: &Hlc) -> Result<(), Box<dyn Error>> {
     let month = Duration::from_secs(30 * 24 * 3600);
     let status = TombstoneStatus::new(&"deleted", Some((&"deleted", month)));
     let mut sweep = TombstoneGc::default().sweep(["a", "b", "c"], ["deleted"]);
+
     while sweep.next_round().is_some() {
         sweep.on_reply(&"a", &[status]);
         sweep.on_reply(&"b", &[status]);

@@ -1,4 +1,4 @@
-//! Limit clients by API key: each key has its own limit, and large requests cost more.
+//! Rate limit clients by API key: each key has its own limit, and large requests cost more.
 //!
 //! ```text
 //! cargo run --example ratelimit --features ratelimit

@@ -1,8 +1,8 @@
-//! Eight processes share one limit through Redis: together, they allow exactly 1,000 requests. They also
+//! Eight processes share one rate limit through Redis: together, they allow exactly 1,000 requests. They also
 //! need the same value, which only one of them loads.
 //!
 //! Needs the program `redis-server`. The example starts it on a free port, with its files in a temporary
-//! folder.
+//! directory.
 //!
 //! ```sh
 //! cargo run --features redis --example redis
@@ -27,23 +27,25 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{} {}", count_allowed(&redis).await?, load_once(&redis, file.as_ref()).await?);
         return Ok(());
     }
+
     let port = TcpListener::bind("127.0.0.1:0")?.local_addr()?.port().to_string();
-    let folder = env::temp_dir().join(format!("voussoir-redis-{port}"));
-    fs::create_dir(&folder)?;
+    let directory = env::temp_dir().join(format!("voussoir-redis-{port}"));
+    fs::create_dir(&directory)?;
     let mut server = Command::new("redis-server")
         .args(["--port", &port, "--bind", "127.0.0.1", "--save", "", "--dir"])
-        .arg(&folder)
+        .arg(&directory)
         .stdout(Stdio::null())
         .spawn()
         .map_err(|error| format!("cannot start redis-server: {error}"))?;
 
     let url = format!("redis://127.0.0.1:{port}");
-    let outputs = run_processes(&url, &folder.join("value"));
+    let outputs = run_processes(&url, &directory.join("value"));
     server.kill()?;
     server.wait()?;
-    fs::remove_dir_all(&folder)?;
+    fs::remove_dir_all(&directory)?;
 
-    let (mut sum, mut loads) = (0, 0);
+    let mut sum = 0;
+    let mut loads = 0;
     for (process, output) in outputs?.iter().enumerate() {
         let (allowed, has_loaded) =
             str::from_utf8(&output.stdout)?.trim().split_once(' ').ok_or("no result")?;
@@ -51,6 +53,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         sum += allowed.parse::<u32>()?;
         loads += u32::from(has_loaded == "true");
     }
+
     println!("together: {sum}");
     println!("loads of the value: {loads}");
     assert_eq!((sum, loads), (LIMIT, 1));
@@ -75,14 +78,14 @@ async fn connect(url: &str) -> Redis {
     }
 }
 
-/// Loads a value into `file`, which stands for a shared cache. Returns whether this process had to load it.
+/// Loads a value into `file`, a placeholder for a shared cache. Returns whether this process had to load it.
 async fn load_once(redis: &Redis, file: &Path) -> Result<bool, Box<dyn std::error::Error>> {
     let load = async |_fence| {
-        // Look while you hold the lock: the previous holder may have loaded the value.
+        // Check while you hold the lock: the previous holder may have loaded the value.
         if file.exists() {
             return Ok(false);
         }
-        tokio::time::sleep(Duration::from_millis(100)).await; // stands for a query
+        tokio::time::sleep(Duration::from_millis(100)).await; // a placeholder for a query
         fs::write(file, "42").map(|()| true)
     };
     Ok(SharedLock::new(redis).run("value", load).await??)

@@ -40,6 +40,7 @@ async fn start_unreliable_server() -> Result<String, std::io::Error> {
             _ => Err(StatusCode::INTERNAL_SERVER_ERROR),
         }
     };
+
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let address = format!("http://{}", listener.local_addr()?);
     let router = Router::new().route("/users/{id}", get(user));

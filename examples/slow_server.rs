@@ -1,5 +1,5 @@
 //! Compare load balancing algorithms: simulates ten servers, of which one is ten times as slow as the
-//! others, and prints how long calls take. With `--svg`, draws the picture on the page of
+//! others, and prints the median and tail latency. With `--svg`, draws the chart on the page of
 //! `voussoir-balance`.
 //!
 //! ```text
@@ -30,14 +30,14 @@ const CALLS: usize = 300_000;
 type Call = (Pick<usize>, Nanos);
 
 struct Report {
-    /// The duration of each call, in ascending order.
+    /// The latency of each call, in ascending order.
     latencies: Vec<Duration>,
     /// The share of calls that went to the slow server.
     slow_share: f64,
 }
 
 impl Report {
-    /// Returns the time in milliseconds that one in `n` calls exceeds.
+    /// Returns the latency in milliseconds that one in `n` calls exceeds.
     fn exceeded_by_one_in(&self, n: usize) -> f64 {
         let rank = self.latencies.len() - 1 - self.latencies.len() / n;
         self.latencies[rank].as_secs_f64() * 1e3
@@ -49,10 +49,12 @@ fn main() -> Result<(), Box<dyn Error>> {
     for algorithm in Algorithm::ALL {
         reports.push((algorithm, simulate(algorithm)?));
     }
+
     if std::env::args().any(|argument| argument == "--svg") {
         print!("{}", draw(&reports)?);
         return Ok(());
     }
+
     println!("Milliseconds that a call takes, for {CALLS} calls:\n");
     println!(
         "{:<22} {:>9} {:>9} {:>9} {:>11}",
@@ -67,6 +69,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             report.slow_share * 100.0
         );
     }
+
     println!("\nThe slow server can handle 1.1% of the calls. If it gets more, its queue grows.");
     Ok(())
 }
@@ -84,7 +87,8 @@ fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
     let mut ends: BinaryHeap<Reverse<(Nanos, usize)>> = BinaryHeap::new();
     let mut running: Vec<Option<Call>> = Vec::new();
     let mut busy = [0; SERVERS];
-    let (mut latencies, mut slow_calls) = (Vec::with_capacity(CALLS), 0);
+    let mut latencies = Vec::with_capacity(CALLS);
+    let mut slow_calls = 0;
     let mut next_arrival = Nanos::ZERO;
     let mut arrivals = 0;
 
@@ -95,6 +99,7 @@ fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
             let gap = exponential(&mut random, Duration::from_secs_f64(1.0 / CALLS_PER_SECOND));
             next_arrival = next_arrival.saturating_add(gap);
             arrivals += 1;
+
             let pick = balancer.pick()?;
             let server = *pick.value();
             slow_calls += usize::from(server == 0);
@@ -110,6 +115,7 @@ fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
             busy[server] -= 1;
             server
         };
+
         if busy[server] < WORKERS
             && let Some(call) = queues[server].pop_front()
         {
@@ -120,6 +126,7 @@ fn simulate(algorithm: Algorithm) -> Result<Report, Box<dyn Error>> {
             running.push(Some(call));
         }
     }
+
     latencies.sort_unstable();
     Ok(Report { latencies, slow_share: slow_calls as f64 / CALLS as f64 })
 }
@@ -130,10 +137,13 @@ fn exponential(random: &mut Rng, mean: Duration) -> Duration {
 
 /// Draws a bar chart with a logarithmic scale: the time that one in 1,000 calls exceeds.
 fn draw(reports: &[(Algorithm, Report)]) -> Result<String, std::fmt::Error> {
-    let (left, width, row) = (170.0, 480.0, 30.0);
+    let left = 170.0;
+    let width = 480.0;
+    let row = 30.0;
     let height = row * reports.len() as f64 + 50.0;
     // From 10 ms to 1,000 s, five powers of ten.
     let x = |millis: f64| left + width * (millis / 10.0).log10().clamp(0.0, 5.0) / 5.0;
+
     let mut svg = String::new();
     let label = reports
         .iter()
@@ -146,10 +156,12 @@ fn draw(reports: &[(Algorithm, Report)]) -> Result<String, std::fmt::Error> {
          aria-label=\"Milliseconds that 1 in 1000 calls takes with one slow node of ten: {label}\" \
          font-family=\"sans-serif\" font-size=\"13\" fill=\"currentColor\">"
     )?;
+
     for (millis, text) in
         [(10.0, "10 ms"), (1e2, "100 ms"), (1e3, "1 s"), (1e4, "10 s"), (1e5, "100 s")]
     {
-        let (at, end) = (x(millis), height - 30.0);
+        let at = x(millis);
+        let end = height - 30.0;
         writeln!(
             svg,
             "<path d=\"M{at:.0} 10V{end}\" stroke=\"currentColor\" stroke-opacity=\"0.2\"/>\
@@ -157,9 +169,11 @@ fn draw(reports: &[(Algorithm, Report)]) -> Result<String, std::fmt::Error> {
             end + 18.0
         )?;
     }
+
     for (index, (algorithm, report)) in reports.iter().enumerate() {
         let top = 14.0 + row * index as f64;
-        let (median, worst) = (report.exceeded_by_one_in(2), report.exceeded_by_one_in(1_000));
+        let median = report.exceeded_by_one_in(2);
+        let worst = report.exceeded_by_one_in(1_000);
         writeln!(
             svg,
             "<text x=\"{:.0}\" y=\"{:.0}\" text-anchor=\"end\">{algorithm}</text>\
@@ -172,6 +186,7 @@ fn draw(reports: &[(Algorithm, Report)]) -> Result<String, std::fmt::Error> {
             top + 13.0,
             if worst < 1e3 { format!("{worst:.0} ms") } else { format!("{:.0} s", worst / 1e3) },
         )?;
+
         if median > 10.0 {
             writeln!(
                 svg,
@@ -180,6 +195,7 @@ fn draw(reports: &[(Algorithm, Report)]) -> Result<String, std::fmt::Error> {
             )?;
         }
     }
+
     svg.push_str("</svg>\n");
     Ok(svg)
 }

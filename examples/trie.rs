@@ -1,4 +1,4 @@
-//! Suggest as you type: the most popular titles first, with typing errors and accents, while titles
+//! Autocomplete: the most popular titles first, with tolerance for typos and accents, while titles
 //! change.
 //!
 //! ```text

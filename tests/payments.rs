@@ -59,27 +59,31 @@ async fn pay(client: &reqwest::Client, urls: &[String; 2], first: usize, key: us
 
 #[tokio::test]
 async fn each_payment_happens_once_although_a_process_is_killed() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut server = Command::new("redis-server");
-    server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(&folder);
+    server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(&directory);
     let Ok(_server) = server.stdout(Stdio::null()).spawn().map(Process) else {
         assert!(env::var_os("CI").is_none(), "redis-server is missing");
         return voussoir_core::internal::report_skipped_test("redis-server is missing");
     };
-    let (redis, began) = (format!("unix://{}/socket", folder.path().display()), Instant::now());
+
+    let redis = format!("unix://{}/socket", directory.path().display());
+    let began = Instant::now();
     let mut database = redis::Client::open(&*redis).unwrap();
     while database.get_connection().is_err() {
         assert!(began.elapsed() < Duration::from_secs(20), "Redis did not start");
         thread::sleep(Duration::from_millis(10));
     }
 
-    let ((victim, first, mut runs), (survivor, second, other_runs)) =
-        (start(&redis), start(&redis));
+    let (victim, first, mut runs) = start(&redis);
+    let (survivor, second, other_runs) = start(&redis);
+
     // The worst moment: a payment is committed, and its response is not stored yet.
     let killer = thread::spawn(move || {
         runs.find(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap() >= 40);
         drop(victim);
     });
+
     let urls = [first, second];
     let connections = (0..20).map(async |connection| {
         let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();

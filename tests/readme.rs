@@ -1,6 +1,6 @@
 //! The policy of the README's first program, in front of a database that pauses.
 //!
-//! The database has an unbounded queue, and finishes queries whose callers have left. So a client that keeps retrying
+//! The database has an unbounded queue, and finishes queries that were canceled. So a client that keeps retrying
 //! keeps it overloaded for good, which is a metastable failure.
 
 use std::ops::Range;

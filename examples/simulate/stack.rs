@@ -91,6 +91,7 @@ impl Stack {
         if let Some(limit) = cluster.rate_limit() {
             policy = policy.rate_limit(TokenBucket::per_second(limit));
         }
+
         policy.build().expect("the options are valid")
     }
 
@@ -126,6 +127,7 @@ impl fmt::Display for Stack {
         } else {
             write!(f, "{}", self.algorithm)?;
         }
+
         if !self.retry {
             f.write_str(", no retries")?;
         }

@@ -19,6 +19,7 @@ fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &st
 fn call(config: &PolicyBuilder) {
     let clock = ManualClock::new();
     let Ok(policy) = config.clone().clock(&clock).build() else { return };
+
     for _ in 0..40 {
         let mut attempts = 0;
         let _ = policy.call_with(

@@ -1,6 +1,6 @@
 #![no_main]
 
-//! A damaged index never causes a panic or an endless loop.
+//! A corrupted index never causes a panic or an endless loop.
 //!
 //! The input changes bytes of a valid index. The checksum of its header is then corrected, so that the index
 //! is accepted, and all operations run on it.

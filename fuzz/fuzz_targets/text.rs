@@ -27,7 +27,7 @@ fn column(error: &voussoir::ConfigError) -> usize {
     error.given().rsplit(' ').next().and_then(|column| column.parse().ok()).unwrap_or(0)
 }
 
-/// For values with exactly one text.
+/// For values with exactly one string form.
 fn unique<T, E>(text: &str, parsed: Result<T, E>, display: impl Fn(T) -> String) {
     if let Ok(value) = parsed {
         assert_eq!(display(value), text);

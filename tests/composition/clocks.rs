@@ -31,14 +31,17 @@ async fn a_limiter_waits_exactly_until_its_next_token() {
 
 #[test]
 fn ids_pause_until_a_clock_has_caught_up() {
-    let (clock, hour) = (ManualClock::new(), 3_600 * SECOND);
+    let clock = ManualClock::new();
+    let hour = 3_600 * SECOND;
     clock.set(Nanos::from_secs(1_700_000_000));
     let ids = Snowflake::builder(Layout::TWITTER).worker(1).clock(&clock).build().unwrap();
     clock.advance(SECOND);
     let last = ids.next().unwrap();
+
     clock.set(clock.now().saturating_sub(hour));
     let wait = ids.next().unwrap_err().retry_after().unwrap();
     assert!(wait.abs_diff(hour) < SECOND, "{wait:?}");
+
     clock.advance(hour);
     assert!(ids.next().unwrap() > last);
 }

@@ -1,4 +1,4 @@
-//! The figures of the guide's page "What can go wrong" for the default timeouts. `--nocapture` prints them.
+//! The numbers of the guide's page "What can go wrong" for the default timeouts. `--nocapture` prints them.
 
 use std::time::Duration;
 
@@ -26,9 +26,11 @@ struct Minute {
 async fn first_minute(condition: Condition) -> Minute {
     let network = network();
     network.load(2).await.await;
+
     network.set(1, condition);
     let mut times = network.load(60).await.await;
     times.retain(|time| *time != Duration::MAX);
+
     let minute = Minute {
         failed: 6_000 - times.len(),
         delayed: times.iter().filter(|time| **time > 100 * MS).count(),

@@ -1,4 +1,4 @@
-//! Calls whose futures are dropped, held, or shared.
+//! Cancellation: calls whose futures are dropped, held, or shared.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -20,10 +20,15 @@ async fn dropped_callers_lose_no_permit_and_block_nobody() {
         let service = Service::with_cache(|cache| cache.ttl(50 * MS));
         // In every other round, the backends fail half of the time.
         let fails = round % 2 == 1;
+
         let calls = (0..200).map(|_| {
-            let (client, key, polls) = (random.below(4), random.below(20), random.below(12));
-            let (start, patience) = (MS * random.below(300), MS * random.below(100));
+            let client = random.below(4);
+            let key = random.below(20);
+            let polls = random.below(12);
+            let start = MS * random.below(300);
+            let patience = MS * random.below(100);
             let service = service.clone();
+
             tokio::spawn(async move {
                 sleep(start).await;
                 service.backends.are_down.store(fails && key % 2 == 0, SeqCst);
@@ -33,11 +38,13 @@ async fn dropped_callers_lose_no_permit_and_block_nobody() {
                 }
             })
         });
+
         for call in calls.collect::<Vec<_>>() {
             progresses(call).await.expect("no panic");
         }
         service.assert_idle();
         service.recover().await;
+
         // Whatever the dropped callers were doing, a new client gets every key.
         let start = Instant::now();
         let answers = join_all((0..20).map(|key| service.get(100, key))).await;
@@ -99,20 +106,22 @@ async fn concurrent_callers_share_one_load_and_its_retries() {
     service.assert_idle();
 }
 
-/// The loader waits for the limit of a partner's API, and nobody polls the first futures in line.
+/// The loader waits for the limit of a partner's API, and nobody polls the first futures in the queue.
 #[tokio::test(start_paused = true)]
 async fn loaders_can_wait_for_a_limit() {
     let service = Service::new();
     let limiter = RateLimiter::builder(TokenBucket::per_second(10).burst(1)).build();
     let limiter = limiter.expect("valid");
     let get = async |key| {
-        let (limiter, partner) = (limiter.clone(), service.clone());
+        let limiter = limiter.clone();
+        let partner = service.clone();
         let load = |key| async move {
             limiter.until_ready("all").await;
             partner.call_with_policy(key).await
         };
         service.cache.get_or_load_async(&key, load).await
     };
+
     let start = Instant::now();
     let mut pages = pin!(stream::iter(0..20).map(&get).buffer_unordered(5));
     progresses(async {
@@ -123,7 +132,8 @@ async fn loaders_can_wait_for_a_limit() {
         }
     })
     .await;
-    // 41 loads at 10 per second, and a few more if a load in the buffer was given up.
+
+    // 41 loads at 10 per second, and a few more if a load in the buffer was canceled.
     assert!(start.elapsed() < 6 * SECOND, "{:?}", start.elapsed());
     assert!(service.backends.calls.load(SeqCst) <= 60);
     service.assert_idle();
@@ -135,6 +145,7 @@ fn threads_and_tasks_share_a_service() {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(1).enable_time().build().expect("a runtime");
     let service = Service::new();
+
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| {
@@ -144,6 +155,7 @@ fn threads_and_tasks_share_a_service() {
                 }
             });
         }
+
         let tasks = (0..4).map(|client| {
             let service = service.clone();
             runtime.spawn(async move {
@@ -156,5 +168,6 @@ fn threads_and_tasks_share_a_service() {
             runtime.block_on(task).expect("no panic");
         }
     });
+
     service.assert_idle();
 }

@@ -19,7 +19,7 @@ use voussoir_core::internal::Random;
 
 use crate::service::{MS, SECOND, chosen_seed};
 
-/// The servers obey the time in this header, or else give up after 10 s. It includes the upload.
+/// The servers obey the time in this header, or else time out after 10 s. It includes the upload.
 const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
 
 /// The behavior of a server.
@@ -133,7 +133,7 @@ impl Network {
         }
     }
 
-    /// Starts 100 requests per second, whatever happens to them. The second future returns their times.
+    /// Starts 100 requests per second, whatever happens to them. The second future returns their latencies.
     pub(crate) async fn load(&self, seconds: u32) -> impl Future<Output = Vec<Duration>> + use<> {
         let mut requests = Vec::new();
         for _ in 0..100 * seconds {
@@ -201,6 +201,7 @@ async fn serve(
     let start = Instant::now();
     let (head, body) = request.into_parts();
     to_bytes(Body::new(body), usize::MAX).await.map_err(io::Error::other)?;
+
     let needed = if head.uri == "/slow" { 300 } else { fastrand::u32(5..=15) };
     let allowed: u32 =
         head.headers.get(TIMEOUT).map_or(10_000, |value| value.to_str().unwrap().parse().unwrap());
@@ -210,6 +211,7 @@ async fn serve(
         return status(504);
     }
     sleep(needed * MS).await;
+
     let breaks = condition == Condition::BreaksBodies
         || (condition == Condition::BreaksHalfOfBodies && fastrand::bool());
     Ok(Response::new(match condition {

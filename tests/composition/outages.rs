@@ -22,6 +22,7 @@ async fn a_client_whose_calls_always_fail_harms_no_other() {
             }
         })
     };
+
     let mut key = 0;
     while !bad.is_finished() {
         let start = Instant::now();
@@ -30,6 +31,7 @@ async fn a_client_whose_calls_always_fail_harms_no_other() {
         key += 1;
     }
     bad.await.expect("no panic");
+
     assert_eq!(service.breaker.state(), BreakerState::Closed);
     assert!(service.balancer.backends().iter().all(|backend| backend.available));
     service.assert_idle();
@@ -42,11 +44,13 @@ async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
     for key in keys.clone() {
         assert_eq!(service.get(0, key).await, Ok(key));
     }
+
     service.backends.are_down.store(true, SeqCst);
     sleep(2 * SECOND).await;
 
     let before = service.backends.calls.load(SeqCst);
-    let (mut callers, mut delayed) = (0, 0);
+    let mut callers = 0;
+    let mut delayed = 0;
     for _ in 0..30 {
         for key in keys.clone() {
             let calls = (1..=20).map(|client| {
@@ -63,6 +67,7 @@ async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
         }
         sleep(SECOND).await;
     }
+
     let calls = service.backends.calls.load(SeqCst) - before;
     println!(
         "{delayed} of {callers} callers waited for a reload, and the backends got {calls} calls"
@@ -86,12 +91,14 @@ fn a_drained_backend_only_moves_its_own_keys() {
     let balancer =
         Balancer::builder(Algorithm::Random).backends(ids.map(|id| Backend::new(id, ())));
     let balancer = balancer.build().expect("valid");
+
     let pick = |key: u32| {
         let key = key.to_le_bytes();
         let pick = balancer.pick_ordered(ring.candidates(&key).map(Node::id)).expect("a backend");
         pick.id().to_owned()
     };
     let before: Vec<_> = (0..1_000).map(pick).collect();
+
     balancer.drain("b").expect("b exists");
     let smaller = ring.without_node("b").expect("b exists");
     for (key, before) in (0..).zip(&before) {
@@ -99,6 +106,7 @@ fn a_drained_backend_only_moves_its_own_keys() {
         assert!(after == *before || before == "b");
         assert_eq!(smaller.get(&key.to_le_bytes()).map(Node::id), Some(&*after));
     }
+
     balancer.undrain("b").expect("b exists");
     assert!((0..1_000).map(pick).eq(before));
 }

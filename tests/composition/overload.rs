@@ -1,4 +1,4 @@
-//! Ten equal servers that can serve 200 requests per second get more than that. `--nocapture` prints the figures.
+//! Ten equal servers that can serve 200 requests per second get more than that. `--nocapture` prints the measurements.
 //!
 //! No protection may turn the overload into an outage, or keep it going after the load has fallen (a metastable failure).
 
@@ -17,7 +17,7 @@ use crate::network::{Network, Server, get, retry, server};
 use crate::service::{MS, SECOND};
 use crate::traffic::{Phase, get_root, grpc, post};
 
-/// Returns a server that runs 10 requests of 500 ms concurrently, and refuses the rest.
+/// Returns a server that runs 10 requests of 500 ms concurrently, and sheds the rest.
 fn shedding_server() -> Server {
     let handler = server(|_| async {
         sleep(fastrand::u32(400..600) * MS).await;

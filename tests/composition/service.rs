@@ -22,7 +22,7 @@ use voussoir_core::internal::Random;
 
 pub(crate) const MS: Duration = Duration::from_millis(1);
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
-/// More attempts can never run at the same time.
+/// The maximum number of concurrent attempts.
 pub(crate) const LIMIT: u32 = 8;
 
 #[derive(Debug, PartialEq)]
@@ -80,6 +80,7 @@ impl Service {
     ) -> Self {
         let limiter = RateLimiter::builder(TokenBucket::per_second(100));
         let cache = configure(Cache::builder(1_000));
+
         let retry = Retry::new(Backoff::exponential(5 * MS).jitter()).idempotent();
         let policy = Policy::builder()
             .timeout(10 * SECOND)
@@ -89,10 +90,12 @@ impl Service {
             .attempt_timeout(100 * MS)
             .build()
             .expect("valid");
+
         let ejection = EjectionPolicy::default().base_duration(SECOND);
         let balancer = Balancer::builder(Algorithm::LeastConnections)
             .backends(["a", "b", "c"].map(|id| Backend::new(id, ())))
             .ejection(ejection);
+
         Self {
             limiter: limiter.build().expect("valid"),
             cache: cache.build().expect("valid"),
@@ -123,6 +126,7 @@ impl Service {
         let _end = OnDrop(|| _ = self.backends.running.fetch_sub(1, SeqCst));
         self.backends.calls.fetch_add(1, SeqCst);
         sleep(10 * MS).await;
+
         let result = if self.backends.are_down.load(SeqCst) {
             Err(Failure::BackendDown)
         } else if key == BAD_KEY {
@@ -163,6 +167,7 @@ impl Service {
                 join_all((0..=LIMIT).map(|_| self.policy.call_async(hold_permit))).now_or_never();
             assert_eq!(admitted.into_inner(), LIMIT, "bulkhead");
         }
+
         let in_flight: Vec<_> = self.balancer.backends().iter().map(|one| one.in_flight).collect();
         assert_eq!(in_flight, [0, 0, 0], "balancer");
         assert_eq!(self.backends.running.load(SeqCst), 0, "backends");

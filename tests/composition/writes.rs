@@ -1,4 +1,4 @@
-//! Writes that reach the backends later, through the same policy as the reads.
+//! Write-behind: writes that reach the backends later, through the same policy as the reads.
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::SeqCst;
@@ -46,6 +46,7 @@ async fn no_write_is_lost_in_an_outage() {
         let service = Service::new();
         let table = Table { service: service.clone(), rows: Arc::default() };
         let users = WriteBehind::builder().build(table.clone()).expect("valid");
+
         let mut expected = HashMap::new();
         for step in 0..200 {
             service.backends.are_down.store((50..100).contains(&step), SeqCst);
@@ -72,6 +73,7 @@ async fn no_write_is_lost_in_an_outage() {
             }
             sleep(MS * random.below(20)).await;
         }
+
         service.recover().await;
         progresses(users.flush()).await.expect("all writes are good");
         assert_eq!(*table.rows.lock().expect("no panic"), expected);

@@ -68,6 +68,7 @@ pub(super) fn layer(workload: Workload, database: Cluster) -> impl AsyncFn(Call)
             Ok(response.body(Body::from("page")).unwrap())
         }
     });
+
     let service = ServiceBuilder::new()
         .option_layer(workload.has_deadline.then(|| TimeoutLayer::new(time)))
         .layer(layer)
