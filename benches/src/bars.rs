@@ -18,7 +18,7 @@ enum Bar {
 
 use Bar::{Figure, Near, NoGoal, Times};
 
-/// The area, the name of the row, and its bar. In names, `*` stands for any text. The first match counts.
+/// The area, the name of the row, and its bar. In names, `*` matches any string. The first match counts.
 #[rustfmt::skip]
 const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
@@ -74,6 +74,7 @@ pub fn judge(row: &mut Row) {
         }
         (None, _) => return,
     };
+
     let (limit, text) = match bar {
         NoGoal => return,
         Figure(limit) => (limit, limit.to_string()),
@@ -82,13 +83,14 @@ pub fn judge(row: &mut Row) {
             ((row.best * 1.5).max(row.best + nanos), format!("1.5× best or best + {nanos}"))
         }
     };
+
     let (sign, is_met) =
         if row.unit.is_rate() { ('≥', row.ours >= limit) } else { ('≤', row.ours <= limit) };
     row.bar = format!("{sign} {text}");
     row.met = Some(is_met && row.invalid.is_empty());
 }
 
-/// Returns whether `name` is `pattern`, in which one `*` stands for any text.
+/// Returns whether `name` is `pattern`, in which one `*` matches any string.
 fn matches(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,

@@ -42,6 +42,7 @@ impl Trace {
             None => (&name, Box::new(file)),
         };
         let mut input = BufReader::with_capacity(1 << 16, file);
+
         let mut numbers: HashMap<Vec<u8>, u64> = HashMap::new();
         let mut keys = Vec::new();
         // Keys get numbers in the order in which they appear.
@@ -53,6 +54,7 @@ impl Trace {
             });
             keys.push(mix(number + 1));
         };
+
         if name.strip_suffix(".u64").is_some() {
             let mut bytes = Vec::new();
             input.read_to_end(&mut bytes)?;
@@ -66,6 +68,7 @@ impl Trace {
                 }
             }
         }
+
         if keys.is_empty() {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the file contains no request"));
         }
@@ -104,6 +107,7 @@ impl Trace {
         for (at, &key) in self.keys.iter().enumerate().rev() {
             next[at] = seen.insert(key, at).unwrap_or(never);
         }
+
         // The next request for each key in the cache. The heap also contains outdated requests.
         let mut kept: HashMap<u64, usize> = HashMap::new();
         let mut latest = BinaryHeap::new();
@@ -227,6 +231,7 @@ mod tests {
         if kept.contains(&first) {
             return 1 + most_hits(rest, kept, capacity);
         }
+
         let mut most = most_hits(rest, kept, capacity);
         if kept.len() < capacity {
             kept.push(first);
@@ -264,6 +269,7 @@ mod tests {
             std::fs::remove_file(path).unwrap();
             trace
         };
+
         for (name, bytes) in [("a.u64", &*numbers), ("b.txt", b"seven\r\nnine\n\nseven")] {
             let trace = read(name, bytes).unwrap();
             assert_eq!((trace.keys, trace.unique), (vec![mix(1), mix(2), mix(1)], 2), "{name}");

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use crate::harness::case::Contestant;
 
 /// The length of an order, after which it repeats. It is long enough for 100,000 keys to be requested
-/// several times each, so that they do not all stay in the processor's caches.
+/// several times each, so that they do not all stay in the CPU's caches.
 pub const ORDER: usize = 1 << 20;
 
 const SEED: u64 = 0x0076_6f75_7373_6f69;
@@ -90,6 +90,7 @@ pub fn zipf_ranks(count: usize, exponent: f64) -> impl Iterator<Item = usize> {
             total
         })
         .collect();
+
     core::iter::repeat_with(move || {
         let at = random.fraction() * total;
         sums.partition_point(|&sum| sum <= at).min(count - 1)

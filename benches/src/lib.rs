@@ -6,7 +6,7 @@
 //! * [`harness`]: measures cases and reports the results
 //! * [`hit_ratio`]: replays recorded requests against caches
 //! * [`inputs`]: keys and the order in which they are requested
-//! * [`svg`]: draws pictures
+//! * [`svg`]: draws charts
 //!
 //! The `scoreboard` program prints a table. The criterion benches run the same cases.
 #![forbid(unsafe_code)]

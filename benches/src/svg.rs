@@ -1,4 +1,4 @@
-//! Draws the pictures of the crates' pages. They use the reader's text color and have a text alternative.
+//! Draws the charts of the crates' pages. They use the reader's text color and have a text alternative.
 
 use core::fmt::Write as _;
 

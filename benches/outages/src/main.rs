@@ -104,6 +104,7 @@ fn main() -> Result<(), ConfigError> {
             threads.into_iter().map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)));
         results.collect::<Result<Vec<_>, _>>()
     })?;
+
     let row = |name: &str, cell: &dyn Fn(&Column) -> String| {
         println!("| {name} | {} |", columns.iter().map(cell).collect::<Vec<_>>().join(" | "));
     };

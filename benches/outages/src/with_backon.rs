@@ -24,11 +24,13 @@ pub(crate) fn client(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
                 result.map_err(|_| Failure::TimedOut)?.map_err(Failure::Server)
             })
         };
+
         let can_retry = |error: &Error<Failure>| match error {
             Error::Rejected => false,
             Error::Inner(Failure::Server(error)) if error.is_refusal() => true,
             Error::Inner(_) => call.is_idempotent(),
         };
+
         attempt.retry(ExponentialBuilder::default()).when(can_retry).await.is_ok()
     }
 }

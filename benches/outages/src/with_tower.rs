@@ -71,7 +71,7 @@ fn endpoint(server: Server, timeout: Duration) -> Endpoint {
     ServiceBuilder::new().boxed().timeout(timeout).service(service)
 }
 
-/// The policy on the page of `tower::retry::budget`, except that it never repeats a write that may have run.
+/// The policy on the page of `tower::retry::budget`, except that it never retries a write that may have run.
 #[derive(Clone)]
 struct RetryPolicy {
     budget: Arc<TpsBudget>,

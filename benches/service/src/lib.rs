@@ -1,4 +1,4 @@
-//! Sends requests to servers in turns, and measures their processor time. Needs Linux.
+//! Sends requests to servers alternately, and measures their CPU time. Needs Linux.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -46,7 +46,7 @@ pub async fn compare_variants(
     compare([start(names[0]).await?, start(names[1]).await?], path, 32).await
 }
 
-/// Returns the requests that two servers answer per second of processor time. Both figures are from the
+/// Returns the requests that two servers answer per CPU second. Both figures are from the
 /// round with the median ratio. If `path` ends with a slash, each request appends a number.
 ///
 /// # Errors
@@ -63,6 +63,7 @@ pub async fn compare(
             rates[index] = servers[index].measure(path, connections).await?;
         }
     }
+
     // The first round fills caches and opens connections.
     rounds.remove(0);
     rounds.sort_by(|a, b| (a[0] / a[1]).total_cmp(&(b[0] / b[1])));
@@ -104,15 +105,17 @@ impl Server {
         Err(format!("{command:?} does not listen on {address}").into())
     }
 
-    /// Returns the number of requests per second of processor time.
+    /// Returns the number of requests per CPU second.
     async fn measure(&self, path: &'static str, connections: usize) -> Result<f64, Error> {
         let before = self.cpu_time()?;
         let end = Instant::now() + ROUND;
+
         let mut clients = JoinSet::new();
         for client in 0..connections {
             let key = move |request| (client * 7919 + request * connections) % KEYS;
             clients.spawn(send_until(end, self.address, key, path));
         }
+
         let mut count = 0;
         while let Some(sent) = clients.join_next().await {
             count += sent??;
@@ -148,6 +151,7 @@ async fn send_until(
 ) -> Result<usize, Error> {
     let mut stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
+
     let mut buffer = [0; 1024];
     let mut count = 0;
     while Instant::now() < end {
@@ -156,7 +160,8 @@ async fn send_until(
         let request =
             format!("GET {path}{id} HTTP/1.1\r\nhost: localhost\r\nx-api-key: key-{key}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
-        // The head and the body are small enough to arrive in one piece each.
+
+        // The headers and the body are small enough to arrive in one piece each.
         let length = stream.read(&mut buffer).await?;
         if !buffer[..length].starts_with(b"HTTP/1.1 200") {
             return Err(String::from_utf8_lossy(&buffer[..length]).into());

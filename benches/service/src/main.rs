@@ -7,8 +7,8 @@
 //! The service limits requests by API key with two plans, looks up users through a cache, and asks a partner
 //! for prices with a timeout, retries, and a circuit breaker.
 //!
-//! The program starts both services as processes of their own and sends them requests in turns. It prints how
-//! many requests they answer per second of processor time. Only their own time counts, not that of the program
+//! The program starts both services as processes of their own and sends them requests alternately. It prints how
+//! many requests they answer per CPU second. Only their own time counts, not that of the program
 //! or of the partner, which is part of the program.
 //!
 //! Then it measures the cost of a `BulkheadLayer`, without and with keys, against the same service without one.
@@ -58,6 +58,7 @@ async fn main() -> Result<(), Error> {
     let Some(name) = arguments.next() else { return compare().await };
     let address = arguments.next().ok_or("the address to listen on is missing")?;
     let partner = arguments.next().ok_or("the address of the partner is missing")?;
+
     let service: Router = match name.as_str() {
         #[cfg(feature = "voussoir")]
         "voussoir" => with_voussoir::router(partner)?,
@@ -69,6 +70,7 @@ async fn main() -> Result<(), Error> {
         "peers" => with_peers::router(partner)?,
         _ => return Err(format!("unknown service: {name}").into()),
     };
+
     Ok(axum::serve(TcpListener::bind(address).await?, service).await?)
 }
 

@@ -41,9 +41,11 @@ fn cases(_: &Inputs) -> Vec<Case> {
     let two_choices =
         tower("tower", |service| PendingRequests::new(service, CompleteOnResponse::default()));
     let ewma = tower("tower", |service| {
-        let (rtt, decay) = (Duration::from_millis(1), 10e9);
+        let rtt = Duration::from_millis(1);
+        let decay = 10e9;
         PeakEwma::new(service, rtt, decay, CompleteOnResponse::default())
     });
+
     vec![
         Timed::new("round robin, defaults", defaults, Vec::new())
             .floor(Floor::Custom(list_in_turn))
@@ -169,6 +171,7 @@ where
     let service = |_| load(tower::service_fn(|()| ready(Ok(()))));
     let services: Vec<L> = (0..BACKENDS).map(service).collect();
     let balance = Mutex::new(Balance::new(ServiceList::new::<()>(services)));
+
     Contestant::looping(name, move |span| {
         let mut balance = balance.lock();
         let mut context = Context::from_waker(Waker::noop());

@@ -31,6 +31,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
     let timed = |name, calls, peer: fn(Calls) -> Contestant| {
         Timed::new(name, ours(calls), vec![peer(calls)])
     };
+
     vec![
         timed("closed, against failsafe", Calls::Succeed, failsafe).allocations().into(),
         timed("closed, against recloser", Calls::Succeed, recloser).into(),
@@ -90,6 +91,7 @@ fn calling(
             call(99, true);
         }
     }
+
     // Branch here instead of in the timed loop.
     if calls == Calls::SomeFail {
         Contestant::each(name, move |index| call(index, true))

@@ -24,6 +24,7 @@ pub const AREA: Area = Area { name: "cache", about: "caches of 100,000 entries",
 fn cases(inputs: &Inputs) -> Vec<Case> {
     let feed = &Feed::new(inputs.large);
     let capacity = feed.capacity;
+
     let mut cases: Vec<Case> = Vec::new();
     for (name, work) in
         [("hit", Work::Hit), ("read-through", Work::ReadThrough), ("churn", Work::Churn)]
@@ -49,11 +50,13 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         let tiny_lfu = feed.shared("voussoir", work, ours(capacity, EvictionPolicy::TinyLfu));
         cases.push(Timed::new(format!("{name}, W-TinyLFU"), tiny_lfu, peers).into());
     }
+
     cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
     cases.extend(
         [EvictionPolicy::S3Fifo, EvictionPolicy::TinyLfu]
             .map(|policy| memory(policy, inputs.large * 10)),
     );
+
     if let Some(directory) = &inputs.traces {
         cases.push(misses("misses on recorded traces", "s3_fifo", directory, |_| true));
         cases.push(misses("misses of W-TinyLFU on recorded traces", "tiny_lfu", directory, |_| {
@@ -106,6 +109,7 @@ const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"]
 fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace) -> bool) -> Case {
     let directory = directory.to_owned();
     let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
+
     let figures = [policy, "quick_cache", "moka", "TinyUFO", "foyer"].into_iter().map(|name| {
         let traces = Arc::clone(&traces);
         Figure::new(name, move || {
@@ -118,6 +122,7 @@ fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace)
             ratios.iter().sum::<f64>() / ratios.len() as f64
         })
     });
+
     let mut figures: Vec<Figure> = figures.collect();
     let peers = figures.split_off(1);
     let ours = figures.remove(0);
@@ -176,9 +181,11 @@ impl Feed {
             }
             true
         };
+
         for key in self.first_keys(work) {
             through(&cache, key);
         }
+
         match work {
             Work::Hit => Contestant::each(name, move |at| cache.contains(feed.hits[at % LENGTH])),
             Work::ReadThrough => {
@@ -254,6 +261,7 @@ fn memory(policy: EvictionPolicy, entries: usize) -> Case {
         (0..entries as u64).for_each(|rank| cache.put(mix(rank)));
         cache
     }
+
     Computed {
         name: format!("memory, {policy:?}"),
         unit: Unit::BytesPerEntry,

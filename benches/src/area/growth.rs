@@ -62,6 +62,7 @@ fn rows(
 ) -> Vec<Case> {
     let measure = move || compare(&sides.map(|fill| fill(10_u64.pow(exponent))), rounds);
     let figures = Rc::new(LazyCell::new(measure));
+
     let row = |(index, (name, unit)): (usize, (&str, Unit))| {
         let figures = Rc::clone(&figures);
         let name = format!("{table}, 10^{exponent} keys, {name}");

@@ -31,12 +31,14 @@ type Key = [u8; 16];
 fn cases(inputs: &Inputs) -> Vec<Case> {
     let keys = numbers(inputs.small).iter().map(|&number| key(number)).collect();
     let keys = &Requests::uniform(keys);
+
     let mut cases: Vec<Case> = Vec::new();
     for nodes in [10, 100, 1000] {
         cases.push(look_up(keys, nodes).into());
         cases.push(replicas(keys, nodes).into());
         cases.push(maglev(keys, nodes).into());
     }
+
     cases.push(jump(keys, 100).into());
     cases.push(rendezvous(keys, 100).into());
     cases.push(build_ring(1000).into());
@@ -96,7 +98,8 @@ fn ours<P: Send + Sync + 'static>(
 }
 
 fn look_up(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let (continuum, hash_ring) = (continuum(nodes), hash_ring(nodes));
+    let continuum = continuum(nodes);
+    let hash_ring = hash_ring(nodes);
     let peers = vec![
         keys.contestant("pingora-ketama", move |key| black_box(continuum.node(key)).is_some()),
         keys.contestant("hashring", move |key| black_box(hash_ring.get(key)).is_some()),
@@ -106,12 +109,15 @@ fn look_up(keys: &Requests<Key>, nodes: u32) -> Timed {
 }
 
 fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let (ring, continuum) = (ring(nodes), continuum(nodes));
+    let ring = ring(nodes);
+    let continuum = continuum(nodes);
     let ours =
         keys.contestant("voussoir", move |key| ring.replicas(key, 3).map(black_box).count() == 3);
+
     // Its iterator can return a node several times, so users have to filter.
     let pingora = keys.contestant("pingora-ketama", move |key| {
-        let (mut found, mut count) = ([None; 3], 0);
+        let mut found = [None; 3];
+        let mut count = 0;
         for node in continuum.node_iter(key) {
             if !found[..count].contains(&Some(node)) {
                 found[count] = Some(node);
@@ -123,6 +129,7 @@ fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
         }
         black_box(found)[2].is_some()
     });
+
     Timed::new(format!("3 replicas, {nodes} nodes"), ours, vec![pingora]).single().allocations()
 }
 
@@ -195,6 +202,7 @@ fn imbalance() -> [Computed; 3] {
         peers,
     };
     let exact = |ring: fn() -> Ring| Figure::new("voussoir", move || ring_load::peak(&ring()));
+
     [
         computed(
             "160 virtual nodes",

@@ -96,12 +96,14 @@ fn base62() -> [Timed; 2] {
         over("voussoir", numbers(), |&number| !black_box(Base62::encode(number)).is_empty()),
         vec![over("base62", numbers(), |&number| !black_box(base62::encode(number)).is_empty())],
     );
+
     let texts: Vec<String> = numbers().into_iter().map(base62::encode).collect();
     let decode = Timed::new(
         "base62 decode",
         over("voussoir", texts.clone(), |text| Base62::decode(text).is_ok()),
         vec![over("base62", texts, |text| base62::decode(text).is_ok())],
     );
+
     [string, decode.allocations()].map(Timed::single)
 }
 
@@ -111,7 +113,9 @@ fn short_codes() -> [Timed; 2] {
     let numbers: Vec<u64> = (1_000_000_000..1_000_004_096).collect();
     let texts = numbers.iter().filter_map(|&number| codes.encode(number).ok()).collect();
     let same_texts = numbers.iter().filter_map(|&number| sqids().encode(&[number]).ok()).collect();
-    let (encoder, decoder) = (sqids(), sqids());
+    let encoder = sqids();
+    let decoder = sqids();
+
     let encode = Timed::new(
         "short code encode",
         over("voussoir", numbers.clone(), move |&number| black_box(codes.encode(number)).is_ok()),
@@ -122,5 +126,6 @@ fn short_codes() -> [Timed; 2] {
         over("voussoir", texts, move |text| black_box(codes.decode(text)).is_ok()),
         vec![over("sqids", same_texts, move |text: &String| !decoder.decode(text).is_empty())],
     );
+
     [encode.allocations().single(), decode.single()]
 }

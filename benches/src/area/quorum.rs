@@ -59,6 +59,7 @@ fn pairs(actors: usize, relation: Relation) -> Vec<(Dots, Dots)> {
         let one: Dots =
             (0..actors).map(|_| (random.next_u64(), 10 + random.next_u64() % 90)).collect();
         let mut other = one.clone();
+
         let at = random.next_u64() as usize % actors;
         if !matches!(relation, Relation::Equal) {
             other[at].1 += 1;
@@ -68,6 +69,7 @@ fn pairs(actors: usize, relation: Relation) -> Vec<(Dots, Dots)> {
         }
         (one, other)
     };
+
     (0..PAIRS).map(|_| pair()).collect()
 }
 
@@ -153,6 +155,7 @@ fn compare(actors: usize, relation: Relation) -> Timed {
             black_box(one).partial_cmp(black_box(other)) == relation.ordering()
         })
     }
+
     let name = format!("compare, {relation:?}, {actors} actors").to_lowercase();
     let peers = vec![
         contestant::<crdts::VClock<u64>>(actors, relation),
@@ -171,6 +174,7 @@ fn increment(actors: usize) -> Timed {
             span.count as u64
         })
     }
+
     let peers = vec![
         contestant::<crdts::VClock<u64>>(actors),
         contestant::<vclock::VClock<u64, u64>>(actors),
@@ -192,6 +196,7 @@ fn merging<P: Vector>(
             P::from_dots(&dots)
         })
         .collect();
+
     Contestant::looping(P::NAME, move |span: Span| {
         let mut clock = P::from_dots(&first);
         for index in span.indices() {
@@ -274,17 +279,21 @@ fn merkle() -> Timed {
             (key, random.next_u64())
         })
         .collect();
+
     let ours = Contestant::looping("voussoir", move |span: Span| {
         let mut tree = tree.clone();
         for index in span.indices() {
             let (key, position) = &keys[index % keys.len()];
-            let (old, new) = ((index as u64).to_le_bytes(), (index as u64 + 1).to_le_bytes());
-            let (old, new) = (tree.hash(key, &old), tree.hash(key, &new));
+            let old = (index as u64).to_le_bytes();
+            let new = (index as u64 + 1).to_le_bytes();
+            let old = tree.hash(key, &old);
+            let new = tree.hash(key, &new);
             tree.update(*position, Some(old), Some(new));
         }
         black_box(tree.root());
         span.count as u64
     });
+
     // The tree is cloned once per burst, which must not count.
     Timed::new("Merkle update", ours, Vec::new()).single().min_length(Duration::from_millis(30))
 }

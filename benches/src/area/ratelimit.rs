@@ -28,6 +28,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     }
     cases.extend([with_figures(), small_burst()]);
     cases.extend(algorithms());
+
     let by_number = Requests::zipf(numbers(inputs.large));
     let by_string = Requests::zipf(strings(inputs.large));
     for rule in [Rule::Plenty, Rule::UsedUp] {
@@ -45,7 +46,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 /// The limit of a case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// 2^32 − 1 requests at once, then one per second: no key becomes idle, so no limiter may drop its
+    /// A burst of 2^32 − 1 requests, then one per second: no key becomes idle, so no limiter may drop its
     /// state.
     Plenty,
     /// One request per hour, which has been made.
@@ -108,8 +109,8 @@ fn one_key(rule: Rule) -> Case {
 
 /// The same against limiters without keys, which need no hash, no table, and no lock.
 fn direct(rule: Rule) -> Case {
-    let (ours, governor) =
-        (RateLimiter::new(rule.ours()), governor::RateLimiter::direct(rule.governor()));
+    let ours = RateLimiter::new(rule.ours());
+    let governor = governor::RateLimiter::direct(rule.governor());
     let burst = rule.burst().get().into();
     let ratelimit = ratelimit::Builder::with_clock(1, ratelimit::StdClock::new())
         .period(rule.period())
@@ -117,6 +118,7 @@ fn direct(rule: Rule) -> Case {
         .initial_available(burst)
         .build()
         .expect("the limit is valid");
+
     let ours = rule.contestant("voussoir", move || ours.check("all").is_allowed());
     let peers = vec![
         rule.contestant("governor, direct", move || governor.check().is_ok()),
@@ -128,7 +130,7 @@ fn direct(rule: Rule) -> Case {
         .into()
 }
 
-/// The other rows only ask whether a request is allowed, so the compiler drops the figures for headers.
+/// The other rows only ask whether a request is allowed, so the compiler drops the numbers for headers.
 fn with_figures() -> Case {
     let rule = Rule::Plenty;
     let ours = RateLimiter::new(rule.ours());
@@ -161,6 +163,7 @@ fn algorithms() -> Vec<Case> {
         let limiter = RateLimiter::new(plan);
         Contestant::each(name, move |_| limiter.check("all").is_allowed())
     };
+
     [
         ("fixed window", limit("fixed").into()),
         ("sliding counter", limit("sliding").into()),
@@ -189,6 +192,7 @@ fn keyed<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'st
     for key in requests.keys().iter() {
         let _ = (ours.check(key), dashmap.check_key(key), hashmap.check_key(key));
     }
+
     let ours = requests.contestant("voussoir", move |key| ours.check(key).is_allowed());
     let peers = vec![
         requests.contestant("governor", move |key| dashmap.check_key(key).is_ok()),
@@ -205,6 +209,7 @@ fn memory<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 's
 ) -> Case {
     let same_keys = Arc::clone(keys);
     let keys = Arc::clone(keys);
+
     Computed {
         name: format!("keyed {kind}, memory"),
         unit: Unit::BytesPerEntry,

@@ -32,7 +32,7 @@ return { time[1] * 1000000 + time[2], state or '' }";
 const ROUNDS: usize = 15;
 /// Round trips per round, one after the other.
 const ROUND_TRIPS: u32 = 400;
-/// Calls per round, from as many tasks at once as follows.
+/// Calls per round, from `TASKS` concurrent tasks.
 const CALLS: u32 = 6_400;
 const TASKS: u32 = 64;
 
@@ -41,6 +41,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
         println!("redis: skipped, because redis-server is missing");
         return Vec::new();
     }
+
     let measured = Rc::new(OnceLock::new());
     let nanos = |name: &str, figure: fn(&Measured) -> f64| {
         let measured = Rc::clone(&measured);
@@ -49,6 +50,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
     let case = |name: &str, ours, peers| -> Case {
         Computed { name: name.to_owned(), unit: Unit::NanosPerOperation, ours, peers }.into()
     };
+
     vec![
         case(
             "round trip of a check",
@@ -124,12 +126,14 @@ impl Calls {
         let mut connection = redis::Client::open(url)?.get_multiplexed_async_connection().await?;
         let mut load = redis::cmd("SCRIPT");
         let least = load.arg("LOAD").arg(LEAST).query_async(&mut connection).await?;
+
         let redis = Redis::connect(url).await.expect("the server answers");
         let redis = redis.with_timeout(Duration::from_secs(10));
         let text = |text: &str| text.parse::<Limit>().expect("a valid limit");
         let bucket = TokenBucket::per_second(1_000_000).burst(1_000_000);
         let three =
             Plan::from(bucket).and(text("fixed 100000000/day")).and(text("sliding 30000/s"));
+
         Ok(Self {
             connection,
             one: SharedLimiter::builder("one", bucket).build(&redis).expect("valid options"),
@@ -173,7 +177,9 @@ fn measure() -> Measured {
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
             }
         };
-        let (mut trips, mut times) = ([const { Vec::new() }; 3], [const { Vec::new() }; 3]);
+
+        let mut trips = [const { Vec::new() }; 3];
+        let mut times = [const { Vec::new() }; 3];
         for _ in 0..ROUNDS {
             for kind in [CHECK, FLOOR, THREE] {
                 let start = Instant::now();
@@ -181,6 +187,7 @@ fn measure() -> Measured {
                     calls.call(kind, &format!("{kind}-{index}")).await;
                 }
                 trips[kind].push(start.elapsed().as_nanos() as f64 / f64::from(ROUND_TRIPS));
+
                 let before = calls.server_time().await;
                 let mut tasks = JoinSet::new();
                 for task in 0..TASKS {
@@ -196,6 +203,7 @@ fn measure() -> Measured {
                 times[kind].push(used.as_nanos() as f64 / f64::from(CALLS));
             }
         }
+
         Measured { trips: trips.map(median), server: times.map(median) }
     })
 }

@@ -1,6 +1,6 @@
-//! Layers, compared with those of `tower`, `tower_governor`, and `tower-resilience`.
+//! Middleware, compared with that of `tower`, `tower_governor`, and `tower-resilience`.
 //!
-//! Each layer protects a service that answers at once. The times include the service, so
+//! Each layer protects a service that responds immediately. The times include the service, so
 //! the floor of most rows is the service without a layer.
 
 mod bulkhead;
@@ -47,7 +47,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
 /// The client of all requests.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
-/// No request is denied: 2^32 − 1 requests at once, then one per second.
+/// No request is denied: a burst of 2^32 − 1 requests, then one per second.
 const PLENTY: TokenBucket = TokenBucket::per_second(1).burst(u32::MAX);
 
 fn rate_limit() -> Timed {
@@ -72,6 +72,7 @@ fn rate_limit_headers() -> Timed {
         .use_headers()
         .finish()
         .expect("the limit is valid");
+
     let governor = layered("tower_governor", &GovernorLayer::new(governor));
     let ours = layered("voussoir", &RateLimitLayer::new(RateLimiter::new(PLENTY)));
     Timed::new("rate limit with headers", ours, vec![governor])
@@ -106,10 +107,12 @@ pub(super) fn limited_request(inputs: &Inputs) -> Case {
             request
         })
     };
+
     let governor =
         GovernorConfigBuilder::default().per_second(1).burst_size(u32::MAX).use_headers().finish();
     let governor = GovernorLayer::new(governor.expect("the limit is valid"));
     let limiter = RateLimiter::new(PLENTY);
+
     let ours = layered("voussoir", &(next_client(), RateLimitLayer::new(limiter)));
     let peers = vec![layered("tower_governor", &(next_client(), governor))];
     Timed::new("limited request by address, with headers", ours, peers).single().into()
@@ -124,7 +127,8 @@ fn check() -> Contestant {
 
 /// Checks the limit in the service instead of a layer.
 fn checked_by_hand() -> Contestant {
-    let (limiter, client) = (RateLimiter::new(PLENTY), CLIENT.to_string());
+    let limiter = RateLimiter::new(PLENTY);
+    let client = CLIENT.to_string();
     let service = move |request| {
         let is_allowed = limiter.check(&client).is_allowed();
         assert!(is_allowed, "the limit is never used up");
@@ -143,6 +147,7 @@ fn headers() -> Timed {
     let plan = Plan::from(limit);
     let decision = RateLimiter::new(limit).check("all");
     let headers = Mutex::new(HeaderMap::new());
+
     let ours = Contestant::looping("voussoir", move |span| {
         let mut headers = headers.lock();
         let write = |_| {
@@ -152,6 +157,7 @@ fn headers() -> Timed {
         };
         span.indices().map(write).sum()
     });
+
     Timed::new("write the headers of a limit", ours, Vec::new())
         .floor(Floor::Custom(check))
         .single()
@@ -206,6 +212,7 @@ where
             if !matches!(service.poll_ready(&mut context), Poll::Ready(Ok(()))) {
                 return 0;
             }
+
             let mut response = pin!(service.call(request));
             let mut result = response.as_mut().poll(&mut context);
             if result.is_pending() {

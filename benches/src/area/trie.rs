@@ -1,6 +1,6 @@
 //! The best ten completions, compared with `fst`, a sorted list, `pruning_radix_trie`, and `weighted_trie`.
 //!
-//! The strings are those of `queries-large.tsv.zst` in the directory given with `--queries`, or made up.
+//! The strings are those of `queries-large.tsv.zst` in the directory given with `--queries`, or synthetic.
 //! Every contestant returns owned strings, except where the row says otherwise.
 
 use alloc::collections::BTreeMap;
@@ -41,9 +41,10 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         let name = format!("prefix of {length}, weights only, mean");
         cases.push(nanos(name, ours.mean(), Vec::new()));
     }
+
     cases.extend(index(&strings));
     cases.push(changes(&strings));
-    cases.extend([1, 2].into_iter().flat_map(|errors| typing_errors(&strings, errors)));
+    cases.extend([1, 2].into_iter().flat_map(|errors| typos(&strings, errors)));
     cases.extend([2, 3].map(|count| words(&strings, count)));
     cases
 }
@@ -222,6 +223,7 @@ fn completions(strings: &Arc<Strings>, length: usize) -> Vec<Measured> {
             strings.pruning.get_or_init(|| pruning_of(&strings.list)).find(prefix, 10).len()
         }),
     ];
+
     // It returns nothing for an empty prefix.
     if length > 0 {
         all.push(strings.latency("weighted_trie", length, |strings, prefix| {
@@ -279,6 +281,7 @@ fn index(strings: &Arc<Strings>) -> [Case; 3] {
         let strings = Arc::clone(strings);
         Figure::new(name, move || compute(&strings))
     };
+
     let memory = Computed {
         name: "memory, index".to_owned(),
         unit: Unit::BytesPerEntry,
@@ -290,6 +293,7 @@ fn index(strings: &Arc<Strings>) -> [Case; 3] {
             memory("weighted_trie", |strings| Box::new(weighted_of(strings))),
         ],
     };
+
     let build = nanos(
         "build, per string".to_owned(),
         figure("voussoir", |strings| {
@@ -299,6 +303,7 @@ fn index(strings: &Arc<Strings>) -> [Case; 3] {
             shortest(|| peers::fst_of(&strings.list)) / strings.list.len() as f64
         })],
     );
+
     let open = nanos(
         "open".to_owned(),
         figure("voussoir", |strings| {
@@ -308,6 +313,7 @@ fn index(strings: &Arc<Strings>) -> [Case; 3] {
             shortest(|| fst::Map::new(strings.fst().as_fst().as_bytes()).map(drop))
         })],
     );
+
     [memory.into(), build, open]
 }
 
@@ -326,8 +332,8 @@ fn changes(strings: &Arc<Strings>) -> Case {
     nanos("suggester, upsert".to_owned(), suggester, Vec::new())
 }
 
-/// Prefixes of which half contain typing errors, and the share of real misspellings that are not found.
-fn typing_errors(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
+/// Prefixes of which half contain typos, and the share of real misspellings that are not found.
+fn typos(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
     let lengths = if errors == 1 { 3..=8 } else { 5..=12 };
     let queries: Vec<String> =
         lengths
@@ -336,6 +342,7 @@ fn typing_errors(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
                 if at % 2 == 0 { data::misspell(&prefix, errors.into(), at as u64) } else { prefix }
             })
             .collect();
+
     let fuzzy = Fuzzy::edits(errors);
     let search = |name, fuzzy| {
         strings.latency_of(name, errors.into(), queries.clone(), move |strings, query| {
@@ -349,10 +356,12 @@ fn typing_errors(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
         queries.clone(),
         move |strings, query| peers::fst_top(strings.fst(), Similar::new(&builder, query)),
     );
+
     let name = if errors == 1 { "1 typing error" } else { "2 typing errors" };
     let mut cases = Vec::from(mean_and_p99(name, &search("voussoir, fuzzy", fuzzy), &[]));
     let by_weight = search("voussoir, fuzzy by weight", fuzzy.by_weight());
     cases.extend(mean_and_p99(&format!("{name}, by weight"), &by_weight, &[peer]));
+
     let strings = Arc::clone(strings);
     cases.push(
         Computed {
@@ -372,8 +381,10 @@ fn not_found(directory: Option<&PathBuf>, fuzzy: Fuzzy) -> f64 {
     let pairs = directory
         .and_then(|path| data::read_text(&path.join("misspellings-wikipedia.tsv.zst")).ok());
     let (Some(words), Some(pairs)) = (words, pairs) else { return f64::NAN };
+
     let index = index_of(&words);
-    let (mut all, mut missed) = (0_u32, 0_u32);
+    let mut all = 0_u32;
+    let mut missed = 0_u32;
     for (typed, meant) in pairs.lines().filter_map(|line| line.split_once('\t')) {
         let meant: Vec<&str> = meant.split('|').filter(|text| index.get(text).is_some()).collect();
         if !meant.is_empty() {
@@ -382,6 +393,7 @@ fn not_found(directory: Option<&PathBuf>, fuzzy: Fuzzy) -> f64 {
             missed += u32::from(!found.iter().any(|text| meant.contains(&text.as_str())));
         }
     }
+
     100.0 * f64::from(missed) / f64::from(all.max(1))
 }
 
@@ -394,6 +406,7 @@ fn words(strings: &Arc<Strings>, count: usize) -> Case {
         };
         strings.list.chunks(3).map(phrase).collect()
     });
+
     let queries = phrases
         .iter()
         .filter(|(text, _)| text.split(' ').count() >= count)
@@ -407,6 +420,7 @@ fn words(strings: &Arc<Strings>, count: usize) -> Case {
             format!("{} {half}", words.join(" "))
         })
         .collect();
+
     let index = OnceLock::new();
     let ours = strings.latency_of("voussoir, words", count, queries, move |_, query| {
         let index: &Index = index.get_or_init(|| {

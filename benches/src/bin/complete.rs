@@ -17,7 +17,7 @@ struct Options {
     /// Answer these queries instead of reading from the terminal
     #[arg(long = "query", value_name = "TEXT")]
     queries: Vec<String>,
-    /// Tolerate up to two typing errors, depending on the length of the query
+    /// Tolerate up to two typos, depending on the length of the query
     #[arg(long)]
     fuzzy: bool,
     /// Ignore case, diacritics, and width
@@ -46,6 +46,7 @@ fn run(options: &Options) -> Result<(), Box<dyn std::error::Error>> {
         }
         None => data::made_up(500_000),
     };
+
     let start = Instant::now();
     let fold = if options.fold { Fold::ALL } else { Fold::NONE };
     let mut builder = Index::builder().fold(fold).terms(options.words);
@@ -55,12 +56,14 @@ fn run(options: &Options) -> Result<(), Box<dyn std::error::Error>> {
     let index = builder.build()?;
     let megabytes = index.memory_bytes() as f64 / 1e6;
     eprintln!("{} strings, built in {:.2?}, {megabytes:.1} MB", index.len(), start.elapsed());
+
     for query in &options.queries {
         answer(&index, query, options);
     }
     if !options.queries.is_empty() {
         return Ok(());
     }
+
     let mut lines = io::stdin().lock().lines();
     loop {
         print!("> ");
@@ -80,11 +83,13 @@ fn answer(index: &Index, query: &str, options: &Options) {
         let fuzzy = if options.fuzzy { Fuzzy::auto() } else { Fuzzy::OFF };
         index.complete(query).fuzzy(fuzzy).take(options.top).collect()
     };
-    // The first search loads the index into the processor's caches.
+
+    // The first search loads the index into the CPU's caches.
     find();
     let start = Instant::now();
     let hits = find();
     let time = start.elapsed();
+
     for hit in &hits {
         println!("  {:>14}  {}", hit.weight(), marked(hit));
     }

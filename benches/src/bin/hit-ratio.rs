@@ -47,12 +47,14 @@ fn main() -> ExitCode {
 fn run(options: &Options) -> io::Result<()> {
     let mut names: Vec<&str> = options.caches.iter().map(|kind| kind.name).collect();
     print_row("trace", "entries", names.iter().copied().chain(["optimum"]));
+
     let mut traces = Vec::new();
     let mut sums = vec![0.0; names.len() + 1];
     for path in &options.traces {
         let trace = Trace::read(path).map_err(|error| {
             io::Error::new(error.kind(), format!("{}: {error}", path.display()))
         })?;
+
         let mut rows = Vec::new();
         for size in &options.sizes {
             #[expect(clippy::cast_sign_loss, reason = "`max` makes it positive")]
@@ -70,6 +72,7 @@ fn run(options: &Options) -> io::Result<()> {
         }
         traces.push((trace.name, rows));
     }
+
     let count = (options.traces.len() * options.sizes.len()) as f64;
     print_row("mean", "", sums.iter().map(|sum| format!("{:.2}", sum / count)));
     if let Some(path) = &options.svg {

@@ -54,6 +54,7 @@ fn main() -> ExitCode {
         plan.rounds,
         plan.length
     );
+
     let mut rows = Vec::new();
     for area in options.area {
         let found = board::run(area, &inputs, plan, &options.case);
@@ -61,6 +62,7 @@ fn main() -> ExitCode {
         print!("{}", Report { title: &title, rows: &found });
         rows.extend(found);
     }
+
     if let Some(path) = options.json
         && let Err(error) = row::write(&path, &rows)
     {

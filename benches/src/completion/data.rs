@@ -1,4 +1,4 @@
-//! Strings with weights: recorded ones from a file, or made up.
+//! Strings with weights: recorded ones from a file, or synthetic.
 
 use alloc::collections::BTreeMap;
 use std::fs;
@@ -23,7 +23,7 @@ pub fn read(path: &Path) -> io::Result<Vec<Weighted>> {
     Ok(read_text(path)?.lines().filter_map(parse).collect())
 }
 
-/// Reads a text. Files whose names end in `.zst` are compressed.
+/// Reads a text file. Files whose names end in `.zst` are compressed.
 ///
 /// # Errors
 ///
@@ -38,7 +38,7 @@ pub fn read_text(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// Makes up `count` words, sorted by their bytes. Weights follow Zipf's law, and many are equal, as in
+/// Generates `count` words, sorted by their bytes. Weights follow Zipf's law, and many are equal, as in
 /// recorded data.
 #[expect(clippy::cast_sign_loss, reason = "weights are not negative")]
 pub fn made_up(count: usize) -> Vec<Weighted> {
@@ -47,6 +47,7 @@ pub fn made_up(count: usize) -> Vec<Weighted> {
         "no", "o", "per", "ra", "re", "ri", "s", "sch", "se", "st", "ta", "te", "ti", "tion", "un",
         "ver", "é", "z",
     ];
+
     let mut random = SplitMix::new(8);
     let mut words = BTreeMap::new();
     while words.len() < count {
@@ -74,6 +75,7 @@ pub fn prefixes(strings: &[Weighted], characters: usize, count: usize) -> Vec<St
             total
         })
         .collect();
+
     core::iter::repeat_with(|| {
         let at = random.fraction() * total;
         &strings[sums.partition_point(|&sum| sum <= at).min(strings.len() - 1)].0
@@ -85,7 +87,7 @@ pub fn prefixes(strings: &[Weighted], characters: usize, count: usize) -> Vec<St
     .collect()
 }
 
-/// Adds typing errors to a text.
+/// Adds typos to a string.
 pub fn misspell(text: &str, errors: usize, seed: u64) -> String {
     let mut random = SplitMix::new(seed);
     let mut letters: Vec<char> = text.chars().collect();

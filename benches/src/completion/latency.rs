@@ -37,6 +37,7 @@ pub fn measure<T>(queries: &[String], query: impl Fn(&str) -> T) -> Latency {
             }
         }
     }
+
     times.retain(|times| !times.is_empty());
     let mut medians: Vec<f64> = times.iter_mut().map(|times| quantile(times, 0.5)).collect();
     let mean = medians.iter().sum::<f64>() / medians.len() as f64;

@@ -20,6 +20,7 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
         padding.extend((0..random.below(64)).map(|_| vec![1_u8; 1 << 14]));
         cases = (area.cases)(inputs);
         cases.retain(|case| case.name().contains(part));
+
         let floors: Vec<_> =
             timed(&cases).filter_map(|case| case.floor).map(Floor::contestant).collect();
         let mut lanes = lanes(&cases, &floors, plan);
@@ -27,6 +28,7 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
         if lanes.is_empty() {
             break;
         }
+
         let found = lanes.into_iter().map(Lane::into_measurement);
         if measurements.is_empty() {
             measurements = found.collect();
@@ -34,6 +36,7 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
             measurements.iter_mut().zip(found).for_each(|(all, more)| all.extend(more));
         }
     }
+
     let mut measurements = measurements.into_iter();
     let mut rows = Vec::new();
     for case in &cases {
@@ -49,6 +52,7 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
             Case::Computed(case) => rows.extend(computed_row(area, case)),
         }
     }
+
     rows.iter_mut().for_each(bars::judge);
     rows
 }
@@ -104,6 +108,7 @@ fn timed_row(
         let rate = measurement.rate();
         (if threads == 1 { 1e3 / rate } else { rate }, measurement.wrong)
     };
+
     let floor = case.floor.map(|_| next().0);
     let mut invalid = Vec::new();
     let mut figures = Vec::new();
@@ -114,6 +119,7 @@ fn timed_row(
         }
         figures.push((contestant.name().to_owned(), figure));
     }
+
     let (_, ours) = figures.remove(0);
     figures.retain(|(name, _)| !invalid.contains(name));
     Row { floor, invalid, ..Row::new(area.name, timed_name(case, threads), unit, ours, figures) }

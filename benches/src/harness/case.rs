@@ -170,7 +170,7 @@ pub struct Computed {
 
 impl Computed {
     /// Creates a case with one peer. `measure` runs once, and returns our figure and that of the peer, so
-    /// that it can measure both in turns.
+    /// that it can measure both alternately.
     pub fn pair(
         name: impl Into<String>,
         unit: Unit,

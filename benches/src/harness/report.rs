@@ -25,6 +25,7 @@ impl Display for Report<'_> {
             "case", "unit", "ours", "best", "peer", "ratio", "floor"
         )?;
         self.rows.iter().try_for_each(|row| line(f, row))?;
+
         let judged = self.rows.iter().filter_map(|row| row.met);
         let (met, all) =
             judged.fold((0, 0), |(met, all), is_met| (met + u32::from(is_met), all + 1));
@@ -53,6 +54,7 @@ fn line(f: &mut Formatter<'_>, row: &Row) -> fmt::Result {
     for name in &row.invalid {
         writeln!(f, "  {:<CASE$} INVALID: wrong answers from {name}", "")?;
     }
+
     let mut others: Vec<_> = row.all.iter().filter(|(name, _)| **name != row.peer).collect();
     others.sort_by(|a, b| a.1.total_cmp(b.1));
     if row.unit.is_rate() {
@@ -61,6 +63,7 @@ fn line(f: &mut Formatter<'_>, row: &Row) -> fmt::Result {
     if others.is_empty() {
         return Ok(());
     }
+
     let others: Vec<_> =
         others.into_iter().map(|(name, &figure)| format!("{name} {}", number(figure))).collect();
     writeln!(f, "  {:<CASE$} {}", "", others.join(" · "))

@@ -112,7 +112,7 @@ impl<'a> Lane<'a> {
     }
 
     fn round(&mut self) {
-        // The processor's caches hold the data of other contestants, so the first part is not counted.
+        // The CPU's caches hold the data of other contestants, so the first part is not counted.
         self.burst(self.count / 4 + 1);
         let rate = self.burst(self.count);
         self.measurement.rates.push(rate);
@@ -122,6 +122,7 @@ impl<'a> Lane<'a> {
     fn burst(&mut self, count: usize) -> f64 {
         let first = self.next;
         self.next += count * self.threads;
+
         let (rate, is_right) = if self.threads == 1 {
             let mut is_right = false;
             let start = cpu_time();
@@ -130,6 +131,7 @@ impl<'a> Lane<'a> {
         } else {
             self.together(first, count)
         };
+
         self.measurement.wrong |= !is_right;
         rate
     }
@@ -144,6 +146,7 @@ impl<'a> Lane<'a> {
         let cpus = core_affinity::get_core_ids().unwrap_or_default();
         let waiting = AtomicUsize::new(self.threads);
         let finished = AtomicBool::new(false);
+
         let work = |thread: usize| {
             // Two threads on one CPU would take turns instead of running at the same time.
             if cpus.len() >= self.threads {
@@ -153,7 +156,9 @@ impl<'a> Lane<'a> {
             while waiting.load(Ordering::Acquire) != 0 {
                 spin_loop();
             }
-            let (mut done, mut is_right) = (0, true);
+
+            let mut done = 0;
+            let mut is_right = true;
             let start = Instant::now();
             allocation_counter::opt_out(|| {
                 while done < count && !finished.load(Ordering::Relaxed) {
@@ -166,6 +171,7 @@ impl<'a> Lane<'a> {
             finished.store(true, Ordering::Relaxed);
             (rate(done, start.elapsed()), is_right)
         };
+
         thread::scope(|scope| {
             let work = &work;
             let workers: Vec<_> =
@@ -178,7 +184,7 @@ impl<'a> Lane<'a> {
     }
 }
 
-/// Returns the time for which this thread has run. Time in which other processes use the processor does not
+/// Returns the time for which this thread has run. Time in which other processes use the CPU does not
 /// count.
 #[expect(clippy::cast_sign_loss, reason = "the time is not negative")]
 pub fn cpu_time() -> Duration {
@@ -186,7 +192,7 @@ pub fn cpu_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// Runs two tasks in turns, and returns their CPU time in nanoseconds in the round with the median ratio.
+/// Runs two tasks alternately, and returns their CPU time in nanoseconds in the round with the median ratio.
 pub fn in_turns(rounds: usize, tasks: [&dyn Fn(); 2]) -> [f64; 2] {
     let round = |round: usize| {
         let mut times = [0.0; 2];

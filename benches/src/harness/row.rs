@@ -20,7 +20,7 @@ pub enum Unit {
     /// Million lookups per second in a large table, of all threads together. More is better.
     #[serde(rename = "Mget/s")]
     MegaLookupsPerSecond,
-    /// Requests per second of a server's processor time. More is better.
+    /// Requests per CPU second of a server. More is better.
     #[serde(rename = "req/CPU s")]
     RequestsPerCpuSecond,
     /// Milliseconds.
@@ -147,7 +147,7 @@ pub fn write(path: &Path, rows: &[Row]) -> io::Result<()> {
     fs::write(path, text)
 }
 
-/// Describes the processors, the operating system, and the current load.
+/// Describes the CPUs, the operating system, and the current load.
 pub fn machine() -> String {
     let processors = thread::available_parallelism().map_or(1, usize::from);
     let cpu_info = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();

@@ -24,14 +24,17 @@ pub fn draw(names: &[&str], traces: &[(String, Rows)]) -> String {
         }
         label.push('.');
     }
+
     let legend = names.len().div_ceil(4) as f64 * 20.0 + 10.0;
     let height = traces.len().div_ceil(2) as f64 * (PANEL.1 + 10.0) + legend;
     let mut picture = Picture::new(height, &label);
     for (place, name) in names.iter().enumerate() {
-        let (x, y) = ((place % 4) as f64 * 160.0, (place / 4) as f64 * 20.0 + 14.0);
+        let x = (place % 4) as f64 * 160.0;
+        let y = (place / 4) as f64 * 20.0 + 14.0;
         picture.line([(x, y - 4.0), (x + 34.0, y - 4.0)], DASHES[place % DASHES.len()]);
         picture.text(x + 40.0, y, "start", name);
     }
+
     for (place, (trace, rows)) in traces.iter().enumerate() {
         let left = (place % 2) as f64 * (WIDTH - PANEL.0) + 36.0;
         let top = (place / 2) as f64 * (PANEL.1 + 10.0) + legend + 20.0;
@@ -48,6 +51,7 @@ fn panel(picture: &mut Picture, (left, top): (f64, f64), trace: &str, rows: &Row
     let range = (last.0 as f64 / first.0 as f64).ln().max(f64::MIN_POSITIVE);
     let x = |capacity: u64| left + (capacity as f64 / first.0 as f64).ln() / range * PLOT.0;
     let y = |percent: f64| top + PLOT.1 * (1.0 - percent / ceiling);
+
     picture.text(left, top - 8.0, "start", trace);
     for percent in [0.0, ceiling / 2.0, ceiling] {
         picture.rule((left, y(percent)), (left + PLOT.0, y(percent)));
@@ -56,6 +60,7 @@ fn panel(picture: &mut Picture, (left, top): (f64, f64), trace: &str, rows: &Row
     for (capacity, anchor) in [(first.0, "start"), (last.0, "end")] {
         picture.text(x(capacity), top + PLOT.1 + 18.0, anchor, &capacity.to_string());
     }
+
     for column in 0..first.1.len() {
         let points = rows.iter().map(|(capacity, ratios)| (x(*capacity), y(ratios[column])));
         picture.line(points, DASHES[column % DASHES.len()]);

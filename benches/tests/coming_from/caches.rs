@@ -29,6 +29,7 @@ async fn calls_have_the_effects_of_moka() {
         theirs.insert(key, key).await;
         ours.insert(key, key);
     }
+
     assert_eq!(ours.get_or_insert_with(&1, |_| 9), theirs.get_with(1, async { 9 }).await);
     let loaded = ours.get_or_load_async(&6, async |_| Ok::<_, Infallible>(9)).await;
     assert_eq!(loaded.unwrap(), theirs.get_with(6, async { 9 }).await);
@@ -36,6 +37,7 @@ async fn calls_have_the_effects_of_moka() {
         let expected = theirs.try_get_with(key, async { result }).await;
         assert_eq!(ours.get_or_load(&key, |_| result).ok(), expected.ok());
     }
+
     assert_eq!(ours.remove(&2), theirs.remove(&2).await);
     theirs.entry(3).and_compute_with(async |old| Op::Put(old.unwrap().value() + 10)).await;
     assert_eq!(ours.update(3, |old| Some(old? + 10)), Some(3));
@@ -45,6 +47,7 @@ async fn calls_have_the_effects_of_moka() {
     theirs.run_pending_tasks().await;
     assert_eq!(sorted(ours.iter()), sorted(theirs.iter().map(|(key, value)| (*key, value))));
     assert_eq!((ours.len() as u64, ours.weight()), (theirs.entry_count(), theirs.weighted_size()));
+
     theirs.invalidate_all();
     ours.clear();
     assert_eq!((ours.get(&1), theirs.get(&1).await), (None, None));
@@ -62,11 +65,13 @@ fn zero_switches_the_cache_off_as_in_moka() {
 
 #[tokio::test]
 async fn calls_have_the_effects_of_quick_cache() {
-    let (theirs, ours) = (Quick::new(100), Cache::new(100));
+    let theirs = Quick::new(100);
+    let ours = Cache::new(100);
     for key in 1..=3 {
         theirs.insert(key, key);
         ours.clone().insert(key, key);
     }
+
     for (key, result) in [(1, Ok(9)), (4, Ok(4)), (5, Err("down"))] {
         let expected = theirs.get_or_insert_with(&key, || result);
         assert_eq!(ours.get_or_load(&key, |_| result).ok(), expected.ok());
@@ -79,10 +84,12 @@ async fn calls_have_the_effects_of_quick_cache() {
             expected.ok()
         );
     }
+
     assert_eq!(ours.remove(&2), theirs.remove(&2).map(|(_, value)| value));
     theirs.retain(|key, _| *key != 3);
     ours.retain(|key, _| *key != 3);
     assert_eq!(sorted(ours.iter()), sorted(theirs.iter()));
+
     theirs.clear();
     ours.clear();
     assert!(ours.is_empty() && theirs.is_empty());
@@ -110,7 +117,8 @@ impl quick_cache::Lifecycle<u32, u32> for Hooks {
 #[test]
 fn all_report_the_same_number_of_evictions() {
     let (report, reported) = mpsc::channel();
-    let (hooks, listener) = (Hooks(report.clone()), report.clone());
+    let hooks = Hooks(report.clone());
+    let listener = report.clone();
     let quick = Quick::with(10, 20, hooks.clone(), std::hash::RandomState::new(), hooks);
     let moka = Moka::builder().max_capacity(20).weigher(|_, value| *value);
     let moka = moka.eviction_listener(move |_, _, _| listener.send("moka").unwrap()).build();
@@ -121,12 +129,14 @@ fn all_report_the_same_number_of_evictions() {
             }
         });
     let ours = ours.build().unwrap();
+
     for key in 0..11 {
         quick.insert(key, 2);
         moka.insert(key, 2);
         moka.run_pending_tasks();
         ours.insert(key, 2);
     }
+
     assert_eq!(reported.try_iter().collect::<Vec<_>>(), ["quick_cache", "moka", "voussoir"]);
 }
 
@@ -153,6 +163,7 @@ fn entries_expire_as_in_moka_and_cached() {
     fn with_tti() -> u32 {
         VERSION.get()
     }
+
     let time = 3 * SECOND;
     let moka = [
         Moka::builder().time_to_live(time).build(),
@@ -164,6 +175,7 @@ fn entries_expire_as_in_moka_and_cached() {
         Cache::builder(1).tti(time).build().unwrap(),
         Cache::builder(1).ttl_by(move |(), _| Some(time)).build().unwrap(),
     ];
+
     for (version, expected) in (0..).zip([[0, 0, 0], [0, 0, 0], [2, 0, 2]]) {
         VERSION.set(version);
         assert_eq!(
@@ -190,8 +202,11 @@ fn the_same_entries_stay_as_in_cached() {
     fn single() -> u32 {
         VERSION.get()
     }
+
     let lru = Cache::<u32, _>::builder(3).policy(EvictionPolicy::Lru).build().unwrap();
-    let (all, one) = (Cache::<u32, _>::new(u64::MAX), Cache::<(), _>::new(1));
+    let all = Cache::<u32, _>::new(u64::MAX);
+    let one = Cache::<(), _>::new(1);
+
     for (version, key) in (0..).zip([1, 2, 3, 1, 4, 2, 1, 3, 4, 1]) {
         VERSION.set(version);
         assert_eq!(lru.get_or_insert_with(&key, |key| (key, version)), bounded(key));
@@ -209,9 +224,11 @@ fn errors_are_not_stored_and_fall_back_as_in_cached() {
     fn theirs() -> Result<u32, &'static str> {
         load()
     }
+
     let cache = Cache::<(), _>::builder(1).ttl(SECOND).keep_stale(60 * SECOND).build().unwrap();
     let ours =
         || cache.get_or_load(&(), |()| load()).or_else(|_| cache.get_stale(&()).ok_or("down"));
+
     for (version, pause, expected) in [(0, 0, Err("down")), (1, 0, Ok(1)), (2, 2, Ok(1))] {
         sleep(pause * SECOND);
         VERSION.set(version);
@@ -230,11 +247,13 @@ fn threads_share_a_load_as_in_cached() {
     fn theirs(side: usize) -> u32 {
         load(side)
     }
+
     let ours = Cache::<usize, u32>::new(1);
     thread::scope(|scope| {
         for _ in 0..4 {
             scope.spawn(|| (theirs(0), ours.get_or_insert_with(&1, load)));
         }
     });
+
     assert_eq!(LOADS.each_ref().map(|loads| loads.load(Relaxed)), [1, 1]);
 }

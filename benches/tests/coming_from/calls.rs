@@ -37,7 +37,8 @@ fn assert_same_delays(theirs: impl Iterator<Item = Duration>, ours: &Backoff) {
 fn delays_are_the_same() {
     let steps =
         |unit: Duration, factors: [u32; 3]| Backoff::steps(factors.map(|n| n * unit)).unwrap();
-    let (fixed, doubling) = (Backoff::fixed(SECOND), Backoff::exponential(2 * SECOND));
+    let fixed = Backoff::fixed(SECOND);
+    let doubling = Backoff::exponential(2 * SECOND);
     let capped = doubling.clone().cap(9 * SECOND);
 
     let theirs = ExponentialBuilder::new().with_min_delay(2 * SECOND).without_max_times();
@@ -61,7 +62,9 @@ fn delays_are_the_same() {
 fn delays(max_attempts: u32, class: ErrorClass) -> Vec<Duration> {
     let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(max_attempts).idempotent();
     let options = Policy::builder().retry(retry).timeout(20 * SECOND).clock(&ManualClock::new());
-    let (policy, mut delays) = (options.build().expect("valid options"), Vec::new());
+    let policy = options.build().expect("valid options");
+
+    let mut delays = Vec::new();
     let _ = policy.call_with(|_| FAILURE, |()| class, |_, delay| delays.push(delay));
     delays
 }
@@ -158,12 +161,14 @@ fn failures_in_a_row_open_as_in_failsafe() {
 #[test]
 fn the_failure_rate_counts_before_the_first_window_of_failsafe_has_passed() {
     for (pattern, expected) in [(".........x", (1000, 1000)), (".x", (1000, 6)), ("x", (3, 3))] {
-        let (window, open) = (60 * SECOND, || backoff::constant(HOUR));
+        let window = 60 * SECOND;
+        let open = || backoff::constant(HOUR);
         let rule = failure_policy::success_rate_over_time_window(0.8, 6, window, open())
             .or_else(failure_policy::consecutive_failures(3, open()));
         let theirs = failsafe::Config::new().failure_policy(rule).build();
         let ours = CircuitBreaker::builder().failure_rate(0.2).min_calls(6).window(window);
         let ours = protect(ours.consecutive_failures(3).open_for(HOUR));
+
         assert_eq!(admitted(pattern, |work| theirs.call(work)), expected.0);
         assert_eq!(admitted(pattern, |work| ours.call(|_| work())), expected.1);
     }
@@ -193,11 +198,13 @@ fn one_call_closes_as_in_failsafe() {
             counter.fetch_add(1, Relaxed);
         }
     }));
+
     for pause in [1100 * MS, Duration::ZERO] {
         assert_eq!(admitted(".xxxxx", |work| theirs.call(work)), 6);
         assert_eq!(admitted(".xxxxx", |work| ours.call(|_| work())), 6);
         sleep(pause);
     }
+
     assert_eq!(
         closings.map(|count| count.load(Relaxed)),
         [2, 1],
@@ -214,6 +221,7 @@ async fn recloser_opens_one_call_later() {
         let ours =
             protect(CircuitBreaker::builder().failure_rate(0.5).min_calls(100).open_for(HOUR));
         let class = if is_failure { Transient } else { Permanent };
+
         assert_eq!(
             admitted(pattern, |work| theirs.call_with(|(): &()| is_failure, work)),
             expected.0

@@ -25,7 +25,8 @@ const BUCKET: TokenBucket = TokenBucket::new(1, HOUR).burst(5);
 #[test]
 fn decisions_are_those_of_governor() {
     let quota = Quota::with_period(HOUR).unwrap().allow_burst(NonZeroU32::new(5).unwrap());
-    let (fake, manual) = (FakeRelativeClock::default(), ManualClock::new());
+    let fake = FakeRelativeClock::default();
+    let manual = ManualClock::new();
     let direct = governor::RateLimiter::direct_with_clock(quota, fake.clone());
     let keyed = governor::RateLimiter::dashmap_with_clock(quota, fake.clone())
         .with_middleware::<StateInformationMiddleware>();
@@ -33,7 +34,8 @@ fn decisions_are_those_of_governor() {
     let advance = |time| (fake.advance(time), manual.advance(time));
 
     for step in 0..200 {
-        let (key, n) = (step % 2, NonZeroU32::new(1 + step % 7).unwrap());
+        let key = step % 2;
+        let n = NonZeroU32::new(1 + step % 7).unwrap();
         let decision = ours.check_n(&key, n.get());
         match keyed.check_key_n(&key, n) {
             Ok(Ok(state)) => assert_eq!(decision.remaining(), state.remaining_burst_capacity()),
@@ -45,6 +47,7 @@ fn decisions_are_those_of_governor() {
             }
             Err(_) => assert!(decision.exceeds_capacity()),
         }
+
         assert_eq!(ours.check(&key).is_allowed(), keyed.check_key(&key).is_ok());
         assert_eq!(ours.check_n("all", n.get()).is_allowed(), direct.check_n(n) == Ok(Ok(())));
         assert_eq!(ours.check("all").is_allowed(), direct.check().is_ok());
@@ -65,10 +68,12 @@ async fn callers_wait_as_with_governor() {
         tokio::join!(call(), call(), call());
         start.elapsed() > INTERVAL
     }
+
     let quota = Quota::with_period(INTERVAL).unwrap();
-    let (direct, keyed) =
-        (governor::RateLimiter::direct(quota), governor::RateLimiter::keyed(quota));
+    let direct = governor::RateLimiter::direct(quota);
+    let keyed = governor::RateLimiter::keyed(quota);
     let ours = RateLimiter::new(TokenBucket::new(1, INTERVAL));
+
     assert!(waits(|| direct.until_ready()).await && waits(|| ours.until_ready("all")).await);
     assert!(waits(|| keyed.until_key_ready(&7)).await && waits(|| ours.until_ready(&7)).await);
 }
@@ -116,6 +121,7 @@ async fn answers(app: Router) -> Vec<(u16, [Option<HeaderValue>; 2], Bytes)> {
             .extension(ConnectInfo(SocketAddr::from(([10, 0, 0, 1], 80))));
         let response = app.clone().oneshot(request.body(Body::empty()).unwrap()).await;
         let (mut head, body) = response.unwrap().into_parts();
+
         // For methods without a limit, only voussoir sends these headers.
         let headers = ["x-ratelimit-limit", "x-ratelimit-remaining"]
             .map(|name| head.headers.remove(name).filter(|_| method != "GET"));
@@ -132,6 +138,7 @@ async fn responses_are_those_of_tower_governor() {
         RateLimitLayer::new(limiter()).clients(ClientSource::new(TrustedProxies::Hops(1)));
     let by_method =
         RateLimitLayer::by_key(limiter(), |request| Some(request.method.to_string().into()));
+
     for (theirs, layer, admitted) in [
         (theirs(GlobalKeyExtractor), global, 25),
         (theirs(SmartIpKeyExtractor), by_address, 30),

@@ -1,6 +1,6 @@
 //! Calls with a timeout, retries, and a circuit breaker, on tokio.
 //!
-//! The figures are processor time. The server answers at the second poll, so that each call that reaches it
+//! The results are CPU time. The server answers at the second poll, so that each call that reaches it
 //! has to set its timer.
 
 use core::cell::Cell;
@@ -65,12 +65,14 @@ fn protected(name: &str, policy: Policy, succeeds: fn(u64) -> bool) -> Timed {
         let call = call.when(|error| matches!(error, recloser::Error::Inner(_)));
         matches!(timeout(TIMEOUT, call).await, Ok(Ok(())))
     });
+
     let breaker = failsafe::Config::new().build();
     let failsafe = calling("backon + failsafe", async move || {
         let call = (|| breaker.call(server())).retry(backoff);
         let call = call.when(|error| matches!(error, failsafe::Error::Inner(_)));
         matches!(timeout(TIMEOUT, call).await, Ok(Ok(())))
     });
+
     Timed::new(name, ours, vec![recloser, failsafe]).single()
 }
 

@@ -37,15 +37,18 @@ const OURS: Kind = Kind {
 };
 
 pub(super) fn case(inputs: &Inputs) -> Case {
-    let (directory, keys) = (inputs.traces.clone(), inputs.small);
+    let directory = inputs.traces.clone();
+    let keys = inputs.small;
     let source = if directory.is_some() { "recorded traces" } else { "made-up trace" };
     let traces = Rc::new(LazyCell::new(move || {
         directory.as_deref().map_or_else(|| vec![made_up(keys)], Trace::read_all)
     }));
+
     let figure = |kind: &'static Kind| {
         let traces = Rc::clone(&traces);
         Figure::new(kind.name, move || mean_nanos(kind, &traces))
     };
+
     Computed {
         name: format!("lookup with its misses, {source}"),
         unit: Unit::NanosPerOperation,

@@ -61,37 +61,41 @@ fn build(package: &str) -> Result<PathBuf, Error> {
         .ok_or_else(|| format!("cannot build {package}: {error}").into())
 }
 
-/// Writes the configuration of a proxy into a folder, and returns the command that starts it.
-type Proxy = fn(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error>;
+/// Writes the configuration of a proxy into a directory, and returns the command that starts it.
+type Proxy =
+    fn(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error>;
 
 async fn compare_gateway(peer: Proxy) -> Result<[f64; 2], Error> {
-    let (folder, upstream) = (tempfile::tempdir()?, start_partner().await?);
+    let directory = tempfile::tempdir()?;
+    let upstream = start_partner().await?;
     let start = async |proxy: Proxy| {
         let listen = free_address()?;
-        Server::start(&mut proxy(folder.path(), listen, upstream)?, listen).await
+        Server::start(&mut proxy(directory.path(), listen, upstream)?, listen).await
     };
+
     // The peer comes first, so that a missing one costs no build of the gateway.
     let peer = start(peer).await?;
     let servers = [start(gateway).await?, peer];
+
     // Traefik listens before it has read its routes.
     tokio::time::sleep(Duration::from_secs(3)).await;
     compare(servers, "/hello", 64).await
 }
 
-fn gateway(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+fn gateway(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
     let config = format!(
         "listen = '{listen}'
          console.listen = '127.0.0.1:0'
          limit.enabled = false
          upstream = [{{ id = 'only', url = 'http://{upstream}' }}]"
     );
-    fs::write(folder.join("gateway.toml"), config)?;
+    fs::write(directory.join("gateway.toml"), config)?;
     let mut command = Command::new(build("examples/systems/gateway")?);
-    command.current_dir(folder).args(["--workers", "1", "--config", "gateway.toml"]);
+    command.current_dir(directory).args(["--workers", "1", "--config", "gateway.toml"]);
     Ok(command)
 }
 
-fn nginx(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+fn nginx(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
     let config = format!(
         "daemon off; master_process off; pid nginx.pid;
          events {{ worker_connections 1024; }}
@@ -115,9 +119,10 @@ fn nginx(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Comm
              }}
          }}"
     );
-    fs::write(folder.join("nginx.conf"), config)?;
+    fs::write(directory.join("nginx.conf"), config)?;
+
     let mut command = Command::new("nginx");
-    command.arg("-p").arg(folder).args(["-c", "nginx.conf", "-e", "stderr"]);
+    command.arg("-p").arg(directory).args(["-c", "nginx.conf", "-e", "stderr"]);
     Ok(command)
 }
 
@@ -128,7 +133,7 @@ fn pingora(_: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command
     Ok(command)
 }
 
-fn haproxy(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+fn haproxy(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
     let config = format!(
         "global
              nbthread 1
@@ -143,23 +148,25 @@ fn haproxy(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Co
              timeout server 1m
              server only {upstream}\n"
     );
-    fs::write(folder.join("haproxy.cfg"), config)?;
+    fs::write(directory.join("haproxy.cfg"), config)?;
+
     let mut command = Command::new("haproxy");
-    command.current_dir(folder).args(["-db", "-f", "haproxy.cfg"]);
+    command.current_dir(directory).args(["-db", "-f", "haproxy.cfg"]);
     Ok(command)
 }
 
 /// One worker, and fewer garbage collections for more memory.
 const GO_OPTIONS: [(&str, &str); 2] = [("GOMAXPROCS", "1"), ("GOGC", "800")];
 
-fn traefik(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+fn traefik(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
     let routes = format!(
         "http.routers.all = {{ rule = 'PathPrefix(`/`)', service = 'only' }}
          http.services.only.loadBalancer.servers = [{{ url = 'http://{upstream}' }}]"
     );
-    fs::write(folder.join("routes.toml"), routes)?;
+    fs::write(directory.join("routes.toml"), routes)?;
+
     let mut command = Command::new("traefik");
-    command.current_dir(folder).envs(GO_OPTIONS).args([
+    command.current_dir(directory).envs(GO_OPTIONS).args([
         &format!("--entryPoints.web.address={listen}"),
         "--providers.file.filename=routes.toml",
         "--serversTransport.maxIdleConnsPerHost=256",
@@ -169,7 +176,7 @@ fn traefik(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Co
     Ok(command)
 }
 
-fn caddy(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
+fn caddy(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
     let proxy = serde_json::json!({
         "handler": "reverse_proxy",
         "upstreams": [{ "dial": upstream }],
@@ -182,9 +189,10 @@ fn caddy(folder: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Comm
         "logging": { "logs": { "default": { "level": "ERROR" } } },
         "apps": { "http": { "servers": { "only": { "listen": [listen], "routes": [{ "handle": [proxy] }] } } } },
     });
-    fs::write(folder.join("caddy.json"), config.to_string())?;
+    fs::write(directory.join("caddy.json"), config.to_string())?;
+
     let mut command = Command::new("caddy");
-    command.current_dir(folder).envs(GO_OPTIONS).env("XDG_DATA_HOME", folder);
+    command.current_dir(directory).envs(GO_OPTIONS).env("XDG_DATA_HOME", directory);
     command.args(["run", "--config", "caddy.json"]);
     Ok(command)
 }

@@ -23,6 +23,7 @@ struct Second {
 fn simulate() -> Vec<Second> {
     let clock = ManualClock::new();
     let breaker = CircuitBreaker::builder().clock(&clock).build().expect("valid options");
+
     let second = |second| {
         let mut seen = Second::default();
         let fails = (OUTAGE.0..OUTAGE.1).contains(&second);
@@ -44,21 +45,27 @@ fn simulate() -> Vec<Second> {
         }
         seen
     };
+
     (0..SECONDS).map(second).collect()
 }
 
 pub(super) fn draw() -> Vec<File> {
     let seconds = simulate();
     let total = |count: fn(&Second) -> u64| seconds.iter().map(count).sum::<u64>();
-    let (failed, refused) = (total(|second| second.failed), total(|second| second.refused));
+    let failed = total(|second| second.failed);
+    let refused = total(|second| second.refused);
     let label = format!(
         "A service gets {CALLS_PER_SECOND} calls per second and fails for {} seconds. The breaker opens, lets \
          a few probes through at growing intervals, and closes at the first success. {failed} calls fail; \
          {refused} calls are refused.",
         OUTAGE.1 - OUTAGE.0
     );
+
     let mut picture = Picture::new(250.0, &label);
-    let (left, right, base, height) = (10.0, WIDTH - 10.0, 160.0, 120.0);
+    let left = 10.0;
+    let right = WIDTH - 10.0;
+    let base = 160.0;
+    let height = 120.0;
     let x = |second: u64| left + (right - left) * second as f64 / SECONDS as f64;
     let unit = height / CALLS_PER_SECOND as f64;
 
@@ -98,7 +105,8 @@ pub(super) fn draw() -> Vec<File> {
         start += width;
     }
 
-    let (from, to) = (x(OUTAGE.0), x(OUTAGE.1));
+    let from = x(OUTAGE.0);
+    let to = x(OUTAGE.1);
     picture.rule((from, base + 62.0), (to, base + 62.0));
     for end in [from, to] {
         picture.rule((end, base + 56.0), (end, base + 68.0));
@@ -106,5 +114,6 @@ pub(super) fn draw() -> Vec<File> {
     picture.text(f64::midpoint(from, to), base + 82.0, "middle", "the service fails");
     picture.text(left, base + 82.0, "start", "0 s");
     picture.text(right, base + 82.0, "end", &format!("{SECONDS} s"));
+
     vec![("states.svg", picture.finish())]
 }

@@ -1,4 +1,4 @@
-//! Shows how a cache protects a slow store when a popular value expires.
+//! Shows a cache stampede, and how the cache prevents it when a popular value expires.
 
 use std::convert::Infallible;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
 
-/// The length of the simulation, of a load, and of a step in the picture, in milliseconds.
+/// The length of the simulation, of a load, and of a step in the chart, in milliseconds.
 const LENGTH: u64 = 4_000;
 const LOAD: u64 = 200;
 const STEP: u64 = 20;
@@ -35,12 +35,15 @@ struct Seen {
 
 /// Simulates one caller per millisecond, all for the same key.
 async fn simulate(mode: Mode) -> Seen {
-    let (clock, loading) = (ManualClock::new(), Arc::new(AtomicU32::new(0)));
+    let clock = ManualClock::new();
+    let loading = Arc::new(AtomicU32::new(0));
     let ahead = if mode == Mode::RefreshAhead { TTL * 2 / 5 } else { Duration::ZERO };
     let cache = Cache::<(), ()>::builder(10).ttl(TTL).refresh_ahead(ahead).clock(&clock);
     let cache = cache.build().expect("valid options");
+
     let load = |()| {
-        let (clock, loading) = (Clock::from(&clock), Arc::clone(&loading));
+        let clock = Clock::from(&clock);
+        let loading = Arc::clone(&loading);
         async move {
             loading.fetch_add(1, Relaxed);
             clock.sleep(Duration::from_millis(LOAD)).await;
@@ -56,6 +59,7 @@ async fn simulate(mode: Mode) -> Seen {
             cache.insert((), value);
         }
     };
+
     let mut seen = Seen { loads: vec![0; (LENGTH / STEP) as usize], waited: 0 };
     let mut callers = Vec::new();
     let mut context = Context::from_waker(Waker::noop());
@@ -65,6 +69,7 @@ async fn simulate(mode: Mode) -> Seen {
             seen.waited += 1;
             callers.push(caller);
         }
+
         let step = &mut seen.loads[(millis / STEP) as usize];
         *step = loading.load(Relaxed).max(*step);
         clock.advance(Duration::from_millis(1));
@@ -78,6 +83,7 @@ pub(super) fn draw() -> Vec<File> {
     const ROW: f64 = 76.0;
     const LEFT: f64 = 150.0;
     const PLOT: f64 = WIDTH - 120.0 - LEFT;
+
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let rows = [
         ("get, then insert", Mode::GetThenInsert),
@@ -85,6 +91,7 @@ pub(super) fn draw() -> Vec<File> {
         ("… and refresh_ahead", Mode::RefreshAhead),
     ]
     .map(|(name, mode)| (name, runtime.block_on(simulate(mode))));
+
     let mut label = String::from(
         "Concurrent loads of one value that expires every second and takes 200 ms to load. One caller per \
          millisecond requests it.",
@@ -93,6 +100,7 @@ pub(super) fn draw() -> Vec<File> {
         let most = seen.loads.iter().max().copied().unwrap_or(0);
         let _ = write!(label, " {name}: at most {most} at once, {} callers wait.", seen.waited);
     }
+
     let height = 34.0 + ROW * rows.len() as f64 + 30.0;
     let mut picture = Picture::new(height, &label);
     picture.text(
@@ -101,6 +109,7 @@ pub(super) fn draw() -> Vec<File> {
         "start",
         "concurrent loads of a value that expires every second (square-root scale)",
     );
+
     for (row, (name, seen)) in rows.iter().enumerate() {
         let bottom = 34.0 + ROW * (row + 1) as f64;
         picture.area((LEFT, bottom), PLOT, (ROW - 20.0) / (LOAD as f64).sqrt(), &seen.loads);
@@ -109,9 +118,11 @@ pub(super) fn draw() -> Vec<File> {
         picture.text(WIDTH, bottom - 22.0, "end", &format!("{most} at once"));
         picture.text(WIDTH, bottom - 4.0, "end", &format!("{} wait", seen.waited));
     }
+
     for second in 0..=LENGTH / 1_000 {
         let x = LEFT + PLOT * second as f64 * 1_000.0 / LENGTH as f64;
         picture.text(x, height - 10.0, "middle", &format!("{second} s"));
     }
+
     vec![("stampede.svg", picture.finish())]
 }

@@ -41,6 +41,7 @@ fn balance() -> String {
     const TOP: f64 = 2.0;
     let x = |vnodes: u32| 60.0 + (f64::from(vnodes) / 10.0).log10() / 2.0 * 550.0;
     let y = |load: f64| 270.0 - (load.min(TOP) - 1.0) / (TOP - 1.0) * 230.0;
+
     let mut label =
         String::from("Load of the busiest node by number of virtual nodes; 1 is ideal.");
     let mut lines = Vec::new();
@@ -70,6 +71,7 @@ fn balance() -> String {
         label.pop();
         label.push('.');
     }
+
     let mut picture = Picture::new(320.0, &label);
     for step in 0..=5 {
         let load = 1.0 + 0.2 * f64::from(step);
@@ -82,6 +84,7 @@ fn balance() -> String {
     let default = x(Ring::DEFAULT_VNODES);
     picture.rule((default, 40.0), (default, 270.0));
     picture.text(default, 34.0, "middle", "default");
+
     for (nodes, (x, y), points) in lines {
         picture.text(x, y, "start", &nodes.to_string());
         picture.line(points, "");
@@ -89,6 +92,7 @@ fn balance() -> String {
     picture.raw(&format!(
         "<path d=\"{dots}\" stroke=\"currentColor\" stroke-width=\"6\" stroke-linecap=\"round\"/>"
     ));
+
     picture.text(0.0, 18.0, "start", "load of the busiest of 10, 100, and 1000 nodes");
     picture.text(WIDTH, 18.0, "end", "dots: 99th percentile with 1000 nodes");
     picture.text(335.0, 308.0, "middle", "virtual nodes");
@@ -103,14 +107,17 @@ fn shares<'a>(
     after: impl Fn(u64) -> Option<&'a str>,
 ) -> (f64, f64) {
     let mut random = Random::seeded(1);
-    let (mut to_new, mut between) = (0, 0);
+    let mut to_new = 0;
+    let mut between = 0;
     for _ in 0..KEYS {
         let hash = random.next_u64();
-        let (old, new) = (before(hash), after(hash));
+        let old = before(hash);
+        let new = after(hash);
         if old != new {
             *(if new == Some("node-0010:80") { &mut to_new } else { &mut between }) += 1;
         }
     }
+
     (f64::from(to_new) / f64::from(KEYS), f64::from(between) / f64::from(KEYS))
 }
 
@@ -123,13 +130,15 @@ fn movement() -> String {
     macro_rules! moved {
         ($new:expr) => {{
             let build = |nodes| $new(servers(nodes)).expect("valid options");
-            let (before, after) = (build(10), build(11));
+            let before = build(10);
+            let after = build(11);
             shares(
                 |key| before.get(&key.to_le_bytes()).map(Node::id),
                 |key| after.get(&key.to_le_bytes()).map(Node::id),
             )
         }};
     }
+
     let names: Vec<String> = servers(11).collect();
     let modulo = |nodes: u64| {
         let names = &names;
@@ -145,14 +154,17 @@ fn movement() -> String {
         ("Rendezvous", moved!(Rendezvous::new)),
         ("hash modulo nodes", shares(modulo(10), modulo(11))),
     ];
+
     let x = |share: f64| 165.0 + share * 400.0;
     let bottom = 60.0 + ROW * rows.len() as f64;
     let mut label = String::from("Keys that move when an eleventh node joins; at least 9.1%.");
     for (name, (to_new, between)) in rows {
-        let (to_new, between) = (to_new * 100.0, between * 100.0);
+        let to_new = to_new * 100.0;
+        let between = between * 100.0;
         let _ =
             write!(label, " {name}: {to_new:.1}% to the new node, {between:.1}% between others.");
     }
+
     let mut picture = Picture::new(bottom + 10.0, &label);
     picture.text(0.0, 18.0, "start", "keys that move when an eleventh node joins");
     for (x, style, text) in
@@ -161,14 +173,18 @@ fn movement() -> String {
         picture.raw(&format!("<path d=\"M{x} 7h12v12h-12z\" {style}/>"));
         picture.text(x + 18.0, 18.0, "start", text);
     }
+
     let least = x(1.0 / 11.0);
     picture.text(least, 42.0, "middle", "least possible");
     picture.rule((least, 48.0), (least, bottom));
     for (number, (name, (to_new, between))) in rows.into_iter().enumerate() {
         let y = 60.0 + ROW * number as f64;
-        let (start, middle, end) = (x(0.0), x(to_new), x(to_new + between));
+        let start = x(0.0);
+        let middle = x(to_new);
+        let end = x(to_new + between);
         picture
             .raw(&format!("<path d=\"M{start:.1} {y:.0}H{middle:.1}v16H{start:.1}z\" {FILLED}/>"));
+
         let mut figure = format!("{:.1}%", to_new * 100.0);
         if between > 0.0005 {
             let _ = write!(figure, " + {:.1}%", between * 100.0);

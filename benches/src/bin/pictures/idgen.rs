@@ -27,6 +27,7 @@ fn layouts() -> String {
         ];
         (name, fields)
     });
+
     let mut label =
         String::from("The 63 bits of an id in three layouts, from the highest to the lowest.");
     for (name, [(one, a), (two, b), (three, c)]) in layouts {
@@ -35,11 +36,13 @@ fn layouts() -> String {
             " {name}: {a} bits for the {one}, {b} for the {two}, {c} for the {three}."
         );
     }
+
     let mut picture = Picture::new(150.0, &label);
     let left = 90.0;
     let bit = (WIDTH - left - 2.0) / 63.0;
     picture.text(left, 18.0, "start", "bit 62");
     picture.text(WIDTH - 2.0, 18.0, "end", "bit 0");
+
     for (line, (name, fields)) in layouts.into_iter().enumerate() {
         let top = 28.0 + 40.0 * line as f64;
         picture.text(0.0, top + 18.0, "start", name);
@@ -49,7 +52,7 @@ fn layouts() -> String {
             picture.rectangle((x + 1.0, top), (width - 2.0, 26.0), opacity);
             let text = match name {
                 "time" => format!("time: {bits} bits, 1 ms each"),
-                // There is no room for the whole word.
+                // The whole word does not fit.
                 "sequence" if bits < 12 => format!("seq. {bits}"),
                 _ => format!("{name} {bits}"),
             };
@@ -91,6 +94,7 @@ fn simulate(policy: ClockPolicy) -> Run {
     let at_once = if let ClockPolicy::Wait { .. } = policy { ClockPolicy::Refuse } else { policy };
     let ids = builder.when_exhausted(at_once).when_clock_behind(at_once).build();
     let ids = ids.expect("valid options");
+
     let millis = |nanos: u64| nanos as f64 / 1e6;
     let mut run = Run::default();
     let mut at = 0;
@@ -111,6 +115,7 @@ fn simulate(policy: ClockPolicy) -> Run {
                 _ => run.refused.push(millis(at)),
             },
         }
+
         let in_burst = (BURST.0..BURST.1).contains(&(at / 1_000_000));
         at += if in_burst { 125_000 } else { 1_000_000 };
     }
@@ -125,6 +130,7 @@ fn policies() -> String {
         ("Borrow", ClockPolicy::Borrow { at_most }),
     ]
     .map(|(name, policy)| (name, simulate(policy)));
+
     let mut label = format!(
         "The time in each id and the time when it was made, for three policies with a limit of 20 ms. From {} \
          to {} ms, callers want twice as many ids as there are; at {} ms, the clock is set back by {} ms.",
@@ -134,8 +140,11 @@ fn policies() -> String {
         let _ = write!(label, " {name}: {} ids, {} refused.", run.made.len(), run.refused.len());
     }
     label.push_str(" Ids always increase.");
+
     let mut picture = Picture::new(270.0, &label);
-    let (gap, top, height) = (16.0, 40.0, 170.0);
+    let gap = 16.0;
+    let top = 40.0;
+    let height = 170.0;
     let width = (WIDTH - 2.0 * gap) / 3.0;
     picture.text(0.0, 16.0, "start", "● time in the id, ─ time on the clock, × refused");
     for (panel, (name, run)) in runs.iter().enumerate() {
@@ -145,22 +154,26 @@ fn policies() -> String {
         let y = |millis: f64| top + height * (1.0 - millis / (LENGTH - SET_BACK.1) as f64);
         picture.rule((left, top + height), (left + width, top + height));
         picture.rule((left, top), (left, top + height));
+
         let back = SET_BACK.0 * 1_000_000;
         let clock = [0, back - 1, back, LENGTH * 1_000_000]
             .map(|at| (x(at as f64 / 1e6), y((clock(at) - ORIGIN * 1_000_000) as f64 / 1e6)));
         for ends in clock.windows(2) {
             picture.rule(ends[0], ends[1]);
         }
+
         let dot = |(at, time): &(f64, f64)| format!("M{:.1} {:.1}h0", x(*at), y(*time));
         let dots: String = run.made.iter().map(dot).collect();
         picture.raw(&format!(
             "<path d=\"{dots}\" stroke=\"currentColor\" stroke-width=\"2.6\" stroke-linecap=\"round\"/>"
         ));
         for at in &run.refused {
-            let (x, y) = (x(*at), top + height + 10.0);
+            let x = x(*at);
+            let y = top + height + 10.0;
             picture.line([(x - 2.0, y - 2.0), (x + 2.0, y + 2.0)], "");
             picture.line([(x - 2.0, y + 2.0), (x + 2.0, y - 2.0)], "");
         }
+
         let text = format!("{name}: {} ids, {} refused", run.made.len(), run.refused.len());
         picture.text(left + width / 2.0, top + height + 34.0, "middle", &text);
         let bottom = top + height + 52.0;

@@ -1,4 +1,4 @@
-//! Draws the pictures on the crates' pages from the behavior of their code:
+//! Draws the charts on the crates' pages from the behavior of their code:
 //!
 //! ```text
 //! cargo run --release -p voussoir-benches --bin pictures            # all, except for trie
@@ -6,7 +6,7 @@
 //! cargo run --release -p voussoir-benches --bin pictures -- trie rows.json
 //! ```
 //!
-//! The picture of `trie` shows measurements: `scoreboard --area trie --queries DIR --json rows.json`. The
+//! The chart of `trie` shows measurements: `scoreboard --area trie --queries DIR --json rows.json`. The
 //! program `hit-ratio` draws the curves on the page of `cache`.
 
 mod breaker;
@@ -23,7 +23,7 @@ use std::io;
 /// The name of a file and its content.
 type File = (&'static str, String);
 
-/// The name of a crate and the function that draws its pictures.
+/// The name of a crate and the function that draws its charts.
 type Drawer = (&'static str, fn() -> Vec<File>);
 
 const DRAWERS: &[Drawer] = &[
@@ -41,6 +41,7 @@ fn main() -> io::Result<()> {
     if let (Some("trie"), Some(rows)) = (name.as_deref(), arguments.next()) {
         return write("trie", trie::draw(&serde_json::from_str(&fs::read_to_string(rows)?)?));
     }
+
     let mut found = false;
     for (krate, draw) in DRAWERS {
         if name.as_deref().is_none_or(|name| name == *krate) {

@@ -25,6 +25,7 @@ fn check(limit: &str, requests: &[Nanos]) -> Answers {
     let limit: Limit = limit.parse().expect("the limit is valid");
     let clock = ManualClock::new();
     let limiter = RateLimiter::builder(limit).clock(&clock).build().expect("the limit is valid");
+
     let mut answers = Answers::default();
     for &now in requests {
         clock.set(now);
@@ -57,6 +58,7 @@ fn five() -> String {
     const LEFT: f64 = 170.0;
     const STEP: u64 = 50;
     const SECOND: Duration = Duration::from_secs(1);
+
     let mut requests: Vec<u64> = (0..16).map(|quarter| quarter * 250 + 3).collect();
     // Two bursts around the end of a second, and one in the middle of another.
     for (at, count) in [(910, 12), (1_060, 12), (2_500, 15)] {
@@ -64,6 +66,7 @@ fn five() -> String {
     }
     requests.sort_unstable();
     let requests: Vec<Nanos> = requests.into_iter().map(Nanos::from_millis).collect();
+
     let mut label = format!("What limits of 10 per second allow of {} requests.", requests.len());
     let mut rows = vec![("requests", Answers { allowed: requests.clone(), ..Answers::default() })];
     for (limit, name) in [
@@ -74,10 +77,12 @@ fn five() -> String {
         ("log 10/s", "sliding log"),
     ] {
         let answers = check(limit, &requests);
-        let (allowed, most) = (answers.allowed.len(), busiest(&answers.allowed, SECOND));
+        let allowed = answers.allowed.len();
+        let most = busiest(&answers.allowed, SECOND);
         let _ = write!(label, " {name}: {allowed}, at most {most} in any second.");
         rows.push((name, answers));
     }
+
     let height = 60.0 + ROW * rows.len() as f64;
     let mut picture = Picture::new(height, &label);
     picture.text(0.0, 16.0, "start", "10 requests per second: solid is allowed, faint is denied");
@@ -87,6 +92,7 @@ fn five() -> String {
         picture.rule((x(second * 1_000), 30.0), (x(second * 1_000), height - 24.0));
         picture.text(x(second * 1_000), height - 8.0, "middle", &format!("{second} s"));
     }
+
     for (row, (name, answers)) in rows.iter().enumerate() {
         let floor = 30.0 + ROW * (row as f64 + 1.0) - 6.0;
         picture.text(0.0, floor - 4.0, "start", name);
@@ -121,6 +127,7 @@ fn poisson(load: f64) -> Vec<Nanos> {
 /// Draws how far the algorithms with windows exceed their limit.
 fn error() -> String {
     const LOADS: [f64; 11] = [0.5, 0.6, 0.7, 0.8, 0.9, 1.0, 1.2, 1.5, 2.0, 2.5, 3.0];
+
     let mut label = String::from(
         "Requests in the busiest minute, in percent of the limit, for 20,000 random requests.",
     );
@@ -143,6 +150,7 @@ fn error() -> String {
         label.push('.');
         lines.push((name, dashes, points));
     }
+
     let x = |load: f64| 50.0 + (load - 0.5) / 2.5 * 430.0;
     let y = |most: f64| 270.0 - (most - 60.0) * 2.0;
     let mut picture = Picture::new(320.0, &label);
@@ -155,6 +163,7 @@ fn error() -> String {
         picture.text(x(load), 288.0, "middle", &format!("{load}"));
     }
     picture.text(265.0, 310.0, "middle", "offered requests, as a multiple of the limit");
+
     let mut lowest = f64::NEG_INFINITY;
     for (name, dashes, points) in lines {
         let end = points.last().map_or(0.0, |point| y(point.1));

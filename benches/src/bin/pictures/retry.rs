@@ -26,9 +26,11 @@ fn herd() -> String {
     const PLOT: f64 = WIDTH - 110.0 - LEFT;
     const MILLIS: u64 = 4_000;
     const BIN: u64 = 20;
+
     let cap = Duration::from_secs(10);
     let exponential = Backoff::exponential(BASE).cap(cap);
     let rows = [("no jitter", exponential.clone()), ("jitter", exponential.jitter())];
+
     let height = 34.0 + ROW * rows.len() as f64 + 30.0;
     let mut picture = Picture::new(
         height,
@@ -42,6 +44,7 @@ fn herd() -> String {
         "retries of 1,000 clients that failed at 0 s (square-root scale)",
     );
     picture.text(WIDTH, 20.0, "end", "most in 20 ms");
+
     for (row, (name, backoff)) in rows.into_iter().enumerate() {
         let bottom = 34.0 + ROW * (row + 1) as f64;
         let mut bins = vec![0_u32; (MILLIS / BIN) as usize];
@@ -53,11 +56,13 @@ fn herd() -> String {
                 *bin += 1;
             }
         }
+
         picture.area((LEFT, bottom), PLOT, (ROW - 12.0) / 1_000_f64.sqrt(), &bins);
         picture.text(LEFT - 10.0, bottom - 4.0, "end", name);
         let most = bins.iter().max().copied().unwrap_or(0);
         picture.text(WIDTH, bottom - 4.0, "end", &most.to_string());
     }
+
     for second in 0..=MILLIS / 1_000 {
         let x = LEFT + PLOT * second as f64 * 1_000.0 / MILLIS as f64;
         picture.text(x, height - 10.0, "middle", &format!("{second} s"));
@@ -83,6 +88,7 @@ fn simulate(has_budget: bool) -> Vec<u32> {
     let mut calls = Vec::new();
     let starts = (0..SECONDS * 100).map(|call| Reverse((call * 10_000_000, call as usize)));
     let mut events: BinaryHeap<_> = starts.collect();
+
     while let Some(Reverse((at, call))) = events.pop() {
         clock.set(Nanos::from_nanos(at));
         let second = at / 1_000_000_000;
@@ -110,6 +116,7 @@ fn outage() -> String {
     const LEFT: f64 = 60.0;
     const RIGHT: f64 = WIDTH - 110.0;
     const MOST: f64 = 400.0;
+
     let without = simulate(false);
     let with = simulate(true);
 
@@ -120,6 +127,7 @@ fn outage() -> String {
         mean(&without),
         mean(&with)
     );
+
     let mut picture = Picture::new(BOTTOM + 36.0, &label);
     let x = |second: f64| LEFT + (RIGHT - LEFT) * second / SECONDS as f64;
     let y = |count: f64| BOTTOM - (BOTTOM - TOP) * count / MOST;
@@ -130,6 +138,7 @@ fn outage() -> String {
         picture.rule((LEFT, y(count)), (RIGHT, y(count)));
         picture.text(LEFT - 8.0, y(count) + 4.0, "end", &format!("{count}"));
     }
+
     for (seconds, dashes) in [(&without, "6 4"), (&with, "")] {
         let points = seconds.iter().enumerate();
         let points =
@@ -138,6 +147,7 @@ fn outage() -> String {
     }
     picture.text(RIGHT + 8.0, y(f64::from(without[38])) + 4.0, "start", "no budget");
     picture.text(RIGHT + 8.0, y(f64::from(with[38])) - 4.0, "start", "default budget");
+
     for second in (0..=SECONDS).step_by(10) {
         picture.text(x(second as f64), BOTTOM + 22.0, "middle", &format!("{second} s"));
     }

@@ -37,6 +37,7 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
     }
     label.pop();
     label.push('.');
+
     let mut picture = Picture::new(300.0, &label);
     let x = |length: usize| 70.0 + 48.0 * length as f64;
     // From 0.1 µs to 1 s.
@@ -49,6 +50,7 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
     }
     (0..=8).for_each(|length| picture.text(x(length), 280.0, "middle", &length.to_string()));
     picture.text(262.0, 297.0, "middle", "length of the prefix");
+
     let mut ends = Vec::new();
     for (name, dashes) in SHOWN {
         let points: Vec<_> =
@@ -56,6 +58,7 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
         ends.extend(points.last().map(|end| (end.1, name)));
         picture.line(points, dashes);
     }
+
     // From the bottom to the top, each name above the one before.
     ends.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mut above = f64::INFINITY;
