@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use voussoir::cache::{Cache, CacheEvent, EvictionPolicy, RemovalCause};
+use voussoir::cache::{Cache, CacheEvent, Eviction, RemovalCause};
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -36,7 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let users = Cache::<u32, String>::builder(10_000)
         .ttl(200 * MS)
         .keep_stale(Duration::from_secs(3600))
-        .policy(EvictionPolicy::Lru) // optional: the default suits most services
+        .eviction(Eviction::Lru) // optional: the default suits most services
         .observer(|event| match event {
             CacheEvent::StaleHit => println!("  (serving an expired value)"),
             CacheEvent::Removed { key, cause: RemovalCause::Removed, .. } => {

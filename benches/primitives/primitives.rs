@@ -16,7 +16,7 @@ use voussoir::breaker::{Bulkhead, CircuitBreaker, Permit, Policy, Retry};
 use voussoir::cache::Cache;
 use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 use voussoir::hashring::Ring;
-use voussoir::idgen::{ClockPolicy, Layout, ShortCode, Snowflake};
+use voussoir::idgen::{ClockStrategy, Layout, ShortCode, Snowflake};
 use voussoir::quorum::{Quorum, ReplicaSet, WriteOp};
 use voussoir::ratelimit::{Key, Limit, Plan, RateLimiter, TokenBucket};
 use voussoir::time::{Clock, Nanos};
@@ -204,7 +204,7 @@ fn idgen(benchmarks: &mut Benchmarks) -> Outcome {
     // The layout of Twitter has one id every 244 ns, so the generator would mostly wait.
     let layout = Layout::new(41, 2, 20)?.with_epoch(Nanos::from_secs(1_700_000_000));
     let ids = Snowflake::builder(layout).worker(1);
-    let ids = ids.when_exhausted(ClockPolicy::Borrow { at_most: SECOND }).build()?;
+    let ids = ids.when_exhausted(ClockStrategy::Borrow { at_most: SECOND }).build()?;
     benchmarks.run_with_threads("idgen/snowflake", |_| ids.next());
 
     let codes = ShortCode::new(7, 0x5EED)?;

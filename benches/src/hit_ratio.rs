@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
-use voussoir::cache::{Cache, EvictionPolicy};
+use voussoir::cache::{Cache, Eviction};
 
 use crate::inputs::mix;
 
@@ -162,18 +162,18 @@ macro_rules! request {
     }};
 }
 
-fn ours(policy: EvictionPolicy, capacity: u64) -> Request {
-    request!(Cache::builder(capacity).policy(policy).build().expect("valid options"))
+fn ours(policy: Eviction, capacity: u64) -> Request {
+    request!(Cache::builder(capacity).eviction(policy).build().expect("valid options"))
 }
 
 /// All kinds of caches: our policies first, then other crates with their defaults.
 pub const KINDS: &[Kind] = &[
-    Kind { name: "s3_fifo", build: |capacity| ours(EvictionPolicy::S3Fifo, capacity) },
-    Kind { name: "tiny_lfu", build: |capacity| ours(EvictionPolicy::TinyLfu, capacity) },
-    Kind { name: "lru", build: |capacity| ours(EvictionPolicy::Lru, capacity) },
-    Kind { name: "lfu", build: |capacity| ours(EvictionPolicy::Lfu, capacity) },
-    Kind { name: "fifo", build: |capacity| ours(EvictionPolicy::Fifo, capacity) },
-    Kind { name: "random", build: |capacity| ours(EvictionPolicy::Random, capacity) },
+    Kind { name: "s3_fifo", build: |capacity| ours(Eviction::S3Fifo, capacity) },
+    Kind { name: "tiny_lfu", build: |capacity| ours(Eviction::TinyLfu, capacity) },
+    Kind { name: "lru", build: |capacity| ours(Eviction::Lru, capacity) },
+    Kind { name: "lfu", build: |capacity| ours(Eviction::Lfu, capacity) },
+    Kind { name: "fifo", build: |capacity| ours(Eviction::Fifo, capacity) },
+    Kind { name: "random", build: |capacity| ours(Eviction::Random, capacity) },
     Kind {
         name: "moka",
         build: |capacity| {

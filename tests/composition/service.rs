@@ -12,7 +12,7 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 use voussoir::Outcome;
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionOptions};
 use voussoir::breaker::{
     Backoff, BreakerState, Bulkhead, CallError, CircuitBreaker, ErrorClass, Policy, Retry,
 };
@@ -91,7 +91,7 @@ impl Service {
             .build()
             .expect("valid");
 
-        let ejection = EjectionPolicy::default().base_duration(SECOND);
+        let ejection = EjectionOptions::default().base_duration(SECOND);
         let balancer = Balancer::builder(Algorithm::LeastConnections)
             .backends(["a", "b", "c"].map(|id| Backend::new(id, ())))
             .ejection(ejection);

@@ -19,7 +19,7 @@ use tower::balance::p2c::Balance;
 use tower::discover::ServiceList;
 use tower::load::{CompleteOnResponse, Load, PeakEwma, PendingRequests};
 use tower::util::ServiceFn;
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionOptions};
 use weighted_rs::{SmoothWeight, Weight};
 
 use super::Area;
@@ -37,7 +37,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
     let case = |name, algorithm, in_flight, peers| {
         Timed::new(name, ours(balancer(algorithm, false, no_ejection()), in_flight), peers)
     };
-    let defaults = ours(balancer(Algorithm::RoundRobin, false, EjectionPolicy::default()), 0);
+    let defaults = ours(balancer(Algorithm::RoundRobin, false, EjectionOptions::default()), 0);
     let two_choices =
         tower("tower", |service| PendingRequests::new(service, CompleteOnResponse::default()));
     let ewma = tower("tower", |service| {
@@ -72,8 +72,8 @@ fn cases(_: &Inputs) -> Vec<Case> {
     ]
 }
 
-fn no_ejection() -> EjectionPolicy {
-    EjectionPolicy::default().max_share(0.0)
+fn no_ejection() -> EjectionOptions {
+    EjectionOptions::default().max_share(0.0)
 }
 
 fn addresses() -> impl Iterator<Item = String> {
@@ -81,7 +81,7 @@ fn addresses() -> impl Iterator<Item = String> {
 }
 
 /// Creates a balancer over equal backends, or over backends with the weights 1 to 10.
-fn balancer(algorithm: Algorithm, weighted: bool, ejection: EjectionPolicy) -> Balancer<String> {
+fn balancer(algorithm: Algorithm, weighted: bool, ejection: EjectionOptions) -> Balancer<String> {
     let backends = addresses().zip(1..).map(|(address, weight)| {
         Backend::new(address.clone(), address).with_weight(if weighted { weight } else { 1 })
     });

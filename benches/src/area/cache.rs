@@ -10,7 +10,7 @@ use core::time::Duration;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use voussoir::cache::{Cache, EvictionPolicy};
+use voussoir::cache::{Cache, Eviction};
 
 use super::Area;
 use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
@@ -47,13 +47,13 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
             feed.shared("quick_cache", work, Quick::new(capacity)),
             feed.shared("moka", work, moka()),
         ];
-        let tiny_lfu = feed.shared("voussoir", work, ours(capacity, EvictionPolicy::TinyLfu));
+        let tiny_lfu = feed.shared("voussoir", work, ours(capacity, Eviction::TinyLfu));
         cases.push(Timed::new(format!("{name}, W-TinyLFU"), tiny_lfu, peers).into());
     }
 
     cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
     cases.extend(
-        [EvictionPolicy::S3Fifo, EvictionPolicy::TinyLfu]
+        [Eviction::S3Fifo, Eviction::TinyLfu]
             .map(|policy| memory(policy, inputs.large * 10)),
     );
 
@@ -249,14 +249,14 @@ impl Shared for foyer_memory::Cache<u64, u64> {
     }
 }
 
-fn ours(capacity: usize, policy: EvictionPolicy) -> Cache<u64, u64> {
-    Cache::builder(capacity as u64).policy(policy).build().expect("valid options")
+fn ours(capacity: usize, policy: Eviction) -> Cache<u64, u64> {
+    Cache::builder(capacity as u64).eviction(policy).build().expect("valid options")
 }
 
 type Quick = quick_cache::sync::Cache<u64, u64>;
 
 /// The memory of a full cache.
-fn memory(policy: EvictionPolicy, entries: usize) -> Case {
+fn memory(policy: Eviction, entries: usize) -> Case {
     fn full<T: Shared>(cache: T, entries: usize) -> T {
         (0..entries as u64).for_each(|rank| cache.put(mix(rank)));
         cache

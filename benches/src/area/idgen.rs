@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use ferroid::generator::{AtomicSnowflakeGenerator, LockSnowflakeGenerator};
 use ferroid::time::{TWITTER_EPOCH, TimeSource};
-use voussoir::idgen::{Base62, ClockPolicy, Layout, ShortCode, Snowflake};
+use voussoir::idgen::{Base62, ClockStrategy, Layout, ShortCode, Snowflake};
 use voussoir::time::{Clock, Nanos};
 
 use super::Area;
@@ -37,7 +37,7 @@ fn wide() -> Layout {
     layout.with_epoch(Nanos::from_duration(TWITTER_EPOCH))
 }
 
-const BORROW: ClockPolicy = ClockPolicy::Borrow { at_most: Duration::from_secs(1) };
+const BORROW: ClockStrategy = ClockStrategy::Borrow { at_most: Duration::from_secs(1) };
 
 /// The clock of the operating system, read for each id.
 #[derive(Clone, Copy, Debug)]

@@ -12,7 +12,7 @@ use cached::macros::{cached, once};
 use moka::ops::compute::Op;
 use moka::sync::Cache as Moka;
 use quick_cache::sync::Cache as Quick;
-use voussoir::cache::{Cache, CacheEvent, EvictionPolicy, RemovalCause};
+use voussoir::cache::{Cache, CacheEvent, Eviction, RemovalCause};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -203,7 +203,7 @@ fn the_same_entries_stay_as_in_cached() {
         VERSION.get()
     }
 
-    let lru = Cache::<u32, _>::builder(3).policy(EvictionPolicy::Lru).build().unwrap();
+    let lru = Cache::<u32, _>::builder(3).eviction(Eviction::Lru).build().unwrap();
     let all = Cache::<u32, _>::new(u64::MAX);
     let one = Cache::<(), _>::new(1);
 

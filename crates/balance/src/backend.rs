@@ -52,7 +52,7 @@ impl<T> Backend<T> {
     }
 
     /// Sets the priority. 0 is the highest: backends with a higher number only get calls if those with
-    /// a lower number are not available, or if most calls [fail on all backends](crate::EjectionPolicy).
+    /// a lower number are not available, or if most calls [fail on all backends](crate::EjectionOptions).
     #[must_use]
     pub fn with_priority(self, priority: u8) -> Self {
         Self { priority, ..self }
@@ -130,7 +130,7 @@ pub struct BackendStatus {
     pub health: Health,
     /// Whether the backend is draining.
     pub draining: bool,
-    /// Whether the backend is [ejected](crate::EjectionPolicy), and so gets only probes.
+    /// Whether the backend is [ejected](crate::EjectionOptions), and so gets only probes.
     pub ejected: bool,
     /// Whether the backend currently gets calls. Probes do not count.
     pub available: bool,

@@ -28,18 +28,18 @@ impl fmt::Display for Health {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 #[must_use = "pass it to the builder of a balancer"]
-pub struct HealthPolicy {
+pub struct HealthOptions {
     pub(crate) unhealthy_after: u32,
     pub(crate) healthy_after: u32,
 }
 
-impl Default for HealthPolicy {
+impl Default for HealthOptions {
     fn default() -> Self {
         Self { unhealthy_after: 3, healthy_after: 2 }
     }
 }
 
-impl HealthPolicy {
+impl HealthOptions {
     /// Sets the number of consecutive failures that make a backend unhealthy. The default is 3.
     pub fn unhealthy_after(self, checks: u32) -> Self {
         Self { unhealthy_after: checks, ..self }
@@ -64,10 +64,10 @@ impl HealthState {
     pub(crate) const NEW: Self = Self { current: Health::Healthy, streak: 0 };
 
     /// Counts a check, and returns the new health if it has changed.
-    pub(crate) fn count(&mut self, outcome: Outcome, policy: HealthPolicy) -> Option<Health> {
+    pub(crate) fn count(&mut self, outcome: Outcome, options: HealthOptions) -> Option<Health> {
         let (found, needed) = match outcome {
-            Outcome::Success => (Health::Healthy, policy.healthy_after),
-            Outcome::Failure | Outcome::TimedOut => (Health::Unhealthy, policy.unhealthy_after),
+            Outcome::Success => (Health::Healthy, options.healthy_after),
+            Outcome::Failure | Outcome::TimedOut => (Health::Unhealthy, options.unhealthy_after),
             _ => return None,
         };
 

@@ -65,7 +65,7 @@
 //! | add, change, or remove a backend | [`Balancer::insert`], [`Balancer::remove`] |
 //! | change a weight, for example for a canary | [`Balancer::set_weight`] |
 //! | report the result of an active health check | [`Balancer::report`] |
-//! | stop using a backend that fails or hangs | nothing: [outlier detection](EjectionPolicy) (passive health checks) is on by default |
+//! | stop using a backend that fails or hangs | nothing: [outlier detection](EjectionOptions) (passive health checks) is on by default |
 //! | stop a backend without losing calls (connection draining) | [`Balancer::drain`] |
 //! | prefer backends in the same zone (zone-aware routing) | [`BalancerBuilder::zone`], [`Backend::with_zone`] |
 //! | fail over to standby backends | [`Backend::with_priority`] |
@@ -93,12 +93,12 @@
 //!
 //! | Option | Default | Why |
 //! |---|---|---|
-//! | [`unhealthy_after`](HealthPolicy::unhealthy_after) | 3 checks | one lost packet is not an outage |
-//! | [`healthy_after`](HealthPolicy::healthy_after) | 2 checks | one success can be luck |
+//! | [`unhealthy_after`](HealthOptions::unhealthy_after) | 3 checks | one lost packet is not an outage |
+//! | [`healthy_after`](HealthOptions::healthy_after) | 2 checks | one success can be luck |
 //! | [`panic_below`](BalancerBuilder::panic_below) | 0 | with few backends, most calls would go to those that are really down; use 0.5 for large clusters |
-//! | [`failures`](EjectionPolicy::failures) | 5 more than successes | a wrong ejection is cheap, because the first successful probe ends it |
-//! | [`base_duration`](EjectionPolicy::base_duration), [`max_duration`](EjectionPolicy::max_duration) | probes after 100 ms, doubling up to 10 s | a backend that has recovered is needed soon, and one that stays broken costs few calls |
-//! | [`max_share`](EjectionPolicy::max_share) | 1 | a backend is only ejected while another one does better, so one always stays |
+//! | [`failures`](EjectionOptions::failures) | 5 more than successes | a wrong ejection is cheap, because the first successful probe ends it |
+//! | [`base_duration`](EjectionOptions::base_duration), [`max_duration`](EjectionOptions::max_duration) | probes after 100 ms, doubling up to 10 s | a backend that has recovered is needed soon, and one that stays broken costs few calls |
+//! | [`max_share`](EjectionOptions::max_share) | 1 | a backend is only ejected while another one does better, so one always stays |
 //! | [`slow_start`](BalancerBuilder::slow_start), [`load_bound`](BalancerBuilder::load_bound) | off | the right values depend on your traffic |
 //!
 //! If no backend is healthy, the balancer fails open: all of them get calls. The checks are then often wrong, and
@@ -139,9 +139,9 @@ pub use self::algorithm::Algorithm;
 pub use self::backend::{Backend, BackendStatus};
 pub use self::balancer::Balancer;
 pub use self::builder::BalancerBuilder;
-pub use self::ejection::EjectionPolicy;
+pub use self::ejection::EjectionOptions;
 pub use self::error::{NoBackend, UnknownBackend};
 pub use self::event::BalancerEvent;
-pub use self::health::{Health, HealthPolicy};
+pub use self::health::{Health, HealthOptions};
 pub use self::pick::Pick;
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};

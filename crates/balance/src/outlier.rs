@@ -1,4 +1,4 @@
-//! The rules of outlier detection for one backend, without locks and clocks. `EjectionPolicy` describes them.
+//! The rules of outlier detection for one backend, without locks and clocks. `EjectionOptions` describes them.
 
 use std::mem;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use voussoir_core::Nanos;
 use voussoir_core::internal::Silence;
 
-use crate::ejection::EjectionPolicy;
+use crate::ejection::EjectionOptions;
 
 /// The weight of the newest call in the success rate.
 const NEWEST_CALL: f64 = 1.0 / 8.0;
@@ -38,7 +38,7 @@ pub(crate) enum Chooser {
 pub(crate) struct OutlierState {
     /// The exponentially weighted share of the calls that succeeded.
     pub(crate) success_rate: f64,
-    /// From 0 to [`EjectionPolicy::failures`].
+    /// From 0 to [`EjectionOptions::failures`].
     pub(crate) score: f64,
     /// The end of the last call that counted.
     pub(crate) last_call: Nanos,
@@ -75,10 +75,10 @@ impl OutlierState {
         }
     }
 
-    pub(crate) fn count_success(&mut self, policy: &EjectionPolicy, now: Nanos) {
+    pub(crate) fn count_success(&mut self, options: &EjectionOptions, now: Nanos) {
         // With many calls in flight, a backend would otherwise be ejected and return with each of them.
         let is_repeated = self.ejection.is_some_and(|ejection| ejection.is_repeated);
-        if is_repeated && self.was_ejected_within(policy.first_wait(), now) {
+        if is_repeated && self.was_ejected_within(options.first_wait(), now) {
             return;
         }
 
@@ -107,7 +107,7 @@ impl OutlierState {
         &mut self,
         chooser: Chooser,
         best_peer: f64,
-        policy: &EjectionPolicy,
+        options: &EjectionOptions,
         now: Nanos,
     ) {
         let overdue_failures = self.silence.failure(now);
@@ -123,7 +123,7 @@ impl OutlierState {
         let evidence = if by_peer >= 0.0 { by_peer.max(by_distance) } else { by_peer };
 
         self.success_rate -= self.success_rate * NEWEST_CALL;
-        self.score = (self.score + f64::from(calls) * evidence).clamp(0.0, policy.failures.into());
+        self.score = (self.score + f64::from(calls) * evidence).clamp(0.0, options.failures.into());
         self.last_call = now;
     }
 
@@ -138,8 +138,8 @@ impl OutlierState {
         overdue_failures.max(is_other_key.into())
     }
 
-    pub(crate) fn is_outlier(&self, policy: &EjectionPolicy) -> bool {
-        self.score >= f64::from(policy.failures)
+    pub(crate) fn is_outlier(&self, options: &EjectionOptions) -> bool {
+        self.score >= f64::from(options.failures)
     }
 
     pub(crate) fn is_ejected(&self) -> bool {
@@ -147,8 +147,8 @@ impl OutlierState {
     }
 
     /// Ejects the backend, and returns the time until its first probe.
-    pub(crate) fn eject(&mut self, policy: &EjectionPolicy, now: Nanos) -> Duration {
-        let wait = policy.first_wait();
+    pub(crate) fn eject(&mut self, options: &EjectionOptions, now: Nanos) -> Duration {
+        let wait = options.first_wait();
         let is_repeated = self.is_ejection_young(now);
         self.ejection = Some(Ejection { is_repeated, wait_start: now, wait });
         self.ejected_at = Some(now);
@@ -179,23 +179,23 @@ impl OutlierState {
     }
 
     /// Returns whether a probe is due. If so, the caller sends it, and the wait for the next one begins.
-    pub(crate) fn take_probe(&mut self, policy: &EjectionPolicy, now: Nanos) -> bool {
+    pub(crate) fn take_probe(&mut self, options: &EjectionOptions, now: Nanos) -> bool {
         let is_due = self.time_to_probe(now) == Some(Duration::ZERO);
         if is_due && let Some(ejection) = &mut self.ejection {
             ejection.wait_start = now;
-            ejection.wait = ejection.wait.saturating_mul(2).min(policy.max_duration);
+            ejection.wait = ejection.wait.saturating_mul(2).min(options.max_duration);
         }
         is_due
     }
 
-    /// Takes over the state of a balancer with another policy.
-    pub(crate) fn inherit(&mut self, previous: Self, policy: &EjectionPolicy) {
-        let top = f64::from(policy.failures);
+    /// Takes over the state of a balancer with another options.
+    pub(crate) fn inherit(&mut self, previous: Self, options: &EjectionOptions) {
+        let top = f64::from(options.failures);
         let score = if previous.is_ejected() { top } else { previous.score.min(top) };
         *self = Self { score, ..previous };
 
         if let Some(ejection) = &mut self.ejection {
-            ejection.wait = ejection.wait.min(policy.max_duration);
+            ejection.wait = ejection.wait.min(options.max_duration);
         }
     }
 }

@@ -8,7 +8,7 @@ use voussoir_core::{Clock, ConfigError, duration};
 
 use crate::event::{CacheEvent, Observer};
 use crate::expiry::Expiry;
-use crate::policy::EvictionPolicy;
+use crate::eviction::Eviction;
 
 /// The options of a [`Cache`](crate::Cache). The crate page lists the defaults.
 ///
@@ -16,7 +16,7 @@ use crate::policy::EvictionPolicy;
 ///
 /// ```toml
 /// capacity = 10000
-/// policy = "tiny_lfu"
+/// eviction = "tiny_lfu"
 /// ttl = "5m"
 /// refresh_ahead = "30s"
 /// ```
@@ -26,7 +26,7 @@ use crate::policy::EvictionPolicy;
 pub struct CacheBuilder<K, V> {
     pub(crate) capacity: u64,
     #[cfg_attr(feature = "serde", serde(default))]
-    pub(crate) policy: EvictionPolicy,
+    pub(crate) eviction: Eviction,
     #[cfg_attr(feature = "serde", serde(default, with = "duration::optional"))]
     ttl: Option<Duration>,
     #[cfg_attr(feature = "serde", serde(default, with = "duration::optional"))]
@@ -59,7 +59,7 @@ impl<K, V> CacheBuilder<K, V> {
     pub(crate) fn new(capacity: u64) -> Self {
         Self {
             capacity,
-            policy: EvictionPolicy::default(),
+            eviction: Eviction::default(),
             ttl: None,
             tti: None,
             jitter: 0.0,
@@ -156,8 +156,9 @@ impl<K, V> CacheBuilder<K, V> {
     }
 
     /// Sets which entries a full cache evicts.
-    pub fn policy(self, policy: EvictionPolicy) -> Self {
-        Self { policy, ..self }
+    #[doc(alias = "eviction_policy")]
+    pub fn eviction(self, eviction: Eviction) -> Self {
+        Self { eviction, ..self }
     }
 
     /// Sets the clock. The cache reads it only if entries can expire, or to measure loads for an observer.
@@ -225,7 +226,7 @@ impl<K, V> PartialEq for CacheBuilder<K, V> {
         let options = |builder: &Self| {
             let ttl_by = builder.ttl_by.as_ref().map(|ttl_by| Arc::as_ptr(ttl_by).addr());
             let weigher = builder.weigher.as_ref().map(|weigher| Arc::as_ptr(weigher).addr());
-            (builder.capacity, builder.policy, builder.expiry(), ttl_by, weigher)
+            (builder.capacity, builder.eviction, builder.expiry(), ttl_by, weigher)
         };
         options(self) == options(other)
             && self.error_backoff == other.error_backoff
@@ -238,7 +239,7 @@ impl<K, V> fmt::Debug for CacheBuilder<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CacheBuilder")
             .field("capacity", &self.capacity)
-            .field("policy", &self.policy)
+            .field("eviction", &self.eviction)
             .field("expiry", &self.expiry())
             .field("error_backoff", &self.error_backoff)
             .finish_non_exhaustive()

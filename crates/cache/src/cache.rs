@@ -187,7 +187,7 @@ impl<K, V> Cache<K, V> {
         let shard = |number| {
             let capacity = options.capacity / count + u64::from(number < options.capacity % count);
             let lifetimes = Lifetimes::new(options.expiry(), options.clock.clone());
-            CachePadded::new(Mutex::new(Shard::new(capacity, options.policy, lifetimes)))
+            CachePadded::new(Mutex::new(Shard::new(capacity, options.eviction, lifetimes)))
         };
 
         let shards = (0..count).map(shard).collect();

@@ -56,7 +56,7 @@
 //! If you are not sure, keep the default. The table shows the mean hit ratios on 13 recorded traces, and on the
 //! 5 of them that come from services:
 //!
-//! | [`EvictionPolicy`] | All traces | Services | Use it |
+//! | [`Eviction`] | All traces | Services | Use it |
 //! |---|---|---|---|
 //! | `S3Fifo` | 45.6% | 66.3% | by default |
 //! | `TinyLfu` | 46.2% | 65.4% | if requests loop over more keys than the cache holds |
@@ -93,7 +93,7 @@
 //!
 //! | Option | Default | Why |
 //! |---|---|---|
-//! | [`policy`](CacheBuilder::policy) | [`EvictionPolicy::S3Fifo`] | it does best on the traces of services, and a hit moves no entry |
+//! | [`eviction`](CacheBuilder::eviction) | [`Eviction::S3Fifo`] | it does best on the traces of services, and a hit moves no entry |
 //! | [`ttl`](CacheBuilder::ttl), [`tti`](CacheBuilder::tti) | none | only you know how long your data is valid |
 //! | [`jitter`](CacheBuilder::jitter), [`refresh_ahead`](CacheBuilder::refresh_ahead) | 0 | both cause more loads |
 //! | [`keep_stale`](CacheBuilder::keep_stale) | 0 | expired values take capacity from valid ones |
@@ -107,7 +107,7 @@
 
 // How to read this crate:
 // * A key goes from `cache` to its `shard`. The shard finds it in `index`, stores it in `list`, and asks `expiry` and
-//   `policy` when to remove it.
+//   `eviction` when to remove it.
 // * A missing key goes on to `lookup`, which records the load in the shard's `load_table`. Each way to load has a file
 //   `load*`. Tasks drive a future that owns its data together, in `shared_load`.
 // * `write_behind` is independent of the cache.
@@ -127,7 +127,7 @@ mod load_table;
 mod lookup;
 mod maintenance;
 pub mod observe;
-mod policy;
+mod eviction;
 mod runtime;
 mod shard;
 mod shared_load;
@@ -143,7 +143,7 @@ pub use cache::Cache;
 pub use error::{LoadError, LoaderError, SharedError};
 pub use event::{CacheEvent, RemovalCause};
 pub use load_stale::MaybeStale;
-pub use policy::EvictionPolicy;
+pub use eviction::Eviction;
 pub use stats::CacheStats;
 pub use update::Update;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};

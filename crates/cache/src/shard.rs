@@ -15,7 +15,7 @@ use crate::expiry::Lifetimes;
 use crate::index::Index;
 use crate::list::Lists;
 use crate::load_table::{LoadId, LoadTable};
-use crate::policy::{Eviction, EvictionPolicy};
+use crate::eviction::{Evictor, Eviction};
 use crate::stats::CacheStats;
 
 /// The slots that an insertion checks for expired entries. It adds only one, so the search keeps up.
@@ -44,7 +44,7 @@ struct Vacancy {
 pub(crate) struct Shard<K, V> {
     index: Index,
     entries: Lists<(K, V)>,
-    eviction: Eviction,
+    evictor: Evictor,
     capacity: u64,
     pub(crate) weight: u64,
     pub(crate) lifetimes: Lifetimes,
@@ -53,12 +53,12 @@ pub(crate) struct Shard<K, V> {
 }
 
 impl<K, V> Shard<K, V> {
-    pub(crate) fn new(capacity: u64, policy: EvictionPolicy, lifetimes: Lifetimes) -> Self {
-        let eviction = Eviction::new(policy, capacity);
+    pub(crate) fn new(capacity: u64, eviction: Eviction, lifetimes: Lifetimes) -> Self {
+        let evictor = Evictor::new(eviction, capacity);
         Self {
             index: Index::new(),
-            entries: Lists::new(eviction.lists()),
-            eviction,
+            entries: Lists::new(evictor.lists()),
+            evictor,
             capacity,
             weight: 0,
             lifetimes,
@@ -117,7 +117,7 @@ impl<K, V> Shard<K, V> {
 
         self.stats.hits += 1;
         self.lifetimes.touch(slot);
-        self.eviction.hit(&mut self.entries, slot);
+        self.evictor.hit(&mut self.entries, slot);
         Some(slot)
     }
 
@@ -127,7 +127,7 @@ impl<K, V> Shard<K, V> {
     {
         let slot = self.find(hash, key).filter(|&slot| self.lifetimes.is_kept(slot))?;
         self.stats.stale_hits += 1;
-        self.eviction.hit(&mut self.entries, slot);
+        self.evictor.hit(&mut self.entries, slot);
         Some(self.value(slot))
     }
 
@@ -177,7 +177,7 @@ impl<K, V> Shard<K, V> {
         let vacancy = self.make_room(weight, vacancy, removals);
 
         let hash = short(hash);
-        let rank = old_rank.unwrap_or_else(|| self.eviction.admit(&mut self.entries, hash, weight));
+        let rank = old_rank.unwrap_or_else(|| self.evictor.admit(&mut self.entries, hash, weight));
         let slot = vacancy.map_or(self.len(), |vacancy| vacancy.slot);
         let left = self.entries.put(slot, (key, new.value), hash, rank, new.weight);
         if let (Some((key, value)), Some(Vacancy { cause, .. })) = (left, vacancy) {
@@ -189,7 +189,7 @@ impl<K, V> Shard<K, V> {
         self.weight += weight;
         self.stats.inserted += 1;
         if old_rank.is_some() {
-            self.eviction.hit(&mut self.entries, slot);
+            self.evictor.hit(&mut self.entries, slot);
         }
         Some(slot)
     }
@@ -267,7 +267,7 @@ impl<K, V> Shard<K, V> {
         self.index.memory_bytes()
             + self.entries.memory_bytes()
             + self.lifetimes.memory_bytes()
-            + self.eviction.memory_bytes()
+            + self.evictor.memory_bytes()
             + self.loads.memory_bytes()
     }
 
@@ -297,7 +297,7 @@ impl<K, V> Shard<K, V> {
                 self.close(vacancy, removals);
             }
 
-            let Some(slot) = self.eviction.victim(&mut self.entries, weight) else { break };
+            let Some(slot) = self.evictor.victim(&mut self.entries, weight) else { break };
             vacancy = Some(self.vacate(slot, RemovalCause::Capacity));
         }
 
@@ -345,7 +345,7 @@ impl<K, V> Shard<K, V> {
             self.lifetimes.shrink_to_fit();
         }
         if self.len() == 0 {
-            self.eviction.forget_keys();
+            self.evictor.forget_keys();
         }
     }
 }

@@ -56,17 +56,17 @@
 //!
 //! # Clocks that misbehave
 //!
-//! A running generator never repeats an id, whatever the clock does. A [`ClockPolicy`] decides
+//! A running generator never repeats an id, whatever the clock does. A [`ClockStrategy`] decides
 //! what happens if the ids of the current millisecond are used up, and another one what happens if the
 //! clock was set back:
 //!
-//! | Policy | Effect |
+//! | Strategy | Effect |
 //! |---|---|
-//! | [`ClockPolicy::Refuse`] | returns an error that says when to retry |
-//! | [`ClockPolicy::Wait`] | waits for the clock, up to a limit |
-//! | [`ClockPolicy::Borrow`] | uses ids of the near future, up to a limit |
+//! | [`ClockStrategy::Reject`] | returns an error that says when to retry |
+//! | [`ClockStrategy::Wait`] | waits for the clock, up to a limit |
+//! | [`ClockStrategy::Borrow`] | uses ids of the near future, up to a limit |
 //!
-#![doc = include_str!("../docs/policies.svg")]
+#![doc = include_str!("../docs/strategies.svg")]
 //!
 //! # How can an id repeat?
 //!
@@ -79,7 +79,7 @@
 //! | two host names end with the same number, as `web-1` and `api-1` do | add an offset to [`worker_of_host`] |
 //! | a process builds several generators for one worker | build one, and clone it |
 //! | the clock is set back during a restart | store [`Snowflake::close`]'s high-water mark for [`SnowflakeBuilder::resume_from`]; a crash leaves no mark |
-//! | the process restarts while its ids are ahead of the clock, with [`ClockPolicy::Borrow`] | the same, or wait for longer than `at_most` at the start |
+//! | the process restarts while its ids are ahead of the clock, with [`ClockStrategy::Borrow`] | the same, or wait for longer than `at_most` at the start |
 //!
 //! Ids of different [`Layout`]s or epochs can be equal, too, so never change them.
 //!
@@ -112,7 +112,7 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 mod base62;
-mod clock_policy;
+mod clock_strategy;
 mod code_error;
 mod decimal;
 mod id;
@@ -125,7 +125,7 @@ mod snowflake;
 mod worker;
 
 pub use base62::Base62;
-pub use clock_policy::ClockPolicy;
+pub use clock_strategy::ClockStrategy;
 pub use code_error::CodeError;
 pub use id::SnowflakeId;
 pub use layout::{IdParts, Layout};

@@ -68,7 +68,7 @@ impl Snowflake {
         }))
     }
 
-    /// Returns the next id. With [`ClockPolicy::Wait`](crate::ClockPolicy::Wait), which is the
+    /// Returns the next id. With [`ClockStrategy::Wait`](crate::ClockStrategy::Wait), which is the
     /// default, it may block the thread.
     ///
     /// # Errors

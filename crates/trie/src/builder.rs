@@ -27,7 +27,7 @@ pub enum Duplicates {
     /// Keep the last.
     Last,
     /// Return an error.
-    Refuse,
+    Reject,
 }
 
 /// Builds an [`Index`] from strings in any order.
@@ -149,7 +149,7 @@ impl<W: Weight> IndexBuilder<W> {
     ///
     /// # Errors
     ///
-    /// Returns [`BuildError::Duplicate`] with [`Duplicates::Refuse`], [`BuildError::FoldAfterAdd`] if the
+    /// Returns [`BuildError::Duplicate`] with [`Duplicates::Reject`], [`BuildError::FoldAfterAdd`] if the
     /// [fold](Self::fold) was changed too late, and [`BuildError::TooLarge`] if there are more than 2^32 - 2
     /// strings or 4 GiB of text.
     pub fn build(self) -> Result<Index<Vec<u8>, W>, BuildError> {
@@ -243,7 +243,7 @@ fn resolve(
             Duplicates::Sum => (sum(weight, stays.weight), payload.max(stays.payload)),
             Duplicates::First => (stays.weight, stays.payload),
             Duplicates::Last => (weight, payload),
-            Duplicates::Refuse => {
+            Duplicates::Reject => {
                 let text = stored::text(stored::split(fold, text).1.to_vec());
                 return Err(BuildError::Duplicate { text });
             }

@@ -17,7 +17,7 @@ pub enum BuildError {
         len: usize,
     },
     /// A string was added twice, and the builder has
-    /// [`Duplicates::Refuse`](crate::Duplicates::Refuse).
+    /// [`Duplicates::Reject`](crate::Duplicates::Reject).
     #[error("string {text:?} was added twice: expected distinct strings")]
     Duplicate {
         /// The string.

@@ -3,14 +3,14 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
+use voussoir::idgen::{ClockStrategy, Layout, Snowflake};
 use voussoir::time::{ManualClock, Nanos};
 use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
 
 pub(super) fn draw() -> Vec<File> {
-    vec![("layouts.svg", layouts()), ("policies.svg", policies())]
+    vec![("layouts.svg", layouts()), ("strategies.svg", strategies())]
 }
 
 fn layouts() -> String {
@@ -82,16 +82,16 @@ fn clock(nanos: u64) -> u64 {
 struct Run {
     /// The time at which each id was made, and the time that it contains.
     made: Vec<(f64, f64)>,
-    refused: Vec<f64>,
+    rejected: Vec<f64>,
 }
 
-fn simulate(policy: ClockPolicy) -> Run {
+fn simulate(strategy: ClockStrategy) -> Run {
     // 4 ids per millisecond.
     let layout = Layout::new(41, 1, 2).expect("at most 63 bits");
     let manual = ManualClock::new();
     let builder = Snowflake::builder(layout).worker(1).clock(&manual);
     // The loop below waits in simulated time.
-    let at_once = if let ClockPolicy::Wait { .. } = policy { ClockPolicy::Refuse } else { policy };
+    let at_once = if let ClockStrategy::Wait { .. } = strategy { ClockStrategy::Reject } else { strategy };
     let ids = builder.when_exhausted(at_once).when_clock_behind(at_once).build();
     let ids = ids.expect("valid options");
 
@@ -106,13 +106,13 @@ fn simulate(policy: ClockPolicy) -> Run {
                 let sequence = layout.parts(id).sequence as f64;
                 run.made.push((millis(at), millis(time) + sequence / 4.0));
             }
-            Err(error) => match (policy, error.retry_after()) {
+            Err(error) => match (strategy, error.retry_after()) {
                 // `next` waits in the same way.
-                (ClockPolicy::Wait { at_most }, Some(wait)) if wait <= at_most => {
+                (ClockStrategy::Wait { at_most }, Some(wait)) if wait <= at_most => {
                     at += wait.as_nanos() as u64;
                     continue;
                 }
-                _ => run.refused.push(millis(at)),
+                _ => run.rejected.push(millis(at)),
             },
         }
 
@@ -122,22 +122,22 @@ fn simulate(policy: ClockPolicy) -> Run {
     run
 }
 
-fn policies() -> String {
+fn strategies() -> String {
     let at_most = Duration::from_millis(20);
     let runs = [
-        ("Refuse", ClockPolicy::Refuse),
-        ("Wait", ClockPolicy::Wait { at_most }),
-        ("Borrow", ClockPolicy::Borrow { at_most }),
+        ("Reject", ClockStrategy::Reject),
+        ("Wait", ClockStrategy::Wait { at_most }),
+        ("Borrow", ClockStrategy::Borrow { at_most }),
     ]
-    .map(|(name, policy)| (name, simulate(policy)));
+    .map(|(name, strategy)| (name, simulate(strategy)));
 
     let mut label = format!(
-        "The time in each id and the time when it was made, for three policies with a limit of 20 ms. From {} \
+        "The time in each id and the time when it was made, for three strategies with a limit of 20 ms. From {} \
          to {} ms, callers want twice as many ids as there are; at {} ms, the clock is set back by {} ms.",
         BURST.0, BURST.1, SET_BACK.0, SET_BACK.1,
     );
     for (name, run) in &runs {
-        let _ = write!(label, " {name}: {} ids, {} refused.", run.made.len(), run.refused.len());
+        let _ = write!(label, " {name}: {} ids, {} rejected.", run.made.len(), run.rejected.len());
     }
     label.push_str(" Ids always increase.");
 
@@ -146,7 +146,7 @@ fn policies() -> String {
     let top = 40.0;
     let height = 170.0;
     let width = (WIDTH - 2.0 * gap) / 3.0;
-    picture.text(0.0, 16.0, "start", "● time in the id, ─ time on the clock, × refused");
+    picture.text(0.0, 16.0, "start", "● time in the id, ─ time on the clock, × rejected");
     for (panel, (name, run)) in runs.iter().enumerate() {
         let left = panel as f64 * (width + gap);
         let x = |millis: f64| left + width * millis / LENGTH as f64;
@@ -167,14 +167,14 @@ fn policies() -> String {
         picture.raw(&format!(
             "<path d=\"{dots}\" stroke=\"currentColor\" stroke-width=\"2.6\" stroke-linecap=\"round\"/>"
         ));
-        for at in &run.refused {
+        for at in &run.rejected {
             let x = x(*at);
             let y = top + height + 10.0;
             picture.line([(x - 2.0, y - 2.0), (x + 2.0, y + 2.0)], "");
             picture.line([(x - 2.0, y + 2.0), (x + 2.0, y - 2.0)], "");
         }
 
-        let text = format!("{name}: {} ids, {} refused", run.made.len(), run.refused.len());
+        let text = format!("{name}: {} ids, {} rejected", run.made.len(), run.rejected.len());
         picture.text(left + width / 2.0, top + height + 34.0, "middle", &text);
         let bottom = top + height + 52.0;
         picture.text(x((BURST.0 + BURST.1) as f64 / 2.0), bottom, "middle", "burst");

@@ -7,7 +7,7 @@ use voussoir_core::internal::Random;
 
 use super::group::Group;
 use crate::backend::Backend;
-use crate::ejection::EjectionPolicy;
+use crate::ejection::EjectionOptions;
 use crate::handle::BackendHandle;
 use crate::state::STEPS;
 
@@ -37,7 +37,7 @@ impl<T> Tier<T> {
     /// Returns an ejected backend if the call should be its probe.
     pub(super) fn draw_probe(
         &self,
-        policy: &EjectionPolicy,
+        options: &EjectionOptions,
         now: Nanos,
         accepts: impl Fn(&Backend<T>) -> bool,
     ) -> Option<&Arc<BackendHandle<T>>> {
@@ -62,7 +62,7 @@ impl<T> Tier<T> {
         let has_turn = random.below_u64(ejected_weight + self.available_weight()) < ejected_weight;
         let is_probe = accepts(&drawn.backend)
             && drawn.stats.update(|outlier| {
-                (has_turn || outlier.is_ejection_young(now)) && outlier.take_probe(policy, now)
+                (has_turn || outlier.is_ejection_young(now)) && outlier.take_probe(options, now)
             });
         is_probe.then_some(drawn)
     }

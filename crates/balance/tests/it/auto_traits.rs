@@ -1,8 +1,8 @@
 //! Which types can move between threads, and which are `Copy`.
 
 use voussoir_balance::{
-    Algorithm, Backend, BackendStatus, Balancer, BalancerBuilder, BalancerEvent, EjectionPolicy,
-    Health, HealthPolicy, NoBackend, Pick, UnknownBackend,
+    Algorithm, Backend, BackendStatus, Balancer, BalancerBuilder, BalancerEvent, EjectionOptions,
+    Health, HealthOptions, NoBackend, Pick, UnknownBackend,
 };
 
 const fn shared<T: Send + Sync + Unpin + 'static>() {}
@@ -23,8 +23,8 @@ const _: () = {
     clone::<Balancer<NotClone>>();
 
     copy::<Algorithm>();
-    copy::<EjectionPolicy>();
+    copy::<EjectionOptions>();
     copy::<Health>();
-    copy::<HealthPolicy>();
+    copy::<HealthOptions>();
     copy::<NoBackend>();
 };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use voussoir_balance::{Algorithm, Balancer, BalancerBuilder, EjectionPolicy, HealthPolicy};
+use voussoir_balance::{Algorithm, Balancer, BalancerBuilder, EjectionOptions, HealthOptions};
 
 use crate::common::weighted;
 
@@ -16,7 +16,7 @@ fn options_out_of_range_are_errors() {
     assert_eq!(option(builder().panic_below(1.5)), "panic_below");
     assert_eq!(option(builder().load_bound(0.99)), "load_bound");
 
-    let default = EjectionPolicy::default();
+    let default = EjectionOptions::default();
     for (policy, expected) in [
         (default.failures(0), "failures"),
         (default.max_duration(Duration::ZERO), "max_duration"),
@@ -26,7 +26,7 @@ fn options_out_of_range_are_errors() {
         assert_eq!(option(builder().ejection(policy)), expected);
     }
 
-    let health = HealthPolicy::default().healthy_after(0);
+    let health = HealthOptions::default().healthy_after(0);
     assert_eq!(option(builder().health(health)), "healthy_after");
     let backends = weighted(&[1, 1]).chain(weighted(&[1]));
     assert_eq!(option(builder().backends(backends)), "backend");

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy, Outcome, Pick};
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionOptions, Outcome, Pick};
 use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
 
@@ -176,7 +176,7 @@ fn a_client_that_ejects_all_replicas_of_a_key_does_not_lock_out_others() {
 
 #[test]
 fn an_unhealthy_backend_does_not_use_up_the_share() {
-    let policy = EjectionPolicy::default().max_share(0.1);
+    let policy = EjectionOptions::default().max_share(0.1);
     let balancer = observed(3).0.ejection(policy).build().expect("valid");
     eject(&balancer, "0");
     check(&balancer, "0", "FFF");
@@ -187,7 +187,7 @@ fn an_unhealthy_backend_does_not_use_up_the_share() {
 
 #[test]
 fn at_most_the_maximal_share_is_ejected() {
-    let policy = EjectionPolicy::default().max_share(0.25);
+    let policy = EjectionOptions::default().max_share(0.25);
     let (builder, clock, _) = observed(10);
     let balancer = builder.ejection(policy).build().expect("valid");
     for id in ["0", "1", "2", "3"] {
@@ -204,7 +204,7 @@ fn at_most_the_maximal_share_is_ejected() {
 /// Otherwise, two backends could never get rid of a bad one.
 #[test]
 fn a_small_share_allows_one_ejection_and_draining_backends_do_not_use_it_up() {
-    let policy = EjectionPolicy::default().max_share(0.1);
+    let policy = EjectionOptions::default().max_share(0.1);
     let balancer = observed(3).0.ejection(policy).build().expect("valid");
     eject(&balancer, "0");
     balancer.drain("0").expect("known id");
@@ -216,7 +216,7 @@ fn a_small_share_allows_one_ejection_and_draining_backends_do_not_use_it_up() {
 #[test]
 fn a_share_of_0_turns_ejection_off() {
     for algorithm in Algorithm::ALL {
-        let policy = EjectionPolicy::default().max_share(0.0);
+        let policy = EjectionOptions::default().max_share(0.0);
         let balancer = builder(algorithm, 2).ejection(policy).build().expect("valid");
         eject(&balancer, "0");
         assert_eq!(available(&balancer), "01");
@@ -351,7 +351,7 @@ proptest! {
 fn an_inherited_ejection_follows_the_new_maximal_duration() {
     let clock = ManualClock::new();
     let hour = Duration::from_secs(3600);
-    let slow = EjectionPolicy::default().base_duration(hour).max_duration(hour);
+    let slow = EjectionOptions::default().base_duration(hour).max_duration(hour);
     let builder = || builder(Algorithm::RoundRobin, 2).clock(&clock);
     let previous = builder().ejection(slow).build().expect("valid");
     eject(&previous, "0");

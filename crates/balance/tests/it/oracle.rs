@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_balance::{
-    Algorithm, Backend, Balancer, EjectionPolicy, Health, HealthPolicy, Outcome, Pick,
+    Algorithm, Backend, Balancer, EjectionOptions, Health, HealthOptions, Outcome, Pick,
 };
 use voussoir_core::{ManualClock, Nanos};
 
@@ -39,7 +39,7 @@ fn nginx_turn(peers: &mut [Peer]) -> Option<String> {
     Some(best.id.clone())
 }
 
-/// The rules of outlier detection, as the page of `EjectionPolicy` states them. Times are milliseconds.
+/// The rules of outlier detection, as the page of `EjectionOptions` states them. Times are milliseconds.
 struct Outlier {
     success_rate: f64,
     score: f64,
@@ -211,7 +211,7 @@ proptest! {
         healthy_after in 1..5_u32,
         checks in prop::collection::vec(any::<bool>(), 0..60),
     ) {
-        let policy = HealthPolicy::default().unhealthy_after(unhealthy_after).healthy_after(healthy_after);
+        let policy = HealthOptions::default().unhealthy_after(unhealthy_after).healthy_after(healthy_after);
         let balancer = builder(Algorithm::RoundRobin, 1).health(policy).build().expect("valid");
         let mut healthy = true;
         let mut contradictions = 0;
@@ -236,7 +236,7 @@ proptest! {
         failures in 1..7_u32,
     ) {
         let clock = ManualClock::new();
-        let policy = EjectionPolicy::default().failures(failures).max_duration(Duration::from_secs(1));
+        let policy = EjectionOptions::default().failures(failures).max_duration(Duration::from_secs(1));
         let balancer = builder(Algorithm::Random, 3).ejection(policy).clock(&clock).build().expect("valid");
         let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None, ejected_at: None, held_until: 0 });
         let mut all_fail = false;

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use voussoir_balance::{
-    Algorithm, Backend, Balancer, BalancerEvent, EjectionPolicy, Health, Outcome,
+    Algorithm, Backend, Balancer, BalancerEvent, EjectionOptions, Health, Outcome,
 };
 use voussoir_core::ManualClock;
 
@@ -56,7 +56,7 @@ fn make_calls(balancer: &Balancer<AtomicU64>) {
 fn every_call_is_counted_once_while_everything_changes() {
     for algorithm in Algorithm::ALL {
         let clock = ManualClock::new();
-        let policy = EjectionPolicy::default().failures(2);
+        let policy = EjectionOptions::default().failures(2);
         let builder = Balancer::builder(algorithm).ejection(policy).clock(&clock);
         let balancer = builder.backends(counting(5)).build().expect("valid");
 
@@ -194,7 +194,7 @@ fn each_change_of_health_is_one_event() {
 
 #[test]
 fn threads_never_eject_more_than_the_maximal_share() {
-    let policy = EjectionPolicy::default().failures(1).max_share(0.3);
+    let policy = EjectionOptions::default().failures(1).max_share(0.3);
     let balancer = builder(Algorithm::Random, 10).ejection(policy).build().expect("valid");
     let ejected = || balancer.backends().iter().filter(|backend| backend.ejected).count();
 

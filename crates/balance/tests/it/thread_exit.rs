@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::thread;
 
-use voussoir_balance::{Algorithm, Balancer, EjectionPolicy};
+use voussoir_balance::{Algorithm, Balancer, EjectionOptions};
 
 use crate::common::builder;
 
@@ -12,7 +12,7 @@ const VARIABLE: &str = "VOUSSOIR_BALANCE_THREAD_EXIT";
 
 static BALANCERS: LazyLock<Vec<Balancer<usize>>> = LazyLock::new(|| {
     let balancer = |algorithm| {
-        builder(algorithm, 3).ejection(EjectionPolicy::default()).build().expect("valid")
+        builder(algorithm, 3).ejection(EjectionOptions::default()).build().expect("valid")
     };
     Algorithm::ALL.map(balancer).into()
 });

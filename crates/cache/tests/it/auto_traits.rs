@@ -7,7 +7,7 @@ use voussoir_cache::write_behind::{
     WriteStats,
 };
 use voussoir_cache::{
-    Cache, CacheBuilder, CacheStats, EvictionPolicy, LoadError, MaybeStale, RemovalCause,
+    Cache, CacheBuilder, CacheStats, Eviction, LoadError, MaybeStale, RemovalCause,
     SharedError, Update,
 };
 
@@ -19,7 +19,7 @@ const _: () = {
     clone::<Cache<String, Arc<str>>>();
     clone::<CacheBuilder<String, u8>>();
     copy::<CacheStats>();
-    copy::<EvictionPolicy>();
+    copy::<Eviction>();
     copy::<RemovalCause>();
     clone::<LoadError<std::io::Error>>();
     error::<LoadError<std::io::Error>>();

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use voussoir_cache::{Cache, CacheBuilder, EvictionPolicy, LoadError, RemovalCause, SharedError};
+use voussoir_cache::{Cache, CacheBuilder, Eviction, LoadError, RemovalCause, SharedError};
 use voussoir_core::{Clock, ManualClock};
 
 use crate::support::{POLICIES, SEC, removals};
@@ -48,7 +48,7 @@ fn a_sixteenth_of_the_capacity_always_fits() {
 fn a_value_that_grows_evicts_others_and_is_stored() {
     for policy in POLICIES {
         for grows in 0..5 {
-            let builder = Cache::<u8, u64>::builder(10).weigher(|_, &weight| weight).policy(policy);
+            let builder = Cache::<u8, u64>::builder(10).weigher(|_, &weight| weight).eviction(policy);
             let cache = builder.build().unwrap();
             for key in 0..5 {
                 cache.insert(key, 2);
@@ -68,7 +68,7 @@ fn a_value_that_grows_evicts_others_and_is_stored() {
 fn weights_near_the_end_of_u64_do_not_overflow() {
     for policy in POLICIES {
         let cache =
-            Cache::builder(u64::MAX).weigher(|_, &weight| weight).policy(policy).build().unwrap();
+            Cache::builder(u64::MAX).weigher(|_, &weight| weight).eviction(policy).build().unwrap();
         for (key, weight) in
             (0..200).zip([u64::MAX / 16, 5, u64::MAX, u64::MAX / 16 - 5].repeat(50))
         {
@@ -90,7 +90,7 @@ impl Hash for Same {
 #[test]
 fn keys_with_equal_hashes_are_told_apart() {
     for policy in POLICIES {
-        let builder = Cache::builder(50).policy(policy);
+        let builder = Cache::builder(50).eviction(policy);
         let cache = builder.build().unwrap();
 
         for key in 0..200 {
@@ -124,7 +124,7 @@ fn a_cache_without_expiry_never_reads_the_clock() {
 #[test]
 fn a_cache_without_limit_uses_memory_only_for_its_entries() {
     for policy in POLICIES {
-        let cache = Cache::<u64, u64>::builder(u64::MAX).policy(policy).build().unwrap();
+        let cache = Cache::<u64, u64>::builder(u64::MAX).eviction(policy).build().unwrap();
         (0..2000).for_each(|key| _ = cache.insert(key, key));
         assert!(cache.len() == 2000 && cache.memory_bytes() < 512 << 10, "{policy:?}");
     }
@@ -144,7 +144,7 @@ fn entries_are_as_small_as_documented() {
         assert!((30..=42).contains(&plain), "{plain}");
         assert_eq!(bytes(Cache::builder(capacity).ttl(Duration::MAX)), plain + 24);
         assert!(bytes(Cache::builder(capacity).weigher(|_, _| 1)) <= plain + 16);
-        assert!(bytes(Cache::builder(capacity).policy(EvictionPolicy::TinyLfu)) <= plain + 16);
+        assert!(bytes(Cache::builder(capacity).eviction(Eviction::TinyLfu)) <= plain + 16);
     }
 }
 
@@ -153,7 +153,7 @@ fn memory_is_released_after_a_spike() {
     for policy in POLICIES {
         let clock = ManualClock::new();
         let cache =
-            Cache::<u64, u64>::builder(8000).policy(policy).ttl(SEC).clock(&clock).build().unwrap();
+            Cache::<u64, u64>::builder(8000).eviction(policy).ttl(SEC).clock(&clock).build().unwrap();
         let expire = || {
             clock.advance(SEC);
             cache.remove_expired();
@@ -178,7 +178,7 @@ fn memory_is_released_after_a_spike() {
 #[test]
 fn tiny_lfu_keeps_a_loop_among_scans() {
     // 10,000 keys are requested in every round, and twice as many others only once.
-    let cache = Cache::<u64, u64>::builder(20_000).policy(EvictionPolicy::TinyLfu).build().unwrap();
+    let cache = Cache::<u64, u64>::builder(20_000).eviction(Eviction::TinyLfu).build().unwrap();
 
     for round in 0..20 {
         for key in 1_000_000..1_010_000 {

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use voussoir_cache::{Cache, EvictionPolicy, ManualClock, RemovalCause};
+use voussoir_cache::{Cache, Eviction, ManualClock, RemovalCause};
 
 use crate::support::{SEC, removals, run};
 
@@ -28,7 +28,7 @@ fn calls_of_a_cache_without_a_limit() {
 #[test]
 fn weights_evictions_and_reads_that_do_not_count() {
     let (report, reported) = mpsc::channel();
-    let cache = Cache::builder(10).policy(EvictionPolicy::Lru).weigher(|_, weight| *weight);
+    let cache = Cache::builder(10).eviction(Eviction::Lru).weigher(|_, weight| *weight);
     let cache = cache.observer(removals(move |key, _, cause| report.send((*key, cause)).unwrap()));
     let cache = cache.build().unwrap();
 

@@ -34,12 +34,12 @@ fn builders_are_equal_if_they_share_their_functions() {
 #[cfg(feature = "serde")]
 fn builders_are_read_from_text() {
     use voussoir_cache::write_behind::{WriteBehind, WriteBehindBuilder};
-    use voussoir_cache::{CacheBuilder, EvictionPolicy};
+    use voussoir_cache::{CacheBuilder, Eviction};
 
     let read = |json: &str| serde_json::from_str::<CacheBuilder<u8, u8>>(json).ok();
     let builder =
-        Cache::builder(1000).policy(EvictionPolicy::S3Fifo).ttl(90 * SEC).keep_stale(3600 * SEC);
-    let json = r#"{"capacity": 1000, "policy": "s3_fifo", "ttl": "1m30s", "keep_stale": "1h"}"#;
+        Cache::builder(1000).eviction(Eviction::S3Fifo).ttl(90 * SEC).keep_stale(3600 * SEC);
+    let json = r#"{"capacity": 1000, "eviction": "s3_fifo", "ttl": "1m30s", "keep_stale": "1h"}"#;
     assert_eq!(read(json), Some(builder.clone()));
     assert_eq!(read(&serde_json::to_string(&builder).unwrap()), Some(builder));
     assert_eq!(read(r#"{"capacity": 1, "tll": "1s"}"#), None);

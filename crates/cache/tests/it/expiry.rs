@@ -15,7 +15,7 @@ const fn nanos(nanos: u64) -> Duration {
 fn an_entry_expires_at_its_nanosecond() {
     for policy in POLICIES {
         let clock = ManualClock::new();
-        let builder = Cache::<u8, u8>::builder(10).policy(policy).clock(&clock);
+        let builder = Cache::<u8, u8>::builder(10).eviction(policy).clock(&clock);
         let cache = builder.ttl(nanos(100)).build().unwrap();
 
         cache.insert(1, 1);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 
 use proptest::prelude::*;
-use voussoir_cache::{Cache, EvictionPolicy, ManualClock, RemovalCause};
+use voussoir_cache::{Cache, Eviction, ManualClock, RemovalCause};
 
 use crate::support::{POLICIES, SEC, removals};
 
@@ -64,11 +64,11 @@ fn step() -> impl Strategy<Value = (Op, u8, Value)> {
     (op, 0..16_u8, value)
 }
 
-fn check(policy: EvictionPolicy, capacity: u64, steps: Vec<(Op, u8, Value)>) {
+fn check(policy: Eviction, capacity: u64, steps: Vec<(Op, u8, Value)>) {
     let clock = ManualClock::new();
     let (report, reported) = mpsc::channel();
     let cache = Cache::<u8, Value>::builder(capacity)
-        .policy(policy)
+        .eviction(policy)
         .weigher(|_, value| value.weight)
         .ttl_by(|_, value| Some(value.ttl * SEC))
         .tti(TTI * SEC)

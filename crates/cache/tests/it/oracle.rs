@@ -3,8 +3,8 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use proptest::prelude::*;
-use voussoir_cache::EvictionPolicy::{Fifo, Lfu, Lru, S3Fifo};
-use voussoir_cache::{Cache, EvictionPolicy};
+use voussoir_cache::Eviction::{Fifo, Lfu, Lru, S3Fifo};
+use voussoir_cache::{Cache, Eviction};
 
 /// How many evicted keys `S3Fifo` remembers in a cache of up to 17 entries.
 const GHOST: usize = 16;
@@ -27,7 +27,7 @@ struct Item {
 
 #[derive(Default)]
 struct Model {
-    policy: EvictionPolicy,
+    policy: Eviction,
     capacity: usize,
     /// The oldest item comes first.
     items: Vec<Item>,
@@ -85,8 +85,8 @@ impl Model {
     }
 }
 
-fn agrees(policy: EvictionPolicy, capacity: usize, ops: &[(Op, u8)]) -> bool {
-    let cache = Cache::builder(capacity as u64).policy(policy).build().unwrap();
+fn agrees(policy: Eviction, capacity: usize, ops: &[(Op, u8)]) -> bool {
+    let cache = Cache::builder(capacity as u64).eviction(policy).build().unwrap();
     let mut model = Model { policy, capacity, ..Model::default() };
 
     ops.iter().all(|&(op, key)| {

@@ -25,7 +25,7 @@ fn do_everything(cache: &Cache<u32, Arc<u32>>, key: u32) {
 #[test]
 fn a_loader_may_call_everything() {
     for policy in POLICIES {
-        let cache = Cache::<u32, Arc<u32>>::builder(20).policy(policy).build().unwrap();
+        let cache = Cache::<u32, Arc<u32>>::builder(20).eviction(policy).build().unwrap();
         let load = |_| {
             do_everything(&cache, 1);
             Ok::<_, &str>(Arc::new(9))
@@ -92,7 +92,7 @@ impl Drop for Restless {
 fn a_value_may_call_its_cache_when_it_is_dropped() {
     for policy in POLICIES {
         let cell = Arc::new(OnceLock::new());
-        let builder = Cache::<u32, Arc<Restless>>::builder(20).policy(policy);
+        let builder = Cache::<u32, Arc<Restless>>::builder(20).eviction(policy);
         let cache = cell.get_or_init(|| builder.build().unwrap());
         let value = || Arc::new(Restless(Arc::downgrade(&cell)));
         DROPS.store(0, Ordering::Relaxed);

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use voussoir_cache::{Cache, EvictionPolicy, LoadError};
+use voussoir_cache::{Cache, Eviction, LoadError};
 use voussoir_core::ManualClock;
 use voussoir_core::internal::Random;
 
@@ -45,7 +45,7 @@ fn the_capacity_is_never_exceeded_and_every_value_is_counted() {
         let listener = Arc::clone(&told);
         let cache = Cache::<u32, Counted>::builder(2048)
             .ttl_by(|key, _| (key % 9 == 0).then_some(Duration::from_micros(500)))
-            .policy(policy)
+            .eviction(policy)
             .weigher(|_, value| value.1)
             .observer(removals(move |_, _, _| {
                 listener.fetch_add(1, Ordering::Relaxed);
@@ -186,10 +186,10 @@ impl Clone for Value {
 
 type Panicky = Cache<Touchy, Value>;
 
-fn panicky(policy: EvictionPolicy, clock: &ManualClock, moods: &Arc<AtomicU64>) -> Panicky {
+fn panicky(policy: Eviction, clock: &ManualClock, moods: &Arc<AtomicU64>) -> Panicky {
     let listens = Arc::clone(moods);
     Cache::<Touchy, Value>::builder(20)
-        .policy(policy)
+        .eviction(policy)
         .clock(clock)
         .ttl(Duration::from_nanos(60))
         .refresh_ahead(Duration::from_nanos(30))

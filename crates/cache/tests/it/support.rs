@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use voussoir_cache::EvictionPolicy::{Fifo, Lfu, Lru, Random, S3Fifo, TinyLfu};
-use voussoir_cache::{CacheEvent, EvictionPolicy, RemovalCause};
+use voussoir_cache::Eviction::{Fifo, Lfu, Lru, Random, S3Fifo, TinyLfu};
+use voussoir_cache::{CacheEvent, Eviction, RemovalCause};
 
 pub(crate) const SEC: Duration = Duration::from_secs(1);
 
-pub(crate) const POLICIES: [EvictionPolicy; 6] = [S3Fifo, TinyLfu, Lru, Lfu, Fifo, Random];
+pub(crate) const POLICIES: [Eviction; 6] = [S3Fifo, TinyLfu, Lru, Lfu, Fifo, Random];
 
 /// Returns whether the tests run at full size.
 pub(crate) fn is_long() -> bool {

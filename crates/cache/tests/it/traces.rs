@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::path::Path;
 use std::process::Command;
 
-use voussoir_cache::{Cache, EvictionPolicy};
+use voussoir_cache::{Cache, Eviction};
 use voussoir_core::internal::Random;
 
 use crate::support::{POLICIES, is_long};
@@ -141,8 +141,8 @@ fn optimum(keys: &[u64], capacity: u64) -> u64 {
     hits
 }
 
-fn count_hits(policy: EvictionPolicy, keys: &[u64], capacity: u64) -> u64 {
-    let builder = Cache::<u64, ()>::builder(capacity).policy(policy);
+fn count_hits(policy: Eviction, keys: &[u64], capacity: u64) -> u64 {
+    let builder = Cache::<u64, ()>::builder(capacity).eviction(policy);
     let cache = builder.build().unwrap();
 
     let mut hits = 0;
@@ -177,8 +177,8 @@ fn lru_and_fifo_hit_as_often_as_the_models() {
     for trace in traces() {
         for capacity in sizes(&trace).map(|size| size.min(ONE_SHARD)) {
             for (policy, naive) in [
-                (EvictionPolicy::Lru, naive_lru as fn(&[u64], u64) -> u64),
-                (EvictionPolicy::Fifo, naive_fifo),
+                (Eviction::Lru, naive_lru as fn(&[u64], u64) -> u64),
+                (Eviction::Fifo, naive_fifo),
             ] {
                 let expected = naive(&trace.keys, capacity);
                 let found = count_hits(policy, &trace.keys, capacity);
@@ -210,7 +210,7 @@ fn no_policy_beats_the_optimum() {
 fn lru_of_the_oltp_trace_is_as_published() {
     let Some(oltp) = recorded().into_iter().find(|trace| trace.name == "oltp") else { return };
     for (capacity, published, error) in [(1000, 32.83, 0.005), (5000, 53.65, 0.1)] {
-        let hits = count_hits(EvictionPolicy::Lru, &oltp.keys, capacity);
+        let hits = count_hits(Eviction::Lru, &oltp.keys, capacity);
         let percent = hits as f64 * 100.0 / oltp.keys.len() as f64;
         assert!((percent - published).abs() < error, "{percent} of {published}");
     }
@@ -227,10 +227,10 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
     }
 
     for (policy, only_services, least) in [
-        (EvictionPolicy::S3Fifo, false, 45.4),
-        (EvictionPolicy::S3Fifo, true, 66.0),
-        (EvictionPolicy::TinyLfu, false, 46.0),
-        (EvictionPolicy::Lfu, false, 43.0),
+        (Eviction::S3Fifo, false, 45.4),
+        (Eviction::S3Fifo, true, 66.0),
+        (Eviction::TinyLfu, false, 46.0),
+        (Eviction::Lfu, false, 43.0),
     ] {
         let traces =
             recorded.iter().filter(|trace| !only_services || SERVICES.contains(&&*trace.name));

@@ -4,7 +4,7 @@ use std::time::Duration;
 use voussoir_core::{Clock, ConfigError, Nanos};
 
 use super::rules::Rules;
-use crate::{ClockPolicy, Layout, Snowflake, WorkerLease};
+use crate::{ClockStrategy, Layout, Snowflake, WorkerLease};
 
 /// The options of a [`Snowflake`]. The crate page lists the defaults and their reasons.
 ///
@@ -17,8 +17,8 @@ use crate::{ClockPolicy, Layout, Snowflake, WorkerLease};
 pub struct SnowflakeBuilder {
     layout: Layout,
     worker: Option<u64>,
-    when_exhausted: ClockPolicy,
-    when_clock_behind: ClockPolicy,
+    when_exhausted: ClockStrategy,
+    when_clock_behind: ClockStrategy,
     #[cfg_attr(feature = "serde", serde(skip))]
     resume_from: Nanos,
     #[cfg_attr(feature = "serde", serde(skip))]
@@ -37,7 +37,7 @@ impl Default for SnowflakeBuilder {
 impl Snowflake {
     /// Creates a builder for a generator of ids in this layout.
     pub fn builder(layout: Layout) -> SnowflakeBuilder {
-        let wait = ClockPolicy::Wait { at_most: Duration::from_millis(100) };
+        let wait = ClockStrategy::Wait { at_most: Duration::from_millis(100) };
         SnowflakeBuilder {
             layout,
             worker: None,
@@ -71,14 +71,14 @@ impl SnowflakeBuilder {
     }
 
     /// Sets what happens when all ids of the current millisecond are used.
-    pub fn when_exhausted(mut self, policy: ClockPolicy) -> Self {
-        self.when_exhausted = policy;
+    pub fn when_exhausted(mut self, strategy: ClockStrategy) -> Self {
+        self.when_exhausted = strategy;
         self
     }
 
     /// Sets what happens when the clock is behind the last id.
-    pub fn when_clock_behind(mut self, policy: ClockPolicy) -> Self {
-        self.when_clock_behind = policy;
+    pub fn when_clock_behind(mut self, strategy: ClockStrategy) -> Self {
+        self.when_clock_behind = strategy;
         self
     }
 

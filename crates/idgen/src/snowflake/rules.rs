@@ -11,7 +11,7 @@
 //!
 //! The state only grows, and a thread that moves it forward to `a + 1` owns the id
 //! `a`. So ids are unique and increasing whatever the clock does. The clock can only push the state
-//! forward, and the policies only limit how far the state may be ahead of the clock. A sequence
+//! forward, and the strategies only limit how far the state may be ahead of the clock. A sequence
 //! that overflows carries into the timestamp, which borrows from the next millisecond. At most 63 bits are
 //! used, so the state after the last id is a number too, and nothing wraps.
 
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use voussoir_core::Nanos;
 
-use crate::{ClockPolicy, Layout, NextError, SnowflakeId};
+use crate::{ClockStrategy, Layout, NextError, SnowflakeId};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Rules {
@@ -27,8 +27,8 @@ pub(crate) struct Rules {
     /// The worker, at its position in an id.
     worker: u64,
     sequence_mask: u64,
-    when_exhausted: ClockPolicy,
-    when_clock_behind: ClockPolicy,
+    when_exhausted: ClockStrategy,
+    when_clock_behind: ClockStrategy,
     /// Milliseconds that ids may be ahead of the clock.
     max_lead: u64,
     /// The same, if the last id is further ahead than `max_lead`: then the clock was set back.
@@ -39,8 +39,8 @@ impl Rules {
     pub(crate) fn new(
         layout: Layout,
         worker: u64,
-        when_exhausted: ClockPolicy,
-        when_clock_behind: ClockPolicy,
+        when_exhausted: ClockStrategy,
+        when_clock_behind: ClockStrategy,
     ) -> Self {
         let millis = |lead: Duration| u64::try_from(lead.as_millis()).unwrap_or(u64::MAX);
         let max_lead = millis(when_exhausted.max_lead());
@@ -119,14 +119,14 @@ impl Rules {
         Err(self.too_early(free, last, now, is_behind))
     }
 
-    /// Returns whether and how long the policy allows a call to wait after this error.
+    /// Returns whether and how long the strategy allows a call to wait after this error.
     pub(crate) fn max_wait(&self, refused: &NextError) -> Option<Duration> {
-        let policy = match refused {
+        let strategy = match refused {
             NextError::Exhausted { .. } => self.when_exhausted,
             NextError::ClockBehind { .. } => self.when_clock_behind,
             _ => return None,
         };
-        policy.max_wait()
+        strategy.max_wait()
     }
 
     const fn first_of(&self, timestamp: u64) -> u64 {

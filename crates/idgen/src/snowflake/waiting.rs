@@ -22,7 +22,7 @@ impl<'a> Waiting<'a> {
         Self { rules, waited: Duration::ZERO }
     }
 
-    /// Returns how long to pause before retrying, or the error if the policy does not allow it.
+    /// Returns how long to pause before retrying, or the error if the strategy does not allow it.
     pub(crate) fn pause(&mut self, refused: NextError) -> Result<Duration, NextError> {
         match (refused.retry_after(), self.rules.max_wait(&refused)) {
             (Some(pause), Some(max)) if pause <= max && self.waited < max => {

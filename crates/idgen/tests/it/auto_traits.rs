@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use voussoir_idgen::{
-    ClockPolicy, CodeError, IdParts, Layout, NextError, RangeAllocator, RangeAllocatorBuilder,
+    ClockStrategy, CodeError, IdParts, Layout, NextError, RangeAllocator, RangeAllocatorBuilder,
     RangeError, ShortCode, Snowflake, SnowflakeBuilder, SnowflakeId, WorkerLease,
 };
 
@@ -21,7 +21,7 @@ const _: () = {
     copy::<SnowflakeId>();
     copy::<Layout>();
     copy::<IdParts>();
-    copy::<ClockPolicy>();
+    copy::<ClockStrategy>();
     copy::<WorkerLease>();
     copy::<ShortCode>();
 

@@ -18,7 +18,7 @@ use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use voussoir_core::ManualClock;
 use voussoir_core::internal::Random;
 use voussoir_idgen::{
-    Clock, ClockPolicy, Layout, Nanos, NextError, RangeAllocator, RangeError, Snowflake,
+    Clock, ClockStrategy, Layout, Nanos, NextError, RangeAllocator, RangeError, Snowflake,
 };
 
 /// A source that takes 50 ms of tokio's time for each block.
@@ -376,7 +376,7 @@ async fn next_async_sleeps_exactly_until_the_next_step() {
 
 #[tokio::test]
 async fn next_async_gives_up_if_the_clock_stands_still() {
-    let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
+    let wait = ClockStrategy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait);
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
@@ -399,7 +399,7 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
 fn time_without_a_poll_does_not_count_as_waiting() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1));
-    let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
+    let wait = ClockStrategy::Wait { at_most: Duration::from_millis(5) };
     let builder = Snowflake::builder(tiny()).when_exhausted(wait).when_clock_behind(wait);
     let ids = builder.clock(&clock).build().unwrap();
     assert!((0..4).all(|_| ids.next().is_ok()));

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_idgen::{ClockPolicy, Layout, Nanos, NextError, Snowflake, WorkerLease};
+use voussoir_idgen::{ClockStrategy, Layout, Nanos, NextError, Snowflake, WorkerLease};
 
 use crate::generator::Generator;
 
@@ -20,9 +20,9 @@ fn lease_at(worker: u64, fence: u64, now: Nanos) -> WorkerLease {
 }
 
 fn generator(lease: &WorkerLease) -> Generator {
-    let borrow = ClockPolicy::Borrow { at_most: Duration::from_secs(3) };
+    let borrow = ClockStrategy::Borrow { at_most: Duration::from_secs(3) };
     let builder = Snowflake::builder(Layout::TWITTER).lease(lease).when_exhausted(borrow);
-    Generator::new(builder.when_clock_behind(ClockPolicy::Refuse))
+    Generator::new(builder.when_clock_behind(ClockStrategy::Reject))
 }
 
 #[test]
@@ -82,11 +82,11 @@ fn closed_generator_says_so_and_refuses_a_renewal() {
     assert_eq!(error.retry_after(), None);
 }
 
-/// Checks the crate page's advice for restarts, with each policy that can borrow.
+/// Checks the crate page's advice for restarts, with each strategy that can borrow.
 #[test]
 fn restart_repeats_borrowed_ids_unless_it_resumes_or_waits() {
-    let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(100) };
-    let refuse = ClockPolicy::Refuse;
+    let borrow = ClockStrategy::Borrow { at_most: Duration::from_millis(100) };
+    let refuse = ClockStrategy::Reject;
     let layout = Layout::new(41, 0, 2).unwrap();
 
     for (exhausted, behind) in [(borrow, refuse), (refuse, borrow), (borrow, borrow)] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_core::ManualClock;
-use voussoir_idgen::{ClockPolicy, Layout, Nanos, NextError, Snowflake};
+use voussoir_idgen::{ClockStrategy, Layout, Nanos, NextError, Snowflake};
 
 use crate::generator::Generator;
 
@@ -17,7 +17,7 @@ fn tiny() -> Layout {
     Layout::new(6, 2, 3).unwrap().with_epoch(EPOCH)
 }
 
-/// How many steps each policy lets the generator borrow.
+/// How many steps each strategy lets the generator borrow.
 #[derive(Clone, Copy, Debug)]
 struct Steps {
     exhausted: u64,
@@ -27,8 +27,8 @@ struct Steps {
 impl Steps {
     fn generator(self) -> Generator {
         let [exhausted, behind] = [self.exhausted, self.behind].map(|steps| match steps {
-            0 => ClockPolicy::Refuse,
-            steps => ClockPolicy::Borrow { at_most: STEP * steps as u32 },
+            0 => ClockStrategy::Reject,
+            steps => ClockStrategy::Borrow { at_most: STEP * steps as u32 },
         });
         let builder = Snowflake::builder(tiny()).worker(2);
         Generator::new(builder.when_exhausted(exhausted).when_clock_behind(behind))
@@ -172,8 +172,8 @@ fn retry_after_is_exact(
 #[test]
 fn clock_that_is_set_back_causes_no_duplicates() {
     let builder = Snowflake::builder(Layout::TWITTER).worker(1);
-    let builder = builder.when_clock_behind(ClockPolicy::Refuse);
-    let ids = Generator::new(builder.when_exhausted(ClockPolicy::Refuse));
+    let builder = builder.when_clock_behind(ClockStrategy::Reject);
+    let ids = Generator::new(builder.when_exhausted(ClockStrategy::Reject));
     let at = |millis: u64| Nanos::from_millis(1_700_000_000_000 + millis);
 
     let first = ids.next_at(at(10)).unwrap();
@@ -187,7 +187,7 @@ fn clock_that_is_set_back_causes_no_duplicates() {
 
 #[test]
 fn step_has_exactly_as_many_ids_as_its_sequence() {
-    let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
+    let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockStrategy::Reject);
     let ids = Generator::new(builder);
     let now = Nanos::from_millis(1_700_000_000_000).saturating_add(Duration::from_micros(400));
     let step: Vec<_> = (0..4_096).map(|_| ids.next_at(now).unwrap()).collect();
@@ -201,10 +201,10 @@ fn step_has_exactly_as_many_ids_as_its_sequence() {
 
 #[test]
 fn ids_end_with_an_error_and_do_not_wrap() {
-    let borrow = ClockPolicy::Borrow { at_most: Duration::MAX };
-    for policy in [ClockPolicy::Refuse, borrow] {
-        let builder = Snowflake::builder(tiny()).worker(3).when_exhausted(policy);
-        let ids = Generator::new(builder.when_clock_behind(policy));
+    let borrow = ClockStrategy::Borrow { at_most: Duration::MAX };
+    for strategy in [ClockStrategy::Reject, borrow] {
+        let builder = Snowflake::builder(tiny()).worker(3).when_exhausted(strategy);
+        let ids = Generator::new(builder.when_clock_behind(strategy));
 
         let end = tiny().end();
         let last_step = end.saturating_sub(Duration::from_nanos(1));
@@ -227,7 +227,7 @@ fn clock_before_the_epoch_is_an_error() {
 
 #[test]
 fn wait_ends_if_the_clock_stands_still() {
-    let wait = ClockPolicy::Wait { at_most: Duration::from_millis(5) };
+    let wait = ClockStrategy::Wait { at_most: Duration::from_millis(5) };
     // 1 ns before the next step, so that each pause is as short as possible.
     let now = EPOCH.saturating_add(Duration::from_nanos(999_999));
     let builder = Snowflake::builder(tiny()).worker(0).when_exhausted(wait);
@@ -242,7 +242,7 @@ fn wait_ends_if_the_clock_stands_still() {
 
 #[test]
 fn wait_beyond_the_limit_fails_immediately() {
-    let wait = ClockPolicy::Wait { at_most: STEP };
+    let wait = ClockStrategy::Wait { at_most: STEP };
     let builder = Snowflake::builder(tiny()).worker(0).when_clock_behind(wait);
     let builder = builder.resume_from(EPOCH.saturating_add(STEP * 50));
     let clock = ManualClock::new();
@@ -263,7 +263,7 @@ fn resumed_generator_repeats_no_id() {
             Snowflake::builder(tiny())
                 .worker(1)
                 .resume_from(mark)
-                .when_exhausted(ClockPolicy::Refuse),
+                .when_exhausted(ClockStrategy::Reject),
         );
 
         assert!(resumed.next_at(now).is_err(), "the first generator may use this step further");

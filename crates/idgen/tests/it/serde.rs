@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Deserialize;
 use serde_json::{from_str, json, to_value};
-use voussoir_idgen::{ClockPolicy, Layout, Nanos, Snowflake, SnowflakeBuilder, SnowflakeId};
+use voussoir_idgen::{ClockStrategy, Layout, Nanos, Snowflake, SnowflakeBuilder, SnowflakeId};
 
 /// 2^53 + 1, the first number that browsers do not read exactly.
 const NUMBER: u64 = 9_007_199_254_740_993;
@@ -35,7 +35,7 @@ fn generator_is_built_from_a_configuration() {
     let config = from_str::<SnowflakeBuilder>(text).unwrap();
     let at_most = Duration::from_millis(100);
     let builder = Snowflake::builder(Layout::TWITTER).worker(7);
-    assert_eq!(config, builder.when_exhausted(ClockPolicy::Borrow { at_most }));
+    assert_eq!(config, builder.when_exhausted(ClockStrategy::Borrow { at_most }));
     let id = config.build().unwrap().next().unwrap();
     assert_eq!(Layout::TWITTER.parts(id).worker, 7);
 }

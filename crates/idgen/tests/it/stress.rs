@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use voussoir_core::ManualClock;
 use voussoir_core::internal::Random;
-use voussoir_idgen::{Clock, ClockPolicy, Layout, Nanos, NextError, Snowflake, SnowflakeId};
+use voussoir_idgen::{Clock, ClockStrategy, Layout, Nanos, NextError, Snowflake, SnowflakeId};
 
 const THREADS: usize = 8;
 
@@ -56,17 +56,17 @@ fn retry<T>(mut make: impl FnMut() -> Result<T, NextError>) -> T {
 
 #[test]
 fn ids_are_unique_and_increasing_under_each_policy() {
-    let policies = [
-        ClockPolicy::Refuse,
-        ClockPolicy::Wait { at_most: Duration::from_secs(5) },
-        ClockPolicy::Borrow { at_most: Duration::from_secs(2 * 3600) },
+    let strategies = [
+        ClockStrategy::Reject,
+        ClockStrategy::Wait { at_most: Duration::from_secs(5) },
+        ClockStrategy::Borrow { at_most: Duration::from_secs(2 * 3600) },
     ];
     let wide = Layout::new(39, 2, 20).unwrap().with_epoch(Nanos::from_secs(1_700_000_000));
 
     for layout in [Layout::TWITTER, wide] {
-        for policy in policies {
-            let builder = Snowflake::builder(layout).worker(1).when_exhausted(policy);
-            let ids = builder.when_clock_behind(policy).build().unwrap();
+        for strategy in strategies {
+            let builder = Snowflake::builder(layout).worker(1).when_exhausted(strategy);
+            let ids = builder.when_clock_behind(strategy).build().unwrap();
             let count = ids_per_thread();
             let made = on_all_threads(|_| (0..count).map(|_| retry(|| ids.next())).collect());
             assert_increasing_and_unique(&made);
@@ -78,7 +78,7 @@ fn ids_are_unique_and_increasing_under_each_policy() {
 fn threads_make_exactly_the_ids_of_a_step() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
-    let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockPolicy::Refuse);
+    let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockStrategy::Reject);
     let ids = builder.clock(&clock).build().unwrap();
 
     for _ in 0..20 {
@@ -93,7 +93,7 @@ fn threads_make_exactly_the_ids_of_a_step() {
 fn threads_borrow_exactly_up_to_the_limit() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
-    let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(30) };
+    let borrow = ClockStrategy::Borrow { at_most: Duration::from_millis(30) };
     let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(borrow);
     let ids = builder.clock(&clock).build().unwrap();
 
@@ -112,7 +112,7 @@ fn no_clock_causes_duplicates_between_threads() {
     let start = Nanos::from_secs(1_700_000_000);
     for (lead, sequence) in [(0, 12), (30, 12), (200, 12), (5, 16)] {
         let layout = Layout::new(41, 1, sequence).unwrap();
-        let borrow = ClockPolicy::Borrow { at_most: Duration::from_millis(lead) };
+        let borrow = ClockStrategy::Borrow { at_most: Duration::from_millis(lead) };
         let clock = ManualClock::new();
         clock.set(start);
         let builder = Snowflake::builder(layout).when_exhausted(borrow).worker(1);
@@ -148,8 +148,8 @@ fn clock_that_only_advances_is_never_reported_as_set_back() {
     let start = std::time::Instant::now();
     let fast = Clock::new(move || Nanos::from_duration(start.elapsed() * 1_000), |_| async {});
     let layout = Layout::new(50, 1, 10).unwrap();
-    let builder = Snowflake::builder(layout).worker(1).when_exhausted(ClockPolicy::Refuse);
-    let builder = builder.when_clock_behind(ClockPolicy::Refuse);
+    let builder = Snowflake::builder(layout).worker(1).when_exhausted(ClockStrategy::Reject);
+    let builder = builder.when_clock_behind(ClockStrategy::Reject);
     let ids = builder.clock(fast).build().unwrap();
 
     let count = ids_per_thread();

@@ -31,7 +31,7 @@ use crate::response_future::ResponseFuture;
 /// A client-side load balancer: a service that distributes requests among several services.
 ///
 /// Put a [`PolicyLayer`](crate::PolicyLayer) in front of it. With this stack, outlier detection
-/// [ejects](voussoir_balance::EjectionPolicy) a server that is dead, hangs, refuses requests, or breaks off its
+/// [ejects](voussoir_balance::EjectionOptions) a server that is dead, hangs, refuses requests, or breaks off its
 /// responses while the others work:
 ///
 /// ```

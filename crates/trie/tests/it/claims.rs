@@ -126,7 +126,7 @@ fn duplicates_follow_the_option() {
     assert_eq!(build(Duplicates::Sum), Ok((14, 7)));
     assert_eq!(build(Duplicates::First), Ok((2, 7)));
     assert_eq!(build(Duplicates::Last), Ok((3, 5)));
-    assert_eq!(build(Duplicates::Refuse), Err(BuildError::Duplicate { text: "a".into() }));
+    assert_eq!(build(Duplicates::Reject), Err(BuildError::Duplicate { text: "a".into() }));
 }
 
 #[test]

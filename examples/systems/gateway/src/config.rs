@@ -21,7 +21,7 @@ use std::time::Duration;
 use http::Uri;
 use http::uri::Authority;
 use serde::Deserialize;
-use voussoir::balance::{Algorithm, EjectionPolicy};
+use voussoir::balance::{Algorithm, EjectionOptions};
 use voussoir::breaker::PolicyBuilder;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::Network;
@@ -63,7 +63,7 @@ pub struct Config {
     /// Load balancing.
     pub balance: Balance,
     /// Outlier detection: when an upstream with many failed requests is ejected.
-    pub ejection: EjectionPolicy,
+    pub ejection: EjectionOptions,
     /// The active health checks.
     pub health: Health,
     /// The timeouts.

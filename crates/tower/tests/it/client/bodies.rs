@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, StreamBody};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionOptions};
 use voussoir_breaker::{BreakerEvent, BreakerState, CircuitBreaker, Deadline, Policy};
 use voussoir_tower::{Balanced, PolicyLayer};
 
@@ -141,7 +141,7 @@ async fn a_stream_may_end_at_the_deadline_of_its_caller() {
 }
 
 /// Returns after how many broken streams a backend is ejected. Each lasts 3 s, and its reader begins after `delay`.
-async fn broken_streams_until_ejection(ejection: EjectionPolicy, delay: Duration) -> u32 {
+async fn broken_streams_until_ejection(ejection: EjectionOptions, delay: Duration) -> u32 {
     let server = |end| service_fn(move |_: Request<Body>| response(3_000 * MS, end));
     let balancer = Balancer::builder(Algorithm::RoundRobin)
         .backends([Backend::new("broken", server(RESET)), Backend::new("well", server(DATA))])
@@ -160,7 +160,7 @@ async fn broken_streams_until_ejection(ejection: EjectionPolicy, delay: Duration
 
 #[tokio::test(start_paused = true)]
 async fn a_long_body_that_breaks_is_one_failure_of_its_backend() {
-    let ejection = EjectionPolicy::default().failures(10);
+    let ejection = EjectionOptions::default().failures(10);
     let broken = broken_streams_until_ejection(ejection, Duration::ZERO).await;
 
     // The first stream may count twice: its success is taken back, although it could not lower a score of 0.
@@ -169,7 +169,7 @@ async fn a_long_body_that_breaks_is_one_failure_of_its_backend() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_reader_does_not_hide_a_broken_body_from_the_balancer() {
-    let ejection = EjectionPolicy::default().failures(1);
+    let ejection = EjectionOptions::default().failures(1);
 
     assert_eq!(broken_streams_until_ejection(ejection, 2_000 * MS).await, 1);
 }

@@ -12,7 +12,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
 use tower::{Layer, ServiceExt, service_fn};
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir_balance::{Algorithm, Backend, Balancer, EjectionOptions};
 use voussoir_breaker::{BreakerState, CircuitBreaker, Policy};
 use voussoir_tower::{Balanced, PolicyLayer};
 
@@ -149,7 +149,7 @@ async fn a_backend_whose_bodies_stall_is_ejected() {
             Backend::new("stalls", server(endless)),
             Backend::new("well", server(Body::empty)),
         ])
-        .ejection(EjectionPolicy::default().failures(3))
+        .ejection(EjectionOptions::default().failures(3))
         .build()
         .unwrap();
     let client = layer().layer(Balanced::new(balancer.clone()));

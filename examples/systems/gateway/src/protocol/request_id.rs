@@ -7,7 +7,7 @@ use bytes::Bytes;
 use common::trace::{TRACEPARENT, is_valid};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use voussoir::ConfigError;
-use voussoir::idgen::{Base62, ClockPolicy, Layout, Snowflake, SnowflakeId};
+use voussoir::idgen::{Base62, ClockStrategy, Layout, Snowflake, SnowflakeId};
 
 /// The name of the header.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -32,7 +32,7 @@ pub(crate) struct RequestNumber<'a> {
 impl RequestIds {
     pub(crate) fn new() -> Result<Self, ConfigError> {
         // Requests never wait for the clock. Ids from the future do no harm.
-        let borrow = ClockPolicy::Borrow { at_most: Duration::MAX };
+        let borrow = ClockStrategy::Borrow { at_most: Duration::MAX };
         let ids = Snowflake::builder(Layout::TWITTER)
             .worker(0)
             .when_exhausted(borrow)

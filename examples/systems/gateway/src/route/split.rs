@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use tower::Service;
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionOptions};
 use voussoir::tower::{Balanced, ReplayBody, RequestError, ResponseFuture, TrackedBody};
 
 use crate::body::request::RequestBody;
@@ -44,7 +44,7 @@ pub(super) fn split(
         let shares = shares
             .map(|(index, (name, share))| Backend::new(name.as_str(), index).with_weight(*share));
         // The picks are dropped without an outcome, so outlier detection would eject the cluster with the most requests.
-        let no_ejection = EjectionPolicy::default().max_share(0.0);
+        let no_ejection = EjectionOptions::default().max_share(0.0);
         Balancer::builder(Algorithm::RoundRobin).backends(shares).ejection(no_ejection).build()
     });
     let shares = shares.transpose().map_err(|error| InvalidOption::option(path, &error))?;

@@ -9,7 +9,7 @@ use http::HeaderMap;
 use http::request::Parts;
 use voussoir::ConfigError;
 use voussoir::balance::{
-    Backend, BackendStatus, Balancer, EjectionPolicy, Health, HealthPolicy, NoBackend, Pick,
+    Backend, BackendStatus, Balancer, EjectionOptions, Health, HealthOptions, NoBackend, Pick,
 };
 use voussoir::hashring::Node;
 
@@ -39,7 +39,7 @@ pub(crate) struct Cluster {
 pub(crate) struct Options {
     pub(crate) balance: Balance,
     pub(crate) health: config::Health,
-    ejection: EjectionPolicy,
+    ejection: EjectionOptions,
     pub(super) timeouts: Timeouts,
 }
 
@@ -256,7 +256,7 @@ fn balancer(
     members: Arc<ArcSwap<Members>>,
     metrics: &Metrics,
 ) -> Result<Balancer<Upstream>, ConfigError> {
-    let health = HealthPolicy::default()
+    let health = HealthOptions::default()
         .unhealthy_after(health.unhealthy_after.get())
         .healthy_after(health.healthy_after.get());
 

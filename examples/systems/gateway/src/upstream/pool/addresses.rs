@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionPolicy};
+use voussoir::balance::{Algorithm, Backend, Balancer, EjectionOptions};
 use voussoir::tower::Balanced;
 
 use super::connector::Connector;
@@ -31,7 +31,7 @@ impl Addresses {
     /// Follows the addresses of the host until the result is dropped.
     pub(super) fn follow(connector: Arc<Connector>) -> Self {
         // Each endpoint finds out itself when it is reachable again, so no request has to serve as a probe.
-        let no_ejection = EjectionPolicy::default().max_share(0.0);
+        let no_ejection = EjectionOptions::default().max_share(0.0);
         let endpoints = Balancer::builder(Algorithm::RoundRobin).ejection(no_ejection).build();
         let endpoints = endpoints.expect("valid options");
         let resolved = CancellationToken::new();

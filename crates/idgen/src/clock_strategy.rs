@@ -3,17 +3,17 @@ use std::time::Duration;
 /// What a generator does if the clock has not reached the time of the next id. This happens when the
 /// ids of the current millisecond are used up, and when the clock is set back (clock rollback).
 ///
-/// A call that fails changes nothing, under any policy.
+/// A call that fails changes nothing, under any strategy.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
 /// use std::time::Duration;
-/// use voussoir::idgen::{ClockPolicy, Layout, Snowflake};
+/// use voussoir::idgen::{ClockStrategy, Layout, Snowflake};
 ///
 /// let ids = Snowflake::builder(Layout::TWITTER)
 ///     .worker(7)
-///     .when_exhausted(ClockPolicy::Borrow { at_most: Duration::from_millis(100) })
-///     .when_clock_behind(ClockPolicy::Refuse)
+///     .when_exhausted(ClockStrategy::Borrow { at_most: Duration::from_millis(100) })
+///     .when_clock_behind(ClockStrategy::Reject)
 ///     .build()?;
 /// // A millisecond has 4,096 ids. The rest comes from the next 100 ms.
 /// let burst: Vec<_> = (0..50_000).map(|_| ids.next()).collect::<Result<_, _>>()?;
@@ -24,9 +24,9 @@ use std::time::Duration;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", deny_unknown_fields))]
 #[non_exhaustive]
-pub enum ClockPolicy {
+pub enum ClockStrategy {
     /// Returns an error that says when to retry.
-    Refuse,
+    Reject,
     /// Waits for the clock if that takes at most this long. Otherwise, returns an error immediately.
     ///
     /// `next` blocks the thread and [`next_async`](crate::Snowflake::next_async) sleeps.
@@ -50,18 +50,18 @@ pub enum ClockPolicy {
     },
 }
 
-impl ClockPolicy {
+impl ClockStrategy {
     pub(crate) const fn max_wait(self) -> Option<Duration> {
         match self {
             Self::Wait { at_most } => Some(at_most),
-            Self::Refuse | Self::Borrow { .. } => None,
+            Self::Reject | Self::Borrow { .. } => None,
         }
     }
 
     pub(crate) const fn max_lead(self) -> Duration {
         match self {
             Self::Borrow { at_most } => at_most,
-            Self::Refuse | Self::Wait { .. } => Duration::ZERO,
+            Self::Reject | Self::Wait { .. } => Duration::ZERO,
         }
     }
 }

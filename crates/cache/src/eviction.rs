@@ -21,7 +21,8 @@ use crate::list::{Lists, Rank};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
-pub enum EvictionPolicy {
+#[doc(alias = "EvictionPolicy", alias = "eviction policy")]
+pub enum Eviction {
     /// S3-FIFO: evicts new entries soon unless they are used again, so scans do not displace popular entries.
     #[default]
     S3Fifo,
@@ -38,7 +39,7 @@ pub enum EvictionPolicy {
 }
 
 /// The state of the policy of one shard.
-pub(crate) enum Eviction {
+pub(crate) enum Evictor {
     S3Fifo(S3Fifo),
     TinyLfu(TinyLfu),
     Lru,
@@ -47,15 +48,15 @@ pub(crate) enum Eviction {
     Random(Random),
 }
 
-impl Eviction {
-    pub(crate) fn new(policy: EvictionPolicy, capacity: u64) -> Self {
+impl Evictor {
+    pub(crate) fn new(policy: Eviction, capacity: u64) -> Self {
         match policy {
-            EvictionPolicy::S3Fifo => Self::S3Fifo(S3Fifo::new(capacity)),
-            EvictionPolicy::TinyLfu => Self::TinyLfu(TinyLfu::new(capacity)),
-            EvictionPolicy::Lru => Self::Lru,
-            EvictionPolicy::Lfu => Self::Lfu(Lfu::default()),
-            EvictionPolicy::Fifo => Self::Fifo,
-            EvictionPolicy::Random => Self::Random(Random::from_entropy()),
+            Eviction::S3Fifo => Self::S3Fifo(S3Fifo::new(capacity)),
+            Eviction::TinyLfu => Self::TinyLfu(TinyLfu::new(capacity)),
+            Eviction::Lru => Self::Lru,
+            Eviction::Lfu => Self::Lfu(Lfu::default()),
+            Eviction::Fifo => Self::Fifo,
+            Eviction::Random => Self::Random(Random::from_entropy()),
         }
     }
 
