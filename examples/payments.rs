@@ -24,7 +24,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     // All processes share the responses. If one dies, the others notice it after 3 seconds.
     let responses = SharedIdempotencyTable::new(&Redis::connect(&url).await?, "payments", 10_000)
-        .with_lease(Duration::from_secs(3))?;
+        .lease(Duration::from_secs(3))?;
     // The handler recognizes a key itself, so a payment that was interrupted may run again.
     let once = IdempotencyLayer::by_key(responses, |it| Some(account(&it.headers)?.into()))
         .rerun(Rerun::Interrupted);

@@ -147,7 +147,7 @@ fn cache(benchmarks: &mut Benchmarks) -> Outcome {
         ready(expiring.get_or_stale_async(&(n % KEYS), SECOND, load))
     });
     benchmarks.run("cache/miss with a scoped loader", |n| {
-        ready(plain.get_or_load_scoped(&(KEYS + n), load))
+        ready(plain.get_or_load_scoped_async(&(KEYS + n), load))
     });
     benchmarks.run_with_threads("cache/insert and evict", |n| plain.insert(n, n));
 

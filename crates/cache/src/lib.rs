@@ -27,7 +27,7 @@
 //! | You want to | Use |
 //! |---|---|
 //! | prevent a cache stampede: load a missing value once for all callers (single flight) | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
-//! | load with a future that borrows, such as from a transaction | [`Cache::get_or_load_scoped`] |
+//! | load with a future that borrows, such as from a transaction | [`Cache::get_or_load_scoped_async`] |
 //! | load many missing values with one query | [`Cache::get_many_or_load_async`] |
 //! | keep callers from waiting for reloads (refresh-ahead) | [`CacheBuilder::refresh_ahead`] |
 //! | serve stale values while the database is down or slow (stale-if-error) | [`Cache::get_or_stale_async`] |

@@ -40,7 +40,7 @@ where
     /// The closure may borrow, but its future must own its data, as for `tokio::spawn`. The future can run in the
     /// task of any caller, or in a tokio task of its own. So it needs its own span for log entries, and must not rely
     /// on task-local values. If the first caller uses tokio, its runtime must not pause while others wait. For a
-    /// future that borrows, use [`get_or_load_scoped`](Self::get_or_load_scoped).
+    /// future that borrows, use [`get_or_load_scoped_async`](Self::get_or_load_scoped_async).
     ///
     /// | Situation | Effect |
     /// |---|---|

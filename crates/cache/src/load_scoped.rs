@@ -30,7 +30,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// # let mut transaction = Transaction;
     /// let names = Cache::<u32, String>::new(10_000);
-    /// let name = names.get_or_load_scoped(&7, |id| transaction.name_of(id)).await?;
+    /// let name = names.get_or_load_scoped_async(&7, |id| transaction.name_of(id)).await?;
     /// assert_eq!(name, "Ada");
     /// # Ok(()) }
     /// ```
@@ -50,7 +50,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
     /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
     #[doc(alias = "try_get_with", alias = "try_get_with_by_ref")]
-    pub async fn get_or_load_scoped<Q, E, Kind, F>(
+    pub async fn get_or_load_scoped_async<Q, E, Kind, F>(
         &self,
         key: &Q,
         load: impl FnOnce(K) -> F,

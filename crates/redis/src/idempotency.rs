@@ -62,7 +62,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | A process dies | Retries of its running requests wait until the [lease](Self::with_lease) ends. Then they learn that the outcome is unknown. With `Rerun::Interrupted`, one of them runs instead. |
+/// | A process dies | Retries of its running requests wait until the [lease](Self::lease) ends. Then they learn that the outcome is unknown. With `Rerun::Interrupted`, one of them runs instead. |
 /// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `Rerun::Interrupted`, a retry can run concurrently with the first request, and the first response is kept. |
 /// | Redis does not answer | Requests with a key get status 503 (fail closed). Running requests are answered, and their process tries to store the responses for 10 minutes. |
 /// | Redis is full | New keys get status 503. Running requests still store their responses. |
@@ -98,7 +98,7 @@ impl SharedIdempotencyTable {
     /// # Errors
     ///
     /// Returns an error if `ttl` is not 100 ms to 1 day.
-    pub fn with_lease(self, ttl: Duration) -> Result<Self, ConfigError> {
+    pub fn lease(self, ttl: Duration) -> Result<Self, ConfigError> {
         validate_ttl(ttl).map(|()| Self { lease: ttl, ..self })
     }
 
@@ -110,7 +110,7 @@ impl SharedIdempotencyTable {
     ///
     /// Returns an error if `retention` is not 1 second to 365 days.
     #[doc(alias = "ttl")]
-    pub fn with_retention(self, retention: Duration) -> Result<Self, ConfigError> {
+    pub fn retention(self, retention: Duration) -> Result<Self, ConfigError> {
         if !(Duration::from_secs(1)..=365 * DAY).contains(&retention) {
             return Err(ConfigError::new("retention", format!("{retention:?}"), "1s to 365 days"));
         }

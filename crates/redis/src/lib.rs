@@ -31,7 +31,7 @@
 //! |---|---|
 //! | one rate limit for all servers | [`SharedLimiter`] |
 //! | a distributed lock: work that only one process does at a time | [`SharedLock`] |
-//! | a scheduled job that runs on one machine | [`SharedLock::with_min_hold`] |
+//! | a scheduled job that runs on one machine | [`SharedLock::min_hold`] |
 //! | a `POST` that runs once, whichever server gets its retries | [`SharedIdempotencyTable`] |
 //! | Snowflake ids without configured worker numbers | [`LeasedSnowflake`] |
 //! | to invalidate a key in the in-process caches of all servers | [`CacheInvalidator`], with the feature `cache` |

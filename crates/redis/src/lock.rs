@@ -24,7 +24,7 @@ const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
 ///
 /// let redis = Redis::connect("redis://127.0.0.1").await?;
 /// // The lock stays taken for an hour after the work, so a machine whose clock is behind does not repeat it.
-/// let jobs = SharedLock::new(&redis).with_min_hold(Duration::from_secs(3600))?;
+/// let jobs = SharedLock::new(&redis).min_hold(Duration::from_secs(3600))?;
 ///
 /// // Every machine calls this at midnight, and one of them does the work.
 /// if jobs.try_run("invoices", |fence| send_invoices(fence)).await?.is_none() {
@@ -34,13 +34,13 @@ const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
 /// # }
 /// ```
 ///
-/// Without [`with_min_hold`](Self::with_min_hold), the lock is free as soon as the work ends. That is right for work
+/// Without [`min_hold`](Self::min_hold), the lock is free as soon as the work ends. That is right for work
 /// that may run often, but never concurrently.
 ///
 /// # Guarantees
 ///
 /// As long as Redis keeps its data and all processes run, only one process at a time runs the work for a key. The lock
-/// is renewed while the work runs. If that fails until the [ttl](Self::with_ttl) ends, the work is canceled before
+/// is renewed while the work runs. If that fails until the [ttl](Self::ttl) ends, the work is canceled before
 /// another process can begin. So a lock survives an outage of almost two thirds of its ttl.
 ///
 /// **Locks need `maxmemory-policy noeviction`.** They have an expiry, so all other policies can evict them.
@@ -62,7 +62,7 @@ pub struct SharedLock {
 }
 
 impl SharedLock {
-    /// Creates locks with a [ttl](Self::with_ttl) of 10 seconds. The lock of `key` is the entry `lock:{N}:key` in
+    /// Creates locks with a [ttl](Self::ttl) of 10 seconds. The lock of `key` is the entry `lock:{N}:key` in
     /// Redis, where N is a hash of the key from 0 to 63.
     pub fn new(redis: &Redis) -> Self {
         Self { redis: redis.for_leases(), ttl: Duration::from_secs(10), min_hold: Duration::ZERO }
@@ -80,7 +80,7 @@ impl SharedLock {
     ///
     /// Returns an error if `time` is more than 365 days.
     #[doc(alias = "lockAtLeastFor", alias = "cron")]
-    pub fn with_min_hold(self, time: Duration) -> Result<Self, ConfigError> {
+    pub fn min_hold(self, time: Duration) -> Result<Self, ConfigError> {
         if time > LONGEST_HOLD {
             return Err(ConfigError::new("min_hold", format!("{time:?}"), "at most 365 days"));
         }
@@ -94,7 +94,7 @@ impl SharedLock {
     /// # Errors
     ///
     /// Returns an error if `ttl` is not 100 ms to 1 day.
-    pub fn with_ttl(self, ttl: Duration) -> Result<Self, ConfigError> {
+    pub fn ttl(self, ttl: Duration) -> Result<Self, ConfigError> {
         validate_ttl(ttl).map(|()| Self { ttl, ..self })
     }
 

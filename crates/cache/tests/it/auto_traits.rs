@@ -43,6 +43,6 @@ fn futures_of_loads_can_move_between_threads() {
     is_send(&cache.get_or_load_async(&1, |_| async { Ok::<_, String>(1) }));
 
     let load = |_| async { Ok::<_, String>(1) };
-    is_send(&cache.get_or_load_scoped(&1, load));
+    is_send(&cache.get_or_load_scoped_async(&1, load));
     is_send(&cache.get_or_stale_async(&1, std::time::Duration::ZERO, load));
 }

@@ -25,7 +25,7 @@ async fn scoped(cache: &Numbers, answer: &Answer) -> Result<u32, LoadError<&'sta
         YieldTimes(3).await;
         *answer
     };
-    cache.get_or_load_scoped(&1, load).await
+    cache.get_or_load_scoped_async(&1, load).await
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn a_scoped_loader_borrows_mutably_and_need_not_be_send() {
             queries += 1;
             Ok::<_, io::Error>(Rc::new(key))
         };
-        assert_eq!(*run(cache.get_or_load_scoped(&7, load)).unwrap(), 7);
+        assert_eq!(*run(cache.get_or_load_scoped_async(&7, load)).unwrap(), 7);
     }
     assert_eq!(queries, 1);
 }
@@ -79,7 +79,7 @@ async fn scoped_callers_with_timeouts_recover_from_a_load_that_hangs() {
                 sleep(time).await;
                 Answer::Ok(key)
             };
-            timeout(SEC, cache.get_or_load_scoped(&1, load)).await.is_ok()
+            timeout(SEC, cache.get_or_load_scoped_async(&1, load)).await.is_ok()
         }));
         sleep(5 * MS).await;
     }
@@ -91,10 +91,10 @@ async fn scoped_callers_with_timeouts_recover_from_a_load_that_hangs() {
 #[test]
 fn a_scoped_loader_that_panics_or_recurses_blocks_nobody() {
     let cache = Numbers::new(10);
-    let recursive = run(cache.get_or_load_scoped(&1, |_| scoped(&cache, &Ok(1))));
+    let recursive = run(cache.get_or_load_scoped_async(&1, |_| scoped(&cache, &Ok(1))));
     assert_eq!(recursive.unwrap_err().loader_error(), Some(&LoadError::Recursive));
 
-    let mut first = started(cache.get_or_load_scoped(&1, async |_| {
+    let mut first = started(cache.get_or_load_scoped_async(&1, async |_| {
         YieldTimes(1).await;
         panics()
     }));
@@ -110,7 +110,7 @@ fn shared_and_boxed_keys_are_loaded_by_their_slices() {
     cache.get_or_load("a", length).unwrap();
     cache.get_or_insert_with("bb", |key| key.len());
     run(cache.get_or_load_async("ccc", |key| ready(length(key)))).unwrap();
-    run(cache.get_or_load_scoped("dddd", |key| ready(length(key)))).unwrap();
+    run(cache.get_or_load_scoped_async("dddd", |key| ready(length(key)))).unwrap();
     run(cache.get_or_stale_async("eeeee", SEC, |key| ready(length(key)))).unwrap();
     assert_eq!(cache.iter().filter(|(key, length)| key.len() == *length).count(), 5);
 

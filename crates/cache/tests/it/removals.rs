@@ -56,9 +56,9 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
             7..11 if may_block => {
                 cache.get_or_load(&key, |key| (read(key), thread::yield_now()).0).ok()
             }
-            11 => cache.get_or_load_scoped(&key, load).await.ok(),
+            11 => cache.get_or_load_scoped_async(&key, load).await.ok(),
             12 => {
-                let _ = poll!(Box::pin(cache.get_or_load_scoped(&key, load)));
+                let _ = poll!(Box::pin(cache.get_or_load_scoped_async(&key, load)));
                 cache.get(&key)
             }
             13 => {

@@ -15,7 +15,7 @@ async fn a_busy_process_keeps_its_limits_locks_and_ids() {
     let redis = Redis::connect(&server.url()).await.unwrap();
     let ttl = Duration::from_secs(2);
     let limiter = options("1000/365day").build(&redis).unwrap();
-    let lock = SharedLock::new(&redis).with_ttl(ttl).unwrap();
+    let lock = SharedLock::new(&redis).ttl(ttl).unwrap();
     let ids = snowflake::start(&redis, 1, ttl).await.unwrap();
 
     for _ in 0..15 {

@@ -94,7 +94,7 @@ async fn a_frozen_node_affects_only_its_own_keys() {
     let redis = crate::try_connect(&cluster_url(&servers)).await.unwrap();
     let redis = redis.with_timeout(Duration::from_millis(500));
     let limiter = crate::options("1000000/day").build(&redis).unwrap();
-    let locks = SharedLock::new(&redis).with_min_hold(Duration::from_millis(1)).unwrap();
+    let locks = SharedLock::new(&redis).min_hold(Duration::from_millis(1)).unwrap();
     let call = async |key: usize| match key % 2 {
         0 => limiter.check(&key.to_string()).await.is_allowed(),
         _ => locks.run(&key.to_string(), async |_| ()).await.is_ok(),

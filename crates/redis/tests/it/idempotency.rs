@@ -14,7 +14,7 @@ const ENTRY: &str = "idempotency:{ada}:test:k";
 
 async fn table(server: &Server, lease: u64) -> SharedIdempotencyTable {
     let table = SharedIdempotencyTable::new(&connect(server).await, "test", 2);
-    table.with_lease(Duration::from_secs(lease)).unwrap()
+    table.lease(Duration::from_secs(lease)).unwrap()
 }
 
 /// Claims a key of Ada, and waits while it is running.
@@ -126,7 +126,7 @@ async fn a_record_is_stored_after_a_short_outage() {
 #[tokio::test]
 async fn a_new_key_fits_after_the_wait_that_a_full_share_names() {
     let Some(server) = Server::start(&[]) else { return };
-    let table = table(&server, 3600).await.with_retention(Duration::from_secs(2)).unwrap();
+    let table = table(&server, 3600).await.retention(Duration::from_secs(2)).unwrap();
     let _running = claim(&table, "1").await;
     keep(claim(&table, "2").await, b"").await;
 
@@ -145,7 +145,7 @@ fn claim_and_die(url: &str) {
     let granted = runtime.block_on(async {
         let redis = Redis::connect(url).await.unwrap().with_timeout(Duration::from_secs(10));
         let table = SharedIdempotencyTable::new(&redis, "test", 2);
-        claim(&table.with_lease(Duration::from_millis(200)).unwrap(), "k").await
+        claim(&table.lease(Duration::from_millis(200)).unwrap(), "k").await
     });
     drop(runtime);
     assert!(matches!(granted, Claim::Granted(_)));
@@ -170,7 +170,7 @@ async fn the_key_of_a_dead_process_is_granted_again_only_on_request() {
 #[tokio::test]
 async fn an_outage_that_outlasts_the_lease_lets_no_repeat_run() {
     let Some(server) = Server::start(&[]) else { return };
-    let table = table(&server, 1).await.with_lease(Duration::from_millis(200)).unwrap();
+    let table = table(&server, 1).await.lease(Duration::from_millis(200)).unwrap();
     let running = claim(&table, "k").await;
 
     run(&server, "ACL SETUSER default -@scripting");

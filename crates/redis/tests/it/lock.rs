@@ -76,7 +76,7 @@ async fn fences_increase_if_redis_loses_its_data_or_its_clock_is_set_back() {
 async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
     let Some(server) = Server::start(&[]) else { return };
     let lock =
-        SharedLock::new(&connect(&server).await).with_ttl(Duration::from_millis(300)).unwrap();
+        SharedLock::new(&connect(&server).await).ttl(Duration::from_millis(300)).unwrap();
     let (started, has_started) = mpsc::channel();
     let (proceed, may_proceed) = mpsc::channel::<()>();
     let url = server.url();
@@ -91,7 +91,7 @@ async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
                 started.send(fence).unwrap();
                 may_proceed.recv().unwrap();
             };
-            let result = lock.with_ttl(Duration::from_millis(300)).unwrap().run("key", work).await;
+            let result = lock.ttl(Duration::from_millis(300)).unwrap().run("key", work).await;
             // Lets the release in the background end.
             sleep(Duration::from_millis(100)).await;
             result
@@ -116,7 +116,7 @@ async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
 async fn work_can_take_longer_than_the_ttl() {
     let Some(server) = Server::start(&[]) else { return };
     let ttl = Duration::from_secs(2);
-    let lock = SharedLock::new(&connect(&server).await).with_ttl(ttl).unwrap();
+    let lock = SharedLock::new(&connect(&server).await).ttl(ttl).unwrap();
 
     let work = async |_| {
         let start = Instant::now();
@@ -132,7 +132,7 @@ async fn work_can_take_longer_than_the_ttl() {
 async fn a_holder_that_loses_the_lock_stops_working() {
     let Some(server) = Server::start(&[]) else { return };
     let lock =
-        SharedLock::new(&connect(&server).await).with_ttl(Duration::from_millis(500)).unwrap();
+        SharedLock::new(&connect(&server).await).ttl(Duration::from_millis(500)).unwrap();
 
     let remove = async |_| {
         server.run(&format!("DEL {}", entry(&server, "*:key")));
@@ -154,7 +154,7 @@ async fn a_holder_that_loses_the_lock_stops_working() {
 async fn a_future_that_is_dropped_at_any_await_releases_the_lock() {
     let Some(server) = Server::start(&[]) else { return };
     let lock =
-        SharedLock::new(&connect(&server).await).with_ttl(Duration::from_secs(3600)).unwrap();
+        SharedLock::new(&connect(&server).await).ttl(Duration::from_secs(3600)).unwrap();
 
     for polls in 0.. {
         let result = poll_times(polls, lock.run("key", |_| yield_now())).await;
@@ -172,7 +172,7 @@ async fn a_future_that_is_dropped_at_any_await_releases_the_lock() {
 async fn a_lock_whose_release_fails_is_released_when_the_server_is_back() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = Redis::connect(&server.url()).await.unwrap();
-    let lock = SharedLock::new(&redis).with_ttl(Duration::from_secs(3600)).unwrap();
+    let lock = SharedLock::new(&redis).ttl(Duration::from_secs(3600)).unwrap();
 
     let work = async |_| {
         server.signal("-STOP");
@@ -191,8 +191,8 @@ async fn a_lock_whose_release_fails_is_released_when_the_server_is_back() {
 #[tokio::test]
 async fn invalid_times_are_rejected() {
     let lock = SharedLock::new(&Redis::connect_lazy("redis://127.0.0.1:1").unwrap());
-    assert_eq!(lock.clone().with_ttl(Duration::ZERO).unwrap_err().option(), "ttl");
-    assert_eq!(lock.with_min_hold(Duration::MAX).unwrap_err().option(), "min_hold");
+    assert_eq!(lock.clone().ttl(Duration::ZERO).unwrap_err().option(), "ttl");
+    assert_eq!(lock.min_hold(Duration::MAX).unwrap_err().option(), "min_hold");
 }
 
 #[tokio::test]
@@ -210,7 +210,7 @@ async fn three_machines_run_a_job_once_also_after_a_night_without_traffic() {
     let Some(server) = Server::start(&[]) else { return };
     let mut machines = Vec::new();
     for _ in 0..3 {
-        machines.push(SharedLock::new(&connect(&server).await).with_min_hold(MINUTE).unwrap());
+        machines.push(SharedLock::new(&connect(&server).await).min_hold(MINUTE).unwrap());
     }
 
     for night in ["monday", "tuesday"] {
@@ -229,8 +229,8 @@ async fn three_machines_run_a_job_once_also_after_a_night_without_traffic() {
 #[tokio::test]
 async fn the_minimum_hold_applies_however_the_work_ends() {
     let Some(server) = Server::start(&[]) else { return };
-    let lock = SharedLock::new(&connect(&server).await).with_ttl(10 * MINUTE).unwrap();
-    let lock = lock.with_min_hold(60 * MINUTE).unwrap();
+    let lock = SharedLock::new(&connect(&server).await).ttl(10 * MINUTE).unwrap();
+    let lock = lock.min_hold(60 * MINUTE).unwrap();
 
     for ending in ["return", "panic", "cancel", "crash"] {
         let (began, has_begun) = tokio::sync::oneshot::channel();

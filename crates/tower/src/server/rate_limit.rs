@@ -262,12 +262,12 @@ impl RateLimitLayer {
         self.set(|options| options.headers = headers)
     }
 
-    /// Turns on shadow mode (a dry run): lets all requests pass, so that you can try out a limit. The limiter still
-    /// notifies its observer.
+    /// Turns shadow mode (a dry run) on or off. It lets all requests pass, so that you can try out a limit. The limiter
+    /// still notifies its observer.
     #[must_use]
     #[doc(alias = "dry_run")]
-    pub fn shadow(self) -> Self {
-        self.set(|options| options.shadow = true)
+    pub fn shadow(self, shadow: bool) -> Self {
+        self.set(|options| options.shadow = shadow)
     }
 
     /// Decides on a request exactly as the layer does, for frameworks without tower and for forward authentication.

@@ -117,7 +117,7 @@ impl RowCache {
     /// stampede).
     pub(crate) async fn totals(&self) -> Result<Totals> {
         let load = |()| async { Ok(db::users::totals(&self.0.db).await?) };
-        self.0.totals.get_or_load_scoped(&(), load).await.map_err(loader_error)
+        self.0.totals.get_or_load_scoped_async(&(), load).await.map_err(loader_error)
     }
 
     /// Begins a transaction that changes users or posts.

@@ -172,7 +172,7 @@ async fn a_shadow_limit_neither_refuses_nor_delays() {
         RateLimiter::builder(LeakyBucket::per_second(5).queue(3)).observer(move |event| {
             seen.fetch_add(usize::from(!event.decision.is_allowed()), Ordering::Relaxed);
         });
-    let layer = limit_all(limiter.build().unwrap()).shadow();
+    let layer = limit_all(limiter.build().unwrap()).shadow(true);
 
     let start = Instant::now();
     assert_eq!(admitted(&layer, 10).await, 10);
