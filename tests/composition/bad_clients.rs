@@ -33,7 +33,7 @@ where
             assert_eq!(network.breaker().stats().failures, 0, "{case}");
             for backend in network.balancer.backends() {
                 assert!(
-                    !backend.ejected && backend.response_time < Some(100 * MS),
+                    !backend.ejected && backend.latency < Some(100 * MS),
                     "{case}: {backend:?}"
                 );
             }

@@ -94,7 +94,7 @@ fn expected_instead_of(name: &str) -> String {
         "weighted_round_robin" | "weighted_random" | "weighted_least_connections" => {
             format!("{}, which honors weights", name.trim_start_matches("weighted_"))
         }
-        "least_response_time" => "peak_ewma, which compares response times".to_owned(),
+        "least_response_time" => "peak_ewma, which compares latencies".to_owned(),
         "ip_hash" | "consistent_hash" | "consistent_hashing" => {
             "a hash ring with `pick_ordered` instead of an algorithm".to_owned()
         }

@@ -81,7 +81,7 @@ impl<T> Backend<T> {
     }
 
     /// Returns the priority.
-    pub(crate) fn priority(&self) -> u8 {
+    pub fn priority(&self) -> u8 {
         self.priority
     }
 
@@ -140,5 +140,5 @@ pub struct BackendStatus {
     pub calls: u64,
     /// The mean latency, if the algorithm measures it and a call has ended.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
-    pub response_time: Option<Duration>,
+    pub latency: Option<Duration>,
 }

@@ -188,7 +188,7 @@ impl OutlierState {
         is_due
     }
 
-    /// Takes over the state of a balancer with another options.
+    /// Takes over the state of a balancer with other options.
     pub(crate) fn inherit(&mut self, previous: Self, options: &EjectionOptions) {
         let top = f64::from(options.failures);
         let score = if previous.is_ejected() { top } else { previous.score.min(top) };

@@ -296,7 +296,7 @@ impl Bulkhead {
         match taken {
             Ok(lease) => Ok(BulkheadPermit::new(&self.shared, lease)),
             Err(error) => {
-                BreakerEvent::BulkheadRefused(error).send_to(&self.shared.options.observer);
+                BreakerEvent::BulkheadRejected(error).send_to(&self.shared.options.observer);
                 Err(error)
             }
         }

@@ -182,25 +182,25 @@ pub struct CallError<E> {
 
 /// The error of a call whose work returned nothing: it timed out, or the policy rejected it.
 ///
-/// If your error type implements `From<NoAnswer>`, [`CallError::flatten`] turns each error of a call into that type.
-pub type NoAnswer = CallError<Infallible>;
+/// If your error type implements `From<NoResponse>`, [`CallError::flatten`] turns each error of a call into that type.
+pub type NoResponse = CallError<Infallible>;
 
 impl<E> CallError<E> {
     /// Returns the error of your work, and converts a timeout or a rejection to the same type.
     ///
     /// This works for `anyhow::Error`, `Box<dyn Error>`, `io::Error`, and each type that implements
-    /// `From<`[`NoAnswer`]`>`.
+    /// `From<`[`NoResponse`]`>`.
     ///
     /// ```
     /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
-    /// use voussoir::breaker::{CallError, NoAnswer, Policy};
+    /// use voussoir::breaker::{CallError, NoResponse, Policy};
     ///
     /// #[derive(Debug, thiserror::Error)]
     /// enum ShopError {
     ///     #[error("sold out")]
     ///     SoldOut,
     ///     #[error("the shop is unavailable")]
-    ///     Unavailable(#[from] NoAnswer),
+    ///     Unavailable(#[from] NoResponse),
     /// }
     ///
     /// # fn ask_shop() -> Result<u32, ShopError> { Err(ShopError::SoldOut) }
@@ -213,10 +213,10 @@ impl<E> CallError<E> {
     /// ```
     pub fn flatten(self) -> E
     where
-        E: From<NoAnswer>,
+        E: From<NoResponse>,
     {
         let Self { cause, attempts, stop, retry_after } = self;
-        cause.split().unwrap_or_else(|cause| NoAnswer { cause, attempts, stop, retry_after }.into())
+        cause.split().unwrap_or_else(|cause| NoResponse { cause, attempts, stop, retry_after }.into())
     }
 
     /// Returns the error of your work, unless the call timed out or was rejected.
@@ -240,8 +240,8 @@ impl<E: std::error::Error + 'static> std::error::Error for CallError<E> {
 }
 
 /// A timeout gets the kind `TimedOut`, and a rejection the kind `Other`.
-impl From<NoAnswer> for io::Error {
-    fn from(error: NoAnswer) -> Self {
+impl From<NoResponse> for io::Error {
+    fn from(error: NoResponse) -> Self {
         match error.cause {
             AttemptError::TimedOut(_) => Self::new(io::ErrorKind::TimedOut, error),
             _ => Self::other(error),

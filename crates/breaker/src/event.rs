@@ -56,7 +56,7 @@ pub enum BreakerEvent {
     /// A circuit breaker rejected a call.
     CircuitOpen(CircuitOpen),
     /// A bulkhead rejected a call.
-    BulkheadRefused(BulkheadError),
+    BulkheadRejected(BulkheadError),
     /// The rate limit of a policy did not allow an attempt in time.
     RateLimited(RateLimited),
     /// The server asked for a wait, and a policy with a rate limit holds back all its calls.

@@ -130,7 +130,7 @@ pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPer
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{
-    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, NoAnswer, RateLimited,
+    AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, NoResponse, RateLimited,
     StopReason,
 };
 pub use self::event::BreakerEvent;

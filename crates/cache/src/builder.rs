@@ -190,7 +190,7 @@ impl<K, V> CacheBuilder<K, V> {
         let ahead = self.refresh_ahead;
         let expected = match self.ttl {
             Some(ttl) if !ttl.is_zero() && ahead >= ttl => "less than the ttl",
-            None if self.ttl_by.is_none() && !ahead.is_zero() => "a ttl or ttl_by beside it",
+            None if self.ttl_by.is_none() && !ahead.is_zero() => "a ttl or ttl_by as well",
             _ => return Ok(()),
         };
         Err(ConfigError::new("refresh_ahead", duration::text(ahead), expected))

@@ -40,7 +40,7 @@ where
     V: Clone + Send + Sync + 'static,
 {
     /// Like [`get_or_load_async`](Self::get_or_load_async), but returns a stale value once the load has failed or has
-    /// run for `patience` (stale-if-error). The cache must [keep stale values](crate::CacheBuilder::keep_stale).
+    /// run for `soft_timeout` (stale-if-error). The cache must [keep stale values](crate::CacheBuilder::keep_stale).
     ///
     /// ```
     /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -54,18 +54,18 @@ where
     /// names.insert(7, "Ada");
     /// clock.advance(2 * minute);
     ///
-    /// let patience = Duration::from_millis(200);
-    /// let name = names.get_or_stale_async(&7, patience, async |_| Err("database down")).await?;
+    /// let soft_timeout = Duration::from_millis(200);
+    /// let name = names.get_or_stale_async(&7, soft_timeout, async |_| Err("database down")).await?;
     /// assert_eq!((name.value, name.is_stale), ("Ada", true));
     /// # Ok(()) }
     /// ```
     ///
     /// Each error counts as an outage. "There is no such row" is not one: load it as `Ok(None)`, so that it replaces
-    /// the stale value. A `patience` of 0 gives stale-while-revalidate.
+    /// the stale value. A `soft_timeout` of 0 gives stale-while-revalidate.
     ///
     /// | Situation | Effect |
     /// |---|---|
-    /// | the load has run for `patience` | its callers get the stale value, and later ones get it without waiting; the load continues in a tokio task |
+    /// | the load has run for `soft_timeout` | its callers get the stale value, and later ones get it without waiting; the load continues in a tokio task |
     /// | the load has run for 10 s | the next caller starts another one; the oldest load of a key continues while the stale value is kept, a second one until it is half as old as that, and others are dropped |
     /// | the load fails | the key backs off for [`error_backoff`](crate::CacheBuilder::error_backoff): this method starts no load, and returns the stale value or else the same error |
     /// | the key has no stale value | callers wait for the load, however long it takes |
@@ -79,7 +79,7 @@ where
     pub async fn get_or_stale_async<Q, E, Kind, F>(
         &self,
         key: &Q,
-        patience: Duration,
+        soft_timeout: Duration,
         load: impl FnOnce(K) -> F,
     ) -> Result<MaybeStale<V>, LoadError<E>>
     where
@@ -108,7 +108,7 @@ where
             match lookup {
                 Lookup::Hit(value) => break Ok(value),
                 Lookup::Join(other) => {
-                    let result = match self.wait(key, &other.load, patience).await {
+                    let result = match self.wait(key, &other.load, soft_timeout).await {
                         Waited::Stale(stale) => return Ok(stale),
                         Waited::Ended(result) => result,
                     };
@@ -126,8 +126,8 @@ where
 
                     // Unless a task takes the load over, it stays open as long as this caller waits.
                     let open = self.continue_in_background(key, open);
-                    let patience = if open.is_none() { patience } else { Duration::MAX };
-                    match self.wait(key, &shared, patience).await {
+                    let soft_timeout = if open.is_none() { soft_timeout } else { Duration::MAX };
+                    match self.wait(key, &shared, soft_timeout).await {
                         Waited::Stale(stale) => return Ok(stale),
                         Waited::Ended(result) => break result,
                     }
@@ -172,22 +172,22 @@ where
         lookup
     }
 
-    /// Waits for a load, until it has failed or run for `patience` if the key has a stale value.
+    /// Waits for a load, until it has failed or run for `soft_timeout` if the key has a stale value.
     ///
     /// The stale value is read only after the wait, because it may have been removed meanwhile.
-    async fn wait<Q>(&self, key: &Q, load: &SharedLoad<V>, patience: Duration) -> Waited<V>
+    async fn wait<Q>(&self, key: &Q, load: &SharedLoad<V>, soft_timeout: Duration) -> Waited<V>
     where
         K: Borrow<Q>,
         Q: Hash + Eq + ?Sized,
     {
         let clock = &self.0.options.clock;
-        let patience = patience.saturating_sub(load.age(clock));
+        let soft_timeout = soft_timeout.saturating_sub(load.age(clock));
         let mut result = pin!(load.result());
 
         let mut early_result = None;
-        if !patience.is_zero()
+        if !soft_timeout.is_zero()
             && let Either::Left((result, _)) =
-                select(&mut result, pin!(clock.timer(patience))).await
+                select(&mut result, pin!(clock.timer(soft_timeout))).await
         {
             early_result = Some(result);
         }

@@ -175,13 +175,13 @@ pub enum HlcError {
     },
     /// The wall clock was set back by more than `max_drift`, so other nodes would reject the next timestamp.
     /// Wait for the wall clock, or build a new clock and take a new [`ActorId`](crate::ActorId).
-    #[error("wall clock is {} behind the last reading: wait, or restart", duration::text(*by))]
+    #[error("wall clock is {} behind the last timestamp: wait, or restart", duration::text(*by))]
     ClockBehind {
         /// The difference between the wall clock and the last timestamp.
         by: Duration,
     },
     /// The clock has followed a remote clock up to `max_drift`, and has used all timestamps of that
     /// millisecond. Retry after 1 ms.
-    #[error("no readings left within max_drift of the wall clock: retry in 1ms")]
+    #[error("no timestamps left within max_drift of the wall clock: retry in 1ms")]
     Exhausted,
 }

@@ -100,7 +100,7 @@ impl FromStr for HlcTime {
         });
         // Each time has only one string form: no leading zeros or signs.
         parsed.filter(|time| format!("{time}") == text).ok_or_else(|| {
-            let expected = "milliseconds, a full stop, and a counter, such as 1735689600000.7";
+            let expected = "milliseconds, a period, and a counter, such as 1735689600000.7";
             ConfigError::new("hybrid time", text, expected)
         })
     }

@@ -151,7 +151,7 @@ pub(crate) struct PreparedGcra {
 
 #[expect(
     clippy::inline_always,
-    reason = "the compiler then drops the figures that the caller does not read"
+    reason = "the compiler then drops the fields that the caller does not read"
 )]
 impl PreparedGcra {
     #[inline]

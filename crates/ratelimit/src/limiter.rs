@@ -100,7 +100,7 @@ struct Shared {
 
 #[expect(
     clippy::inline_always,
-    reason = "the compiler then drops the figures that the caller does not read"
+    reason = "the compiler then drops the fields that the caller does not read"
 )]
 impl RateLimiter {
     /// Creates a limiter with one limit or [`Plan`], and default options. A limit of 0 denies everything.

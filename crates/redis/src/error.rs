@@ -10,7 +10,7 @@ use voussoir_core::internal::RetryHint;
 pub enum RedisError {
     /// The URL, a password, a certificate, or the ACL is wrong, or the server is not of the kind that the URL says.
     /// Retrying does not help.
-    #[error("invalid setup of Redis: {reason}")]
+    #[error("invalid Redis configuration: {reason}")]
     #[non_exhaustive]
     InvalidSetup {
         /// What is wrong, and what was expected.
@@ -24,7 +24,7 @@ pub enum RedisError {
         reason: String,
     },
     /// Redis did not answer in time. It may still run the call.
-    #[error("Redis did not answer within {0:?}")]
+    #[error("Redis did not respond within {0:?}")]
     TimedOut(Duration),
     /// The connection was lost before the reply arrived. Redis may have run the call.
     #[error("the connection to Redis was lost before the reply arrived")]

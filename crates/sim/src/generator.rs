@@ -28,7 +28,7 @@ const MIXES: [&[CallKind]; 8] = [
 ];
 
 const DISTRIBUTIONS: [Distribution; 3] =
-    [Distribution::Even, Distribution::Exponential, Distribution::LogNormal];
+    [Distribution::Uniform, Distribution::Exponential, Distribution::LogNormal];
 
 pub(crate) fn draw(facts: &Simulation, seed: u64) -> Scenario {
     let random = &mut random::stream(seed);

@@ -31,7 +31,7 @@
 //!
 //! ```text
 //! seed 0
-//! servers: 1 x 2 workers, 30 ms even, unbounded queue
+//! servers: 1 x 2 workers, 30 ms uniform, unbounded queue
 //! traffic: 20.0/s get, utilization 30%, timeout 1 s
 //! trouble: crash on all from 30.9 to 114.0 s
 //!

@@ -10,8 +10,8 @@ use voussoir_core::internal::Random;
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Distribution {
-    /// Uniform, between 80% and 120% of the mean.
-    Even,
+    /// Uniform: between 80% and 120% of the mean.
+    Uniform,
     /// Exponential: 1% of the calls take more than 4.6 times the mean.
     Exponential,
     /// Log-normal with σ = 1, which has a long tail of latencies: 1% of the calls take more than 6.2 times the mean.
@@ -22,7 +22,7 @@ impl Distribution {
     /// Returns a factor whose mean is 1.
     pub(crate) fn sample(self, random: &mut Random) -> f64 {
         match self {
-            Self::Even => 0.8 + 0.4 * random.fraction(),
+            Self::Uniform => 0.8 + 0.4 * random.fraction(),
             Self::Exponential => random.exponential(),
             Self::LogNormal => {
                 // The Box-Muller transform.

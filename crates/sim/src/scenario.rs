@@ -114,7 +114,7 @@ impl Default for Scenario {
             retry_after: false,
             finish_canceled: false,
             service_time: Duration::from_millis(50),
-            distribution: Distribution::Even,
+            distribution: Distribution::Uniform,
             unequal_speeds: false,
             rate_limit: None,
             weights: Vec::new(),

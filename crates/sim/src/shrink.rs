@@ -60,7 +60,7 @@ fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
         step(&|it| it.calls = vec![CallKind::Get]);
         step(&|it| it.calls = vec![CallKind::Post]);
     }
-    step(&|it| it.distribution = Distribution::Even);
+    step(&|it| it.distribution = Distribution::Uniform);
     step(&|it| it.unequal_speeds = false);
     step(&|it| it.queue = None);
     step(&|it| it.finish_canceled = false);

@@ -113,7 +113,7 @@ impl<'a, W: Weight> Completions<'a, W> {
             return key.starts_with(&*self.key).then_some(0);
         }
 
-        let osa = Osa::new(&self.key, self.edits, self.fuzzy.right_letters())?;
+        let osa = Osa::new(&self.key, self.edits, self.fuzzy.exact_prefix_length())?;
         let mut walk = Walk::new(&osa, self.edits);
         key.bytes().for_each(|byte| walk.feed(&osa, byte, false));
         (walk.best <= self.edits).then_some(walk.best)
@@ -141,7 +141,7 @@ impl<'a, W: Weight> Completions<'a, W> {
     /// weight.
     fn find_roots(&mut self) {
         let stage = self.stage;
-        let Some(osa) = Osa::new(&self.key, stage, self.fuzzy.right_letters()) else { return };
+        let Some(osa) = Osa::new(&self.key, stage, self.fuzzy.exact_prefix_length()) else { return };
         let separated = self.view.fold != Fold::NONE;
         // Hits with fewer errors were returned by earlier stages.
         let before = stage.checked_sub(1).filter(|_| !self.fuzzy.is_by_weight());

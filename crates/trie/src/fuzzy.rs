@@ -33,7 +33,7 @@ pub struct Fuzzy {
     /// The length from which two typos are tolerated.
     two_from: u8,
     /// How many characters at the beginning must be correct.
-    first_letters: u8,
+    prefix_length: u8,
     by_weight: bool,
 }
 
@@ -42,7 +42,7 @@ const NEVER: u8 = u8::MAX;
 impl Fuzzy {
     /// Tolerates no typos.
     pub const OFF: Self =
-        Self { one_from: NEVER, two_from: NEVER, first_letters: 0, by_weight: false };
+        Self { one_from: NEVER, two_from: NEVER, prefix_length: 0, by_weight: false };
 
     /// Tolerates one typo in queries of 4 or more characters, and two in queries of 8 or more.
     ///
@@ -71,8 +71,8 @@ impl Fuzzy {
     /// With 1, a search takes about a third of the time, and misses the 2% of misspellings that
     /// start with a wrong letter.
     #[must_use]
-    pub const fn first_letters(mut self, characters: u8) -> Self {
-        self.first_letters = characters;
+    pub const fn prefix_length(mut self, characters: u8) -> Self {
+        self.prefix_length = characters;
         self
     }
 
@@ -97,8 +97,8 @@ impl Fuzzy {
         }
     }
 
-    pub(crate) const fn right_letters(self) -> u8 {
-        self.first_letters
+    pub(crate) const fn exact_prefix_length(self) -> u8 {
+        self.prefix_length
     }
 
     pub(crate) const fn is_by_weight(self) -> bool {

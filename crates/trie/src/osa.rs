@@ -30,7 +30,7 @@ pub(crate) struct State {
 
 impl Osa {
     /// Returns `None` if the query is longer than [`LONGEST_QUERY`].
-    pub(crate) fn new(query: &str, edits: u8, first_letters: u8) -> Option<Self> {
+    pub(crate) fn new(query: &str, edits: u8, prefix_length: u8) -> Option<Self> {
         let query: Vec<char> = query.chars().collect();
         if query.len() > LONGEST_QUERY {
             return None;
@@ -43,7 +43,7 @@ impl Osa {
             }
         }
 
-        let may_err = u64::MAX.checked_shl(first_letters.into()).unwrap_or(0);
+        let may_err = u64::MAX.checked_shl(prefix_length.into()).unwrap_or(0);
         Some(Self { query, ascii, edits: edits.min(2), may_err })
     }
 

@@ -259,7 +259,7 @@ fn a_timeout_raises_the_latency_only_if_no_other_call_has_succeeded_meanwhile() 
         clock.advance(Duration::from_millis(995));
         slow.finish(Outcome::TimedOut);
 
-        let latency = balancer.backends()[0].response_time.expect("a call has ended");
+        let latency = balancer.backends()[0].latency.expect("a call has ended");
         assert!(expected.contains(&latency.as_millis()), "{latency:?}");
     }
 }

@@ -25,8 +25,8 @@ const OTHER: &str = "other";
 /// |---|---|---|
 /// | `breaker_state` | `breaker`, `state` | a gauge: the number of breakers that are `open`, `half_open`, or `isolated`; all are 0 for a closed breaker |
 /// | `breaker_transitions_total` | `breaker`, `from`, `to` | state changes |
-/// | `breaker_refusals_total` | `breaker` | attempts that the breaker rejected |
-/// | `bulkhead_refusals_total` | `bulkhead`, `reason` | attempts that the bulkhead rejected |
+/// | `breaker_rejections_total` | `breaker` | attempts that the breaker rejected |
+/// | `bulkhead_rejections_total` | `bulkhead`, `reason` | attempts that the bulkhead rejected |
 /// | `policy_calls_total` | `policy`, `outcome` | calls; the outcome is `success` or the name of a [`StopReason`](crate::StopReason) |
 /// | `policy_call_duration_seconds` | `policy`, `outcome` | a histogram: the latency of calls, with all attempts and waits |
 /// | `policy_retries_total` | `policy`, `class` | retries |
@@ -73,14 +73,14 @@ pub fn metrics_by_name(
 fn describe() {
     describe_gauge!("breaker_state", "Circuit breakers that are not closed, by state.");
     describe_counter!("breaker_transitions_total", "State changes of circuit breakers.");
-    describe_counter!("breaker_refusals_total", "Calls refused by circuit breakers.");
-    describe_counter!("bulkhead_refusals_total", "Calls refused by bulkheads.");
+    describe_counter!("breaker_rejections_total", "Calls rejected by circuit breakers.");
+    describe_counter!("bulkhead_rejections_total", "Calls rejected by bulkheads.");
     describe_counter!("policy_retries_total", "Failed attempts that were retried.");
     describe_counter!("policy_calls_total", "Calls, by outcome.");
     describe_histogram!("policy_call_duration_seconds", Unit::Seconds, "Latency of calls.");
     describe_counter!("policy_hedges_total", "Additional attempts of slow calls.");
     describe_counter!("policy_hedge_wins_total", "Additional attempts that answered first.");
-    describe_counter!("policy_rate_limited_total", "Attempts refused by the rate limit.");
+    describe_counter!("policy_rate_limited_total", "Attempts rejected by the rate limit.");
     describe_counter!("policy_pauses_total", "Pauses that the server asked for.");
     describe_counter!("policy_timeouts_total", "Attempts that ran out of time.");
 }
@@ -102,9 +102,9 @@ impl Source {
                 let states = [("from", from.name()), ("to", to.name())];
                 self.count("breaker_transitions_total", "breaker", &states);
             }
-            BreakerEvent::CircuitOpen(_) => self.count("breaker_refusals_total", "breaker", &[]),
-            BreakerEvent::BulkheadRefused(error) => {
-                self.count("bulkhead_refusals_total", "bulkhead", &[("reason", error.name())]);
+            BreakerEvent::CircuitOpen(_) => self.count("breaker_rejections_total", "breaker", &[]),
+            BreakerEvent::BulkheadRejected(error) => {
+                self.count("bulkhead_rejections_total", "bulkhead", &[("reason", error.name())]);
             }
             BreakerEvent::RateLimited(_) => self.count("policy_rate_limited_total", "policy", &[]),
             BreakerEvent::Paused { .. } => self.count("policy_pauses_total", "policy", &[]),

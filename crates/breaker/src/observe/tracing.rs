@@ -47,11 +47,11 @@ fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
         BreakerEvent::StateChanged { from, to } => log_state_change(source, name, from, to),
         BreakerEvent::CircuitOpen(open) => {
             let retry_after_ms = open.retry_after().map(millis);
-            debug!(target: TARGET, breaker = source, name, refused = "open", retry_after_ms);
+            debug!(target: TARGET, breaker = source, name, rejected = "open", retry_after_ms);
         }
         BreakerEvent::RateLimited(limited) => {
             let retry_after_ms = limited.retry_after().map(millis);
-            debug!(target: TARGET, policy = source, name, refused = "rate_limited", retry_after_ms);
+            debug!(target: TARGET, policy = source, name, rejected = "rate_limited", retry_after_ms);
         }
         BreakerEvent::Paused { time } => {
             info!(target: TARGET, policy = source, name, paused_ms = millis(time));
@@ -59,8 +59,8 @@ fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
         BreakerEvent::TimedOut { attempt } => {
             debug!(target: TARGET, policy = source, name, timed_out = attempt);
         }
-        BreakerEvent::BulkheadRefused(error) => {
-            debug!(target: TARGET, bulkhead = source, name, refused = error.name());
+        BreakerEvent::BulkheadRejected(error) => {
+            debug!(target: TARGET, bulkhead = source, name, rejected = error.name());
         }
         BreakerEvent::Retrying { attempt, class, delay } => {
             let delay_ms = millis(delay);

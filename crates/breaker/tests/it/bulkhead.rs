@@ -40,7 +40,7 @@ fn calls_beyond_the_limit_are_rejected() {
     let first = pool.try_acquire().expect("free");
     let second = pool.try_acquire().expect("free");
     assert_eq!(pool.try_acquire().unwrap_err(), BulkheadError::Full);
-    assert_eq!(events.take(), [BreakerEvent::BulkheadRefused(BulkheadError::Full)]);
+    assert_eq!(events.take(), [BreakerEvent::BulkheadRejected(BulkheadError::Full)]);
 
     drop(first);
     let third = pool.try_acquire().expect("free again");

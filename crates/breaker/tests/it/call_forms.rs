@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use voussoir_breaker::{
     AttemptError, Backoff, BreakerState, CallError, CircuitBreaker, Clock, ErrorClass, Hedge,
-    ManualClock, NoAnswer, Policy, Retry, StopReason,
+    ManualClock, NoResponse, Policy, Retry, StopReason,
 };
 
 use crate::common::{MS, SECOND, poll};
@@ -151,7 +151,7 @@ enum OwnError {
     #[error("own")]
     Own,
     #[error(transparent)]
-    NoAnswer(#[from] NoAnswer),
+    NoResponse(#[from] NoResponse),
 }
 
 #[tokio::test(start_paused = true)]
@@ -178,7 +178,7 @@ async fn each_kind_of_error_can_be_returned_with_a_question_mark() {
     check!(OwnError, OwnError::Own);
 
     let not_send = isolated().call(|_| Ok::<u32, Box<dyn Error>>(1)).map_err(CallError::flatten);
-    assert!(not_send.unwrap_err().is::<NoAnswer>());
+    assert!(not_send.unwrap_err().is::<NoResponse>());
 }
 
 #[tokio::test(start_paused = true)]

@@ -193,9 +193,9 @@ mod with_metrics {
         assert_eq!(
             memory.lines("_total"),
             [
-                "breaker_refusals_total, [breaker = shop] 1",
+                "breaker_rejections_total, [breaker = shop] 1",
                 "breaker_transitions_total, [breaker = shop, from = closed, to = open] 1",
-                "bulkhead_refusals_total, [bulkhead = shop, reason = full] 2",
+                "bulkhead_rejections_total, [bulkhead = shop, reason = full] 2",
                 "policy_calls_total, [policy = shop, outcome = breaker_open] 2",
                 "policy_calls_total, [policy = shop, outcome = success] 1",
                 "policy_hedge_wins_total, [policy = shop] 1",
@@ -321,16 +321,16 @@ mod with_tracing {
                 r#"DEBUG policy="shop" hedge="started""#,
                 r#"TRACE policy="shop" hedge="won""#,
                 r#"DEBUG policy="shop" hedge="started""#,
-                r#"DEBUG bulkhead="shop" refused="full""#,
+                r#"DEBUG bulkhead="shop" rejected="full""#,
                 r#"DEBUG policy="shop" hedge="started""#,
-                r#"DEBUG bulkhead="shop" refused="full""#,
+                r#"DEBUG bulkhead="shop" rejected="full""#,
                 r#"DEBUG policy="shop" timed_out=1"#,
                 r#"DEBUG policy="shop" attempt=1 class="timed_out" delay_ms=50"#,
                 r#"DEBUG policy="shop" timed_out=1"#,
                 r#"DEBUG policy="shop" attempt=1 class="timed_out" delay_ms=50"#,
                 r#"WARN breaker="shop" from="closed" to="open""#,
                 r#"DEBUG policy="shop" attempts=2 reason="breaker_open""#,
-                r#"DEBUG breaker="shop" refused="open" retry_after_ms=10000"#,
+                r#"DEBUG breaker="shop" rejected="open" retry_after_ms=10000"#,
                 r#"DEBUG policy="shop" attempts=2 reason="breaker_open""#,
             ]
         );

@@ -55,7 +55,7 @@ impl<K, V> fmt::Debug for FlushError<K, V> {
 impl<K, V> fmt::Display for FlushError<K, V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { pending, abandoned, .. } = self;
-        write!(f, "flush incomplete: {abandoned} changes given up, {pending} still pending")
+        write!(f, "flush incomplete: {abandoned} changes abandoned, {pending} still pending")
     }
 }
 

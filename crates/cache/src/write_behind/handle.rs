@@ -58,7 +58,7 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     ///
     /// Returns the change if the queue is full and has no pending change of `key`.
     pub fn put(&self, key: K, value: V) -> Result<(), QueueFull<K, V>> {
-        self.push_or_refuse(key, Some(value))
+        self.push_or_reject(key, Some(value))
     }
 
     /// Deletes the value of `key`: immediately for [`get`](Self::get), and later in the store.
@@ -67,7 +67,7 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     ///
     /// Returns the change if the queue is full and has no pending change of `key`.
     pub fn delete(&self, key: K) -> Result<(), QueueFull<K, V>> {
-        self.push_or_refuse(key, None)
+        self.push_or_reject(key, None)
     }
 
     /// Like [`put`](Self::put), but waits while the queue is full (backpressure).
@@ -162,7 +162,7 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
         Ok(())
     }
 
-    fn push_or_refuse(&self, key: K, value: Option<V>) -> Result<(), QueueFull<K, V>> {
+    fn push_or_reject(&self, key: K, value: Option<V>) -> Result<(), QueueFull<K, V>> {
         self.push(key, value).inspect_err(|_| self.0.queue.lock().count_refusal())
     }
 
@@ -256,7 +256,7 @@ impl<K: Hash + Eq + Clone, V: Clone> RunningBatch<'_, K, V> {
             Either::Left((result, _)) => result,
             Either::Right(_) => {
                 let message =
-                    format!("the store did not answer within {}", duration::text(*timeout));
+                    format!("the store did not respond within {}", duration::text(*timeout));
                 Err(BatchError::All(share(message)))
             }
         };

@@ -33,7 +33,7 @@ pub struct WriteStats {
     /// Changes that were accepted.
     pub accepted: u64,
     /// Changes that were rejected because the queue was full.
-    pub refused: u64,
+    pub rejected: u64,
     /// Changes that were replaced by a later one, or merged with an earlier one, before they were written.
     pub coalesced: u64,
     /// Changes that the store has confirmed.
@@ -120,7 +120,7 @@ impl<K, V> Queue<K, V> {
     }
 
     pub(super) fn count_refusal(&mut self) {
-        self.stats.refused += 1;
+        self.stats.rejected += 1;
     }
 
     /// Returns whether a change of a further key is accepted.

@@ -253,7 +253,7 @@ async fn a_flush_reports_a_bad_row_that_has_too_few_witnesses() {
         assert_eq!((error.pending, error.abandoned), (1, 0));
         assert_eq!(
             format!("{:#}", anyhow::Error::from(error)),
-            "flush incomplete: 0 changes given up, 1 still pending: bad row"
+            "flush incomplete: 0 changes abandoned, 1 still pending: bad row"
         );
     }
 }
@@ -348,7 +348,7 @@ async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
 
     producer.await.unwrap();
     queue.flush().await.unwrap();
-    assert_eq!((database.0.lock().rows.len(), queue.stats().refused), (1000, 1));
+    assert_eq!((database.0.lock().rows.len(), queue.stats().rejected), (1000, 1));
 }
 
 #[tokio::test(start_paused = true)]

@@ -34,7 +34,7 @@ impl Visitor<'_> for Decimal {
     type Value = SnowflakeId;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an id below 2^63, as a number or as text such as \"42\"")
+        f.write_str("an id below 2^63, as a number or a string such as \"42\"")
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<SnowflakeId, E> {

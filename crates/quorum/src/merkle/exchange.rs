@@ -7,7 +7,7 @@ use crate::ConfigError;
 
 /// Compares a local [`MerkleTree`] with the tree of another replica over the network.
 ///
-/// Send the [`questions`](Self::questions) to the other replica, which answers each with
+/// Send the [`requests`](Self::requests) to the other replica, which responds to each with
 /// [`MerkleTree::children`]. Both trees may change during the exchange. It then finds too many ranges or
 /// misses a new difference, which the next exchange finds.
 ///
@@ -20,9 +20,9 @@ use crate::ConfigError;
 /// here.update(42, None, Some(here.hash(b"x", b"1")));
 ///
 /// let mut exchange = MerkleExchange::new(&here, there.root());
-/// while let Some(node) = exchange.question() {
-///     let answer = there.children(node).expect("the trees have equal depth"); // on the other replica
-///     exchange.on_answer(&here, node, answer);
+/// while let Some(node) = exchange.request() {
+///     let response = there.children(node).expect("the trees have equal depth"); // on the other replica
+///     exchange.on_response(&here, node, response);
 /// }
 /// assert!(exchange.next_range().expect("one range differs").contains(&42));
 /// # Ok::<(), voussoir::quorum::ConfigError>(())
@@ -42,20 +42,20 @@ impl MerkleExchange {
     }
 
     /// Returns the node whose [children](MerkleTree::children) to ask for, or `None` if the exchange is
-    /// complete. The question stays the same until it is answered.
-    pub fn question(&self) -> Option<MerkleNode> {
+    /// complete. The request stays the same until it has a response.
+    pub fn request(&self) -> Option<MerkleNode> {
         self.open.front().copied()
     }
 
-    /// Iterates over all open questions. Send them in one message, and report the answers in this order. The
+    /// Iterates over all open requests. Send them in one message, and report the responses in this order. The
     /// exchange then takes one round trip per level of the tree, however many keys differ.
-    pub fn questions(&self) -> impl Iterator<Item = MerkleNode> {
+    pub fn requests(&self) -> impl Iterator<Item = MerkleNode> {
         self.open.iter().copied()
     }
 
-    /// Reports the hashes of a node's children on the other replica. Answers to other questions are ignored.
-    pub fn on_answer(&mut self, here: &MerkleTree, node: MerkleNode, there: &[u128; CHILDREN]) {
-        if self.question() != Some(node) {
+    /// Reports the hashes of a node's children on the other replica. Responses to other requests are ignored.
+    pub fn on_response(&mut self, here: &MerkleTree, node: MerkleNode, there: &[u128; CHILDREN]) {
+        if self.request() != Some(node) {
             return;
         }
 
@@ -73,7 +73,7 @@ impl MerkleExchange {
     /// Returns the next range of ring positions whose keys differ, in ascending order. Returns `None` if
     /// no range is known yet.
     pub fn next_range(&mut self) -> Option<RangeInclusive<u64>> {
-        // The next answer can extend the last range.
+        // The next response can extend the last range.
         if self.found.len() > 1 || self.open.is_empty() { self.found.pop_front() } else { None }
     }
 
@@ -112,8 +112,8 @@ impl MerkleTree {
                 if let Some(range) = exchange.next_range() {
                     return Some(range);
                 }
-                let node = exchange.question()?;
-                exchange.on_answer(self, node, other.children(node)?);
+                let node = exchange.request()?;
+                exchange.on_response(self, node, other.children(node)?);
             }
         }))
     }

@@ -81,7 +81,7 @@ impl fmt::Display for WriteOutcome {
             }
             Self::NotStored { refused, .. } => write!(f, "not stored: refused by {refused}"),
             Self::Indeterminate { acked, unknown, .. } => {
-                write!(f, "indeterminate: acknowledged by {acked}, no answer from {unknown}")
+                write!(f, "indeterminate: acknowledged by {acked}, no response from {unknown}")
             }
         }
     }

@@ -225,8 +225,8 @@ fn an_exchange_takes_one_round_trip_per_level() {
 
     let mut exchange = voussoir_quorum::MerkleExchange::new(&here, there.root());
     for _ in 0..3 {
-        for node in exchange.questions().collect::<Vec<_>>() {
-            exchange.on_answer(&here, node, there.children(node).unwrap());
+        for node in exchange.requests().collect::<Vec<_>>() {
+            exchange.on_response(&here, node, there.children(node).unwrap());
         }
     }
     assert!(std::iter::from_fn(|| exchange.next_range()).map(|range| *range.start()).eq(leaves));

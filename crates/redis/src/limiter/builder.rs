@@ -92,7 +92,7 @@ impl SharedLimiterBuilder {
     pub fn build(self, redis: &Redis) -> Result<SharedLimiter, ConfigError> {
         let name = &self.name;
         if name.is_empty() || name.contains(':') {
-            return Err(ConfigError::new("name", format!("{name:?}"), "a text without colons"));
+            return Err(ConfigError::new("name", format!("{name:?}"), "a string without colons"));
         }
         SharedLimiter::with_options(redis, self)
     }

@@ -36,7 +36,7 @@ impl fmt::Display for Scenario {
 impl Scenario {
     fn describe_servers(&self) -> Vec<String> {
         let distribution = match self.distribution {
-            Distribution::Even => "even",
+            Distribution::Uniform => "uniform",
             Distribution::Exponential => "exponential",
             Distribution::LogNormal => "log-normal",
         };

@@ -30,7 +30,7 @@ fn shrinking_removes_what_the_violation_does_not_need() {
     for needless in ["warm-up", "changes", "gRPC"] {
         assert!(before.contains(needless) && !after.contains(needless), "{before}\n{after}");
     }
-    for simple in ["even, unbounded queue;", "/s get,", "crash"] {
+    for simple in ["uniform, unbounded queue;", "/s get,", "crash"] {
         assert!(after.contains(simple), "{after}");
     }
 

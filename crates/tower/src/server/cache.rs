@@ -66,7 +66,7 @@ use crate::service::Layered;
 /// |---|---|
 /// | fails, or gets status 429 or 5xx | get a [stale response](Self::stale_if_error) if they may. Otherwise two of them try next |
 /// | gets a 4xx status other than 404 or 410, which may concern only its client | two of them try next |
-/// | takes longer than the [`patience`](Self::patience) | get a stale response if they may. One more of them tries, and further ones at intervals that double up to 4 s |
+/// | takes longer than the [`soft_timeout`](Self::soft_timeout) | get a stale response if they may. One more of them tries, and further ones at intervals that double up to 4 s |
 /// | is canceled because its client disconnects | wait, because the fetch continues for a while in a task of its own. Then the one with the most time left tries |
 /// | has a client that reads slowly | do not notice it: the layer reads the body for them |
 /// | gets any other response that cannot be stored, or whose body takes more than 1 s | all call the service |
@@ -129,7 +129,7 @@ use crate::service::Layered;
 pub struct CacheLayer {
     store: Arc<Store>,
     grace: Grace,
-    patience: Option<Duration>,
+    soft_timeout: Option<Duration>,
     max_wait: Option<Duration>,
     collapses_new_urls: bool,
     copy_quota: Option<CopyQuota>,
@@ -147,7 +147,7 @@ impl CacheLayer {
         Self {
             store: Arc::new(Store::new(capacity)),
             grace: Grace::default(),
-            patience: None,
+            soft_timeout: None,
             max_wait: None,
             collapses_new_urls: false,
             copy_quota: None,
@@ -170,7 +170,7 @@ impl CacheLayer {
     }
 
     /// Serves stale responses for up to `grace` after they expire, if the service fails, answers with status 500, 502,
-    /// 503, or 504, or takes longer than the [`patience`](Self::patience). A slow request then continues in the
+    /// 503, or 504, or takes longer than the [`soft_timeout`](Self::soft_timeout). A slow request then continues in the
     /// background if it is the one that fetches for the others, and is canceled otherwise. The default is 0.
     ///
     /// This includes responses with `max-age=0`, which are stored only for this purpose. So a response for one user
@@ -189,10 +189,10 @@ impl CacheLayer {
     ///
     /// The default is twice the latency of the last response for the URL, but between 1 and 4 s. In any case, it is at
     /// most half of the time to the request's [`Deadline`](voussoir_breaker::Deadline), which a
-    /// [`TimeoutLayer`](crate::TimeoutLayer) in front of the cache sets. With another timeout, choose a patience below it.
+    /// [`TimeoutLayer`](crate::TimeoutLayer) in front of the cache sets. With another timeout, choose a soft timeout below it.
     #[must_use]
-    pub fn patience(self, time: Duration) -> Self {
-        Self { patience: Some(time), ..self }
+    pub fn soft_timeout(self, time: Duration) -> Self {
+        Self { soft_timeout: Some(time), ..self }
     }
 
     /// Sets how long a request waits for other requests before it calls the service itself. With 0, there is no

@@ -328,14 +328,14 @@ impl<'c, S: Score> Run<'c, S> {
         boosts: &[(&str, u32)],
     ) {
         let fold = self.case.fold;
-        for first_letters in 0..=1 {
+        for prefix_length in 0..=1 {
             let keys = self.model.keys().map(|text| fold.fold(text));
             let distance =
-                |key: &str| prefix_distance(&fold.fold(query), key, first_letters.into());
+                |key: &str| prefix_distance(&fold.fold(query), key, prefix_length.into());
             let distances: BTreeMap<_, _> = keys.map(|key| (key.clone(), distance(&key))).collect();
 
             for (edits, by_weight) in [(0, false), (1, false), (1, true), (2, false), (2, true)] {
-                let fuzzy = Fuzzy::edits(edits).first_letters(first_letters);
+                let fuzzy = Fuzzy::edits(edits).prefix_length(prefix_length);
                 let fuzzy = if by_weight { fuzzy.by_weight() } else { fuzzy };
                 let hits = || reader.complete(query).fuzzy(fuzzy);
                 let matches =

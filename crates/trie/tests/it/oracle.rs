@@ -73,7 +73,7 @@ proptest! {
         let brute = brute_of(fold, &strings);
         let index = index_of(fold, &strings);
         let query = query_of(&strings, pick, cut, &other);
-        let fuzzy = fuzzy(edits, by_weight).first_letters(first);
+        let fuzzy = fuzzy(edits, by_weight).prefix_length(first);
         let expected = brute.fuzzy(&query, edits.into(), by_weight, first.into());
         let found: Vec<_> = index.complete(&query).fuzzy(fuzzy).map(said).collect();
         prop_assert_eq!(found, expected);

@@ -76,11 +76,11 @@ impl Node {
         let tree = self.tree(Arc::clone(topology), other).await?;
 
         let mut exchange = MerkleExchange::new(&tree, root);
-        while exchange.question().is_some() {
-            let questions: Vec<_> = exchange.questions().collect();
+        while exchange.request().is_some() {
+            let questions: Vec<_> = exchange.requests().collect();
             let (_, answers) = hashes(questions.clone()).await?;
             for (node, children) in questions.into_iter().zip(answers) {
-                exchange.on_answer(&tree, node, &children);
+                exchange.on_response(&tree, node, &children);
             }
         }
 

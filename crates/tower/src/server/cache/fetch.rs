@@ -47,7 +47,7 @@ where
     clock: Clock,
     sent: Nanos,
     deadline: Option<Nanos>,
-    patience: Duration,
+    soft_timeout: Duration,
     latency: Duration,
 }
 
@@ -71,7 +71,7 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Fetch<B, E> {
             clock,
             sent,
             deadline: miss.deadline,
-            patience: miss.patience,
+            soft_timeout: miss.soft_timeout,
             latency: miss.latency,
             call: Some(Box::pin(call(miss, member, service, request))),
         }
@@ -117,7 +117,7 @@ impl<B: Body<Data = Bytes, Error: Send> + Send, E: Send> Drop for Fetch<B, E> {
 
         if self.member.as_ref().is_some_and(|member| member.is_awaited()) {
             let ran = self.clock.now().saturating_duration_since(self.sent);
-            let time = self.latency.max(ran).saturating_mul(2).min(self.patience);
+            let time = self.latency.max(ran).saturating_mul(2).min(self.soft_timeout);
             let end = self.sent.saturating_add(time);
             self.continue_until(self.deadline.map_or(end, |deadline| deadline.min(end)));
         }
@@ -245,7 +245,7 @@ async fn store<B: Body<Data = Bytes>>(
     Response::from_parts(head, body)
 }
 
-/// Records a fetch that fails or is canceled after its patience.
+/// Records a fetch that fails or is canceled after its soft timeout.
 struct Unanswered<'a> {
     miss: Option<&'a Miss>,
     sent: Nanos,
@@ -254,7 +254,7 @@ struct Unanswered<'a> {
 impl Drop for Unanswered<'_> {
     fn drop(&mut self) {
         if let Some(miss) = self.miss
-            && miss.until(self.sent.saturating_add(miss.patience)).is_zero()
+            && miss.until(self.sent.saturating_add(miss.soft_timeout)).is_zero()
         {
             miss.lookup.note_timeout();
         }

@@ -47,7 +47,7 @@ type Rank = (Nanos, u64);
 /// What a request needs from its flight.
 #[derive(Clone, Copy)]
 pub(super) struct Terms {
-    pub(super) patience: Duration,
+    pub(super) soft_timeout: Duration,
     /// The response to a fetch that began at this time or earlier is too old for the request.
     pub(super) too_old: Option<Nanos>,
     /// Whether the response to this request can be stored for the others.
@@ -198,7 +198,7 @@ impl Flight {
         }
 
         let factor = 2_u32.saturating_pow(self.attempts.saturating_sub(1));
-        let gap = terms.patience.saturating_mul(factor).min(LONGEST_GAP.max(terms.patience));
+        let gap = terms.soft_timeout.saturating_mul(factor).min(LONGEST_GAP.max(terms.soft_timeout));
         newest.saturating_add(gap)
     }
 

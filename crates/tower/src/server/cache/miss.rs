@@ -19,7 +19,7 @@ use super::rules::directive;
 use super::store::Lookup;
 use super::{Answer, CacheLayer, from_cache};
 
-/// The range of the default patience. It ends below the common timeout of 5 s, which the layer may not know of.
+/// The range of the default soft timeout. It ends below the common timeout of 5 s, which the layer may not know of.
 const SHORTEST_PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(4);
 
@@ -38,7 +38,7 @@ pub(super) struct Miss {
     pub(super) is_head: bool,
     pub(super) deadline: Option<Nanos>,
     /// The time after which a fetch counts as hanging.
-    pub(super) patience: Duration,
+    pub(super) soft_timeout: Duration,
     /// How long the service took for the last response, or zero.
     pub(super) latency: Duration,
     arrived: Nanos,
@@ -64,7 +64,7 @@ impl Miss {
         // The other half of the time is for a second fetch.
         let usual = latency.saturating_mul(2).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
         let longest = time_left.map_or(Duration::MAX, |time| time / 2);
-        let patience = layer.patience.unwrap_or(usual).min(longest);
+        let soft_timeout = layer.soft_timeout.unwrap_or(usual).min(longest);
 
         Self {
             layer,
@@ -72,7 +72,7 @@ impl Miss {
             client: request.headers().clone(),
             is_head: request.method() == Method::HEAD,
             deadline: time_left.map(|time| arrived.saturating_add(time)),
-            patience,
+            soft_timeout,
             latency,
             arrived,
             waiting_since: arrived,
@@ -99,7 +99,7 @@ impl Miss {
 
         let mut result = None;
         if self.has_stale_response() {
-            let overdue = self.waiting_since.saturating_add(self.patience);
+            let overdue = self.waiting_since.saturating_add(self.soft_timeout);
             let rest = self.until(overdue);
             result = timeout(&self.layer.clock, rest, pin!(fetch.answer())).await.ok();
             if result.as_ref().is_none_or(is_outage)
@@ -168,7 +168,7 @@ impl Miss {
 
         // A request that arrives during a hang does not have to notice it again.
         self.waiting_since = self.arrived.min(member.since);
-        let overdue = self.waiting_since.saturating_add(self.patience);
+        let overdue = self.waiting_since.saturating_add(self.soft_timeout);
         let mut has_looked = false;
 
         loop {
@@ -224,7 +224,7 @@ impl Miss {
 
     fn terms(&self, too_old: Option<Duration>) -> Terms {
         let too_old = too_old.map(Nanos::from_duration);
-        Terms { patience: self.patience, too_old, can_lead: self.can_store() }
+        Terms { soft_timeout: self.soft_timeout, too_old, can_lead: self.can_store() }
     }
 
     fn end_of_wait(&self) -> Nanos {

@@ -64,10 +64,10 @@ pub(crate) fn osa(a: &[char], b: &[char]) -> usize {
 }
 
 /// Returns the smallest distance between `query` and a prefix of `key`. The first letters must be correct.
-pub(crate) fn prefix_distance(query: &str, key: &str, first_letters: usize) -> usize {
+pub(crate) fn prefix_distance(query: &str, key: &str, prefix_length: usize) -> usize {
     let query: Vec<char> = query.chars().collect();
     let key: Vec<char> = key.chars().collect();
-    let right = first_letters.min(query.len());
+    let right = prefix_length.min(query.len());
     if !key.starts_with(&query[..right]) {
         return usize::MAX;
     }

@@ -162,8 +162,8 @@ async fn old_responses_replace_a_hang_before_the_timeout() {
     for (layer, timeout, expected) in [
         (layer(), 5 * SECOND, SECOND),
         (layer(), SECOND, SECOND / 2),
-        (layer().patience(SECOND / 10), 5 * SECOND, SECOND / 10),
-        (layer().patience(60 * SECOND), 4 * SECOND, 2 * SECOND),
+        (layer().soft_timeout(SECOND / 10), 5 * SECOND, SECOND / 10),
+        (layer().soft_timeout(60 * SECOND), 4 * SECOND, 2 * SECOND),
     ] {
         for headers in [
             "cache-control: max-age=60, stale-if-error=600",
