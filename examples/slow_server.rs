@@ -46,7 +46,7 @@ impl Report {
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut reports = Vec::new();
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         reports.push((algorithm, simulate(algorithm)?));
     }
 

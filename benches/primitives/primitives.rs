@@ -184,7 +184,7 @@ fn breaker(benchmarks: &mut Benchmarks) -> Outcome {
 }
 
 fn balance(benchmarks: &mut Benchmarks) -> Outcome {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let backends = NODES.map(|id| Backend::new(id, ()));
         let balancer = Balancer::builder(algorithm).backends(backends).clock(CLOCK).build()?;
         let name = format!("balance/{algorithm}");

@@ -16,7 +16,7 @@ async fn assert_harmless<F>(misbehave: impl Fn(Network) -> F)
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         for (servers, hedges) in [(1, false), (3, false), (3, true), (5, true)] {
             let network = Network::new(servers, algorithm, hedges);
 

@@ -27,7 +27,7 @@ fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
 
 /// Measures the minute that begins 2 s after one of three servers, or two of five, fall into this condition.
 async fn assert_hardly_noticed(condition: Condition) {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
             let network = Network::new(servers, algorithm, hedges);
             drop(network.load(2).await);
@@ -77,7 +77,7 @@ async fn servers_that_fail_after_the_headers_are_hardly_noticed() {
 
 #[tokio::test(start_paused = true)]
 async fn servers_that_come_back_get_requests_again() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
             let network = Network::new(servers, algorithm, hedges);
             network.set(bad, Hangs);
@@ -146,7 +146,7 @@ async fn servers_that_refuse_attract_no_requests() {
         Response::default()
     });
 
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let servers = (0..20).map(|id| if id % 7 == 0 { &refusing } else { &working }).cloned();
         let policy = Policy::builder().attempt_timeout(SECOND);
         let network = Network::with_servers(servers, algorithm, policy);

@@ -51,8 +51,8 @@ pub enum Algorithm {
 
 impl Algorithm {
     /// All algorithms.
-    pub const ALL: [Self; 5] =
-        [Self::RoundRobin, Self::Random, Self::LeastConnections, Self::PowerOfTwo, Self::PeakEwma];
+    pub const ALL: &[Self] =
+        &[Self::RoundRobin, Self::Random, Self::LeastConnections, Self::PowerOfTwo, Self::PeakEwma];
 
     const fn name(self) -> &'static str {
         match self {
@@ -75,7 +75,7 @@ impl FromStr for Algorithm {
     type Err = ConfigError;
 
     fn from_str(name: &str) -> Result<Self, ConfigError> {
-        let found = Self::ALL.into_iter().find(|algorithm| algorithm.name() == name);
+        let found = Self::ALL.iter().copied().find(|algorithm| algorithm.name() == name);
         found.ok_or_else(|| ConfigError::new("algorithm", name, expected_instead_of(name)))
     }
 }
@@ -98,6 +98,6 @@ fn expected_instead_of(name: &str) -> String {
         "ip_hash" | "consistent_hash" | "consistent_hashing" => {
             "a hash ring with `pick_ordered` instead of an algorithm".to_owned()
         }
-        _ => Algorithm::ALL.map(Algorithm::name).join(", "),
+        _ => Algorithm::ALL.iter().map(|known| known.name()).collect::<Vec<_>>().join(", "),
     }
 }

@@ -11,6 +11,7 @@ use crate::health::Health;
 #[non_exhaustive]
 pub enum BalancerEvent {
     /// Health checks changed the health of a backend.
+    #[non_exhaustive]
     HealthChanged {
         /// The id of the backend.
         id: Arc<str>,
@@ -18,6 +19,7 @@ pub enum BalancerEvent {
         health: Health,
     },
     /// Outlier detection ejected a backend, because its calls failed while those of another one succeeded.
+    #[non_exhaustive]
     Ejected {
         /// The id of the backend.
         id: Arc<str>,
@@ -25,12 +27,14 @@ pub enum BalancerEvent {
         duration: Duration,
     },
     /// The ejection of a backend ended, because a probe succeeded or the other backends do no better.
+    #[non_exhaustive]
     Returned {
         /// The id of the backend.
         id: Arc<str>,
     },
     /// The balancer entered or left panic mode, in which it ignores health. See
     /// [`panic_below`](crate::BalancerBuilder::panic_below).
+    #[non_exhaustive]
     PanicChanged {
         /// Whether health is ignored now.
         panicking: bool,

@@ -40,6 +40,7 @@ use crate::stats::BreakerState;
 #[non_exhaustive]
 pub enum BreakerEvent {
     /// A circuit breaker changed its state. Reported exactly once for each change.
+    #[non_exhaustive]
     StateChanged {
         /// The state before the change.
         from: BreakerState,
@@ -66,11 +67,13 @@ pub enum BreakerEvent {
         time: Duration,
     },
     /// A timeout or a deadline ended an attempt.
+    #[non_exhaustive]
     TimedOut {
         /// The number of the attempt, from 1.
         attempt: u32,
     },
     /// An attempt failed, and another one follows.
+    #[non_exhaustive]
     Retrying {
         /// The number of the failed attempt, from 1.
         attempt: u32,

@@ -32,6 +32,7 @@ pub enum CacheEvent<'a, K, V> {
     /// A read returned a stale value.
     StaleHit,
     /// An entry left the cache. Expired entries are reported when they are reclaimed.
+    #[non_exhaustive]
     Removed {
         /// Its key.
         key: &'a K,
@@ -41,6 +42,7 @@ pub enum CacheEvent<'a, K, V> {
         cause: RemovalCause,
     },
     /// A value was loaded.
+    #[non_exhaustive]
     Loaded {
         /// Its key.
         key: &'a K,
@@ -48,6 +50,7 @@ pub enum CacheEvent<'a, K, V> {
         took: Duration,
     },
     /// A load or a refresh ended without a value.
+    #[non_exhaustive]
     LoadFailed {
         /// The key that was to be loaded.
         key: &'a K,
@@ -57,6 +60,7 @@ pub enum CacheEvent<'a, K, V> {
         error: Option<&'a (dyn Error + Send + Sync + 'static)>,
     },
     /// The store of a write-behind queue did not accept a batch, or a part of it.
+    #[non_exhaustive]
     BatchFailed {
         /// The number of changes that failed.
         changes: usize,
@@ -64,6 +68,7 @@ pub enum CacheEvent<'a, K, V> {
         error: &'a (dyn Error + Send + Sync + 'static),
     },
     /// A write-behind queue abandoned a change that kept failing alone while others succeeded.
+    #[non_exhaustive]
     WriteAbandoned {
         /// The key that was to be changed.
         key: &'a K,
@@ -75,6 +80,7 @@ pub enum CacheEvent<'a, K, V> {
         error: &'a (dyn Error + Send + Sync + 'static),
     },
     /// A write-behind queue was dropped with changes that the store does not have.
+    #[non_exhaustive]
     WritesLost {
         /// Their number.
         changes: usize,

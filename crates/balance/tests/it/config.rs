@@ -34,7 +34,7 @@ fn options_out_of_range_are_errors() {
 
 #[test]
 fn algorithms_have_names() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         assert_eq!(algorithm.to_string().parse(), Ok(algorithm));
         #[cfg(feature = "serde")]
         assert_eq!(serde_json::to_value(algorithm).expect("writable"), algorithm.to_string());

@@ -215,7 +215,7 @@ fn a_small_share_allows_one_ejection_and_draining_backends_do_not_use_it_up() {
 
 #[test]
 fn a_share_of_0_turns_ejection_off() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let policy = EjectionOptions::default().max_share(0.0);
         let balancer = builder(algorithm, 2).ejection(policy).build().expect("valid");
         eject(&balancer, "0");
@@ -238,7 +238,7 @@ fn calls_to_a_removed_backend_do_not_eject_its_successor() {
 
 #[test]
 fn a_clock_that_goes_backward_does_not_prolong_an_ejection() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let clock = ManualClock::new();
         clock.set(Nanos::from_secs(100_000));
         let balancer = builder(algorithm, 3).clock(&clock).build().expect("valid");
@@ -278,7 +278,7 @@ proptest! {
     /// Each phase breaks another set of backends, at a rate from 1,000 calls per second to one per minute.
     #[test]
     fn whatever_happened_before_broken_backends_are_avoided_and_repaired_ones_return(
-        algorithm in prop::sample::select(&Algorithm::ALL),
+        algorithm in prop::sample::select(Algorithm::ALL),
         count in 2..7_usize,
         phases in prop::collection::vec((any::<u8>(), prop::sample::select(vec![1, 30, 1000, 60_000])), 1..5),
         seed in any::<u64>(),
@@ -305,7 +305,7 @@ proptest! {
     /// Good calls fail only at the standby, so they must not go there.
     #[test]
     fn bad_requests_do_not_give_a_dead_standby_a_share(
-        algorithm in prop::sample::select(&Algorithm::ALL),
+        algorithm in prop::sample::select(Algorithm::ALL),
         bad_percent in 0..=90_u32,
         seed in any::<u64>(),
     ) {
@@ -324,7 +324,7 @@ proptest! {
     /// An overload, or a client with bad requests, makes the same share of the calls fail on each backend.
     #[test]
     fn backends_that_fail_alike_stay_in_service(
-        algorithm in prop::sample::select(&Algorithm::ALL),
+        algorithm in prop::sample::select(Algorithm::ALL),
         count in 2..10_usize,
         percent in prop_oneof![0..=20_u32, 80..=100_u32],
         seed in any::<u64>(),

@@ -93,7 +93,7 @@ fn a_draining_backend_gets_no_calls_and_becomes_idle() {
 /// The closure runs after the pick has looked at the health of the backends.
 #[test]
 fn a_backend_that_is_drained_during_a_pick_gets_no_call() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 3).build().expect("valid");
         let pick = balancer.pick_if(|backend| {
             balancer.drain(backend.id()).expect("known id");
@@ -109,7 +109,7 @@ fn a_backend_that_is_drained_during_a_pick_gets_no_call() {
 
 #[test]
 fn a_backend_with_weight_0_gets_no_calls() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 3).build().expect("valid");
         balancer.insert(Backend::new("1", 1).with_weight(0));
         assert!(!picked(&balancer, 30).contains('1'), "{algorithm}");

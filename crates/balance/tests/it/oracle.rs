@@ -171,7 +171,7 @@ proptest! {
 
     #[test]
     fn every_algorithm_finds_the_last_available_backend_and_no_other(
-        algorithm in prop::sample::select(&Algorithm::ALL),
+        algorithm in prop::sample::select(Algorithm::ALL),
         weights in prop::collection::vec(prop_oneof![0..5_u32, Just(u32::MAX)], 0..10),
         drained in any::<u16>(),
         excluded in any::<u16>(),

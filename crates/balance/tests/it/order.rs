@@ -18,7 +18,7 @@ fn letters(algorithm: Algorithm, ids: &[&str]) -> Balancer<()> {
 /// micro#1615: processes that start together must not all send their first call to the same backend.
 #[test]
 fn the_first_calls_of_new_balancers_follow_the_weights() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         for weights in [[1, 1, 1, 1], [4, 3, 2, 1]] {
             let built = || Balancer::builder(algorithm).backends(weighted(&weights)).build();
             let discovered = || {

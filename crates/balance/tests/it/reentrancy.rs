@@ -67,7 +67,7 @@ fn a_panicking_observer_harms_no_call() {
 
 #[test]
 fn an_accepts_closure_may_use_the_balancer_and_panic() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let builder = Balancer::builder(algorithm).backends(weighted(&[1_000_003, 999_983, 7]));
         let balancer = builder.build().expect("valid");
 

@@ -47,7 +47,7 @@ fn random_algorithms_share_by_probability() {
 
 #[test]
 fn all_algorithms_honor_weights_idle_and_busy() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         for in_flight in [1, 50] {
             let clock = ManualClock::new();
             let balancer = Balancer::builder(algorithm)
@@ -198,7 +198,7 @@ fn slow_start_raises_the_share_of_a_new_backend() {
 /// envoy#19437: an idle backend has no load, whatever its weight.
 #[test]
 fn slow_start_holds_with_each_algorithm_at_each_load() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         for in_flight in [1, 4, 8, 100] {
             let clock = ManualClock::new();
             let balancer = builder(algorithm, 3).clock(&clock).slow_start(Duration::from_secs(600));

@@ -54,7 +54,7 @@ fn make_calls(balancer: &Balancer<AtomicU64>) {
 
 #[test]
 fn every_call_is_counted_once_while_everything_changes() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let clock = ManualClock::new();
         let policy = EjectionOptions::default().failures(2);
         let builder = Balancer::builder(algorithm).ejection(policy).clock(&clock);
@@ -114,7 +114,7 @@ fn threads_share_one_round() {
 
 #[test]
 fn replacing_all_backends_fails_no_pick() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 1).build().expect("valid");
         while_changing(
             || {
@@ -138,7 +138,7 @@ fn replacing_all_backends_fails_no_pick() {
 /// A drained backend may be stopped as soon as it is idle.
 #[test]
 fn a_drained_idle_backend_gets_no_more_calls() {
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         let balancer = builder(algorithm, 3).build().expect("valid");
         let stopped = AtomicBool::new(false);
 
@@ -248,14 +248,14 @@ fn only_one_thread_sends_a_probe_that_is_due() {
 fn ejections_stay_consistent_under_threads_and_end_after_the_fault() {
     const BACKENDS: usize = 5;
 
-    for algorithm in Algorithm::ALL {
+    for &algorithm in Algorithm::ALL {
         // Ejections and returns, for each backend.
         let events = Arc::new([(); BACKENDS].map(|()| [AtomicU64::new(0), AtomicU64::new(0)]));
         let counts = Arc::clone(&events);
         let observer = move |event: &BalancerEvent| {
             let (id, kind) = match event {
                 BalancerEvent::Ejected { id, .. } => (id, 0),
-                BalancerEvent::Returned { id } => (id, 1),
+                BalancerEvent::Returned { id, .. } => (id, 1),
                 _ => return,
             };
             counts[id.parse::<usize>().expect("an index")][kind].fetch_add(1, Ordering::Relaxed);

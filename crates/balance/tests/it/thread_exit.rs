@@ -14,7 +14,7 @@ static BALANCERS: LazyLock<Vec<Balancer<usize>>> = LazyLock::new(|| {
     let balancer = |algorithm| {
         builder(algorithm, 3).ejection(EjectionOptions::default()).build().expect("valid")
     };
-    Algorithm::ALL.map(balancer).into()
+    Algorithm::ALL.iter().copied().map(balancer).collect()
 });
 
 fn pick_from_all() {

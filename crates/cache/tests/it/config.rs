@@ -52,15 +52,25 @@ fn builders_are_read_from_text() {
 #[test]
 #[cfg(all(feature = "tracing", feature = "metrics"))]
 fn the_adapters_accept_events() {
-    use voussoir_cache::{CacheEvent, RemovalCause, observe};
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU32, Ordering};
 
-    for event in [
-        CacheEvent::Hit,
-        CacheEvent::StaleHit,
-        CacheEvent::LoadFailed { key: &1, took: SEC, error: None },
-        CacheEvent::Removed { key: &1, value: &1, cause: RemovalCause::Expired },
-    ] {
-        observe::tracing("numbers")(&event);
-        observe::metrics("numbers")(&event);
-    }
+    use voussoir_cache::observe;
+
+    // The cache ignores a panic of its observer, so this one counts the events that both adapters have accepted.
+    let accepted = Arc::new(AtomicU32::new(0));
+    let counter = Arc::clone(&accepted);
+    let builder = Cache::<u8, u8>::builder(10).observer(move |event| {
+        observe::tracing("numbers")(event);
+        observe::metrics("numbers")(event);
+        counter.fetch_add(1, Ordering::Relaxed);
+    });
+    let cache = builder.build().unwrap();
+
+    cache.get_or_load(&1, |_| Err("database down")).unwrap_err();
+    cache.insert(1, 1);
+    cache.get(&1);
+    cache.remove(&1);
+
+    assert_eq!(accepted.load(Ordering::Relaxed), 4, "a miss, a failed load, a hit, and a removal");
 }

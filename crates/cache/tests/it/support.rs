@@ -23,7 +23,7 @@ pub(crate) fn removals<K: 'static, V: 'static>(
     report: impl Fn(&K, &V, RemovalCause) + Send + Sync + 'static,
 ) -> impl Fn(&CacheEvent<'_, K, V>) + Send + Sync + 'static {
     move |event| {
-        if let CacheEvent::Removed { key, value, cause } = event {
+        if let CacheEvent::Removed { key, value, cause, .. } = event {
             report(key, value, *cause);
         }
     }

@@ -158,7 +158,7 @@ fn failed_abandoned_and_lost_changes_are_reported() {
     let log = Arc::clone(&events);
     let (queue, table) = build(builder().max_attempts(1).observer(move |event| {
         log.lock().push(match event {
-            CacheEvent::BatchFailed { changes, error } => format!("{changes} failed: {error}"),
+            CacheEvent::BatchFailed { changes, error, .. } => format!("{changes} failed: {error}"),
             CacheEvent::WriteAbandoned { key, attempts, error, .. } => {
                 format!("{key} after {attempts}: {error}")
             }

@@ -265,7 +265,7 @@ fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sy
         BreakerEvent::Retrying { .. } => _ = retries.inc(),
         // During an outage, the breaker changes between open and half-open every few seconds. Log only its beginning
         // and its end.
-        BreakerEvent::StateChanged { from: BreakerState::Closed, to } => {
+        BreakerEvent::StateChanged { from: BreakerState::Closed, to, .. } => {
             tracing::warn!(route, "the breaker is {}", to.name());
         }
         BreakerEvent::StateChanged { to: BreakerState::Closed, .. } => {

@@ -27,7 +27,7 @@ impl ClusterObserver {
                 self.ejections.inc();
                 self.lines.check(&("ejected", id)).is_allowed()
             }
-            BalancerEvent::Returned { id } => self.lines.check(&("returned", id)).is_allowed(),
+            BalancerEvent::Returned { id, .. } => self.lines.check(&("returned", id)).is_allowed(),
             _ => true,
         };
         if is_logged {
@@ -39,7 +39,7 @@ impl ClusterObserver {
 /// Logs an event, with the reason why an upstream gets no more requests.
 fn log(event: &BalancerEvent, members: &Members) {
     let reason = match event {
-        BalancerEvent::HealthChanged { id, health: Health::Unhealthy } => {
+        BalancerEvent::HealthChanged { id, health: Health::Unhealthy, .. } => {
             members.find(id).map(Upstream::health_reason)
         }
         BalancerEvent::Ejected { id, .. } => members.find(id).map(Upstream::ejection_reason),
