@@ -22,6 +22,7 @@ use crate::weight::Weight;
 ///
 /// Complexity: O(length of the query) to start. The first ten hits without typos take constant
 /// time each, further ones about O(log strings).
+#[must_use = "iterators are lazy, and do nothing unless you consume them"]
 pub struct Completions<'a, W = u64> {
     view: View<'a>,
     query: &'a str,
@@ -70,7 +71,6 @@ impl<'a, W: Weight> Completions<'a, W> {
 
     /// Tolerates typos (fuzzy matching). Call it before taking any hits; later calls have no effect.
     #[inline]
-    #[must_use]
     pub fn fuzzy(mut self, fuzzy: Fuzzy) -> Self {
         if !self.started && fuzzy != self.fuzzy {
             self.fuzzy = fuzzy;

@@ -73,6 +73,7 @@ impl Decay {
     /// any order of time.
     ///
     /// For a string of a suggester, use [`Suggester::increase`](crate::Suggester::increase).
+    #[must_use = "this returns the new weight, and changes nothing"]
     pub fn add(self, now: Nanos, weight: Option<DecayedWeight>, amount: f64) -> DecayedWeight {
         weight.unwrap_or_default().plus(self.weight(now, amount))
     }

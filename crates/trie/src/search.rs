@@ -21,6 +21,7 @@ use crate::words::QueryWords;
 
 /// An iterator over the strings that contain all words of a query, best first. See
 /// [`Index::search`](crate::Index::search).
+#[must_use = "iterators are lazy, and do nothing unless you consume them"]
 pub struct Search<'a, W = u64> {
     view: View<'a>,
     query: &'a str,

@@ -131,6 +131,7 @@ impl BulkheadLayer {
     ///
     /// Use it if bodies do the work, as downloads and gRPC streams do. A client that reads slowly then holds its permit
     /// for a long time. So use [`by_key`](Self::by_key), and a write timeout in the server.
+    #[must_use]
     pub fn hold_through_body(self) -> StreamingBulkheadLayer {
         StreamingBulkheadLayer(self)
     }

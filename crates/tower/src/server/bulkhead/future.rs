@@ -19,6 +19,7 @@ pub(super) type Finish<R, B> = fn(R, RequestPermit) -> Response<B>;
 pin_project! {
     /// The response future of a [`BulkheadLayer`](crate::BulkheadLayer) around the service `S`, for a request with the
     /// body `A` and a response with the body `B`.
+    #[must_use = "futures do nothing unless you await them"]
     pub struct BulkheadFuture<S, A, B>
     where
         S: Service<Request<A>>,

@@ -13,6 +13,7 @@ use crate::server::headers::HeaderStyle;
 
 pin_project! {
     /// The response future of [`RateLimitLayer`](crate::RateLimitLayer). `F` is the future of the inner service.
+    #[must_use = "futures do nothing unless you await them"]
     pub struct RateLimitFuture<F, B, E> {
         #[pin]
         state: State<F, B, E>,
