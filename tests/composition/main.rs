@@ -10,6 +10,7 @@ mod bad_servers;
 mod caches;
 mod clocks;
 mod defaults;
+mod errors;
 mod loads;
 mod network;
 mod observers;

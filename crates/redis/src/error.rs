@@ -1,3 +1,4 @@
+use std::fmt;
 use std::time::Duration;
 
 use thiserror::Error;
@@ -5,33 +6,28 @@ use voussoir_core::ConfigError;
 use voussoir_core::internal::RetryHint;
 
 /// The error for a call to Redis that failed. It never contains a password.
-#[derive(Debug, Error)]
+#[derive(Debug)]
 #[non_exhaustive]
 pub enum RedisError {
     /// The URL, a password, a certificate, or the ACL is wrong, or the server is not of the kind that the URL says.
     /// Retrying does not help.
-    #[error("invalid Redis configuration: {reason}")]
     #[non_exhaustive]
     InvalidSetup {
         /// What is wrong, and what was expected.
         reason: String,
     },
     /// There is no working connection, so Redis has not run the call.
-    #[error("Redis is unavailable: {reason}")]
     #[non_exhaustive]
     Unavailable {
         /// The address of the server, and why it cannot be used.
         reason: String,
     },
     /// Redis did not answer in time. It may still run the call.
-    #[error("Redis did not respond within {0:?}")]
     TimedOut(Duration),
     /// The connection was lost before the reply arrived. Redis may have run the call.
-    #[error("the connection to Redis was lost before the reply arrived")]
     Disconnected,
     /// This process makes more calls than it can complete, and the
     /// [queue timeout](crate::Redis::with_queue_timeout) has expired. This is not a Redis outage.
-    #[error("the call to Redis waited behind other calls for {waited:?}")]
     #[non_exhaustive]
     Overloaded {
         /// The queue timeout.
@@ -40,13 +36,10 @@ pub enum RedisError {
         was_sent: bool,
     },
     /// Redis replied with an error, for example because it is out of memory. The message has the reason.
-    #[error("Redis: {0}")]
     Failed(Box<dyn std::error::Error + Send + Sync>),
     /// The reply was not what the script returns. Another program may have written to the key.
-    #[error("Redis sent an unexpected reply")]
     InvalidReply,
     /// Another process may have taken the [`SharedLock`](crate::SharedLock) before the work ended.
-    #[error("the lock was lost before the work ended")]
     LockLost,
 }
 
@@ -74,6 +67,35 @@ impl RedisError {
             Self::Failed(source) => source.downcast_ref().is_some_and(is_outage),
             Self::Overloaded { was_sent, .. } => !was_sent,
             _ => matches!(self, Self::InvalidSetup { .. } | Self::Unavailable { .. }),
+        }
+    }
+}
+
+impl fmt::Display for RedisError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::InvalidSetup { reason } => write!(f, "invalid Redis configuration: {reason}"),
+            Self::Unavailable { reason } => write!(f, "Redis is unavailable: {reason}"),
+            Self::TimedOut(timeout) => write!(f, "Redis did not respond within {timeout:?}"),
+            Self::Disconnected => {
+                f.write_str("the connection to Redis was lost before the reply arrived")
+            }
+            Self::Overloaded { waited, .. } => {
+                write!(f, "the call to Redis waited behind other calls for {waited:?}")
+            }
+            Self::Failed(error) => write!(f, "Redis: {error}"),
+            Self::InvalidReply => f.write_str("Redis sent an unexpected reply"),
+            Self::LockLost => f.write_str("the lock was lost before the work ended"),
+        }
+    }
+}
+
+impl std::error::Error for RedisError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            // The message already has the error itself.
+            Self::Failed(error) => error.source(),
+            _ => None,
         }
     }
 }

@@ -45,7 +45,7 @@ pub struct Write<K, V> {
 #[non_exhaustive]
 pub enum BatchError<E> {
     /// Any of the changes. The operator `?` creates this variant.
-    #[error("{0}")]
+    #[error(transparent)]
     All(E),
     /// Only these changes, by their index in the batch.
     #[error("{} writes of the batch failed", .0.len())]

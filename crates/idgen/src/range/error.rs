@@ -9,8 +9,8 @@ use voussoir_core::duration;
 #[non_exhaustive]
 pub enum RangeError<E> {
     /// The source failed. All callers that waited for the same block share the error.
-    #[error("{0}")]
-    Source(#[source] Arc<E>),
+    #[error(transparent)]
+    Source(Arc<E>),
     /// The source responded to neither a request nor its retry in time.
     #[error("source timed out: no block within {}", duration::text(*timeout))]
     #[non_exhaustive]
