@@ -45,7 +45,7 @@ pub(super) fn with_timeout<E: 'static>(
 
         Box::pin(async move {
             for _ in 0..ATTEMPTS {
-                if let Some(answer) = unless(clock.sleep(timeout), source(n)).await {
+                if let Some(answer) = unless(clock.timer(timeout), source(n)).await {
                     return answer;
                 }
             }

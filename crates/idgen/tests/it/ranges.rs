@@ -4,8 +4,10 @@ use std::collections::HashSet;
 use std::future::{pending, ready};
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 use std::thread;
 use std::time::Duration;
 
@@ -222,6 +224,19 @@ async fn source_that_keeps_hanging_is_reported_and_asked_again() {
     assert_eq!(start.elapsed(), Duration::from_secs(10));
 
     assert_eq!(keys.next().await, Ok(20));
+}
+
+#[test]
+fn the_timeout_does_not_advance_a_manual_clock() {
+    let clock = ManualClock::new().auto_advance();
+    let start = clock.now();
+    let source = |_| pending::<Result<Range<u64>, &'static str>>();
+    let keys = RangeAllocator::builder(source).clock(&clock).build().unwrap();
+
+    let poll = pin!(keys.next()).poll(&mut Context::from_waker(Waker::noop()));
+
+    assert!(poll.is_pending());
+    assert_eq!(clock.now(), start);
 }
 
 #[test]
