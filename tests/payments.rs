@@ -64,7 +64,7 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
     server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(&directory);
     let Ok(_server) = server.stdout(Stdio::null()).spawn().map(Process) else {
         assert!(env::var_os("CI").is_none(), "redis-server is missing");
-        return voussoir_core::internal::report_skipped_test("redis-server is missing");
+        return test_support::report_skipped_test("redis-server is missing");
     };
 
     let redis = format!("unix://{}/socket", directory.path().display());

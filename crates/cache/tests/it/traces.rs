@@ -221,7 +221,7 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
     const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
     let recorded = recorded();
     if recorded.len() != 13 {
-        return voussoir_core::internal::report_skipped_test(
+        return test_support::report_skipped_test(
             "VOUSSOIR_TRACES does not name the 13 traces",
         );
     }

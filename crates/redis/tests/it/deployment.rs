@@ -122,7 +122,7 @@ impl Certificates {
     pub(crate) fn new() -> Option<Self> {
         if !cfg!(feature = "tls") || Command::new("openssl").arg("version").output().is_err() {
             assert!(std::env::var_os("CI").is_none(), "openssl or the feature `tls` is missing");
-            voussoir_core::internal::report_skipped_test("openssl or the feature `tls` is missing");
+            test_support::report_skipped_test("openssl or the feature `tls` is missing");
             return None;
         }
 

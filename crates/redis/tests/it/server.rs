@@ -141,7 +141,7 @@ fn program() -> Option<&'static str> {
     let found = Command::new(name).arg("--version").stdout(Stdio::null()).status().is_ok();
     if !found {
         assert!(std::env::var_os("CI").is_none(), "{name} is missing");
-        voussoir_core::internal::report_skipped_test(&format!("{name} is missing"));
+        test_support::report_skipped_test(&format!("{name} is missing"));
     }
     found.then_some(name)
 }

@@ -135,7 +135,7 @@ async fn check_waits_for_a_leaky_bucket() {
 fn the_recipes_for_other_frameworks_pass_their_tests() {
     if std::env::var_os("VOUSSOIR_LONG").is_none() {
         let reason = "the recipes in examples/frameworks need VOUSSOIR_LONG=1";
-        return voussoir_core::internal::report_skipped_test(reason);
+        return test_support::report_skipped_test(reason);
     }
     let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/frameworks");
     let status = Command::new(env!("CARGO")).arg("test").current_dir(recipes).status();

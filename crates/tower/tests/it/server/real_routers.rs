@@ -392,7 +392,7 @@ fn succeeds(command: &[&str]) -> bool {
         let reason =
             format!("`{}` fails in examples/systems/testing/clients/sites", command.join(" "));
         assert!(env::var_os("CI").is_none(), "{reason}");
-        voussoir_core::internal::report_skipped_test(&reason);
+        test_support::report_skipped_test(&reason);
     }
     succeeds
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use axum::Router;
 use tokio::task::spawn_blocking;
-use voussoir_core::internal::report_skipped_test;
+use test_support::report_skipped_test;
 use voussoir_tower::CacheLayer;
 
 use super::proxies::{Proxy, forward};

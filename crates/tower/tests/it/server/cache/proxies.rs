@@ -59,7 +59,7 @@ impl Proxy {
             command.args(arguments.split(' ')).arg(directory.path()).stderr(Stdio::null()).spawn();
         let Ok(process) = process else {
             assert!(env::var_os("CI").is_none(), "{program} is not installed");
-            voussoir_core::internal::report_skipped_test(&format!("{program} is missing"));
+            test_support::report_skipped_test(&format!("{program} is missing"));
             return None;
         };
 

@@ -1,4 +1,4 @@
-//! A note for tests that need a program or a file that is missing.
+//! What the tests of several library crates share. This crate is not published.
 
 use std::io::{Write, stderr};
 use std::thread;
