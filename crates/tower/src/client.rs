@@ -1,5 +1,6 @@
 //! Middleware that protects a client from the services that it calls.
 
+#[cfg(feature = "balance")]
 pub(crate) mod balanced;
 mod body_timeout;
 pub(crate) mod classify;

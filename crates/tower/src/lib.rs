@@ -43,12 +43,12 @@
 //! | one client that takes all of its capacity | [`BulkheadLayer::by_key`] | status 503 for that client |
 //! | requests that take too long | [`TimeoutLayer`] | status 504 |
 //! | a `POST` that arrives twice | [`IdempotencyLayer`] | the first response |
-//! | repeating the same work, and cache stampedes | `CacheLayer` (feature `cache`) | |
+//! | repeating the same work, and cache stampedes | `CacheLayer` (feature `tower-cache`) | |
 //!
 //! | To call a service that | Use |
 //! |---|---|
 //! | can fail, hang, or have a high tail latency | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
-//! | runs on several servers | [`Balanced`], which can [follow a DNS name](Balanced::follow_dns) |
+//! | runs on several servers | `Balanced` (feature `tower-balance`), which can follow a DNS name |
 //!
 //! Frameworks without tower, such as actix-web, poem, salvo, and rocket, call [`RateLimitLayer::check`]. The guide of
 //! `voussoir` has a recipe for each.
@@ -65,7 +65,7 @@
 //!
 //! [`RateLimitLayer`], [`BulkheadLayer`], and [`TimeoutLayer`] are ready when their inner service is, so they pass its
 //! backpressure on. They add none of their own: a request over a limit waits in its response future, or is refused (load
-//! shedding). `CacheLayer`, [`IdempotencyLayer`], [`PolicyLayer`], and [`Balanced`] are always ready, and a request
+//! shedding). `CacheLayer`, [`IdempotencyLayer`], [`PolicyLayer`], and `Balanced` are always ready, and a request
 //! waits for the inner service only when it needs it.
 //!
 //! Dropping a response future cancels the request, which is what a server does when its client disconnects. There are two
@@ -80,7 +80,7 @@
 //! * on a server: tracing → CORS → rate limit → bulkhead → timeout → handler
 //! * on a server with a cache: tracing → CORS → rate limit → timeout → cache → bulkhead → handler
 //! * on a server with idempotency keys: … → authentication → rate limit → timeout → idempotency → bulkhead → handler
-//! * in a client: [`PolicyLayer`] → [`Balanced`] → client
+//! * in a client: [`PolicyLayer`] → `Balanced` → client
 //!
 //! Browsers send no API keys in preflight requests (`OPTIONS`), and cannot read refusals without CORS headers. So the
 //! CORS layer comes before the rate limit. The cache comes before the bulkhead, so that stored responses and collapsed
@@ -106,7 +106,8 @@
 //! | Feature | Effect |
 //! |---|---|
 //! | `axum` | finds the addresses of clients in the `ConnectInfo` of axum 0.8 |
-//! | `cache` | adds `CacheLayer` |
+//! | `balance`; in `voussoir`, `tower-balance` | adds `Balanced` |
+//! | `cache`; in `voussoir`, `tower-cache` | adds `CacheLayer` |
 //! | `hyper` | recognizes the errors of hyper 1 that prove that a request did not run, so that a `POST` can be retried |
 //! | `reqwest` | adds `ReqwestService`, and recognizes the errors of reqwest 0.13 |
 //! | `reqwest-middleware` | makes [`PolicyLayer`](PolicyLayer#reqwest) usable as middleware for reqwest-middleware 0.5 |
@@ -138,6 +139,7 @@ mod service;
 
 pub use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 
+#[cfg(feature = "balance")]
 pub use self::client::balanced::{Balanced, dns::DnsDiscovery};
 pub use self::client::classify::{Classify, DefaultClassifier};
 pub use self::client::error::{BodyError, FailureCause, RequestError};

@@ -7,6 +7,7 @@ use std::{fmt, io};
 use http::{Response, StatusCode};
 use thiserror::Error;
 use tower::BoxError;
+#[cfg(feature = "balance")]
 use voussoir_balance::NoBackend;
 use voussoir_breaker::{
     AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, RateLimited, StopReason,
@@ -54,6 +55,7 @@ pub enum FailureCause {
     #[error(transparent)]
     RateLimited(#[from] RateLimited),
     /// The load balancer has no backend for the request.
+    #[cfg(feature = "balance")]
     #[error(transparent)]
     NoBackend(#[from] NoBackend),
     /// The request was sent and failed, or the client could not send it.
@@ -86,6 +88,7 @@ impl RequestError {
         let of_cause = match &self.cause {
             FailureCause::Open(open) => open.retry_after(),
             FailureCause::RateLimited(limited) => limited.retry_after(),
+            #[cfg(feature = "balance")]
             FailureCause::NoBackend(none) => none.retry_after(),
             _ => None,
         };

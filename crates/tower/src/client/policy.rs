@@ -132,7 +132,7 @@ use crate::service::Layered;
 ///   `Error::Middleware`, which you can downcast to a [`RequestError`].
 /// * To pass a [`Deadline`](voussoir_breaker::Deadline), use `with_extension`.
 ///
-/// For a tower stack, such as one with [`Balanced`](crate::Balanced), use `ReqwestService` (feature `reqwest`).
+/// For a tower stack, such as one with `Balanced`, use `ReqwestService` (feature `reqwest`).
 ///
 /// # gRPC
 ///

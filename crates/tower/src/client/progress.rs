@@ -66,6 +66,7 @@ impl RequestProgress {
     }
 
     /// Notes that a balancer has sent an attempt to this backend.
+    #[cfg(feature = "balance")]
     pub(crate) fn add_tried(&self, id: &str, has_untried: &HasUntried) {
         let mut state = self.state.lock();
         state.tried.push(id.to_owned());

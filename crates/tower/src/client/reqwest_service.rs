@@ -14,7 +14,7 @@ use crate::response_future::ResponseFuture;
 
 /// A reqwest client as a service for the layers of this crate.
 ///
-/// Use it with [`Balanced`](crate::Balanced), or with other tower middleware. If you only need a policy, the
+/// Use it with `Balanced`, or with other tower middleware. If you only need a policy, the
 /// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request builder.
 ///
 /// ```no_run

@@ -1,6 +1,6 @@
 //! Tests of the layers with real servers and clients.
 
-#[cfg(all(feature = "reqwest-middleware", feature = "tonic"))]
+#[cfg(all(feature = "balance", feature = "reqwest-middleware", feature = "tonic"))]
 mod client;
 mod raw_codec;
 mod server;
