@@ -16,7 +16,9 @@ use http_body_util::{BodyExt, StreamBody};
 use tower::{Layer, ServiceExt, service_fn};
 use voussoir::ConfigError;
 use voussoir::balance::{Algorithm, Backend, Balancer};
-use voussoir::breaker::{AttemptError, BulkheadError, CircuitBreaker, DeadlineExceeded, Policy, Retry};
+use voussoir::breaker::{
+    AttemptError, BulkheadError, CircuitBreaker, DeadlineExceeded, Policy, Retry,
+};
 use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 use voussoir::cache::{Cache, SharedError};
 use voussoir::idgen::{CodeError, NextError, RangeAllocator};

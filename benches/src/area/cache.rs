@@ -53,8 +53,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 
     cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
     cases.extend(
-        [Eviction::S3Fifo, Eviction::TinyLfu]
-            .map(|policy| memory(policy, inputs.large * 10)),
+        [Eviction::S3Fifo, Eviction::TinyLfu].map(|policy| memory(policy, inputs.large * 10)),
     );
 
     if let Some(directory) = &inputs.traces {

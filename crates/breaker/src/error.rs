@@ -216,7 +216,9 @@ impl<E> CallError<E> {
         E: From<NoResponse>,
     {
         let Self { cause, attempts, stop, retry_after } = self;
-        cause.split().unwrap_or_else(|cause| NoResponse { cause, attempts, stop, retry_after }.into())
+        cause
+            .split()
+            .unwrap_or_else(|cause| NoResponse { cause, attempts, stop, retry_after }.into())
     }
 
     /// Returns the error of your work, unless the call timed out or was rejected.

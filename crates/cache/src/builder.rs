@@ -7,8 +7,8 @@ use std::time::Duration;
 use voussoir_core::{Clock, ConfigError, duration};
 
 use crate::event::{CacheEvent, Observer};
-use crate::expiry::Expiry;
 use crate::eviction::Eviction;
+use crate::expiry::Expiry;
 
 /// The options of a [`Cache`](crate::Cache). The crate page lists the defaults.
 ///

@@ -11,11 +11,11 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use crate::event::RemovalCause;
+use crate::eviction::{Eviction, Evictor};
 use crate::expiry::Lifetimes;
 use crate::index::Index;
 use crate::list::Lists;
 use crate::load_table::{LoadId, LoadTable};
-use crate::eviction::{Evictor, Eviction};
 use crate::stats::CacheStats;
 
 /// The slots that an insertion checks for expired entries. It adds only one, so the search keeps up.

@@ -141,7 +141,9 @@ impl<'a, W: Weight> Completions<'a, W> {
     /// weight.
     fn find_roots(&mut self) {
         let stage = self.stage;
-        let Some(osa) = Osa::new(&self.key, stage, self.fuzzy.exact_prefix_length()) else { return };
+        let Some(osa) = Osa::new(&self.key, stage, self.fuzzy.exact_prefix_length()) else {
+            return;
+        };
         let separated = self.view.fold != Fold::NONE;
         // Hits with fewer errors were returned by earlier stages.
         let before = stage.checked_sub(1).filter(|_| !self.fuzzy.is_by_weight());

@@ -91,7 +91,8 @@ fn simulate(strategy: ClockStrategy) -> Run {
     let manual = ManualClock::new();
     let builder = Snowflake::builder(layout).worker(1).clock(&manual);
     // The loop below waits in simulated time.
-    let at_once = if let ClockStrategy::Wait { .. } = strategy { ClockStrategy::Reject } else { strategy };
+    let at_once =
+        if let ClockStrategy::Wait { .. } = strategy { ClockStrategy::Reject } else { strategy };
     let ids = builder.when_exhausted(at_once).when_clock_behind(at_once).build();
     let ids = ids.expect("valid options");
 

@@ -7,8 +7,8 @@ use voussoir_cache::write_behind::{
     WriteStats,
 };
 use voussoir_cache::{
-    Cache, CacheBuilder, CacheStats, Eviction, LoadError, MaybeStale, RemovalCause,
-    SharedError, Update,
+    Cache, CacheBuilder, CacheStats, Eviction, LoadError, MaybeStale, RemovalCause, SharedError,
+    Update,
 };
 
 const fn clone<T: Clone + Send + Sync + Unpin + 'static>() {}

@@ -48,7 +48,8 @@ fn a_sixteenth_of_the_capacity_always_fits() {
 fn a_value_that_grows_evicts_others_and_is_stored() {
     for policy in POLICIES {
         for grows in 0..5 {
-            let builder = Cache::<u8, u64>::builder(10).weigher(|_, &weight| weight).eviction(policy);
+            let builder =
+                Cache::<u8, u64>::builder(10).weigher(|_, &weight| weight).eviction(policy);
             let cache = builder.build().unwrap();
             for key in 0..5 {
                 cache.insert(key, 2);
@@ -152,8 +153,12 @@ fn entries_are_as_small_as_documented() {
 fn memory_is_released_after_a_spike() {
     for policy in POLICIES {
         let clock = ManualClock::new();
-        let cache =
-            Cache::<u64, u64>::builder(8000).eviction(policy).ttl(SEC).clock(&clock).build().unwrap();
+        let cache = Cache::<u64, u64>::builder(8000)
+            .eviction(policy)
+            .ttl(SEC)
+            .clock(&clock)
+            .build()
+            .unwrap();
         let expire = || {
             clock.advance(SEC);
             cache.remove_expired();

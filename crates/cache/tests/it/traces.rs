@@ -176,10 +176,9 @@ fn the_models_are_right_on_short_traces() {
 fn lru_and_fifo_hit_as_often_as_the_models() {
     for trace in traces() {
         for capacity in sizes(&trace).map(|size| size.min(ONE_SHARD)) {
-            for (policy, naive) in [
-                (Eviction::Lru, naive_lru as fn(&[u64], u64) -> u64),
-                (Eviction::Fifo, naive_fifo),
-            ] {
+            for (policy, naive) in
+                [(Eviction::Lru, naive_lru as fn(&[u64], u64) -> u64), (Eviction::Fifo, naive_fifo)]
+            {
                 let expected = naive(&trace.keys, capacity);
                 let found = count_hits(policy, &trace.keys, capacity);
                 assert_eq!(found, expected, "{policy:?} of {capacity}: {}", trace.name);
@@ -221,9 +220,7 @@ fn policies_keep_their_hit_ratios_on_recorded_traces() {
     const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
     let recorded = recorded();
     if recorded.len() != 13 {
-        return test_support::report_skipped_test(
-            "VOUSSOIR_TRACES does not name the 13 traces",
-        );
+        return test_support::report_skipped_test("VOUSSOIR_TRACES does not name the 13 traces");
     }
 
     for (policy, only_services, least) in [

@@ -187,7 +187,8 @@ fn clock_that_is_set_back_causes_no_duplicates() {
 
 #[test]
 fn step_has_exactly_as_many_ids_as_its_sequence() {
-    let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockStrategy::Reject);
+    let builder =
+        Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockStrategy::Reject);
     let ids = Generator::new(builder);
     let now = Nanos::from_millis(1_700_000_000_000).saturating_add(Duration::from_micros(400));
     let step: Vec<_> = (0..4_096).map(|_| ids.next_at(now).unwrap()).collect();

@@ -78,7 +78,8 @@ fn ids_are_unique_and_increasing_under_each_policy() {
 fn threads_make_exactly_the_ids_of_a_step() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
-    let builder = Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockStrategy::Reject);
+    let builder =
+        Snowflake::builder(Layout::TWITTER).worker(1).when_exhausted(ClockStrategy::Reject);
     let ids = builder.clock(&clock).build().unwrap();
 
     for _ in 0..20 {

@@ -75,8 +75,7 @@ async fn fences_increase_if_redis_loses_its_data_or_its_clock_is_set_back() {
 #[tokio::test]
 async fn a_stopped_holder_is_replaced_and_cannot_release_the_new_lock() {
     let Some(server) = Server::start(&[]) else { return };
-    let lock =
-        SharedLock::new(&connect(&server).await).ttl(Duration::from_millis(300)).unwrap();
+    let lock = SharedLock::new(&connect(&server).await).ttl(Duration::from_millis(300)).unwrap();
     let (started, has_started) = mpsc::channel();
     let (proceed, may_proceed) = mpsc::channel::<()>();
     let url = server.url();
@@ -131,8 +130,7 @@ async fn work_can_take_longer_than_the_ttl() {
 #[tokio::test]
 async fn a_holder_that_loses_the_lock_stops_working() {
     let Some(server) = Server::start(&[]) else { return };
-    let lock =
-        SharedLock::new(&connect(&server).await).ttl(Duration::from_millis(500)).unwrap();
+    let lock = SharedLock::new(&connect(&server).await).ttl(Duration::from_millis(500)).unwrap();
 
     let remove = async |_| {
         server.run(&format!("DEL {}", entry(&server, "*:key")));
@@ -153,8 +151,7 @@ async fn a_holder_that_loses_the_lock_stops_working() {
 #[tokio::test]
 async fn a_future_that_is_dropped_at_any_await_releases_the_lock() {
     let Some(server) = Server::start(&[]) else { return };
-    let lock =
-        SharedLock::new(&connect(&server).await).ttl(Duration::from_secs(3600)).unwrap();
+    let lock = SharedLock::new(&connect(&server).await).ttl(Duration::from_secs(3600)).unwrap();
 
     for polls in 0.. {
         let result = poll_times(polls, lock.run("key", |_| yield_now())).await;

@@ -198,7 +198,8 @@ impl Flight {
         }
 
         let factor = 2_u32.saturating_pow(self.attempts.saturating_sub(1));
-        let gap = terms.soft_timeout.saturating_mul(factor).min(LONGEST_GAP.max(terms.soft_timeout));
+        let gap =
+            terms.soft_timeout.saturating_mul(factor).min(LONGEST_GAP.max(terms.soft_timeout));
         newest.saturating_add(gap)
     }
 

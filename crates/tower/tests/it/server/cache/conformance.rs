@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
 use axum::Router;
-use tokio::task::spawn_blocking;
 use test_support::report_skipped_test;
+use tokio::task::spawn_blocking;
 use voussoir_tower::CacheLayer;
 
 use super::proxies::{Proxy, forward};

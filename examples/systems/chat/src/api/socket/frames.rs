@@ -56,7 +56,10 @@ impl Frames {
         let load = |(id, range)| {
             Client::from_stored(&format!("conversation:{id}")).scope(self.load(channel, range))
         };
-        Ok(self.cache.get_or_load_scoped_async(&(channel.conversation.clone(), range), load).await?)
+        Ok(self
+            .cache
+            .get_or_load_scoped_async(&(channel.conversation.clone(), range), load)
+            .await?)
     }
 
     /// Returns a frame for one socket. It uses the share of its user, and evicts no frames of others.
