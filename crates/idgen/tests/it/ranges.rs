@@ -228,7 +228,7 @@ async fn source_that_keeps_hanging_is_reported_and_asked_again() {
 
 #[test]
 fn the_timeout_does_not_advance_a_manual_clock() {
-    let clock = ManualClock::new().auto_advance();
+    let clock = ManualClock::auto_advance();
     let start = clock.now();
     let source = |_| pending::<Result<Range<u64>, &'static str>>();
     let keys = RangeAllocator::builder(source).clock(&clock).build().unwrap();
