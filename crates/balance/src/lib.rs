@@ -128,10 +128,10 @@ mod health;
 pub mod observe;
 mod options;
 mod outlier;
-mod overflow;
 mod pick;
 mod plan;
 mod shared;
+mod spillover;
 mod state;
 mod stats;
 

@@ -100,15 +100,15 @@
 //! A merge such as "keep the larger one" is idempotent by itself.
 
 // How to read this module: `handle` talks to callers and to the store, and `queue` tracks all changes. `pending` holds
-// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is abandoned, and `room` when
+// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is abandoned, and `capacity` when
 // the queue is full.
 mod blame;
 mod builder;
+mod capacity;
 mod error;
 mod handle;
 mod pending;
 mod queue;
-mod room;
 mod schedule;
 mod store;
 

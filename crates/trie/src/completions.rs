@@ -8,8 +8,8 @@ use crate::fuzzy::Fuzzy;
 use crate::hit::{Hit, Query, Source, better};
 use crate::osa::Osa;
 use crate::overlay::best::BestEntries;
+use crate::overlay::fuzzy;
 use crate::overlay::over::Over;
-use crate::overlay::typed;
 use crate::roots::{self, Root, Walk};
 use crate::strings::Ranks;
 use crate::view::View;
@@ -161,10 +161,10 @@ impl<'a, W: Weight> Completions<'a, W> {
         self.base = Best::below_all(self.view.tree, places.map(|root| root.place), without);
 
         if let Some(Over { root: node, .. }) = self.view.over {
-            self.over_roots = typed::find(node, &osa, stage, separated);
-            let clips = typed::within(&self.over_roots, stage);
+            self.over_roots = fuzzy::find(node, &osa, stage, separated);
+            let clips = fuzzy::within(&self.over_roots, stage);
             let without =
-                before.map_or(Vec::new(), |before| typed::within(&self.over_roots, before));
+                before.map_or(Vec::new(), |before| fuzzy::within(&self.over_roots, before));
             self.over = Some(BestEntries::within(node, clips, without));
         }
     }

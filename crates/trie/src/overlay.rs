@@ -1,12 +1,12 @@
 pub(crate) mod best;
 pub(crate) mod entries;
 pub(crate) mod entry;
+pub(crate) mod fuzzy;
 mod inner;
 pub(crate) mod leaf;
 pub(crate) mod node;
 pub(crate) mod over;
 pub(crate) mod shadow;
-pub(crate) mod typed;
 
 use crate::fold::Fold;
 use crate::hit::{Hit, Query, Source};

@@ -92,9 +92,9 @@ impl Spillover {
         Some(Self { least: missing.min(most), most })
     }
 
-    /// Returns whether a call leaves the zone. `overflow` is 0 for the least share, and 1 for the largest.
-    pub(super) fn draw(self, overflow: f64) -> bool {
-        let share = self.least + (self.most - self.least) * overflow;
+    /// Returns whether a call leaves the zone. `level` is 0 for the least share, and 1 for the largest.
+    pub(super) fn draw(self, level: f64) -> bool {
+        let share = self.least + (self.most - self.least) * level;
         share > 0.0 && Random::from_entropy().fraction() < share
     }
 }

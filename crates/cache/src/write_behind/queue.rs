@@ -13,9 +13,9 @@ use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
 use super::builder::Options;
+use super::capacity::Capacity;
 use super::error::{AbandonedWrite, FlushError, QueueFull};
 use super::pending::{Change, Merge, Pending, Position};
-use super::room::Room;
 use super::schedule::{Origin, Schedule};
 use super::store::{BatchError, Write};
 use crate::error::DynError;
@@ -85,7 +85,7 @@ pub(super) struct Queue<K, V> {
     /// Each key, by the number of its oldest change.
     unconfirmed: BTreeMap<u64, K>,
     schedule: Schedule<K>,
-    room: Room,
+    admission: Capacity,
     /// The changes that were abandoned since the last flush.
     unreported: Vec<AbandonedWrite<K, V>>,
     /// The value of `stats.abandoned` at the end of the last flush.
@@ -104,7 +104,7 @@ impl<K, V> Queue<K, V> {
             keys: HashMap::new(),
             unconfirmed: BTreeMap::new(),
             schedule: Schedule::new(options.clone()),
-            room: Room::new(&options),
+            admission: Capacity::new(&options),
             unreported: Vec::new(),
             reported: 0,
             last_error: None,
@@ -125,7 +125,7 @@ impl<K, V> Queue<K, V> {
 
     /// Returns whether a change of a further key is accepted.
     pub(super) fn has_room(&self) -> bool {
-        self.room.accepts(self.keys.len())
+        self.admission.accepts(self.keys.len())
     }
 
     pub(super) fn begin_flush(&self, has_deadline: bool) -> Flush {
@@ -251,7 +251,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
             }
         }
 
-        self.room.update(self.keys.len(), is_success, now);
+        self.admission.update(self.keys.len(), is_success, now);
         abandoned
     }
 

@@ -20,7 +20,7 @@ const FADE_TIME: Duration = Duration::from_secs(60);
 const FADE_CALLS: u32 = 300;
 
 #[derive(Default)]
-pub(crate) struct ZoneOverflow {
+pub(crate) struct ZoneSpillover {
     /// Whether the level is above 0. Usually it is not, and picks need no lock.
     is_active: AtomicBool,
     state: Mutex<State>,
@@ -34,7 +34,7 @@ struct State {
     faded_until: Nanos,
 }
 
-impl ZoneOverflow {
+impl ZoneSpillover {
     /// Counts the failure of a local backend, whose score it has raised to `score`.
     pub(crate) fn count_failure(&self, score: f64, now: Nanos) {
         let earlier_score = score - 1.0;
