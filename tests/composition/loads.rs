@@ -31,7 +31,7 @@ async fn dropped_callers_lose_no_permit_and_block_nobody() {
 
             tokio::spawn(async move {
                 sleep(start).await;
-                service.backends.are_down.store(fails && key % 2 == 0, SeqCst);
+                service.backends.are_down.store(fails && key.is_multiple_of(2), SeqCst);
                 let call = drop_after(polls, service.get(client, key));
                 if let Ok(Some(answer)) = timeout(patience, call).await {
                     assert!(fails || answer == Ok(key), "{answer:?}");

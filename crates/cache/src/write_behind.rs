@@ -100,11 +100,11 @@
 //! A merge such as "keep the larger one" is idempotent by itself.
 
 // How to read this module: `handle` talks to callers and to the store, and `queue` tracks all changes. `pending` holds
-// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is abandoned, and `capacity` when
+// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is abandoned, and `admission` when
 // the queue is full.
+mod admission;
 mod blame;
 mod builder;
-mod capacity;
 mod error;
 mod handle;
 mod pending;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
+use super::admission::Admission;
 use super::builder::Options;
-use super::capacity::Capacity;
 use super::error::{AbandonedWrite, FlushError, QueueFull};
 use super::pending::{Change, Merge, Pending, Position};
 use super::schedule::{Origin, Schedule};
@@ -85,7 +85,7 @@ pub(super) struct Queue<K, V> {
     /// Each key, by the number of its oldest change.
     unconfirmed: BTreeMap<u64, K>,
     schedule: Schedule<K>,
-    admission: Capacity,
+    admission: Admission,
     /// The changes that were abandoned since the last flush.
     unreported: Vec<AbandonedWrite<K, V>>,
     /// The value of `stats.abandoned` at the end of the last flush.
@@ -104,7 +104,7 @@ impl<K, V> Queue<K, V> {
             keys: HashMap::new(),
             unconfirmed: BTreeMap::new(),
             schedule: Schedule::new(options.clone()),
-            admission: Capacity::new(&options),
+            admission: Admission::new(&options),
             unreported: Vec::new(),
             reported: 0,
             last_error: None,

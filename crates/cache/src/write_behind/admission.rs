@@ -11,7 +11,7 @@ use super::builder::Options;
 
 const STUCK_AFTER: Duration = Duration::from_secs(60);
 
-pub(super) struct Capacity {
+pub(super) struct Admission {
     capacity: usize,
     batch_size: usize,
     limit: usize,
@@ -21,7 +21,7 @@ pub(super) struct Capacity {
     blocked_since: Option<Nanos>,
 }
 
-impl Capacity {
+impl Admission {
     pub(super) fn new(options: &Options) -> Self {
         let Options { capacity, batch_size, .. } = *options;
         Self { capacity, batch_size, limit: capacity, stuck_keys: None, blocked_since: None }
