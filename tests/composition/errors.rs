@@ -133,7 +133,7 @@ async fn check_caches(checked: &mut Checked) {
     let load = |_| policy.call(|_| Err(query_error()));
     checked.wrapper(&cache.get_or_load(&2, load).unwrap_err(), &CAUSES);
 
-    let queue = WriteBehind::builder().capacity(1).build(BrokenStore).unwrap();
+    let queue = WriteBehind::builder().batch_size(1).capacity(1).build(BrokenStore).unwrap();
     queue.put(1, 1).unwrap();
     checked.leaf(&queue.put(2, 2).unwrap_err());
     checked.wrapper(&queue.flush_within(1_000 * MS).await.unwrap_err(), &CAUSES);
