@@ -111,8 +111,11 @@ fn lock(directory: &Path) -> Result<File, Error> {
         Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),
         Ok(Err(TryLockError::Error(error))) | Err(error) => error.to_string(),
     };
-    Err(format!("cannot use {}: {reason}. Choose another folder with --data", directory.display())
-        .into())
+    Err(format!(
+        "cannot use {}: {reason}. Choose another directory with --data",
+        directory.display()
+    )
+    .into())
 }
 
 fn welcome(gateway: &Gateway, secrets: &Secrets) {

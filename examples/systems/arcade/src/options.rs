@@ -15,8 +15,8 @@ pub(crate) struct Options {
     /// Address of the console of the gateway
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:9090", value_parser = local)]
     pub(crate) console: SocketAddr,
-    /// Folder for the data
-    #[arg(long, value_name = "FOLDER", default_value = "data")]
+    /// Directory for the data
+    #[arg(long, value_name = "DIRECTORY", default_value = "data")]
     data: PathBuf,
     /// Option of one system, such as chat.listen=127.0.0.1:7801 or feed.no-demo. Can be repeated
     #[arg(long, value_name = "SYSTEM.OPTION=VALUE", value_parser = setting)]

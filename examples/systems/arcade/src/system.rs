@@ -23,7 +23,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 const LAST_LINES: Duration = Duration::from_secs(5);
 
 /// The address of a node of `kv` is its name in the ring.
-const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, so also start a new one with --set kv.data=FOLDER";
+const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, so also start a new one with --set kv.data=DIRECTORY";
 
 pub(crate) struct System {
     pub(crate) entry: &'static Entry,

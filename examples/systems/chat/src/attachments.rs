@@ -2,7 +2,7 @@
 //!
 //! The content is an object, and a row charges it to the quota of its owner. No transaction covers both. So the row is
 //! the source of truth, and a job deletes each object that has no row: the job is stored before an upload begins, and
-//! together with each deletion. A crash between any two steps therefore leaves no object behind for good.
+//! together with each deletion. A crash between any two steps therefore leaves no object behind permanently.
 
 use std::time::Duration;
 

@@ -257,7 +257,7 @@ impl Memberships {
     }
 }
 
-/// Begins a change of the members, and returns them. The actor may have been removed while waiting for the lock.
+/// Begins a membership change, and returns the members. The actor may have been removed while waiting for the lock.
 async fn lock(
     tx: &mut Tx,
     id: &ConversationId,

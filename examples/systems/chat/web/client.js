@@ -2,7 +2,7 @@
 
 const lost = { temporary: true, message: "There is no connection." };
 
-// Repeats an action until it succeeds or fails for good.
+// Repeats an action until it succeeds or fails permanently.
 async function persist(action) {
   for (;;) {
     try { return await action(); } catch (error) { if (!error.temporary) throw error; }

@@ -69,14 +69,14 @@ impl Metrics {
     pub fn with_registry(mut registry: Registry, system: &str, objective: Objective) -> Self {
         let all = registry.sub_registry_with_prefix(system);
         let latency = Family::new_with_constructor((|| Histogram::new(BUCKETS)) as fn() -> _);
-        let help = "Time to the head of the response";
+        let help = "Time to the response headers";
         all.register_with_unit("latency", help, Unit::Seconds, latency.clone());
         let rejections = Rejections::default();
         rejections.register(all);
 
         Self(Arc::new(Inner {
             objective,
-            requests: register(all, "requests", "Requests that count for the objective"),
+            requests: register(all, "requests", "Requests that count toward the objective"),
             met: register(all, "objective_met", "Requests that succeeded in time"),
             in_flight: register(all, "in_flight", "Requests in flight"),
             responses: register(all, "responses", "Responses by route and status class"),

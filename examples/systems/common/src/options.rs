@@ -17,8 +17,8 @@ pub struct Options {
     /// Address for clients [default: a port of 127.0.0.1]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<SocketAddr>,
-    /// Folder for the data
-    #[arg(long, value_name = "FOLDER", default_value = "data")]
+    /// Directory for the data
+    #[arg(long, value_name = "DIRECTORY", default_value = "data")]
     pub data: PathBuf,
     /// Database, such as `postgres://user@host/name` [default: a SQLite file]
     #[arg(long, value_name = "URL")]
@@ -26,9 +26,9 @@ pub struct Options {
     /// Redis, which connects several nodes, such as `redis://host`
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
-    /// Copy the data to a new folder and exit. The system may be running
+    /// Copy the data to a new directory and exit. The system may be running
     #[cfg(feature = "store")]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIRECTORY")]
     pub backup: Option<PathBuf>,
     /// The limits of clients.
     #[command(flatten)]
@@ -81,8 +81,8 @@ impl Options {
         let path = std::path::absolute(self.data.join(format!("{name}.db")))?;
 
         // Encodes characters such as `?`.
-        let url =
-            url::Url::from_file_path(path).map_err(|()| format!("invalid folder {directory}"))?;
+        let url = url::Url::from_file_path(path)
+            .map_err(|()| format!("invalid directory {directory}"))?;
         Ok(format!("sqlite{}?mode=rwc", url.as_str().trim_start_matches("file")))
     }
 }

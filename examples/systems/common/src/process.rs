@@ -18,7 +18,7 @@ pub fn registry() -> Registry {
     let mut all = Registry::default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let start = ConstGauge::new(now.as_secs_f64());
-    all.register("process_start_time_seconds", "Start since 1970", start);
+    all.register("process_start_time_seconds", "Start as Unix time", start);
 
     register_usage(&mut all);
     #[cfg(feature = "store")]
@@ -53,7 +53,7 @@ impl Collector for Usage {
         }
 
         let Some((seconds, bytes, files)) = read_usage() else { return Ok(()) };
-        encode("cpu_seconds", "Processor time", &ConstCounter::new(seconds))?;
+        encode("cpu_seconds", "CPU time", &ConstCounter::new(seconds))?;
         encode("resident_memory_bytes", "Memory in use", &ConstGauge::new(bytes))?;
         encode("open_fds", "Open files and sockets", &ConstGauge::new(files))
     }

@@ -39,7 +39,7 @@ pub struct Options {
     /// Space for the images and videos of each user
     #[arg(long, value_name = "SIZE", default_value = "1GB", value_parser = common::options::size)]
     pub quota: u64,
-    /// Time for the ranking, after which the feed is sent in plain order
+    /// Time for the ranking, after which the feed is sent in chronological order
     #[arg(long, value_name = "DURATION", default_value = "200ms", value_parser = voussoir::duration::parse)]
     pub ranking_timeout: Duration,
     /// Rebuild all timelines from the posts and follows, and then start

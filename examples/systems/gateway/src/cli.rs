@@ -21,7 +21,7 @@ use crate::server::listener;
 use crate::server::restart::Restarts;
 use crate::upstream::loops;
 
-/// An API gateway that limits clients, balances load, and shows the traffic live.
+/// An API gateway that rate limits clients, balances load, and shows the traffic live.
 ///
 /// Without a configuration file, it runs a demo with four servers of its own.
 #[derive(Debug, Parser)]
@@ -45,7 +45,7 @@ struct Options {
     /// Say what would happen to a request, such as 'GET /orders/1' 'Host: shop.example', and exit
     #[arg(long, requires = "config", conflicts_with = "check", num_args = 1.., value_name = "LINE")]
     explain: Vec<String>,
-    /// Redis server in which several gateways count their limits together
+    /// Redis server through which several gateways share their limits
     #[arg(long, value_name = "URL", env = "GATEWAY_REDIS", hide_env_values = true)]
     redis: Option<String>,
     /// Number of threads [default: one per core]

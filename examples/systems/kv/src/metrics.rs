@@ -85,7 +85,7 @@ impl Metrics {
         self.rejections.register(all);
 
         all.register("repairs", "Records that a replica lacked", self.repairs.clone());
-        all.register("future_records", "Records that were refused", self.future_records.clone());
+        all.register("future_records", "Records that were rejected", self.future_records.clone());
         all.register(
             "throttled",
             "Commands beyond the share of their client",

@@ -50,7 +50,7 @@ pub struct Options {
     /// Any nodes of a running cluster, to join it
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
     pub join: Vec<NodeId>,
-    /// Refuse a data directory or a node that belongs to another cluster than this one
+    /// Reject a data directory or a node that belongs to another cluster than this one
     #[arg(long, value_name = "ID", requires = "node")]
     pub cluster: Option<ClusterId>,
     /// Copy the data of a running node to a new directory
@@ -66,7 +66,7 @@ pub struct Options {
     /// one confirms. With --restore: load incomplete backups, or into a cluster that is not empty
     #[arg(long, requires = "admin")]
     pub force: bool,
-    /// Time for which all replicas keep the tombstone of a deleted key. Older data directories and backups are refused
+    /// Time for which all replicas keep the tombstone of a deleted key. Older data directories and backups are rejected
     #[arg(long, value_name = "DURATION", default_value = "10d", value_parser = grace)]
     pub grace: Duration,
     /// The limits of clients.

@@ -28,13 +28,13 @@ pub struct Options {
     /// Rules in TOML, which SIGHUP reloads [default: example rules]
     #[arg(long, value_name = "FILE")]
     pub rules: Option<PathBuf>,
-    /// Redis, in which several nodes count together, such as `redis://host`
+    /// Redis, through which several nodes share their limits, such as `redis://host`
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
     /// How long a check waits for Redis
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = duration::parse)]
     pub redis_timeout: Duration,
-    /// Without an answer of Redis: `allow`, `deny`, or `local:N` to allow one Nth of each limit
+    /// If Redis does not respond: `allow`, `deny`, or `local:N` to allow one Nth of each limit
     #[arg(long, value_name = "CHOICE", default_value = "local:1", value_parser = when_down)]
     pub when_down: WhenDown,
     /// The limits of clients.

@@ -63,9 +63,11 @@ impl RuleFile {
 
         if has_counts && !spare.reconfigure(new.plan().into())?.is_empty() {
             let expected = "expected its old algorithm and period, or a new name";
-            return Err(
-                format!("rule `{}` would start anew in Redis: {expected}", new.name()).into()
-            );
+            return Err(format!(
+                "rule `{}` would lose its counts in Redis: {expected}",
+                new.name()
+            )
+            .into());
         }
         Ok(())
     }

@@ -51,7 +51,7 @@ pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbErro
     let members = db::deliveries::members(db, &digest.id).await?;
     let wanted = members.iter().filter(|member| member.mode != Mode::Off && !member.is_expired);
 
-    // An event can join through several channels, and their texts may differ.
+    // An event can join through several channels, and the text of each may differ.
     let mut seen = HashSet::new();
     let lines =
         wanted.map(|member| (member.delivery.id.event(), line(&member.delivery, digest.channel)));

@@ -31,7 +31,7 @@ type Result<T> = std::result::Result<T, DbError>;
 pub(crate) async fn truncate_log(db: &Db) -> Result<()> {
     let is_busy = db.one(Sql::per_dialect("pragma wal_checkpoint(truncate)", "select 0")).await?;
     if is_busy {
-        tracing::warn!("the database is busy, so deleted texts stay in its log for now");
+        tracing::warn!("the database is busy, so deleted phrases stay in its log for now");
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 // Unlike `waitForFunction`, it needs no `eval`, which the page forbids.
 export async function until(page, condition) {
   for (const end = Date.now() + 90_000; !await page.locator("video").last().evaluate(condition);) {
-    assert.ok(Date.now() < end, `waited in vain until ${condition}`);
+    assert.ok(Date.now() < end, `timed out waiting until ${condition}`);
     await page.waitForTimeout(100);
   }
 }

@@ -176,7 +176,10 @@ impl Uploads {
 /// Fails if an upload has no space for this many more bytes.
 pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     if upload.received.saturating_add(bytes) > upload.length {
-        return Err(too_large(format!("The body ends after `Upload-Length`, {}.", upload.length)));
+        return Err(too_large(format!(
+            "The body exceeds `Upload-Length` ({} bytes).",
+            upload.length
+        )));
     }
     Ok(())
 }

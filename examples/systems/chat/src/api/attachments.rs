@@ -28,7 +28,7 @@ pub(super) async fn upload(
     let conversation = parse(id)?;
     app.memberships.check_writer(&conversation, &user).await?;
     let media_type = media_type(&headers)
-        .ok_or_else(|| invalid("Content-Type", "a picture (not SVG), a video, or sound"))?;
+        .ok_or_else(|| invalid("Content-Type", "an image (not SVG), a video, or audio"))?;
 
     let running = app.limits.running_uploads.for_key(&user);
     let _permit = running.try_acquire().map_err(|error| busy("uploads", error))?;

@@ -40,7 +40,11 @@ const MAX_WAITING: usize = 2048;
 static UP: LazyLock<Family<[(&str, String); 1], Gauge>> = LazyLock::new(Family::default);
 
 pub(crate) fn register_metrics(all: &mut Registry) {
-    all.register("broadcast_up", "0 while the node cannot hear the others", UP.clone());
+    all.register(
+        "broadcast_up",
+        "0 while the node receives no messages from the others",
+        UP.clone(),
+    );
 }
 
 #[derive(Serialize, Deserialize)]
@@ -162,7 +166,7 @@ impl<T: Hint> Relay<T> {
             let Err(error) = self.receive().await;
 
             if self.set_up(false) || !has_warned {
-                tracing::warn!(%error, "cannot hear the other nodes through Redis, so readers poll");
+                tracing::warn!(%error, "cannot receive messages from the other nodes through Redis, so readers poll");
                 has_warned = true;
             }
             sleep(PAUSE).await;

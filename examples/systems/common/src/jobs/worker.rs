@@ -268,7 +268,7 @@ impl<J: Job> Worker<J> {
             Outcome::Failed { error, .. } => {
                 tracing::warn!(error, queue, job, attempt = attempt.number(), "a job failed");
             }
-            Outcome::Dead(error) => tracing::error!(error, queue, job, "a job failed for good"),
+            Outcome::Dead(error) => tracing::error!(error, queue, job, "a job failed permanently"),
             Outcome::Expired => tracing::info!(queue, job, "a job expired"),
             Outcome::Lost => tracing::warn!(queue, job, "another worker took over a job"),
         }

@@ -124,14 +124,14 @@ impl Objects {
             self.write_mark(&own, PutMode::Overwrite).await?;
         } else if !is_same_database {
             return Err(format!(
-                "it belongs to another database. Check --data and --store. If that database is gone for good, start \
+                "it belongs to another database. Check --data and --store. If that database is permanently gone, start \
                  once with `{option}`"
             )
             .into());
         } else if mark.owner != own.owner {
             tracing::warn!(
                 "this database is a copy of the one that owns the objects, so it deletes and replaces none. If the \
-                 original is gone for good, start once with `{option}`"
+                 original is permanently gone, start once with `{option}`"
             );
         }
 

@@ -51,7 +51,7 @@ pub struct Rejections(Family<[(&'static str, &'static str); 1], Counter>);
 impl Rejections {
     /// Adds the metric `rejections` to a registry.
     pub fn register(&self, all: &mut Registry) {
-        all.register("rejections", "Refused requests and connections by reason", self.0.clone());
+        all.register("rejections", "Rejected requests and connections by reason", self.0.clone());
     }
 
     pub(super) fn count(&self, reason: Reason) {

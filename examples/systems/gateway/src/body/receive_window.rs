@@ -36,7 +36,7 @@ const CHECK_INTERVAL: u64 = 32 << 10;
 /// A shorter frame is always copied when it is read, because the connection to a server queues frames, too.
 const SMALL_FRAME: usize = 8 << 10;
 
-pub(super) const BROKE_OFF: Problem = Problem::BadRequest("The body of the request broke off.");
+pub(super) const BROKE_OFF: Problem = Problem::BadRequest("The request body ended prematurely.");
 
 type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
 

@@ -70,7 +70,7 @@ struct Sources {
     /// The current configuration, but with the `fixed` options of the start.
     config: Config,
     leases: Leases,
-    /// The process that replaces this one, which must learn each change of the members.
+    /// The process that replaces this one, which must learn each membership change.
     successor: Option<mpsc::Sender<Change>>,
 }
 

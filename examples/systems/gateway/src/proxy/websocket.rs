@@ -46,7 +46,9 @@ async fn copy(
     };
     match copied.await {
         Ok(_) => record.entry.end = End::Complete,
-        Err(error) => record.entry.reason = Some(format!("the WebSocket broke off: {error}")),
+        Err(error) => {
+            record.entry.reason = Some(format!("the WebSocket ended prematurely: {error}"))
+        }
     }
     drop(body);
 }

@@ -36,7 +36,7 @@ impl AccessLog {
             for line in lines {
                 let result = file.write_all(&line);
                 if works && let Err(error) = &result {
-                    tracing::error!("the log of requests loses lines: {error}");
+                    tracing::error!("the access log is dropping lines: {error}");
                 }
                 works = result.is_ok();
             }

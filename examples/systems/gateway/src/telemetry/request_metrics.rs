@@ -110,7 +110,7 @@ impl Collector for RequestFamilies {
         })?;
         let help = "Requests without a complete response";
         encode("unanswered", help, MetricType::Counter, |it, to| it.unanswered.encode(to))?;
-        let help = "Time to the head of the response, or to the failure";
+        let help = "Time to the response headers, or to the failure";
         encode("latency_seconds", help, MetricType::Histogram, RequestMetrics::encode_latencies)?;
 
         let mut family =

@@ -94,8 +94,8 @@ impl Messages {
     async fn fill(&mut self) -> Result<bool, Status> {
         while self.unread.is_empty() {
             let Some(frame) = self.body.frame().await else { return Ok(false) };
-            let frame =
-                frame.map_err(|_| Status::bad_response(code::UNAVAILABLE, "it broke off"))?;
+            let frame = frame
+                .map_err(|_| Status::bad_response(code::UNAVAILABLE, "it ended prematurely"))?;
 
             match frame.into_data() {
                 Ok(data) => self.unread = data,

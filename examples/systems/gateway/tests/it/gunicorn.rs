@@ -122,5 +122,5 @@ async fn slow_clients_delay_others_no_more_than_behind_nginx() {
     });
     println!("median latency: {gateway:?} behind the gateway, {nginx:?} behind nginx");
     assert!(gateway <= 2 * nginx + Duration::from_millis(20));
-    assert!(transfers[0].try_join_next().is_none(), "a slow transfer broke off");
+    assert!(transfers[0].try_join_next().is_none(), "a slow transfer ended prematurely");
 }

@@ -69,7 +69,7 @@ async fn requests_are_served_as_soon_as_an_outage_of_all_upstreams_ends() {
             let is_down = is_down.load(Ordering::SeqCst);
             async move {
                 if is_down {
-                    // The error closes the connection before the response.
+                    // The server hangs, so the request times out.
                     std::future::pending::<()>().await;
                 }
                 text("ok")

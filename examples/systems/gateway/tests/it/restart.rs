@@ -47,7 +47,7 @@ impl Program {
             }
         };
         let line = tokio::time::timeout(Duration::from_secs(30), line).await;
-        line.unwrap_or_else(|_| panic!("waited in vain for {text:?}"))
+        line.unwrap_or_else(|_| panic!("timed out waiting for {text:?}"))
     }
 
     fn signal(&self, signal: &str) {

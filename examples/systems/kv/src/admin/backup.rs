@@ -74,7 +74,7 @@ impl Admin {
 
         if newest != *ours {
             return Err(format!(
-                "{node} has missed a change of the members; try again when it has caught up"
+                "{node} has missed a membership change; try again when it has caught up"
             )
             .into());
         }

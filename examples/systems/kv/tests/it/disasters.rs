@@ -142,7 +142,7 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
 
     // The backup is new, but has values that the node is about to give away. Only its response delays their
     // tombstones.
-    assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a change"));
+    assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a membership change"));
     back_up(3, "/run/new --force").await.unwrap();
     heal();
     eventually("it has no values", async || lab.metric(&[3], "kv_copies").await == 0).await;

@@ -112,7 +112,7 @@ async fn a_new_file_under_load_gives_nobody_a_second_burst() {
     assert_eq!(allowed_during_reloads(&nodes, ["9/day burst 50", "55/day", "60/day"]).await, 60);
 
     for (node, limit) in nodes.iter().zip(["log 60/day", "60/h"]) {
-        node.reload(&rules(&[limit]), "would start anew in Redis").await;
+        node.reload(&rules(&[limit]), "would lose its counts in Redis").await;
     }
     assert_eq!(allowed(&nodes, 1, 10).await, 0);
 }

@@ -130,7 +130,7 @@ impl System {
         json!({ "type": "shipped", "person": self.user, "data": { "order": order } })
     }
 
-    /// Sends events that go to one channel. Their texts are `<NUMBER>`.
+    /// Sends events that go to one channel. The text of each is `<NUMBER>`.
     pub(crate) async fn send(&self, channel: &str, priority: u8, numbers: Range<usize>) {
         self.send_to(std::slice::from_ref(&self.user), channel, priority, numbers).await;
     }

@@ -32,7 +32,7 @@ async fn a_backup_of_a_running_node_can_be_restored() {
 
     let backup = |data: &Data| data.back_up(PROGRAM, restored.folder());
     fs::remove_dir(restored.folder()).unwrap();
-    assert!(!backup(&Data::local()), "an empty folder was backed up");
+    assert!(!backup(&Data::local()), "an empty directory was backed up");
     assert!(backup(&data));
     assert!(!backup(&data), "a backup was overwritten");
 

@@ -107,7 +107,7 @@ async fn finish(app: &App, is_changed: bool) -> Answer {
 
 fn not_empty(text: &str) -> Result<&str, Problem> {
     let text = Some(text.trim()).filter(|text| !text.is_empty());
-    text.ok_or_else(|| invalid("The body is empty: expected a text."))
+    text.ok_or_else(|| invalid("The body is empty: expected a phrase."))
 }
 
 fn invalid(detail: &str) -> Problem {

@@ -43,7 +43,7 @@ pub(super) fn overwrite(headers: &HeaderMap) -> Result<bool> {
 }
 
 pub(super) fn destination(headers: &HeaderMap, mount: &Mount) -> Result<FilePath> {
-    // Some clients leave spaces and non-ASCII characters unencoded.
+    // Some clients do not encode spaces and non-ASCII characters.
     let url = text(headers, "destination").filter(|url| !url.contains('#'));
     let url = url.and_then(|url| url.replace(' ', "%20").parse::<Uri>().ok());
     let url = url.ok_or_else(|| Error::invalid("Destination", "a percent-encoded URL"))?;
