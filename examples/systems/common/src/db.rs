@@ -40,7 +40,7 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), DbError> {
 //! # let data = testing::Data::local();
-//! # let url = format!("sqlite://{}/notes.db?mode=rwc", data.folder().display());
+//! # let url = format!("sqlite://{}/notes.db?mode=rwc", data.directory().display());
 //! let db = Db::open(&url, &[SCHEMA]).await?;
 //! add(&db, NoteId(1), "Buy milk", &["home", "urgent"]).await?;
 //! assert_eq!(find(&db, &[NoteId(1), NoteId(2)]).await?[0].text, "Buy milk");

@@ -73,11 +73,11 @@ impl SmallDisk {
             return None;
         }
 
-        let folder = data.folder().to_str().unwrap();
+        let directory = data.directory().to_str().unwrap();
         let mount = r#"mount -t tmpfs -o size=64m small "$0" && exec "$@""#;
-        let command = ["unshare", "-Urm", "sh", "-c", mount, folder, path];
+        let command = ["unshare", "-Urm", "sh", "-c", mount, directory, path];
         let program = Program::start_command(&command, data, options);
-        let filler = format!("/proc/{}/root{folder}/filler", program.id()).into();
+        let filler = format!("/proc/{}/root{directory}/filler", program.id()).into();
         Some((program, Self { filler }))
     }
 

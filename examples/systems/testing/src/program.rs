@@ -15,7 +15,7 @@ use crate::release::executable;
 /// The storage for the data of a test. Several nodes can share it.
 #[derive(Clone, Debug)]
 pub struct Data {
-    folder: Arc<TempDir>,
+    directory: Arc<TempDir>,
     options: Vec<String>,
     has_client_limits: bool,
 }
@@ -23,11 +23,12 @@ pub struct Data {
 impl Data {
     /// Creates empty storage, on the servers that the environment names.
     pub fn new() -> Self {
-        let Self { folder, mut options, has_client_limits } = Self::local();
+        let Self { directory, mut options, has_client_limits } = Self::local();
 
         if let Ok(server) = std::env::var("TEST_STORE") {
             // The name of the directory is unique, but contains a dot.
-            let name = folder.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
+            let name =
+                directory.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
             let create = format!("create database \"{name}\"");
             let psql =
                 Command::new("psql").args([&server, "--quiet", "--command", &create]).status();
@@ -40,14 +41,14 @@ impl Data {
             options.extend(["--redis".to_owned(), redis]);
         }
 
-        Self { folder, options, has_client_limits }
+        Self { directory, options, has_client_limits }
     }
 
     /// Creates an empty directory, and uses no servers.
     pub fn local() -> Self {
-        let folder = TempDir::new().unwrap();
-        let options = vec!["--data".to_owned(), folder.path().to_str().unwrap().to_owned()];
-        Self { folder: Arc::new(folder), options, has_client_limits: false }
+        let directory = TempDir::new().unwrap();
+        let options = vec!["--data".to_owned(), directory.path().to_str().unwrap().to_owned()];
+        Self { directory: Arc::new(directory), options, has_client_limits: false }
     }
 
     /// Creates an empty directory, for a program that has no option `--data`.
@@ -66,7 +67,7 @@ impl Data {
     #[must_use]
     pub fn with_objects(mut self) -> Self {
         if let Ok(bucket) = std::env::var("TEST_OBJECTS") {
-            let name = self.folder().file_name().unwrap().to_str().unwrap().replace('.', "");
+            let name = self.directory().file_name().unwrap().to_str().unwrap().replace('.', "");
             self.options.extend(["--objects".to_owned(), format!("{bucket}/{name}")]);
         }
         self
@@ -78,8 +79,8 @@ impl Data {
     }
 
     /// Returns the data directory.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Returns the URL of the database, if it is in PostgreSQL.
@@ -89,11 +90,11 @@ impl Data {
 
     /// Runs a program with `--backup`, and returns whether it has succeeded.
     #[must_use]
-    pub fn back_up(&self, path: &str, folder: &Path) -> bool {
+    pub fn back_up(&self, path: &str, directory: &Path) -> bool {
         Command::new(path)
             .args(&self.options)
             .arg("--backup")
-            .arg(folder)
+            .arg(directory)
             .status()
             .unwrap()
             .success()
@@ -102,7 +103,9 @@ impl Data {
     /// Returns the URL of the database that a system with this name uses.
     pub fn store(&self, name: &str) -> String {
         let given = self.postgres().map(String::from);
-        given.unwrap_or_else(|| format!("sqlite://{}/{name}.db?mode=rwc", self.folder().display()))
+        given.unwrap_or_else(|| {
+            format!("sqlite://{}/{name}.db?mode=rwc", self.directory().display())
+        })
     }
 
     /// Returns the options `--data`, `--store`, and `--redis` of a program.

@@ -68,11 +68,11 @@ impl Arcade {
     pub(crate) async fn start(more: &[&str]) -> Self {
         let data = Data::local();
         let ports = Ports::free();
-        let secrets = data.folder().join("arcade/secrets");
+        let secrets = data.directory().join("arcade/secrets");
         fs::create_dir_all(&secrets).unwrap();
         fs::write(secrets.join("password"), PASSWORD).unwrap();
 
-        let log = data.folder().join("log");
+        let log = data.directory().join("log");
         let options = ports.options();
         let script = r#"cd "${0%/*}"; RUST_LOG=info exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.to_str().unwrap(), ARCADE];
@@ -94,7 +94,7 @@ impl Arcade {
 
     /// Returns a path in the directory of the test, in which the arcade runs.
     pub(crate) fn path(&self, path: &str) -> PathBuf {
-        self.data.folder().join(path)
+        self.data.directory().join(path)
     }
 
     pub(crate) fn read(&self, path: &str) -> String {

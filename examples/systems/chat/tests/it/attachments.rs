@@ -8,7 +8,7 @@ use crate::socket::Socket;
 use crate::support::{User, database, new_group, start};
 
 fn stored_objects(data: &Data) -> usize {
-    data.folder().join("chat-objects/attachments").read_dir().unwrap().count()
+    data.directory().join("chat-objects/attachments").read_dir().unwrap().count()
 }
 
 #[tokio::test]

@@ -71,7 +71,7 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
     let data = Data::local();
     let place = Data::local();
     let mut node = start(&data, &[]);
-    let backup = place.folder().join("backup");
+    let backup = place.directory().join("backup");
     let (id, [ada, bob]) = new_group(&node).await;
 
     assert!(data.back_up(CHAT, &backup));
@@ -86,8 +86,8 @@ async fn a_client_reloads_its_history_once_after_a_restore() {
         _ = async { (socket.text().await, socket.text().await) } => node.kill(),
     }
 
-    fs::remove_dir_all(data.folder()).unwrap();
-    fs::rename(backup, data.folder()).unwrap();
+    fs::remove_dir_all(data.directory()).unwrap();
+    fs::rename(backup, data.directory()).unwrap();
 
     // Other messages take the numbers that the client has, so only the epoch reveals the restore.
     let hidden = start(&data, &[]);

@@ -220,10 +220,10 @@ async fn a_promoted_standby_begins_a_new_epoch_on_old_and_new_nodes() {
     }
     let place = Data::local();
     let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let server = Postgres { directory: place.folder(), port };
+    let server = Postgres { directory: place.directory(), port };
     let is_started =
         server.run(&format!("initdb --auth trust --username postgres --no-sync; {START}"));
-    assert!(is_started, "{:?}", fs::read_to_string(place.folder().join("log")));
+    assert!(is_started, "{:?}", fs::read_to_string(place.directory().join("log")));
 
     let data = Data::local();
     let options = ["--store", &format!("postgres://postgres@127.0.0.1:{port}/postgres")];

@@ -163,7 +163,7 @@ async fn each_restore_makes_old_positions_invalid() {
     let data = Data::new();
     let place = Data::local();
     let node = start(&data, &[]);
-    let backup = place.folder().join("backup");
+    let backup = place.directory().join("backup");
     let (id, [ada]) = new_group(&node).await;
     let mut socket = Socket::of(&node, &ada).await;
 
@@ -190,7 +190,9 @@ async fn each_restore_makes_old_positions_invalid() {
                 "psql",
                 &[url, "--file", backup.join("postgres.sql").to_str().unwrap()],
             )),
-            None => drop(std::fs::copy(backup.join("chat.db"), restored.folder().join("chat.db"))),
+            None => {
+                drop(std::fs::copy(backup.join("chat.db"), restored.directory().join("chat.db")))
+            }
         }
         assert!(!recovers(start(&restored, &[]), 1).await);
         assert!(recovers(start(&restored, &[]), 1).await);

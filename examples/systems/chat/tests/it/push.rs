@@ -211,7 +211,7 @@ async fn a_message_reaches_notify_with_its_trace_after_a_crash() {
     node.kill();
 
     let (url, requests) = notify(async |_| StatusCode::ACCEPTED).await;
-    let log = data.folder().join("log");
+    let log = data.directory().join("log");
     let command = ["sh", "-c", r#"RUST_LOG=info exec "$@" 2>"$0""#, log.to_str().unwrap(), CHAT];
     let _node =
         Program::start_command(&command, &data, &["--notify", &url, "--notify-token", TOKEN]);

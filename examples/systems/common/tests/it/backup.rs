@@ -26,9 +26,9 @@ impl System {
     async fn new(objects: impl Fn(&Path, &Path) -> Option<PathBuf>) -> Self {
         let data = Data::new();
         let other = Data::local();
-        let option = objects(data.folder(), other.folder());
+        let option = objects(data.directory(), other.directory());
 
-        let objects = option.clone().unwrap_or(data.folder().join("album-objects"));
+        let objects = option.clone().unwrap_or(data.directory().join("album-objects"));
         fs::create_dir_all(objects.join("2024")).unwrap();
         fs::write(objects.join("2024/cat"), "meow").unwrap();
         let db = Db::open(&data.store("album"), &[SCHEMA]).await.unwrap();
@@ -36,7 +36,7 @@ impl System {
 
         let source = Source {
             system: "album".to_owned(),
-            data: data.folder().to_owned(),
+            data: data.directory().to_owned(),
             store: data.postgres().map(String::from),
             objects: option.map(|path| path.display().to_string()),
         };
@@ -44,7 +44,7 @@ impl System {
             source,
             db,
             objects,
-            target: other.folder().join("backup"),
+            target: other.directory().join("backup"),
             _directories: [data, other],
         }
     }
@@ -172,17 +172,17 @@ async fn only_the_unused_database_of_a_data_directory_is_left_out() {
     for name in ["chosen.db", "chosen.sqlite"] {
         let data = Data::local();
         let other = Data::local();
-        let store = format!("sqlite://{}?mode=rwc", data.folder().join(name).display());
+        let store = format!("sqlite://{}?mode=rwc", data.directory().join(name).display());
         let _db = Db::open(&store, &[SCHEMA]).await.unwrap();
-        fs::write(data.folder().join("album.db"), "").unwrap();
+        fs::write(data.directory().join("album.db"), "").unwrap();
 
         let source = Source {
             system: "album".to_owned(),
-            data: data.folder().to_owned(),
+            data: data.directory().to_owned(),
             store: Some(store),
             objects: None,
         };
-        let target = other.folder().join("backup");
+        let target = other.directory().join("backup");
         let report = source.back_up(&target).await.unwrap();
 
         assert!(report.contains("album.db, a database that these options do not use"), "{report}");

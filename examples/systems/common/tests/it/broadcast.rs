@@ -53,11 +53,11 @@ impl Server {
 
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let data = Data::local();
-        let file = data.folder().join("redis.conf");
+        let file = data.directory().join("redis.conf");
         std::fs::write(&file, format!("port {port}\nbind 127.0.0.1\n{config}")).unwrap();
 
         let mut command = Command::new("redis-server");
-        command.arg(file).args(options).current_dir(data.folder()).stdout(Stdio::null());
+        command.arg(file).args(options).current_dir(data.directory()).stdout(Stdio::null());
         let server = Self { process: command.spawn().unwrap(), port, _data: data };
 
         let listens = async || TcpStream::connect(("127.0.0.1", port)).await.is_ok();

@@ -21,7 +21,7 @@ async fn open(data: &Data) -> Objects {
 }
 
 async fn open_with(data: &Data, options: &objects::Options) -> Result<Objects, common::Error> {
-    let service = common::Options { data: data.folder().into(), ..Default::default() };
+    let service = common::Options { data: data.directory().into(), ..Default::default() };
     let db = Db::open(&data.store("test"), &[]).await?;
     options.open(&service, &db, LAYOUT).await
 }
@@ -95,15 +95,16 @@ async fn uploads_leave_the_reserve_free_and_do_not_stop_reads_or_deletions() {
 async fn half_written_files_are_deleted() {
     let data = Data::local();
     let objects = open(&data).await;
-    let files =
-        |name| data.folder().join("test-objects").join(name).read_dir().map_or(0, Iterator::count);
+    let files = |name| {
+        data.directory().join("test-objects").join(name).read_dir().map_or(0, Iterator::count)
+    };
 
-    for folder in ["a", "b"] {
-        let name = format!("{folder}/half");
+    for directory in ["a", "b"] {
+        let name = format!("{directory}/half");
         let mut put = Box::pin(objects.put_stream(&name, six_megabytes().chain(stream::pending())));
         tokio::select! {
             _ = &mut put => unreachable!(),
-            () = testing::until("the file exists", async || files(folder) == 1) => {}
+            () = testing::until("the file exists", async || files(directory) == 1) => {}
         }
         // As in a crash, no destructor runs.
         std::mem::forget(put);

@@ -27,7 +27,7 @@ impl Database {
     async fn new() -> Self {
         install_default_drivers();
         let data = Data::new();
-        let file = format!("sqlite://{}/test.db?mode=rwc", data.folder().display());
+        let file = format!("sqlite://{}/test.db?mode=rwc", data.directory().display());
         let database = Self { url: data.postgres().map_or(file, str::to_owned), data };
 
         let schema = "create table counters(id bigint primary key, value bigint not null);

@@ -137,8 +137,8 @@ async fn a_restored_backup_has_its_images_and_repeats_no_id() {
     let site = Site::of(vec![Program::start(FEED, &data, EMPTY)], data.clone()).await;
     let ada = site.user("ada").await;
     let saved = id(&ada.post_file(IMAGE).await);
-    std::fs::remove_dir(copy.folder()).unwrap();
-    assert!(data.back_up(FEED, copy.folder()));
+    std::fs::remove_dir(copy.directory()).unwrap();
+    assert!(data.back_up(FEED, copy.directory()));
     let lost = ada.post("after the backup").await;
     drop(site);
 

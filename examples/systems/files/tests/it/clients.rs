@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use testing::{Data, client, installed, program, python};
 
-use crate::support::{Site, folder, random};
+use crate::support::{Site, random, subdirectory};
 
 /// Runs rclone, for which `server:` is a WebDAV server. Returns its output.
 pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
@@ -36,7 +36,7 @@ pub(crate) fn rclone(url: &str, home: &Path, arguments: &str) -> String {
 
 fn litmus(url: &str) {
     let place = Data::local();
-    let logs = place.folder().to_str().unwrap();
+    let logs = place.directory().to_str().unwrap();
     let url = format!("{url}/dav/");
     if installed("litmus") {
         let output = program("env", &["-C", logs, "litmus", &url, "ada", "secret"]).unwrap();
@@ -57,9 +57,9 @@ fn sync_two_folders(url: &str) {
         return;
     }
     let place = Data::local();
-    let laptop = folder(&place, "laptop");
-    let phone = folder(&place, "phone");
-    let rclone = |arguments: &str| rclone(&format!("{url}/dav"), place.folder(), arguments);
+    let laptop = subdirectory(&place, "laptop");
+    let phone = subdirectory(&place, "phone");
+    let rclone = |arguments: &str| rclone(&format!("{url}/dav"), place.directory(), arguments);
 
     // rclone compares times, of which WebDAV has only the seconds.
     let write = |path: &Path, content: &[u8], hours_ago: u64| {
@@ -120,7 +120,7 @@ fn litmus_passes_without_warnings_and_rclone_syncs() {
 #[test]
 fn webdav4_and_webdavclient3_work() {
     let site = Site::start(&[]);
-    let directory = folder(&site.data, "python");
+    let directory = subdirectory(&site.data, "python");
     let arguments = [&site.nodes[0].url("/dav"), directory.to_str().unwrap()];
     python("files.py", &["webdav4", "webdav3"], &arguments);
 }
@@ -131,7 +131,7 @@ fn cadaver_works() {
         return;
     }
     let site = Site::start(&[]);
-    let home = folder(&site.data, "home");
+    let home = subdirectory(&site.data, "home");
     let commands = [
         "mkcol plans",
         "cd plans",
@@ -183,9 +183,9 @@ async fn a_content_that_rclone_overwrites_stays_in_the_history() {
 
     for (device, node) in ["laptop", "phone"].into_iter().zip(site.nodes.iter().cycle()) {
         for name in ["edited", "created"] {
-            fs::write(folder(&site.data, device).join(name), device).unwrap();
+            fs::write(subdirectory(&site.data, device).join(name), device).unwrap();
         }
-        rclone(&node.url("/dav"), site.data.folder(), &format!("copy {device} server:"));
+        rclone(&node.url("/dav"), site.data.directory(), &format!("copy {device} server:"));
     }
 
     for path in ["/edited", "/created"] {
@@ -200,6 +200,6 @@ fn the_page_uploads_only_changes_and_renames_moves_and_restores() {
     let site = Site::start(&[]);
     client(
         "files-page.mjs",
-        &[&site.nodes[0].url(""), folder(&site.data, "dropped").to_str().unwrap()],
+        &[&site.nodes[0].url(""), subdirectory(&site.data, "dropped").to_str().unwrap()],
     );
 }

@@ -245,7 +245,7 @@ async fn verify_names_all_files_that_the_disk_cannot_read() {
 
     // Like a bad sector, a link to itself gives an error.
     for name in object_names(&data).await {
-        let path = data.folder().join("files-objects").join(name);
+        let path = data.directory().join("files-objects").join(name);
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();
     }
@@ -263,7 +263,7 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     let place = Data::local();
     let mut node = start(&data, &[]);
     let ada = Device::of(slice::from_ref(&node), "ada").await;
-    let backup = place.folder().join("backup");
+    let backup = place.directory().join("backup");
 
     let [saved, unused] = ["saved", "unused"].map(|word| large(word).into_bytes());
     ada.put("/file", saved.clone()).await;
@@ -279,9 +279,9 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
     // Only the database returns, as with objects in S3.
     node.kill();
     for end in ["", "-wal", "-shm"] {
-        let _ = fs::remove_file(data.folder().join(format!("files.db{end}")));
+        let _ = fs::remove_file(data.directory().join(format!("files.db{end}")));
     }
-    fs::copy(backup.join("files.db"), data.folder().join("files.db")).unwrap();
+    fs::copy(backup.join("files.db"), data.directory().join("files.db")).unwrap();
     node.restart();
 
     assert!(ada.get("/file").await == saved);
@@ -295,8 +295,8 @@ async fn an_old_database_is_complete_and_devices_notice_its_restore() {
 
     // The whole backup needs nothing from the old directory.
     node.kill();
-    fs::remove_dir_all(data.folder()).unwrap();
-    fs::rename(backup, data.folder()).unwrap();
+    fs::remove_dir_all(data.directory()).unwrap();
+    fs::rename(backup, data.directory()).unwrap();
     node.restart();
     assert!(ada.all_versions().await == [("/file".to_owned(), saved)]);
 }

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep_until;
 
 use crate::clients::rclone;
-use crate::support::{Device, folder, random, read_status, start};
+use crate::support::{Device, random, read_status, start, subdirectory};
 
 const MB: usize = 1_000_000;
 
@@ -30,9 +30,9 @@ struct Peer {
 }
 
 impl Peer {
-    fn start(folder: &Path) -> Self {
+    fn start(directory: &Path) -> Self {
         let mut command = Command::new("rclone");
-        command.args(["serve", "webdav", "--addr=127.0.0.1:0"]).arg(folder);
+        command.args(["serve", "webdav", "--addr=127.0.0.1:0"]).arg(directory);
         let mut process = command.stderr(Stdio::piped()).spawn().unwrap();
         let mut log = BufReader::new(process.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
         let url =
@@ -107,7 +107,7 @@ async fn one_large_file() {
     let put = |url: &str| timed(|| put_large(url, &ada.token, megabytes));
     let get = |url: &str| timed(|| assert!(curl(url).status().unwrap().success()));
 
-    let served = folder(&data, "peer");
+    let served = subdirectory(&data, "peer");
     let peer = Peer::start(&served);
     let url = format!("{}/large", peer.url);
     let up = put(&url);
@@ -142,11 +142,11 @@ async fn many_small_files() {
     }
     let count = size(10_000, 20);
     let data = Data::new().with_objects();
-    let client = folder(&data, "client");
+    let client = subdirectory(&data, "client");
     for seed in 0..count {
         fs::write(client.join(seed.to_string()), random(seed, 4000)).unwrap();
     }
-    let peer = Peer::start(&folder(&data, "peer"));
+    let peer = Peer::start(&subdirectory(&data, "peer"));
     let node = start(&data, &[]);
     let servers = [
         ("rclone serve webdav", peer.url.clone(), peer.process.id()),
@@ -174,7 +174,7 @@ async fn many_small_files() {
         assert!(ours >= theirs / 3.0, "{:.2} of rclone's uploads per CPU second", ours / theirs);
     }
     assert_eq!(
-        rclone(&node.url("/dav"), data.folder(), "lsf server:").lines().count() as u64,
+        rclone(&node.url("/dav"), data.directory(), "lsf server:").lines().count() as u64,
         count
     );
 }

@@ -84,10 +84,10 @@ pub(crate) fn large(word: &str) -> String {
 }
 
 /// Returns a new directory that is deleted with the data.
-pub(crate) fn folder(data: &Data, name: &str) -> PathBuf {
-    let folder = data.folder().join(name);
-    std::fs::create_dir_all(&folder).unwrap();
-    folder
+pub(crate) fn subdirectory(data: &Data, name: &str) -> PathBuf {
+    let directory = data.directory().join(name);
+    std::fs::create_dir_all(&directory).unwrap();
+    directory
 }
 
 pub(crate) fn random(seed: u64, size: usize) -> Vec<u8> {

@@ -15,7 +15,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
     }
 
     let cluster = Cluster::start().await;
-    let socket = cluster.data.folder().join("redis");
+    let socket = cluster.data.directory().join("redis");
     let mut server = tokio::process::Command::new("redis-server");
     server.args(["--port", "0", "--save", "", "--logfile", "/dev/null", "--unixsocket"]);
     let _server = server.arg(&socket).kill_on_drop(true).spawn().unwrap();

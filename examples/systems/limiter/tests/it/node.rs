@@ -30,7 +30,7 @@ impl Node {
 
     pub(crate) async fn start_with(clock: Option<&FakeClock>, rules: &str, options: &str) -> Self {
         let data = Data::without_options();
-        let file = data.folder().join("rules.toml");
+        let file = data.directory().join("rules.toml");
         std::fs::write(&file, rules).unwrap();
 
         let mut all = vec!["--resp", "127.0.0.1:0", "--rules", file.to_str().unwrap()];
@@ -75,7 +75,7 @@ impl Node {
 
     /// Replaces the file, and waits until the status of the node contains a string.
     pub(crate) async fn reload(&self, rules: &str, expected: &str) {
-        std::fs::write(self.data.folder().join("rules.toml"), rules).unwrap();
+        std::fs::write(self.data.directory().join("rules.toml"), rules).unwrap();
         self.program.signal("-HUP");
         until(expected, || async { self.status().await.to_string().contains(expected) }).await;
     }

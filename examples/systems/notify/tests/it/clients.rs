@@ -27,5 +27,5 @@ fn providers_with_tls_need_a_valid_certificate() {
 
 #[test]
 fn the_page_shows_a_failover_and_a_replay() {
-    client("notify.mjs", &[PROGRAM, Data::local().folder().to_str().unwrap()]);
+    client("notify.mjs", &[PROGRAM, Data::local().directory().to_str().unwrap()]);
 }

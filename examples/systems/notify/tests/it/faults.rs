@@ -92,15 +92,15 @@ async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
     let mut system = System::start_one(Data::local(), &providers, &[]).await;
     system.send("sms", 3, 0..3).await;
     let elsewhere = Data::local();
-    let backup = elsewhere.folder().join("backup");
+    let backup = elsewhere.directory().join("backup");
     assert!(system.data.back_up(PROGRAM, &backup));
     receiver.log().behavior = Behavior::Works;
     let lost = system.ok("POST /NAME", json!("after the backup")).await;
     system.wait_for(4, "sent").await;
 
     system.nodes[0].kill();
-    std::fs::remove_dir_all(system.data.folder()).unwrap();
-    std::fs::rename(backup, system.data.folder()).unwrap();
+    std::fs::remove_dir_all(system.data.directory()).unwrap();
+    std::fs::rename(backup, system.data.directory()).unwrap();
     System::end_leases(&system.db().await).await;
     system.nodes[0].restart();
 

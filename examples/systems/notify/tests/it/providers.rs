@@ -256,7 +256,7 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
 fn the_example_file_is_valid_and_mistakes_are_named() {
     let data = Data::local();
     Program::start(PROGRAM, &data, &["--providers", "providers.toml", "--no-demo"]).stop();
-    let file = data.folder().join("wrong.toml");
+    let file = data.directory().join("wrong.toml");
     for (right, wrong, expected) in [
         ("rate_limit =", "speed =", "unknown field `speed`"),
         ("second-sms", "first-sms", "two providers"),

@@ -180,7 +180,7 @@ async fn publishes_per_cpu_second_beside_ntfy() {
     let mut ntfy = Command::new("ntfy")
         .args(["serve", "--listen-http", &address.to_string()])
         .args(["--visitor-request-limit-exempt-hosts", "127.0.0.1", "--cache-file"])
-        .arg(directory.folder().join("cache.db"))
+        .arg(directory.directory().join("cache.db"))
         .stderr(Stdio::null())
         .spawn()
         .unwrap();

@@ -47,7 +47,7 @@ impl System {
         start: impl FnOnce(&Data, &[&str]) -> Option<Vec<Program>>,
     ) -> Option<Self> {
         let files = Data::local();
-        let file = files.folder().join("providers.toml");
+        let file = files.directory().join("providers.toml");
         std::fs::write(&file, providers).unwrap();
         let common = ["--demo-password", "secret", "--providers", file.to_str().unwrap()];
         let nodes = start(&data, &[&common, options].concat())?;

@@ -94,9 +94,9 @@ async fn an_alias_may_look_like_a_later_code() {
     first.stop();
 
     let copy = Data::new();
-    for file in std::fs::read_dir(data.folder()).unwrap() {
+    for file in std::fs::read_dir(data.directory()).unwrap() {
         let file = file.unwrap();
-        std::fs::copy(file.path(), copy.folder().join(file.file_name())).unwrap();
+        std::fs::copy(file.path(), copy.directory().join(file.file_name())).unwrap();
     }
     let next = code(&start(&copy, &[]), example("")).await;
 

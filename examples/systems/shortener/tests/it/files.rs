@@ -18,7 +18,7 @@ async fn after_a_stop_one_file_contains_all_links() {
     let _reader = database(&data).await;
     node.stop();
 
-    fs::copy(data.folder().join("shortener.db"), copy.folder().join("shortener.db")).unwrap();
+    fs::copy(data.directory().join("shortener.db"), copy.directory().join("shortener.db")).unwrap();
     assert_eq!(clicks(&start(&copy, &[]), &code).await, 1);
 }
 
@@ -28,20 +28,20 @@ async fn a_backup_of_a_running_node_can_be_restored() {
     let restored = Data::new();
     let node = start(&data, &[]);
     let code = code(&node, example("")).await;
-    fs::write(data.folder().join("key"), "other files").unwrap();
+    fs::write(data.directory().join("key"), "other files").unwrap();
 
-    let backup = |data: &Data| data.back_up(PROGRAM, restored.folder());
-    fs::remove_dir(restored.folder()).unwrap();
+    let backup = |data: &Data| data.back_up(PROGRAM, restored.directory());
+    fs::remove_dir(restored.directory()).unwrap();
     assert!(!backup(&Data::local()), "an empty directory was backed up");
     assert!(backup(&data));
     assert!(!backup(&data), "a backup was overwritten");
 
-    let dump = restored.folder().join("postgres.sql");
+    let dump = restored.directory().join("postgres.sql");
     if dump.exists() {
         program("psql", &[&restored.store(""), "--file", dump.to_str().unwrap()]);
     }
     assert_eq!(open(&start(&restored, &[]), &code).await.0, 302);
-    assert_eq!(fs::read_to_string(restored.folder().join("key")).unwrap(), "other files");
+    assert_eq!(fs::read_to_string(restored.directory().join("key")).unwrap(), "other files");
 }
 
 /// The first version did not record its steps.
@@ -75,7 +75,7 @@ async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_batches(
 async fn the_log_warns_once_of_a_proxy_that_is_not_trusted() {
     for (trusted, warnings) in [("10.0.0.1", 1), ("127.0.0.1", 0)] {
         let data = Data::local();
-        let log = data.folder().join("log");
+        let log = data.directory().join("log");
         let command =
             ["sh", "-c", "RUST_LOG=warn exec \"$@\" 2>\"$0\"", log.to_str().unwrap(), PROGRAM];
         let node = testing::Program::start_command(&command, &data, &["--trust", trusted]);

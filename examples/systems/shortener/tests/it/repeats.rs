@@ -16,7 +16,7 @@ async fn a_retried_request_gets_the_same_link() {
         let request = client()
             .post(node.url("/shorten"))
             // Redis can outlive this test, and the name of the directory is unique.
-            .header("idempotency-key", data.folder().file_name().unwrap().as_encoded_bytes())
+            .header("idempotency-key", data.directory().file_name().unwrap().as_encoded_bytes())
             .header("x-forwarded-for", address)
             .header("x-api-key", api_key);
         let response = request.json(&example(target)).send().await.unwrap();

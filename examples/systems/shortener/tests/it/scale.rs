@@ -46,7 +46,7 @@ async fn many_clients_create_links_in_one_file() {
     node.stop();
 
     let bytes =
-        data.folder().join("shortener.db").metadata().unwrap().len() / links.responses as u64;
+        data.directory().join("shortener.db").metadata().unwrap().len() / links.responses as u64;
     println!("new links of 115 characters: {links}, {bytes} bytes each");
     assert_eq!(links.failures, 0);
 }

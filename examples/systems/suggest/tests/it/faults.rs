@@ -62,7 +62,7 @@ async fn kill_9_loses_no_acknowledged_search() {
 #[tokio::test(flavor = "multi_thread")]
 async fn new_indexes_and_blocks_cause_no_failed_and_no_stale_response() {
     let data = Data::new();
-    let words = data.folder().join("words");
+    let words = data.directory().join("words");
     let write = |version: usize| {
         let text = format!("quokka version {version}\t9\nquokka secret {version}\t8\n");
         fs::write(words.with_extension("new"), text).unwrap();
@@ -140,7 +140,7 @@ async fn a_node_learns_a_phrase_whose_commit_was_slow() {
 #[tokio::test]
 async fn an_invalid_list_keeps_the_old_index_and_shows_in_the_answer_and_the_metrics() {
     let data = Data::local();
-    let words = data.folder().join("words");
+    let words = data.directory().join("words");
     fs::write(&words, "quokka\t1").unwrap();
     let node = start(&data, &["--words", words.to_str().unwrap()]);
 

@@ -92,7 +92,7 @@ fn files_contain(data: &Data, text: &str) -> bool {
     if let Some(url) = data.postgres() {
         return testing::program("pg_dump", &[url]).unwrap().contains(text);
     }
-    std::fs::read_dir(data.folder()).unwrap().any(|file| {
+    std::fs::read_dir(data.directory()).unwrap().any(|file| {
         String::from_utf8_lossy(&std::fs::read(file.unwrap().path()).unwrap()).contains(text)
     })
 }

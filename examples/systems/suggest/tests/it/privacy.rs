@@ -175,6 +175,6 @@ async fn only_the_operator_can_read_the_key() {
 
     let data = Data::new();
     let _node = testing::Program::start(env!("CARGO_BIN_EXE_suggest"), &data, &[]);
-    let mode = fs::metadata(data.folder().join("key")).unwrap().permissions().mode();
+    let mode = fs::metadata(data.directory().join("key")).unwrap().permissions().mode();
     assert_eq!(mode & 0o077, 0, "{mode:o}");
 }

@@ -96,7 +96,7 @@ fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
         |n: usize| [n, 17 * (n / words.len()), n * n % 99_991].map(|n| words[n % words.len()]);
     let phrases: Vec<_> = (0..size).map(|n| phrase(n).join(" ")).collect();
 
-    let file = data.folder().join("words");
+    let file = data.directory().join("words");
     fs::write(&file, phrases.join("\t1\n") + "\t1").unwrap();
     (start(data, &["--words", file.to_str().unwrap()]), phrases)
 }

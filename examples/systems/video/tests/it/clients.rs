@@ -13,7 +13,7 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
     let Some(file) = padded_clip(10 << 20) else { return };
     let data = new_data();
     let node = start(&data, &NO_WORKER);
-    let path = data.folder().join("clip.mp4");
+    let path = data.directory().join("clip.mp4");
     fs::write(&path, &file).unwrap();
     let ada = User::new(&node, "ada").await;
 
@@ -40,7 +40,7 @@ async fn the_page_uploads_explains_and_reacts() {
     let Some(file) = tiny_clip() else { return };
     let directory = Data::local();
     let (node, _worker) = start_nodes(&new_data(), &[]);
-    let path = directory.folder().join("My cat.mp4");
+    let path = directory.directory().join("My cat.mp4");
     fs::write(&path, file).unwrap();
     client("video-page.mjs", &[&node.url(""), path.to_str().unwrap()]);
 }

@@ -210,7 +210,7 @@ async fn an_upgrade_gives_a_job_to_each_video_that_waited_for_its_turn() {
 fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
     let place = Data::local();
     let restored = Data::new();
-    let backup = place.folder().join("backup");
+    let backup = place.directory().join("backup");
     assert!(data.back_up(VIDEO, &backup));
     // A backup contains no objects of S3, so these stay as they are.
     let objects = data.objects().map(String::from);
@@ -221,7 +221,7 @@ fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
             let dump = backup.join("postgres.sql");
             program("psql", &[&restored.store("video"), "--file", dump.to_str().unwrap()]);
         }
-        fs::rename(backup, restored.folder()).unwrap();
+        fs::rename(backup, restored.directory()).unwrap();
         start(&restored, &objects.iter().flat_map(|url| ["--objects", url]).collect::<Vec<_>>())
     }
 }

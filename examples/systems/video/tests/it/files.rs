@@ -188,8 +188,8 @@ async fn variable_frame_rate(library: &mut Library) {
 /// The second audio track is the default, and the only one that is not silent. One subtitle is in Latin-1.
 async fn tracks(library: &mut Library) {
     let cue = |words: &[u8]| [b"1\n00:00:00,500 --> 00:00:02,000\n", words, b"\n"].concat();
-    fs::write(library.directory.folder().join("a.srt"), cue("Grüße".as_bytes())).unwrap();
-    fs::write(library.directory.folder().join("b.srt"), cue(b"caf\xe9")).unwrap();
+    fs::write(library.directory.directory().join("a.srt"), cue("Grüße".as_bytes())).unwrap();
+    fs::write(library.directory.directory().join("b.srt"), cue(b"caf\xe9")).unwrap();
     let arguments = format!(
         "{TINY} -f lavfi -i anullsrc=channel_layout=5.1:duration=3 -f lavfi -i sine=duration=0.3,apad=whole_dur=3.6 \
          -i {{}}/a.srt -i {{}}/b.srt -map 0 -map 1 -map 2 -map 3 -map 4 -c:a aac -c:s copy \

@@ -106,7 +106,7 @@ async fn only_the_newest_100_reasons_are_kept() {
 async fn an_upload_cannot_make_ffmpeg_read_other_files_or_addresses() {
     let directory = Data::local();
     let Some(_) = clip_in(&directory, &format!("{TINY} secret.ts")) else { return };
-    let secret = directory.folder().join("secret.ts").display().to_string();
+    let secret = directory.directory().join("secret.ts").display().to_string();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let address = format!("http://{}/a.ts", listener.local_addr().unwrap());

@@ -165,7 +165,7 @@ async fn a_failed_publication_is_undone_and_can_be_tried_again() {
     let line = format!(
         "feed --listen {address} --data {} --no-demo --add-account bob --demo-password secret \
          --service-token video={TOKEN}",
-        place.folder().display()
+        place.directory().display()
     );
 
     let feed = feed::start(feed::Options::parse_from(line.split_whitespace())).await.unwrap();

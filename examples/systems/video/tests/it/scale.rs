@@ -101,8 +101,8 @@ async fn cached_segments_against_nginx() {
     let node = start(&data, &["--workers", "0", "--bandwidth", "0"]);
     let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
 
-    let directory = data.folder().display();
-    let config = data.folder().join("nginx.conf");
+    let directory = data.directory().display();
+    let config = data.directory().join("nginx.conf");
     let text = format!(
         "daemon off; user root; worker_processes auto; pid {directory}/pid; error_log stderr; events {{}}
          http {{ access_log off; sendfile on; tcp_nopush on; keepalive_requests 1000000;

@@ -70,7 +70,7 @@ pub(crate) async fn send_raw(node: &Program, text: &str) -> TcpStream {
 }
 
 pub(crate) fn objects(data: &Data) -> Objects {
-    let service = common::Options { data: data.folder().into(), ..Default::default() };
+    let service = common::Options { data: data.directory().into(), ..Default::default() };
     let options =
         objects::Options { objects: data.objects().map(String::from), ..Default::default() };
     Objects::open_unchecked(&options.location(&service, "video")).unwrap()
@@ -87,7 +87,7 @@ pub(crate) async fn until_nothing_is_left_over(data: &Data, video: &Value) {
     eventually("nothing is left over", async || {
         let mut names = names_below(data, &format!("videos/{id}")).await;
         names.extend(names_below(data, &format!("uploads/{id}")).await);
-        let directories = std::fs::read_dir(data.folder().join("video-work"));
+        let directories = std::fs::read_dir(data.directory().join("video-work"));
         names.iter().all(|name| kept.is_some_and(|kept| name.starts_with(kept)))
             && directories.into_iter().flatten().count() == 0
     })

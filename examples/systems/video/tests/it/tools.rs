@@ -16,9 +16,9 @@ pub(crate) const TINY: &str = "-f lavfi -i testsrc=size=64x48:rate=5:duration=3"
 pub(crate) fn clip_in(directory: &Data, arguments: &str) -> Option<Vec<u8>> {
     let (arguments, name) = arguments.rsplit_once(' ').unwrap();
     let line = format!("-v error -y {arguments} {{}}/{name}");
-    let line = line.replace("{}", directory.folder().to_str().unwrap());
+    let line = line.replace("{}", directory.directory().to_str().unwrap());
     program("ffmpeg", &line.split_whitespace().collect::<Vec<_>>())?;
-    Some(fs::read(directory.folder().join(name)).unwrap())
+    Some(fs::read(directory.directory().join(name)).unwrap())
 }
 
 pub(crate) fn clip(arguments: &str) -> Option<Vec<u8>> {
@@ -102,7 +102,7 @@ impl Tools {
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.0.folder().join(name)
+        self.0.directory().join(name)
     }
 
     /// Waits until ffmpeg has begun, and returns a check of whether it still runs.

@@ -11,7 +11,7 @@ use super::{LAYOUT, names, open_with};
 
 /// A location outside of all data directories: in S3 if there is one.
 fn shared(place: &Data) -> Options {
-    let directory = || place.folder().display().to_string();
+    let directory = || place.directory().display().to_string();
     let objects = Some(place.objects().map_or_else(directory, String::from));
     Options { objects, ..Options::default() }
 }
@@ -35,7 +35,7 @@ fn copy_of(data: &Data, is_local: bool) -> Data {
 
     // A dropped `Db` closes in the background, so its write-ahead log may vanish during the first attempt.
     let script = r#"cp -r "$0/." "$1" || { rm -f "$1"/*.db*; cp -r "$0/." "$1"; }"#;
-    let [from, to] = [data, &copy].map(|data| data.folder().to_str().unwrap());
+    let [from, to] = [data, &copy].map(|data| data.directory().to_str().unwrap());
     testing::program("sh", &["-c", script, from, to]);
     copy
 }
@@ -103,7 +103,7 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
     original.put("v/precious", "precious".into()).await.unwrap();
 
     let copy = copy_of(&data, true);
-    let objects = Some(data.folder().join("test-objects").display().to_string());
+    let objects = Some(data.directory().join("test-objects").display().to_string());
 
     assert_destroys_nothing(
         &open_with(&copy, &Options { objects, ..Options::default() }).await.unwrap(),
@@ -116,7 +116,7 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
     let db = Db::open(&backup.store("test"), &[]).await.unwrap();
     db.execute(sql!("delete from epoch")).await.unwrap();
     assert_destroys_nothing(&open_with(&backup, &Options::default()).await.unwrap()).await;
-    objects::release_copy(&backup.folder().join("test-objects")).unwrap();
+    objects::release_copy(&backup.directory().join("test-objects")).unwrap();
     open_with(&backup, &Options::default()).await.unwrap().delete_all("v").await.unwrap();
 
     assert_eq!(names(&original, "").await, ["v/precious"]);
@@ -153,13 +153,13 @@ async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreig
         ["Invoice #12.pdf", "code/C# notes.txt", "v/report.txt#1", "v/7/a#b", "v/7/a.txt"];
     for name in foreign {
         let data = older_database("test").await;
-        write_files(&data.folder().join("test-objects"), &["v/old", name]);
+        write_files(&data.directory().join("test-objects"), &["v/old", name]);
         let error = open_with(&data, &Options::default()).await.unwrap_err();
         assert!(error.to_string().contains(name), "{error}");
     }
 
     let data = older_database("test").await;
-    let root = data.folder().join("test-objects");
+    let root = data.directory().join("test-objects");
     write_files(&root, &["v/old", "v/half#1"]);
     let objects = open_with(&data, &Options::default()).await.unwrap();
 
@@ -174,7 +174,7 @@ async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreig
 #[tokio::test]
 async fn a_wrong_database_never_adopts_the_default_directory() {
     for data in [Data::new(), older_database("other").await] {
-        let root = data.folder().join("test-objects");
+        let root = data.directory().join("test-objects");
         write_files(&root, &["v/old"]);
 
         for _start in 0..2 {
