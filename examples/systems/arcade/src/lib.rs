@@ -11,14 +11,14 @@
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
 //! | `tickets` | single sign-on |
-//! | `page`, `figures`, `traffic` | the page with its buttons, its metrics, and demo traffic |
+//! | `page`, `metrics`, `traffic` | the page with its buttons, its metrics, and demo traffic |
 
 #![forbid(unsafe_code)]
 
 mod catalog;
 mod child;
-mod figures;
 mod launch;
+mod metrics;
 mod options;
 mod page;
 mod routing;

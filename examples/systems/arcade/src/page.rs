@@ -16,7 +16,7 @@ use http::header::AUTHORIZATION;
 use serde_json::{Value, json};
 
 use crate::catalog::{self, PAGE};
-use crate::figures::Window;
+use crate::metrics::Window;
 use crate::system::{self, System};
 use crate::tickets::Tickets;
 use crate::traffic::Traffic;

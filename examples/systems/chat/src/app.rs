@@ -25,7 +25,7 @@ use crate::push::Pushes;
 use crate::rate_limit::RateLimits;
 use crate::receipts::{self, Receipts};
 
-const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(300) };
+const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(300) };
 
 pub(crate) struct App {
     pub(crate) options: Options,

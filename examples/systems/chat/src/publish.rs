@@ -126,8 +126,8 @@ impl Draft {
         let message = NewMessage { conversation, sender, client_id: &self.client_id, data: &data };
 
         // Nobody can leave a direct conversation.
-        let refusal = if conversation.peer_of(sender).is_some() { blocked } else { not_a_member };
-        messages::insert(tx, &message, seq).await?.ok_or_else(refusal)
+        let rejection = if conversation.peer_of(sender).is_some() { blocked } else { not_a_member };
+        messages::insert(tx, &message, seq).await?.ok_or_else(rejection)
     }
 
     /// Ends a transaction that has stored nothing. Returns the number of the message of which this draft is a retry.

@@ -34,7 +34,7 @@ pub(crate) struct RateLimits {
     deliveries: RateLimiter,
     commands: RateLimiter,
     subscriptions: RateLimiter,
-    refusals: RateLimiter,
+    rejections: RateLimiter,
     writers: Bulkhead,
 }
 
@@ -54,7 +54,7 @@ impl RateLimits {
             commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
             // An app with 200 conversations has 400 channels. It can reconnect 20 times in a row, and then each second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
-            refusals: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
+            rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
             writers: writers.max_wait(Duration::from_secs(10)).build(),
         })
     }
@@ -77,7 +77,7 @@ pub(crate) enum Cost {
 
 pub(crate) enum Admission {
     Run,
-    Refuse(Problem),
+    Reject(Problem),
     Close,
 }
 
@@ -94,7 +94,7 @@ impl<'a> Throttle<'a> {
     }
 
     pub(crate) async fn admit(&mut self, cost: Cost) -> Admission {
-        let RateLimits { commands, subscriptions, refusals, .. } = self.limits;
+        let RateLimits { commands, subscriptions, rejections, .. } = self.limits;
         let (decision, replies) = match cost {
             Cost::Command(cost) => (commands.check_n(self.user, cost), 1),
             Cost::Subscriptions(count) => (subscriptions.check_n(self.user, count + 1), count),
@@ -105,11 +105,12 @@ impl<'a> Throttle<'a> {
         };
 
         self.strikes += 1;
-        if self.strikes >= MAX_STRIKES || refusals.until_ready_n(self.user, replies).await.is_err()
+        if self.strikes >= MAX_STRIKES
+            || rejections.until_ready_n(self.user, replies).await.is_err()
         {
             return Admission::Close;
         }
-        Admission::Refuse(problem)
+        Admission::Reject(problem)
     }
 
     /// Waits until the user may get a frame of messages.

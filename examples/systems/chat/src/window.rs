@@ -30,7 +30,7 @@ impl Window {
         Self { pinged_at: Instant::now(), before_ping: None, after_ping: 0 }
     }
 
-    pub(crate) fn has_room(&self) -> bool {
+    pub(crate) fn has_capacity(&self) -> bool {
         self.before_ping.unwrap_or(0) + self.after_ping < MAX_UNCONFIRMED_BYTES
     }
 

@@ -59,11 +59,11 @@
 //! interrupt a download. The next start with the same `--service-token` adds that token again.
 
 mod account;
+mod brute_force;
 mod devices;
 mod directory;
 mod error;
 mod extract;
-mod guesses;
 mod hashing;
 mod middleware;
 mod options;

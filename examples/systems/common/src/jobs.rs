@@ -76,7 +76,7 @@ use serde::{Serialize, de::DeserializeOwned};
 pub use self::attempt::{Attempt, JobError, finish_all, finish_with};
 pub use self::dead_letters::{Dead, DeadLetter};
 pub use self::enqueue::{NewJob, enqueue, enqueue_all, enqueue_with};
-pub use self::keys::{Key, first_result, first_time};
+pub use self::keys::{Key, claim_idempotency_key, first_result};
 pub use self::options::QueueOptions;
 pub use self::stats::QueueStats;
 pub(crate) use self::stats::register_metrics;
@@ -101,7 +101,7 @@ pub trait Job: Serialize + DeserializeOwned + Send + 'static {
 
     /// Returns a job to enqueue when this one dies or expires, in the same transaction. Use it to undo work: unlike the
     /// handler, it also learns of a last attempt that crashed or timed out.
-    fn when_given_up(self, error: &str) -> Option<NewJob> {
+    fn on_give_up(self, error: &str) -> Option<NewJob> {
         let _ = error;
         None
     }

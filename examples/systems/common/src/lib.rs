@@ -12,7 +12,7 @@
 //! | [`problem`] | error responses (RFC 9457) |
 //! | [`guard`], [`origin`] | protection from cross-site requests (CSRF) and DNS rebinding |
 //! | [`ApiKey`] | the one credential of a system without accounts, with a limit for wrong guesses |
-//! | [`robots`] | detects bots and prefetches, which statistics leave out |
+//! | [`bots`] | detects bots and prefetches, which statistics leave out |
 //! | [`page`], [`events`] | a page for the browser, and the server-sent events that keep it up to date |
 //! | [`arcade`] | the link back to the arcade, and its tickets for signing in |
 //! | [`resp`] | the Redis protocol (RESP), for servers that speak it |
@@ -63,6 +63,7 @@ mod api_key;
 pub mod arcade;
 #[cfg(feature = "store")]
 pub mod backup;
+pub mod bots;
 pub mod broadcast;
 pub mod client;
 #[cfg(feature = "store")]
@@ -90,7 +91,6 @@ pub mod process;
 pub mod quota;
 mod registration;
 pub mod resp;
-pub mod robots;
 pub mod routes;
 pub mod server;
 pub mod time;

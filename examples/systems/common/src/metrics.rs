@@ -31,7 +31,7 @@ type Labels<const N: usize> = [(&'static str, String); N];
 #[derive(Clone, Copy, Debug)]
 pub struct Objective {
     /// The fraction, such as 0.999.
-    pub share: f64,
+    pub target: f64,
     /// The longest latency, until the response starts.
     pub within: Duration,
 }
@@ -136,19 +136,19 @@ impl Metrics {
 /// Says how well the system has met its objective since it started.
 impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Inner { objective: Objective { share, within }, requests, met, .. } = &*self.0;
+        let Inner { objective: Objective { target, within }, requests, met, .. } = &*self.0;
         let met = met.get();
         let all = requests.get();
         // A request may have ended in between.
         let missed = all.saturating_sub(met) as f64 / all.max(1) as f64;
-        let budget = (1.0 - missed / (1.0 - share)).max(0.0);
+        let budget = (1.0 - missed / (1.0 - target)).max(0.0);
 
         write!(
             f,
             "{:.3}% of {all} requests succeeded within {within:?} (objective: {:.1}%), \
              {:.0}% of the error budget is left",
             100.0 * (1.0 - missed),
-            100.0 * share,
+            100.0 * target,
             100.0 * budget
         )
     }

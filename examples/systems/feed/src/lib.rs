@@ -53,7 +53,7 @@ use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 use app::App;
 pub use options::Options;
 
-const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
+const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(500) };
 
 /// Starts the service.
 ///

@@ -97,7 +97,7 @@ async fn first_copy(
     id: PostId,
 ) -> Result<Option<PostId>> {
     let Some(key) = &draft.idempotency_key else { return Ok(None) };
-    match jobs::first_time(tx, &author.to_string(), key, &id.to_string()).await? {
+    match jobs::claim_idempotency_key(tx, &author.to_string(), key, &id.to_string()).await? {
         Key::New => Ok(None),
         Key::Used(first) => first.parse().map(Some).map_err(FeedError::unavailable),
     }

@@ -70,7 +70,7 @@ use app::App;
 pub use options::Options;
 pub use verify::verify;
 
-const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_secs(1) };
+const OBJECTIVE: Objective = Objective { target: 0.99, within: Duration::from_secs(1) };
 
 /// Starts the service.
 ///

@@ -51,4 +51,4 @@ pub use common::Error;
 pub use config::Config;
 pub use demo::{Demo, Traffic};
 pub use server::Gateway;
-pub use telemetry::request_metrics::Calls;
+pub use telemetry::request_metrics::RequestCounts;

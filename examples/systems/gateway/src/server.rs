@@ -26,7 +26,7 @@ use crate::demo;
 use crate::demo::Demo;
 use crate::protocol::client::Peer;
 use crate::proxy::state::{Change, Listeners, State};
-use crate::telemetry::request_metrics::Calls;
+use crate::telemetry::request_metrics::RequestCounts;
 
 /// How long idle connections stay open when the gateway stops, because a request may already be in transit.
 const IDLE_TIME: Duration = Duration::from_secs(1);
@@ -154,7 +154,7 @@ impl Gateway {
     }
 
     /// Returns the name of each route, and the requests that it has handled so far.
-    pub fn routes(&self) -> Vec<(String, Calls)> {
+    pub fn routes(&self) -> Vec<(String, RequestCounts)> {
         let snapshot = self.state.snapshot.load();
         snapshot.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
     }

@@ -13,7 +13,7 @@ use voussoir::quorum::MemberState::{Gone, Joining, Up};
 
 use crate::cluster::{Cluster, ClusterId};
 use crate::db::{Disk, Metadata, START_EMPTY, Store};
-use crate::links::INTERVAL;
+use crate::failure_detector::INTERVAL;
 use crate::message::{Progress, Reasons};
 use crate::node::Node;
 use crate::options::Options;

@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::error::UNEXPECTED;
-use crate::links::INTERVAL;
+use crate::failure_detector::INTERVAL;
 use crate::message::{Response, Task};
 use crate::node::Node;
 use crate::topology::NodeId;

@@ -6,7 +6,7 @@
 //! 2. `read`, `write`: any node coordinates an operation on a quorum of them, with read repair. `replica` handles its
 //!    requests.
 //! 3. `record`, `time`: dotted version vectors detect concurrent writes, and a hybrid logical clock orders them.
-//! 4. `heartbeat`, `links`: each node detects failures by itself, including hung disks and clock skew.
+//! 4. `heartbeat`, `failure_detector`: each node detects failures by itself, including hung disks and clock skew.
 //! 5. `hints`, `anti_entropy`: hinted handoff and Merkle trees make the replicas converge.
 //! 6. `membership`: recovering, joining, and leaving are the same procedure.
 //! 7. `sweep`: a tombstone is collected only when no node and no accepted backup can bring its key back.
@@ -21,9 +21,9 @@
 // The design.
 mod anti_entropy;
 mod bootstrap;
+mod failure_detector;
 mod heartbeat;
 mod hints;
-mod links;
 mod membership;
 mod read;
 mod replica;

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use voussoir::quorum::MemberState::{Gone, Joining, Leaving, Up};
 
 use crate::error::{Outcome, invalid, unavailable};
-use crate::links::INTERVAL;
+use crate::failure_detector::INTERVAL;
 use crate::message::{Progress, Reasons};
 use crate::node::Node;
 use crate::topology::{NodeId, REPLICAS, Topology};

@@ -13,7 +13,7 @@ use voussoir::quorum::{Actor, Clock, HintStore, TombstoneGc};
 
 use crate::db::{MetadataStore, START_EMPTY, Store};
 use crate::error::{Failure, Outcome};
-use crate::links::Links;
+use crate::failure_detector::Links;
 use crate::message::{Progress, Reasons, Request, Response, Status};
 use crate::metrics::Metrics;
 use crate::peers::{Greeting, Peers};

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use voussoir::quorum::{ActorId, Clock, ConfigError, Hlc, HlcError, HlcTime, Nanos, Stamp};
 
 use crate::error::{Outcome, unavailable};
-use crate::links::Links;
+use crate::failure_detector::Links;
 
 /// The source of all times that a node stores or compares.
 pub(crate) struct Time {

@@ -34,7 +34,7 @@ use app::App;
 pub use options::Options;
 
 /// Each request of another service waits for a check.
-const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_millis(1) };
+const OBJECTIVE: Objective = Objective { target: 0.99, within: Duration::from_millis(1) };
 
 /// Starts the service.
 ///

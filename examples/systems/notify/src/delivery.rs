@@ -55,7 +55,7 @@ pub(crate) struct Deliver(pub(crate) DeliveryId);
 impl Job for Deliver {
     const QUEUE: &str = "app";
 
-    fn when_given_up(self, _error: &str) -> Option<NewJob> {
+    fn on_give_up(self, _error: &str) -> Option<NewJob> {
         Some(NewJob::new(&MarkDead(self.0)))
     }
 }

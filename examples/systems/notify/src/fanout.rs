@@ -85,7 +85,9 @@ pub(crate) async fn accept(
     let mut tx = app.db.begin().await?;
     if let Some(key) = key {
         let result = format!("{id}{}", event.fingerprint());
-        if let Key::Used(first) = jobs::first_time(&mut tx, &sender.name, key, &result).await? {
+        if let Key::Used(first) =
+            jobs::claim_idempotency_key(&mut tx, &sender.name, key, &result).await?
+        {
             // With SQLite, the first copy may be part of the same group commit, which can still fail.
             tx.commit().await?;
             return first_id(&first, event);

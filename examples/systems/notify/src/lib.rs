@@ -53,7 +53,7 @@ use app::App;
 pub use options::Options;
 
 /// Senders wait only until their event is on disk.
-const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(200) };
+const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(200) };
 
 /// Starts the service.
 ///

@@ -48,7 +48,7 @@ use app::App;
 pub use options::Options;
 
 /// Redirects within this latency feel immediate.
-const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(100) };
+const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(100) };
 
 /// Starts the service.
 ///

@@ -1,6 +1,6 @@
 //! The request of a visitor, and what it says about the device and the browser.
 
-use common::{ClientInfo, origin, robots};
+use common::{ClientInfo, bots, origin};
 use http::{HeaderMap, HeaderName, Method, Uri};
 use voussoir::tower::Network;
 
@@ -61,7 +61,7 @@ impl Visit {
 
     /// Returns whether a program only looks at the link, for example to show a preview.
     pub(crate) fn is_automatic(&self) -> bool {
-        self.method != Method::GET || robots::is_automatic(&self.headers)
+        self.method != Method::GET || bots::is_automatic(&self.headers)
     }
 }
 

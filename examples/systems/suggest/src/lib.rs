@@ -45,7 +45,7 @@ use app::App;
 pub use options::Options;
 
 /// Suggestions that take longer lag behind the typing.
-const OBJECTIVE: Objective = Objective { share: 0.99, within: Duration::from_millis(100) };
+const OBJECTIVE: Objective = Objective { target: 0.99, within: Duration::from_millis(100) };
 
 /// Starts the service.
 ///

@@ -21,7 +21,7 @@ use crate::throttle::Throttle;
 use crate::upload::Uploads;
 use crate::{db, likes};
 
-const OBJECTIVE: Objective = Objective { share: 0.999, within: Duration::from_millis(500) };
+const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(500) };
 
 pub(crate) struct App {
     pub(crate) options: Options,

@@ -58,7 +58,7 @@ struct Probe(VideoId);
 impl Job for Probe {
     const QUEUE: &str = "probe";
 
-    fn when_given_up(self, error: &str) -> Option<NewJob> {
+    fn on_give_up(self, error: &str) -> Option<NewJob> {
         Some(cleanup::undo_but_keep_original(self.0, error))
     }
 }
@@ -100,7 +100,7 @@ impl Transcode {
 impl Job for Transcode {
     const QUEUE: &str = BULK;
 
-    fn when_given_up(self, error: &str) -> Option<NewJob> {
+    fn on_give_up(self, error: &str) -> Option<NewJob> {
         Some(cleanup::undo_but_keep_original(self.video, error))
     }
 }

@@ -24,7 +24,7 @@ impl Throttle {
     }
 
     /// Returns the limits of a download. A chosen bandwidth applies in addition to that of the node.
-    pub(crate) fn line(&self, viewer: &str, chosen: Option<u32>) -> Result<Line> {
+    pub(crate) fn limits(&self, viewer: &str, chosen: Option<u32>) -> Result<ViewerLimits> {
         let mut limits = Vec::new();
         if let Some(kbit) = chosen {
             let choice = self.choices.iter().find(|choice| choice.kbit == kbit);
@@ -33,17 +33,17 @@ impl Throttle {
         }
 
         limits.extend(self.default.clone());
-        Ok(Line { viewer: viewer.to_owned(), limits })
+        Ok(ViewerLimits { viewer: viewer.to_owned(), limits })
     }
 }
 
 /// The limits of one viewer.
-pub(crate) struct Line {
+pub(crate) struct ViewerLimits {
     viewer: String,
     limits: Vec<Bandwidth>,
 }
 
-impl Line {
+impl ViewerLimits {
     /// Waits until some of the `wanted` bytes may be sent, and returns their number.
     pub(crate) async fn allow(&self, wanted: usize) -> usize {
         let piece = self.limits.iter().map(|limit| limit.piece).fold(wanted, usize::min);

@@ -7,9 +7,9 @@ use voussoir::breaker::Bulkhead;
 use voussoir::cache::Cache;
 
 use super::account::{Account, Generation, Proof, Role, is_name};
+use super::brute_force::{Guesser, Guesses, Standing};
 use super::directory::Accounts;
 use super::error::AccountError;
-use super::guesses::{Guesser, Guesses, Standing};
 use super::hashing;
 use super::tokens::hash;
 use crate::client::Client;

@@ -12,10 +12,10 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::account::{Account, Proof, Role};
+use super::brute_force::KNOWN_FOR;
 use super::directory::Accounts;
 use super::error::AccountError;
 use super::extract::Operator;
-use super::guesses::KNOWN_FOR;
 use super::set_up::LINK;
 use super::{middleware, tickets};
 use crate::routes::{Routes, delete, get, patch, post, put};

@@ -165,7 +165,7 @@ impl<T: Hint> Relay<T> {
         loop {
             let Err(error) = self.receive().await;
 
-            if self.set_up(false) || !has_warned {
+            if self.set_is_up(false) || !has_warned {
                 tracing::warn!(%error, "cannot receive messages from the other nodes through Redis, so readers poll");
                 has_warned = true;
             }
@@ -189,7 +189,7 @@ impl<T: Hint> Relay<T> {
             match serde_json::from_slice::<Message<T>>(message.get_payload_bytes()) {
                 Ok(message) if message.node == self.node => {
                     deadline = Instant::now() + HEARTBEAT + TIMEOUT;
-                    if !self.set_up(true) {
+                    if !self.set_is_up(true) {
                         self.readers.deliver(Event::Lost);
                     }
                 }
@@ -213,7 +213,7 @@ impl<T: Hint> Relay<T> {
     }
 
     /// Returns the previous state.
-    fn set_up(&self, is_up: bool) -> bool {
+    fn set_is_up(&self, is_up: bool) -> bool {
         self.gauge.set(is_up.into());
         self.is_up.swap(is_up, Ordering::Relaxed)
     }

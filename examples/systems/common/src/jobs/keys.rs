@@ -10,7 +10,7 @@ const MEMORY: i64 = 7 * 24 * 3600 * 1000;
 /// Counts new keys. Each 256th key removes some old ones.
 static ADDED: AtomicU8 = AtomicU8::new(0);
 
-/// The answer of [`first_time`].
+/// The result of [`claim_idempotency_key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub enum Key {
@@ -26,7 +26,7 @@ pub enum Key {
 /// # Errors
 ///
 /// Returns an error if the database is not available.
-pub async fn first_time(
+pub async fn claim_idempotency_key(
     tx: &mut Tx,
     account: &str,
     key: &str,
@@ -56,8 +56,8 @@ pub async fn first_time(
     Ok(Key::New)
 }
 
-/// Returns the result that [`first_time`] has remembered. Ask before you reject a request, because its first
-/// copy may have succeeded.
+/// Returns the result that [`claim_idempotency_key`] has stored. Call it before you reject a request, because
+/// its first copy may have succeeded.
 ///
 /// # Errors
 ///

@@ -80,7 +80,7 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
             _ => continue,
         };
         let job = serde_json::from_str::<J>(&attempt.0.payload).ok();
-        successors.extend(job.and_then(|job| Some((attempt.id(), job.when_given_up(error)?))));
+        successors.extend(job.and_then(|job| Some((attempt.id(), job.on_give_up(error)?))));
     }
 
     let mut statements = Vec::new();

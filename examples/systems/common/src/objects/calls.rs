@@ -61,7 +61,7 @@ impl Calls {
             Ok(answer @ Err(ObjectError::DiskFull { .. })) => ("disk_full", answer),
             Ok(answer) => ("error", answer),
             Err(error) => {
-                self.set_up(false);
+                self.set_is_up(false);
                 match error.cause {
                     AttemptError::Inner(error) => ("error", Err(error)),
                     AttemptError::Open(open) => {
@@ -97,7 +97,7 @@ impl Calls {
         self.is_up.load(Ordering::Relaxed)
     }
 
-    pub(super) fn set_up(&self, is_up: bool) {
+    pub(super) fn set_is_up(&self, is_up: bool) {
         UP.get_or_create(&[("system", self.system)]).set(is_up.into());
 
         match (self.is_up.swap(is_up, Ordering::Relaxed), is_up) {

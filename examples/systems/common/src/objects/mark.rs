@@ -153,7 +153,7 @@ impl Objects {
         let mark = self.read_mark().await.and_then(|mark| {
             mark.ok_or_else(|| io::Error::other("the mark is missing: is the disk mounted?").into())
         });
-        self.0.calls.set_up(mark.is_ok());
+        self.0.calls.set_is_up(mark.is_ok());
 
         let is_owned = mark?.owner == self.0.owner;
         self.0.is_owned.store(is_owned, Ordering::Relaxed);

@@ -23,7 +23,7 @@ struct Number(u32);
 impl Job for Number {
     const QUEUE: &str = "numbers";
 
-    fn when_given_up(self, error: &str) -> Option<NewJob> {
+    fn on_give_up(self, error: &str) -> Option<NewJob> {
         Some(NewJob::new(&Undo(self.0, error.to_owned())))
     }
 }
@@ -97,7 +97,7 @@ async fn a_key_belongs_to_its_account_and_keeps_the_first_result() {
     let db = open(&data).await;
     let used = async |account, key, result| {
         let mut tx = db.begin().await.unwrap();
-        let used = jobs::first_time(&mut tx, account, key, result).await.unwrap();
+        let used = jobs::claim_idempotency_key(&mut tx, account, key, result).await.unwrap();
         if result != "rolled back" {
             tx.commit().await.unwrap();
         }
@@ -346,7 +346,7 @@ async fn a_successor_that_cannot_be_stored_does_not_stop_the_queue() {
     impl Job for Doomed {
         const QUEUE: &str = "doomed";
 
-        fn when_given_up(self, _: &str) -> Option<NewJob> {
+        fn on_give_up(self, _: &str) -> Option<NewJob> {
             Some(NewJob::new(&Unwritable([((1, 2), 3)].into())))
         }
     }

@@ -41,7 +41,7 @@ impl Site {
         configure: impl FnOnce(Server) -> Server,
     ) -> Self {
         let options = ServerOptions { trust: vec!["127.0.0.1".parse().unwrap()], ..options };
-        let objective = Objective { share: 0.9, within: Duration::from_secs(1) };
+        let objective = Objective { target: 0.9, within: Duration::from_secs(1) };
         let server = configure(Server::new(&options).metrics(&Metrics::new("test", objective)));
         let running = server.start(([127, 0, 0, 1], 0).into(), routes, Shutdown::default()).await;
         Self { address: running.unwrap().address(), http: reqwest::Client::new() }

@@ -12,7 +12,7 @@ async fn start(metrics: &Metrics, routes: Routes) -> String {
 
 #[tokio::test]
 async fn metrics_count_each_route_and_the_objective() {
-    let objective = Objective { share: 0.9, within: Duration::from_secs(5) };
+    let objective = Objective { target: 0.9, within: Duration::from_secs(5) };
     let metrics = Metrics::new("test", objective);
     let broken = async || Problem::new(StatusCode::BAD_GATEWAY, "test:broken", "Out of order.");
     let app = Routes::new().route("/users/{id}", get(async || "ada")).route("/broken", get(broken));
@@ -63,7 +63,7 @@ async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
 
 #[tokio::test]
 async fn a_canceled_request_misses_the_objective() {
-    let metrics = Metrics::new("test", Objective { share: 0.9, within: Duration::from_secs(5) });
+    let metrics = Metrics::new("test", Objective { target: 0.9, within: Duration::from_secs(5) });
     let work = metrics.measure("/", std::future::pending(), |()| StatusCode::OK);
     tokio::time::timeout(Duration::from_millis(50), work).await.unwrap_err();
     assert!(metrics.to_string().starts_with("0.000% of 1 requests"), "{metrics}");

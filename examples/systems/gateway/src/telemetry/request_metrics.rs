@@ -51,7 +51,7 @@ pub(crate) struct RequestMetrics {
 
 /// The counters of the requests to one upstream or on one route.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub struct Calls {
+pub struct RequestCounts {
     /// The number of requests.
     pub requests: u64,
     /// The number of requests without a complete response, or with a status of 500 or above.
@@ -60,7 +60,7 @@ pub struct Calls {
     pub latencies: [u64; BUCKETS.len() + 1],
 }
 
-impl Calls {
+impl RequestCounts {
     /// The upper bounds of the latency histogram's buckets, in seconds.
     pub const BUCKETS: &[f64] = &BUCKETS;
 }
@@ -146,10 +146,10 @@ impl RequestMetrics {
         *self.last_failure.lock() = cause;
     }
 
-    pub(crate) fn counts(&self) -> Calls {
+    pub(crate) fn counts(&self) -> RequestCounts {
         let latencies = self.latencies.each_ref().map(|counter| counter.load(Relaxed));
         let failures = values(&self.responses[500..]).sum::<u64>() + self.unanswered.get();
-        Calls { requests: latencies.iter().sum(), failures, latencies }
+        RequestCounts { requests: latencies.iter().sum(), failures, latencies }
     }
 
     fn encode_latencies(&self, mut to: MetricEncoder<'_>) -> fmt::Result {

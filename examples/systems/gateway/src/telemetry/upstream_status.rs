@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::telemetry::request_metrics::Calls;
+use crate::telemetry::request_metrics::RequestCounts;
 
 /// The state of an upstream, for operators.
 #[derive(Debug, Serialize)]
@@ -17,7 +17,7 @@ pub(crate) struct UpstreamStatus {
     /// Whether the server of the demo is running.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) running: Option<bool>,
-    pub(crate) calls: Calls,
+    pub(crate) calls: RequestCounts,
 }
 
 /// The possible states of an upstream. If several apply, the first one counts.

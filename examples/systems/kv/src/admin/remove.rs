@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use voussoir::quorum::MemberState::Gone;
 
 use super::{Admin, call, print_loss, status};
-use crate::links::INTERVAL;
+use crate::failure_detector::INTERVAL;
 use crate::message::{Reasons, Request, Status};
 use crate::topology::{NodeId, Topology};
 

@@ -13,7 +13,7 @@ use voussoir::quorum::MemberState::Joining;
 use super::{Admin, call, print_loss, status};
 use crate::db::{Disk, Metadata, PAGE, START_EMPTY};
 use crate::error::UNEXPECTED;
-use crate::links::INTERVAL;
+use crate::failure_detector::INTERVAL;
 use crate::message::{Request, Response, Status, Task};
 use crate::record::Records;
 use crate::time::rounded;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{Query, State};
-use common::{ClientInfo, Page, Problem, origin, robots};
+use common::{ClientInfo, Page, Problem, bots, origin};
 use http::header::ORIGIN;
 use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
@@ -42,7 +42,7 @@ pub(super) async fn report(
     }
 
     let search: Search = super::parse(&body)?;
-    if !robots::is_automatic(&headers) {
+    if !bots::is_automatic(&headers) {
         let user = User { cookie: &search.user, network: client.network() };
         app.searches.add(&search.q, user, search.picked).await?;
     }
@@ -59,7 +59,7 @@ pub(super) async fn results(
 ) -> Page {
     // Any page can make its visitors send a `GET`, so only searches from the address bar count here.
     let is_typed = headers.get("sec-fetch-site").is_some_and(|site| site == "none");
-    if method == Method::GET && is_typed && !robots::is_automatic(&headers) {
+    if method == Method::GET && is_typed && !bots::is_automatic(&headers) {
         let cookie = client.cookie("suggest").unwrap_or_default();
         let user = User { cookie, network: client.network() };
 

@@ -103,7 +103,7 @@ async fn addresses_and_long_numbers_are_never_published() {
 }
 
 #[tokio::test]
-async fn robots_prefetches_and_other_pages_do_not_count() {
+async fn bots_prefetches_and_other_pages_do_not_count() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
 

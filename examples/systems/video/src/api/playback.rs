@@ -20,7 +20,7 @@ use crate::edge::BLOCK;
 use crate::error::{Result, unknown};
 use crate::ids::{AttemptId, VideoId};
 use crate::media;
-use crate::throttle::Line;
+use crate::throttle::ViewerLimits;
 
 #[derive(Deserialize)]
 pub(super) struct Address {
@@ -37,7 +37,7 @@ pub(super) async fn send(
     headers: HeaderMap,
 ) -> Result<impl IntoResponse> {
     let content_type = media::content_type(&file).ok_or_else(|| unknown("file"))?;
-    let line = app.throttle.line(viewer.network(), kbit)?;
+    let limits = app.throttle.limits(viewer.network(), kbit)?;
     if !app.edge.is_published(&id, &attempt).await? {
         return Err(unknown("video"));
     }
@@ -53,7 +53,7 @@ pub(super) async fn send(
         Download::new(&headers, first.file_size, content_type, Some(&attempt.to_string()));
     let range = download.range();
     let block = first.bytes.slice(range.start.min(first.bytes.len() as u64) as usize..);
-    let reader = Reader { app: app.0, line, object, range, block };
+    let reader = Reader { app: app.0, limits, object, range, block };
     let response = download.response(Body::from_stream(stream::try_unfold(reader, Reader::next)));
 
     // A shared cache would serve one viewer's 412 or 416 to everybody. A browser's cache would hide a chosen
@@ -80,7 +80,7 @@ fn renditions_within(playlist: &str, kbit: u32) -> String {
 
 struct Reader {
     app: Arc<App>,
-    line: Line,
+    limits: ViewerLimits,
     object: Arc<str>,
     /// The bytes that remain to be sent.
     range: Range<u64>,
@@ -101,7 +101,7 @@ impl Reader {
         }
 
         let wanted = (end - start).min(self.block.len() as u64) as usize;
-        let piece = self.block.split_to(self.line.allow(wanted).await);
+        let piece = self.block.split_to(self.limits.allow(wanted).await);
         self.range.start += piece.len() as u64;
         Ok(Some((piece, self)))
     }

@@ -78,12 +78,12 @@ pub(super) async fn run(
 impl Session<'_> {
     async fn send_updates(&mut self) -> Result<(), Close> {
         let frames = &self.app.frames;
-        while self.window.has_room()
+        while self.window.has_capacity()
             && let Some((channel, update)) = self.subscriptions.next_update()
         {
             let frame = match update {
-                Update::Backlog(range) => self.pace(frames.own(&channel, range).await).await?,
-                Update::Live(range) => self.pace(frames.shared(&channel, range).await).await?,
+                Update::Backlog(range) => self.throttled(frames.own(&channel, range).await).await?,
+                Update::Live(range) => self.throttled(frames.shared(&channel, range).await).await?,
                 Update::Receipt(receipt) => {
                     protocol::push(&channel, "pub", &json!({ "data": receipt })).into()
                 }
@@ -102,7 +102,7 @@ impl Session<'_> {
     }
 
     /// Returns a frame of messages once the user's bandwidth limit allows it.
-    async fn pace(&mut self, frame: Result<Utf8Bytes, Error>) -> Result<Utf8Bytes, Close> {
+    async fn throttled(&mut self, frame: Result<Utf8Bytes, Error>) -> Result<Utf8Bytes, Close> {
         let frame = frame.map_err(|error| {
             tracing::warn!(%error, "cannot read messages");
             Close::UNAVAILABLE
@@ -136,7 +136,7 @@ impl Session<'_> {
             Some(Input::Command(command)) => self.answer(&command).await,
             // These get no reply, but they can also flood.
             Some(Input::Pong | Input::Send) | None => {
-                self.refusal(Cost::Command(1)).await.map(drop)
+                self.rejection(Cost::Command(1)).await.map(drop)
             }
         }
     }
@@ -154,9 +154,9 @@ impl Session<'_> {
             batch.push(command);
         }
 
-        let refusal = self.refusal(Cost::Subscriptions(batch.len() as u32)).await?;
+        let rejection = self.rejection(Cost::Subscriptions(batch.len() as u32)).await?;
         let work = async {
-            let answers = match refusal {
+            let answers = match rejection {
                 None => self.subscriptions.add(&batch).await,
                 Some(problem) => Err(problem),
             };
@@ -184,10 +184,10 @@ impl Session<'_> {
             method @ ("unsubscribe" | "publish" | "rpc") => (method, 1),
             _ => ("unknown", 1),
         };
-        let refusal = self.refusal(Cost::Command(cost)).await?;
+        let rejection = self.rejection(Cost::Command(cost)).await?;
 
         let work = async {
-            match refusal {
+            match rejection {
                 None => commands::run(self.app, self.user, self.epoch, command).await,
                 Some(problem) => Err(problem),
             }
@@ -203,10 +203,10 @@ impl Session<'_> {
     }
 
     /// Returns the problem with which a command is rejected, if it exceeds a rate limit.
-    async fn refusal(&mut self, cost: Cost) -> Result<Option<Problem>, Close> {
+    async fn rejection(&mut self, cost: Cost) -> Result<Option<Problem>, Close> {
         match self.throttle.admit(cost).await {
             Admission::Run => Ok(None),
-            Admission::Refuse(problem) => Ok(Some(problem)),
+            Admission::Reject(problem) => Ok(Some(problem)),
             Admission::Close => Err(Close::FLOOD),
         }
     }

@@ -116,7 +116,7 @@ async fn run(options: Options) -> Result<(), Error> {
     let peers = options.members.iter().filter(|&&member| Some(member) != options.advertise);
     let peers_up = register(&mut registry, "peers_up", "Peers that answer");
     shutdown.spawn(watch_peers(peers.copied().collect(), peers_up));
-    let objective = Objective { share: 0.99, within: Duration::from_secs(1) };
+    let objective = Objective { target: 0.99, within: Duration::from_secs(1) };
     let metrics = Metrics::with_registry(registry, "notes", objective);
 
     let server = Server::new(&options.service.server).metrics(&metrics).accounts(&accounts);

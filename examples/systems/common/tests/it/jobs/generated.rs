@@ -45,7 +45,7 @@ struct Scripted(u32, Script);
 impl Job for Scripted {
     const QUEUE: &str = "scripted";
 
-    fn when_given_up(self, error: &str) -> Option<NewJob> {
+    fn on_give_up(self, error: &str) -> Option<NewJob> {
         Some(NewJob::new(&Undo(self.0, error.to_owned())))
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use gateway::Calls;
+use gateway::RequestCounts;
 use serde::Serialize;
 
 /// The number of samples over which each metric is computed. The samples are a second apart.
@@ -16,10 +16,10 @@ const BUDGET: f64 = 0.01;
 
 /// The recent counters of a system, the newest first.
 #[derive(Debug, Default)]
-pub(crate) struct Window(VecDeque<(Instant, Calls)>);
+pub(crate) struct Window(VecDeque<(Instant, RequestCounts)>);
 
 #[derive(Debug, PartialEq, Serialize)]
-pub(crate) struct Figures {
+pub(crate) struct Metrics {
     rate: f64,
     /// The upper bound of the histogram bucket, in milliseconds. `None` without requests.
     p99: Option<f64>,
@@ -29,19 +29,24 @@ pub(crate) struct Figures {
 
 impl Window {
     /// Adds a sample with the counters of all routes of a system, and returns the new metrics.
-    pub(crate) fn push(&mut self, now: Instant, routes: impl Iterator<Item = Calls>) -> Figures {
-        let calls = routes.fold(Calls::default(), |sum, it| combine(sum, it, u64::saturating_add));
+    pub(crate) fn push(
+        &mut self,
+        now: Instant,
+        routes: impl Iterator<Item = RequestCounts>,
+    ) -> Metrics {
+        let counts =
+            routes.fold(RequestCounts::default(), |sum, it| combine(sum, it, u64::saturating_add));
         self.0.truncate(BUDGET_SAMPLES);
-        self.0.push_front((now, calls));
+        self.0.push_front((now, counts));
 
         let since = |samples: usize| {
             let (then, earlier) = self.0[samples.min(self.0.len() - 1)];
-            ((now - then).as_secs_f64(), combine(calls, earlier, u64::saturating_sub))
+            ((now - then).as_secs_f64(), combine(counts, earlier, u64::saturating_sub))
         };
         let (seconds, recent) = since(RATE_SAMPLES);
-        let (_, Calls { requests, failures, .. }) = since(BUDGET_SAMPLES);
+        let (_, RequestCounts { requests, failures, .. }) = since(BUDGET_SAMPLES);
 
-        Figures {
+        Metrics {
             rate: if seconds > 0.0 { recent.requests as f64 / seconds } else { 0.0 },
             p99: p99(&since(LATENCY_SAMPLES).1),
             budget: (1.0 - failures as f64 / (requests.max(1) as f64 * BUDGET)).max(0.0),
@@ -49,23 +54,27 @@ impl Window {
     }
 }
 
-fn combine(left: Calls, right: Calls, operation: fn(u64, u64) -> u64) -> Calls {
-    Calls {
+fn combine(
+    left: RequestCounts,
+    right: RequestCounts,
+    operation: fn(u64, u64) -> u64,
+) -> RequestCounts {
+    RequestCounts {
         requests: operation(left.requests, right.requests),
         failures: operation(left.failures, right.failures),
         latencies: std::array::from_fn(|at| operation(left.latencies[at], right.latencies[at])),
     }
 }
 
-fn p99(calls: &Calls) -> Option<f64> {
-    let mut slower = calls.requests;
-    let bucket = calls.latencies.iter().position(|count| {
+fn p99(counts: &RequestCounts) -> Option<f64> {
+    let mut slower = counts.requests;
+    let bucket = counts.latencies.iter().position(|count| {
         slower = slower.saturating_sub(*count);
-        slower <= calls.requests / 100
+        slower <= counts.requests / 100
     });
 
-    let limit = Calls::BUCKETS.get(bucket?).or(Calls::BUCKETS.last())?;
-    (calls.requests > 0).then_some(limit * 1000.0)
+    let limit = RequestCounts::BUCKETS.get(bucket?).or(RequestCounts::BUCKETS.last())?;
+    (counts.requests > 0).then_some(limit * 1000.0)
 }
 
 #[cfg(test)]
@@ -75,25 +84,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_figures_follow_the_recent_requests() {
+    fn the_metrics_follow_the_recent_requests() {
         let start = Instant::now();
         let mut window = Window::default();
-        let mut push = |second, calls| {
-            window.push(start + Duration::from_secs(second), [calls; 2].into_iter())
+        let mut push = |second, counts| {
+            window.push(start + Duration::from_secs(second), [counts; 2].into_iter())
         };
 
-        let idle = Figures { rate: 0.0, p99: None, budget: 1.0 };
-        assert_eq!(push(0, Calls::default()), idle);
+        let idle = Metrics { rate: 0.0, p99: None, budget: 1.0 };
+        assert_eq!(push(0, RequestCounts::default()), idle);
 
-        let mut calls = Calls { requests: 200, failures: 1, ..Calls::default() };
+        let mut counts = RequestCounts { requests: 200, failures: 1, ..RequestCounts::default() };
         // Up to 1 ms, 10 ms, and 1 s.
-        [calls.latencies[0], calls.latencies[7], calls.latencies[21]] = [197, 1, 2];
-        assert_eq!(push(1, calls), Figures { rate: 400.0, p99: Some(10.0), budget: 0.5 });
+        [counts.latencies[0], counts.latencies[7], counts.latencies[21]] = [197, 1, 2];
+        assert_eq!(push(1, counts), Metrics { rate: 400.0, p99: Some(10.0), budget: 0.5 });
 
         for second in 2..60 {
-            push(second, calls);
+            push(second, counts);
         }
-        assert_eq!(push(60, calls), Figures { budget: 0.5, ..idle });
-        assert_eq!(push(61, calls), idle);
+        assert_eq!(push(60, counts), Metrics { budget: 0.5, ..idle });
+        assert_eq!(push(61, counts), idle);
     }
 }
