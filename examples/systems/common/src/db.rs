@@ -51,7 +51,7 @@
 //!
 //! # Fairness
 //!
-//! Reads and writes have separate connections, so writes that wait for a lock never delay a read. Each set is behind a
+//! Reads and writes have separate connections, so writes that wait for a lock never delay a read. Each pool is behind a
 //! fair [`Bulkhead`](voussoir::breaker::Bulkhead), whose key is the [current client](crate::client): the client that
 //! has used the connections for the least time goes next. A statement runs in a task that holds the permit, so a
 //! client that disconnects still pays for the work that it has started.
@@ -70,12 +70,12 @@
 //! | for a free connection | 10 s | [`DbError::Busy`] |
 //! | for a new connection | 5 s | [`DbError::Timeout`]; after 3 failures, a circuit breaker fails fast for 1 s |
 //! | for a statement | 5 s | the database cancels it |
-//! | for any answer | 6 s | the connection is closed, and so are the idle ones |
+//! | for any response | 6 s | the connection is closed, and so are the idle ones |
 //! | for a lock | 2 s (SQLite: 4 s) | [`DbError::Timeout`] |
 //! | between the statements of a transaction | 5 s | the database rolls it back |
 //!
-//! Lock waits are shorter than the life of an idle transaction. So if a node freezes, its waiting transactions end
-//! before the one that has the lock, and the other nodes wait for one timeout instead of one for each of them.
+//! The lock timeout is shorter than the timeout of an idle transaction. So if a node freezes, its waiting transactions
+//! end before the one that has the lock, and the other nodes wait for one timeout instead of one per transaction.
 //!
 //! # Metrics
 //!
@@ -128,7 +128,7 @@ pub use crate::{
 };
 use crate::{Error, disk};
 
-/// The default time for one statement.
+/// The default statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A database. Cloning is cheap.
@@ -166,11 +166,11 @@ struct Limits {
 
 impl Db {
     /// Opens a database, such as `sqlite:///directory/file.db?mode=rwc` or `postgres://user@host/name`, and runs the
-    /// missing steps of the schemas. If a step fails, the database stays as it was.
+    /// missing steps (migrations) of the schemas. If a step fails, the database stays as it was.
     ///
     /// # Errors
     ///
-    /// Returns an error if the database is not available within 10 s, refuses a step, or is newer than a schema.
+    /// Returns an error if the database is not available within 10 s, rejects a step, or is newer than a schema.
     pub async fn open(url: &str, schemas: &[Schema]) -> Result<Self, DbError> {
         let connector = Arc::new(Connector::new(url)?);
         let first = connector.connect_at_start().await?;
@@ -179,6 +179,7 @@ impl Db {
             Dialect::Sqlite => (4, Writes::Sqlite(Writer::new(&connector))),
             Dialect::Postgres => (8, Writes::Postgres(Pool::new(&connector, 8))),
         };
+
         let disk_reserve = connector.file().map_or(0, disk::reserve_of);
         let closed = CancellationToken::new();
         let shared = Shared {
@@ -197,6 +198,7 @@ impl Db {
         let setup = db.with_disk_reserve(0);
         schema::migrate(&setup, &[&[identity::SCHEMA], schemas].concat()).await?;
         *db.shared.identity.lock() = identity::load(&setup).await?;
+
         Ok(db)
     }
 
@@ -215,18 +217,18 @@ impl Db {
         connection.ask(schema::has_versions(connector.dialect())).await
     }
 
-    /// Returns the same database with another time for each statement, from 10 ms to a day. Use it for bulk work.
+    /// Returns the same database with a different statement timeout, from 10 ms to a day. Use it for bulk work.
     ///
-    /// A transaction may pause for as long between two statements, but at most for a minute. With PostgreSQL, a
-    /// statement waits for a lock for two fifths of the time.
+    /// A transaction may be idle for as long between two statements, but at most for a minute. With PostgreSQL, a
+    /// statement waits for a lock for two fifths of the timeout.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let timeout = timeout.clamp(Duration::from_millis(10), Duration::from_hours(24));
         Self { limits: Limits { timeout, ..self.limits }, ..self.clone() }
     }
 
-    /// Returns the same database, whose writes leave these bytes free instead of [`disk::RESERVE`]. Only SQLite has a
-    /// reserve.
+    /// Returns the same database, whose writes leave this many bytes free instead of [`disk::RESERVE`]. Only SQLite
+    /// has a reserve.
     #[must_use]
     pub fn with_disk_reserve(&self, bytes: u64) -> Self {
         Self { limits: Limits { disk_reserve: bytes, ..self.limits }, ..self.clone() }
@@ -236,7 +238,7 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database refuses the statement or is not available.
+    /// Returns an error if the database rejects the statement or is not available.
     pub async fn execute(&self, sql: Sql) -> Result<u64, DbError> {
         Ok(self.query(sql).await?.changed)
     }
@@ -247,7 +249,7 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database refuses one of the writes or is not available.
+    /// Returns an error if the database rejects one of the writes or is not available.
     pub async fn execute_both(&self, first: Sql, second: Sql) -> Result<(), DbError> {
         if self.dialect() == Dialect::Postgres {
             return self.execute(Sql::both(first, second)).await.map(drop);
@@ -280,7 +282,7 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database refuses the statement or is not available, or if a row is not a `T`.
+    /// Returns an error if the database rejects the statement or is not available, or if a row is not a `T`.
     pub async fn all<T: FromRow>(&self, sql: Sql) -> Result<Vec<T>, DbError> {
         self.query(sql).await?.decode().collect()
     }
@@ -295,8 +297,8 @@ impl Db {
         Ok(Tx::new(self.dialect(), commands, self.start(work).await?))
     }
 
-    /// Returns the milliseconds since 1970 by the clock of the database, like `now_ms()` in a statement. Use it to
-    /// decide what to delete, so that one node with a wrong clock cannot delete the data of all.
+    /// Returns the Unix time in milliseconds by the database's clock, like `now_ms()` in a statement. Use it to
+    /// decide what to delete, so that one node with a wrong clock cannot delete everyone's data.
     ///
     /// # Errors
     ///
@@ -305,13 +307,13 @@ impl Db {
         self.one(sql!("select now_ms()")).await
     }
 
-    /// Returns whether the database has answered the latest health check. A background task checks each second, on a
-    /// connection of its own, so an overload does not count as an outage. SQLite is always up.
+    /// Returns whether the database has passed the latest health check. A background task checks every second, on a
+    /// dedicated connection, so an overload does not count as an outage. SQLite is always up.
     pub fn is_up(&self) -> bool {
         self.shared.health.is_up()
     }
 
-    /// Returns the names that tell this database from others, and from its own backups.
+    /// Returns the names that distinguish this database from others, and from its own backups.
     pub fn identity(&self) -> Identity {
         self.shared.identity.lock().clone()
     }
@@ -327,12 +329,12 @@ impl Db {
         Ok(())
     }
 
-    /// Makes sure that all nodes of this database have Redis, or that this is the only one. Call it at the start if
+    /// Makes sure that all nodes of this database have Redis, or that this is the only one. Call it at startup if
     /// two nodes without Redis would lose data.
     ///
     /// Only the option counts, so an unreachable Redis does not prevent a start. Neither does a crashed node, because
     /// its claim is a lock that ends with its process, or 5 s after its machine has gone silent. If such a node comes
-    /// back and finds its place taken, it refuses writes from its next check on, which runs each second.
+    /// back and finds its place taken, it rejects writes from its next check on, which runs each second.
     ///
     /// # Errors
     ///
@@ -370,7 +372,7 @@ impl Db {
     }
 }
 
-/// Leaves out the URL, which may contain a password.
+/// Omits the URL, which may contain a password.
 impl fmt::Debug for Db {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Db").field("dialect", &self.dialect()).finish_non_exhaustive()

@@ -50,7 +50,7 @@ impl Problem {
 
     /// Logs why a request failed, and asks the client to try again later.
     pub fn unavailable(error: impl fmt::Display) -> Self {
-        tracing::error!(%error, "cannot answer a request");
+        tracing::error!(%error, "cannot serve a request");
         let detail = "A part of the service is not available. Try again later.";
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", detail)
     }

@@ -199,7 +199,7 @@ fn split_password(url: &str) -> Result<(String, Option<String>), Error> {
 async fn connect(url: &str) -> Result<AnyConnection, Error> {
     sqlx::any::install_default_drivers();
     let connection = tokio::time::timeout(CONNECT_TIMEOUT, AnyConnection::connect(url)).await;
-    Ok(connection.map_err(|_| "the database does not answer")??)
+    Ok(connection.map_err(|_| "the database does not respond")??)
 }
 
 /// Looks for the comment with which `pg_dump` ends its output.

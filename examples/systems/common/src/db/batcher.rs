@@ -18,7 +18,7 @@ type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 /// cheap.
 ///
 /// One batch of up to 500 calls runs at a time, so the round trips per call fall as the load rises. A call waits 2 ms
-/// for others. The queue holds one more batch, and further calls wait for a place (backpressure). A batch belongs to no
+/// for others. The queue holds one more batch, and further calls wait for capacity (backpressure). A batch belongs to no
 /// [client](crate::client), so use it for background work, such as jobs.
 ///
 /// ```
@@ -55,11 +55,12 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
                 let others = std::iter::from_fn(|| waiting.try_recv().ok()).take(MAX_SIZE - 1);
                 let (inputs, replies) = std::iter::once(first).chain(others).unzip();
 
-                // In a task of its own, so that a panic fails only this batch.
+                // Runs in its own task, so that a panic fails only this batch.
                 let outputs = tokio::spawn(run(inputs)).await;
                 reply(replies, outputs.unwrap_or_else(|panic| Err(DbError::invalid(panic))));
             }
         });
+
         Self { calls }
     }
 

@@ -22,13 +22,13 @@ use super::{DbError, Dialect, FromRow, FromSql, Row, TIMEOUT, Type, Value, metri
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long the start waits for a database that is starting too.
+/// How long startup waits for a database that is still starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time beyond its timeout in which the database must report that it has canceled a statement.
+/// The grace period after a statement timeout, in which the database must report the cancellation.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// The time for a statement that needs no work, such as a health check.
+/// The timeout of a trivial statement, such as a health check.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A statement in the dialect of the database.
@@ -94,9 +94,9 @@ impl Output {
 /// Opens the connections to one database.
 pub(super) struct Connector {
     options: Options,
-    /// Hears only about attempts to connect, so that the slow statements of one client cannot open it.
+    /// Records only connection attempts, so that the slow statements of one client cannot open it.
     breaker: CircuitBreaker,
-    /// Rises when a connection breaks. The older ones have most likely broken too, as in a failover, so they are
+    /// Increases when a connection breaks. The older ones have most likely broken too, as in a failover, so they are
     /// closed instead of costing one timeout each.
     generation: AtomicU64,
 }
@@ -136,7 +136,7 @@ impl Connector {
         if self.file().is_some() { Dialect::Sqlite } else { Dialect::Postgres }
     }
 
-    /// Returns the file of SQLite.
+    /// Returns the SQLite file.
     #[cfg_attr(not(feature = "postgres"), allow(clippy::unnecessary_wraps))]
     pub(super) fn file(&self) -> Option<&Path> {
         match &self.options {
@@ -193,8 +193,9 @@ impl Connector {
         match &self.options {
             Options::Sqlite(options) => {
                 let mut connection = options.connect().await?;
+
                 // Without `secure_delete`, deleted rows stay readable in the file. Without the size limit, one large
-                // write would leave a large log for good.
+                // write would leave a large write-ahead log behind permanently.
                 let settings = "pragma journal_mode = wal; pragma synchronous = full; \
                                 pragma secure_delete = on; pragma journal_size_limit = 8388608";
                 connection.execute(settings).await?;
@@ -203,13 +204,15 @@ impl Connector {
                 let watched = Arc::clone(&deadline);
                 let may_continue = move || Instant::now() < *watched.lock();
                 connection.lock_handle().await?.set_progress_handler(10_000, may_continue);
+
                 Ok(Driver::Sqlite { connection, deadline })
             }
             #[cfg(feature = "postgres")]
             Options::Postgres(options) => {
                 let mut connection = options.connect().await?;
+
                 // Otherwise, a statement that was planned for an empty queue reads all rows of a full one.
-                // A scan that has no index now looks expensive, which must not start the compiler.
+                // A scan that has no index now looks expensive, which must not start the JIT compiler.
                 let planner = "set enable_seqscan = off; set jit = off";
                 connection
                     .execute(AssertSqlSafe(format!("{planner}; {}", timeouts(TIMEOUT))))
@@ -220,7 +223,7 @@ impl Connector {
     }
 }
 
-/// Returns the settings with which PostgreSQL keeps the deadlines, even if this node freezes.
+/// Returns the settings with which PostgreSQL enforces the deadlines, even if this node freezes.
 fn timeouts(statement: Duration) -> String {
     // A statement can wait twice for one row: for its place in the queue, and then for the holder.
     let lock = (statement * 2 / 5).as_millis();
@@ -257,7 +260,7 @@ enum Driver {
 }
 
 impl Connection {
-    /// Returns whether neither this connection nor a contemporary has broken.
+    /// Returns whether neither this connection nor another one of its generation has broken.
     pub(super) fn is_usable(&self) -> bool {
         let is_current = self.generation == self.connector.generation.load(Ordering::Relaxed);
         self.driver.is_some() && is_current
@@ -271,7 +274,7 @@ impl Connection {
         self.timeout
     }
 
-    /// Sets the time for each statement. Call it outside of a transaction.
+    /// Sets the statement timeout. Call it outside of a transaction.
     pub(super) async fn set_timeout(&mut self, timeout: Duration) -> Result<(), DbError> {
         if timeout != self.timeout && self.connector.dialect() == Dialect::Postgres {
             self.check(Statement::script(timeouts(timeout))).await?;
@@ -288,7 +291,7 @@ impl Connection {
         self.run(Statement::script(text)).await
     }
 
-    /// Runs a statement that needs no work, so that a silent connection is noticed sooner.
+    /// Runs a trivial statement with a short timeout, so that a dead connection is detected sooner.
     pub(super) async fn check(&mut self, statement: Statement) -> Result<Output, DbError> {
         self.run_within(statement, CHECK_TIMEOUT).await
     }
@@ -314,10 +317,10 @@ impl Connection {
         };
 
         metrics::count_round_trip();
-        let answer = timeout(time, driver.run(statement, self.timeout)).await;
+        let response = timeout(time, driver.run(statement, self.timeout)).await;
         self.last_used = Instant::now();
 
-        let (result, damage) = match answer {
+        let (result, damage) = match response {
             Ok(Ok(output)) => (Ok(output), Damage::None),
             Ok(Err(error)) => {
                 let code =
@@ -337,6 +340,7 @@ impl Connection {
             }
             Err(_) => (Err(DbError::Timeout), Damage::AllConnections),
         };
+
         match damage {
             Damage::None => self.driver = Some(driver),
             Damage::ThisConnection => {}
@@ -389,7 +393,7 @@ impl Driver {
                 };
                 let arguments = arguments.transpose().map_err(sqlx::Error::Encode)?;
 
-                // To the end, because a statement can still fail after its last row, when it commits.
+                // Reads to the end, because a statement can still fail after its last row, when it commits.
                 let mut results = connection.fetch_many((text, arguments));
                 let mut output = Output::default();
                 while let Some(result) = results.try_next().await? {

@@ -13,7 +13,7 @@ pub(crate) enum Dialect {
 }
 
 impl Dialect {
-    /// Returns the expression for the milliseconds since 1970.
+    /// Returns the expression for the Unix time in milliseconds.
     pub(crate) fn now(self) -> &'static str {
         self.pick(
             "cast(round(unixepoch('subsec') * 1000) as bigint)",
@@ -43,6 +43,7 @@ impl Dialect {
             }
             translation.append(self.pick(fragment.sqlite, fragment.postgres), &mut slots)?;
         }
+
         Ok(Statement::new(translation.text, Arguments::Typed(translation.arguments)))
     }
 }
@@ -51,7 +52,7 @@ struct Translation {
     dialect: Dialect,
     text: String,
     arguments: Vec<Argument>,
-    /// What ends each open parenthesis.
+    /// The SQL that closes each open parenthesis.
     closers: Vec<&'static str>,
 }
 
@@ -118,6 +119,7 @@ impl Translation {
             [token, ..] => (1, token),
             [] => (0, ""),
         };
+
         self.text.push_str(replacement);
         Ok(length)
     }
@@ -162,10 +164,12 @@ impl Translation {
                 let to_array =
                     |row: &Vec<_>| row.iter().map(to_json).collect::<serde_json::Value>();
                 let array = self.add_json(&rows.iter().map(to_array).collect());
+
                 let fields = columns.iter().enumerate();
                 let fields: Vec<_> = fields
                     .map(|(at, column)| from_json(&format!("value ->> {at}"), *column))
                     .collect();
+
                 // Without `where`, SQLite would read a following `on conflict` as the condition of a join.
                 format!("select {} from json_each({array}) where true", fields.join(", "))
             }
@@ -207,7 +211,7 @@ fn to_json(value: &Value) -> serde_json::Value {
     }
 }
 
-/// Returns the expression of SQLite that undoes [`to_json`].
+/// Returns the SQLite expression that undoes [`to_json`].
 fn from_json(field: &str, column: Type) -> String {
     if column == Type::Bytes { format!("unhex({field})") } else { field.to_owned() }
 }
@@ -220,8 +224,8 @@ fn is_word(character: char) -> bool {
     character.is_alphanumeric() || character == '_'
 }
 
-/// Splits SQL into words, parameters, quoted strings, and single signs. Each token comes with whether a space or a
-/// comment precedes it.
+/// Splits SQL into words, parameters, quoted strings, and punctuation. Each token has a flag that says whether
+/// whitespace or a comment precedes it.
 pub(super) fn tokens(mut rest: &str) -> impl Iterator<Item = (bool, &str)> {
     std::iter::from_fn(move || {
         let before = rest.len();
@@ -232,7 +236,7 @@ pub(super) fn tokens(mut rest: &str) -> impl Iterator<Item = (bool, &str)> {
         let tail = &rest[first.len_utf8()..];
         let tail_length = match first {
             '\'' | '"' => tail.find(first).map_or(tail.len(), |end| end + 1),
-            // A cast of PostgreSQL.
+            // A PostgreSQL cast.
             ':' if tail.starts_with(':') => 1,
             _ if first == ':' || is_word(first) => {
                 tail.find(|next| !is_word(next)).unwrap_or(tail.len())

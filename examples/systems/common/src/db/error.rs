@@ -1,4 +1,4 @@
-//! What can go wrong, in the terms that a caller decides by.
+//! Database errors, classified by how a caller should react.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::{Problem, problem};
 
 type Cause = Arc<dyn std::error::Error + Send + Sync>;
 
-/// The error of a statement or a transaction. Cloning is cheap, so a cache can give it to all who wait for a load.
+/// The error of a statement or a transaction. Cloning is cheap, so a cache can give it to all waiters of a load.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DbError {
@@ -18,7 +18,7 @@ pub enum DbError {
     #[error("the database is not available: {0}")]
     Unavailable(Cause),
     /// A [deadline](super#deadlines) has passed. A write may have happened.
-    #[error("the database did not answer in time")]
+    #[error("the database did not respond in time")]
     Timeout,
     /// No connection became free in time. The statement did not run.
     #[error("the database is busy: {0}")]
@@ -63,7 +63,7 @@ impl DbError {
             Self::Busy(_) => "busy",
             Self::DiskFull => "disk_full",
             Self::Invalid(_) => "invalid",
-            // These are answers, not faults.
+            // These are ordinary results, not faults.
             Self::Duplicate(_) | Self::NoRow => return self,
         });
         self
@@ -84,16 +84,16 @@ impl From<sqlx::Error> for DbError {
     }
 }
 
-/// Reads the [codes of SQLite](https://sqlite.org/rescode.html) and
+/// Classifies the [error codes of SQLite](https://sqlite.org/rescode.html) and
 /// [those of PostgreSQL](https://www.postgresql.org/docs/current/errcodes-appendix.html).
 fn from_database(error: sqlx::Error) -> DbError {
-    let Some(answer) = error.as_database_error() else { return DbError::invalid(error) };
-    if answer.is_unique_violation() {
+    let Some(cause) = error.as_database_error() else { return DbError::invalid(error) };
+    if cause.is_unique_violation() {
         return DbError::Duplicate(Arc::new(error));
     }
-    let code = answer.code().unwrap_or_default().into_owned();
 
-    if answer.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {
+    let code = cause.code().unwrap_or_default().into_owned();
+    if cause.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {
         // The lowest byte is the primary code.
         return match code.parse().map(|code: u32| code & 0xff) {
             // Busy, or interrupted.
@@ -108,17 +108,17 @@ fn from_database(error: sqlx::Error) -> DbError {
     // A lost connection, a deadlock, a lack of resources, a shutdown, or a standby.
     let transient = ["08", "40", "53", "57", "58", "25P03", "25006"];
     match code.as_str() {
-        // The timeout of a statement, or of a lock.
+        // A statement timeout, or a lock timeout.
         "57014" | "55P03" => DbError::Timeout,
         "53100" => DbError::DiskFull,
         // Another node has changed a table. Only a new connection prepares the statement again.
-        "0A000" if answer.message().contains("cached plan") => DbError::unavailable(error),
+        "0A000" if cause.message().contains("cached plan") => DbError::unavailable(error),
         _ if transient.iter().any(|class| code.starts_with(class)) => DbError::unavailable(error),
         _ => DbError::invalid(error),
     }
 }
 
-/// Answers with 429 if the client has used up its share, and otherwise with 503.
+/// Responds with 429 if the client has used up its share, and otherwise with 503.
 impl From<DbError> for Problem {
     fn from(error: DbError) -> Self {
         match error {

@@ -1,4 +1,4 @@
-//! The health check, which notices an outage even if there is no traffic.
+//! The health check, which detects an outage even if there is no traffic.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -106,6 +106,7 @@ impl Health {
             if !self.is_up.swap(true, Ordering::Relaxed) {
                 tracing::info!("the database is up again");
             }
+
             tokio::time::sleep(INTERVAL).await;
         }
     }

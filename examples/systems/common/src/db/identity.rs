@@ -1,8 +1,8 @@
-//! The names that tell a database from others, from its restored backups, and from its copies.
+//! The names that distinguish a database from others, from its restored backups, and from its copies.
 
 use super::{Db, DbError, Schema, sql};
 
-/// A backup keeps the row of `identity`, and leaves out the row of `epoch`.
+/// A backup keeps the row of `identity`, and omits the row of `epoch`.
 pub(super) const SCHEMA: Schema = Schema::new(
     "epoch",
     &[
@@ -17,15 +17,15 @@ pub(super) const SCHEMA: Schema = Schema::new(
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity {
-    /// A random name that the database gets when it is created. Its backups have the same.
+    /// A random name that the database gets when it is created. Its backups have the same name.
     pub id: String,
     /// A random name for the history of the database. Each restored backup gets a new one.
     ///
-    /// After a restore, counters give out old numbers again. A client that keeps a number together with its epoch can
+    /// After a restore, counters reissue old numbers. A client that keeps a number together with its epoch can
     /// tell that the number has lost its meaning.
     pub epoch: String,
     /// Where the database is: the path of the SQLite file, or the ids of PostgreSQL's cluster and of the database in
-    /// it. It tells a plain copy from the original, and stays the same after a failover to a physical standby.
+    /// it. It distinguishes a plain copy from the original, and stays the same after a failover to a physical standby.
     pub place: String,
 }
 
@@ -41,8 +41,10 @@ pub(super) async fn load(db: &Db) -> Result<Identity, DbError> {
         let insert = "insert into epoch(id, name) values (1, :name) on conflict do nothing";
         tx.execute(sql!(insert, name = random_name()?)).await?;
         tx.commit().await?;
+
         db.one(select).await?
     };
+
     Ok(Identity { id, epoch, place: place(db).await? })
 }
 

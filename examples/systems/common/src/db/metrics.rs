@@ -53,10 +53,10 @@ impl Collector for Metrics {
         let mut encode = |name, help, metric: &dyn EncodeMetric| {
             metric.encode(to.encode_descriptor(name, help, None, metric.metric_type())?)
         };
-        encode("db_up", "Whether the database answers health checks", &ConstGauge::new(up))?;
+        encode("db_up", "Whether the database passes health checks", &ConstGauge::new(up))?;
         encode("db_nodes", "Live nodes that use the PostgreSQL database", &ConstGauge::new(nodes))?;
-        encode("db_errors", "Failed uses of the database", &*ERRORS)?;
+        encode("db_errors", "Failed database operations", &*ERRORS)?;
         encode("db_round_trips", "Statements sent to the database", &*ROUND_TRIPS)?;
-        encode("db_wait_seconds", "Waits for a free connection", &*WAITS)
+        encode("db_wait_seconds", "Time spent waiting for a free connection", &*WAITS)
     }
 }

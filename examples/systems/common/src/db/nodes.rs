@@ -1,6 +1,6 @@
-//! The claim by which a node without Redis keeps other nodes out.
+//! The claim that gives a node without Redis exclusive use of the database.
 //!
-//! It is a read-write lock: nodes with Redis share it, and a node without Redis holds it alone. Unlike a row, a lock
+//! It is a read-write lock: nodes with Redis share it, and a node without Redis holds it exclusively. Unlike a row, a lock
 //! ends with the process that holds it.
 
 use std::fs::{File, TryLockError};
@@ -20,7 +20,7 @@ pub(super) const CONFLICT: &str = "another node uses this database, and at least
                                    has no `--redis`: stop the other node, or give `--redis` to both";
 
 /// Longer than PostgreSQL keeps the lock of a silent node.
-const PATIENCE: Duration = Duration::from_secs(8);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 
 enum Claim {
     File { _locked: File },
@@ -33,7 +33,7 @@ pub(super) async fn join(
     has_redis: bool,
     closed: &CancellationToken,
 ) -> Result<(), Error> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     let claim = loop {
         match try_claim(connector, has_redis).await? {
             Some(claim) => break claim,
@@ -67,7 +67,7 @@ async fn keep(claim: Claim, connector: Arc<Connector>, health: Arc<Health>, has_
             claim = new;
             let was_displaced = health.set_displaced(claim.is_none());
             if claim.is_none() && !was_displaced {
-                tracing::error!("refusing writes: {CONFLICT}");
+                tracing::error!("rejecting writes: {CONFLICT}");
             }
         }
     }
@@ -91,7 +91,7 @@ async fn try_claim(connector: &Arc<Connector>, has_redis: bool) -> Result<Option
     Ok(is_locked.then_some(Claim::Session(connection)))
 }
 
-/// Locks a file beside the database. Closing a second handle of the database itself would drop the locks of SQLite.
+/// Locks a file beside the database. Closing a second handle of the database itself would drop SQLite's locks.
 fn lock_file(database: &Path, has_redis: bool) -> std::io::Result<Option<Claim>> {
     let mut path = database.canonicalize()?.into_os_string();
     path.push("-nodes");

@@ -10,7 +10,7 @@ use super::connection::{Connection, Connector};
 use super::work::{self, Outcome, Work};
 use super::{DbError, Dialect, Limits, Output};
 
-/// A connection that has worked this recently needs no test, so a busy node spends no round trips on tests.
+/// A connection that has worked this recently is not pinged, so a busy node spends no round trips on pings.
 const TRUSTED_FOR: Duration = Duration::from_millis(500);
 
 pub(super) struct Pool {

@@ -58,7 +58,7 @@ pub trait FromRow: Sized {
     ///
     /// # Errors
     ///
-    /// Returns an error if a column is missing or has another type.
+    /// Returns an error if a column is missing or has a different type.
     fn from_row(row: &Row) -> Result<Self, DbError>;
 }
 
@@ -90,7 +90,7 @@ impl<T: FromSql> FromRow for T {
     }
 }
 
-/// Calls a macro for each size of tuples, with the types and the positions of the fields.
+/// Calls a macro for each tuple size, with the types and the positions of the fields.
 macro_rules! for_tuples {
     ($implement:ident) => {
         $implement!(A 0);

@@ -1,18 +1,18 @@
-//! Tables that change from one version of a program to the next.
+//! Schema migrations: tables that change from one version of a program to the next.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use super::{Db, DbError, Dialect, Statement, sql};
 
-/// A step may rewrite a large table, and other nodes that start wait for it.
+/// A step may rewrite a large table, and other starting nodes wait for it.
 const STEP_TIMEOUT: Duration = Duration::from_hours(1);
 
 const VERSIONS: &str = "select name, version from schemas";
 
-/// The tables of a system or of a shared module, as the steps that have led to them.
+/// The tables of a system or of a shared module, as a list of steps (migrations).
 ///
-/// The database remembers how many steps of each schema it has run, and runs the others when it is
+/// The database records how many steps of each schema it has run, and runs the others when it is
 /// opened. To change a table, append a step. Never change a step that has been released.
 ///
 /// ```
@@ -61,6 +61,7 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
     let mut tx = db.with_timeout(STEP_TIMEOUT).begin().await?;
     // Several nodes may start concurrently, and PostgreSQL then fails to create a table.
     tx.lock("schemas").await?;
+
     let create =
         "create table if not exists schemas(name text primary key, version bigint not null)";
     tx.execute(sql!(create)).await?;
@@ -75,6 +76,7 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
                       on conflict(name) do update set version = :version";
         tx.execute(sql!(update, name = schema.name, version = schema.steps.len())).await?;
     }
+
     tx.commit().await
 }
 

@@ -6,7 +6,7 @@ use super::{DbError, ToSql, Type, Value};
 /// Creates a statement with named parameters.
 ///
 /// As in `format!`, a parameter is `name = value`, or only `name` if a variable has that name. Values are borrowed. The
-/// text is a `&'static str`, so input cannot get into it (SQL injection).
+/// text is a `&'static str`, which prevents SQL injection.
 ///
 /// ```
 /// # use common::db::sql;
@@ -22,12 +22,12 @@ use super::{DbError, ToSql, Type, Value};
 /// |---|---|
 /// | `x in :ids`, `x not in :ids` | compares with a [`list`](crate::db::list) of any length |
 /// | `values :rows` | any number of [`rows`](crate::db::rows), in an `insert` or in `with new(a, b) as (values :rows)` |
-/// | `now_ms()` | the milliseconds since 1970, by the clock of the database |
+/// | `now_ms()` | the Unix time in milliseconds, by the database's clock |
 /// | `for update`, `for update skip locked`, `for share` | locks rows; SQLite has only one writer anyway |
 /// | `x in array(select …)` | like `x in (select …)`, but runs the subquery only once, as `limit` with a lock needs |
 /// | `greatest`, `least`, `strpos` | as in PostgreSQL, for arguments that are not `null` |
 ///
-/// Write `cast(sum(x) as bigint)`, because a sum has another type in PostgreSQL.
+/// Write `cast(sum(x) as bigint)`, because a sum has a different type in PostgreSQL.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __db_sql {

@@ -11,7 +11,7 @@ use super::{DbError, Dialect, FromRow, Output, Sql, Statement, sql};
 
 /// A transaction, from [`Db::begin`](super::Db::begin). Dropping it rolls it back, so `?` works with any error type.
 ///
-/// If the database refuses a statement, the whole transaction is rolled back, and later calls return the same error.
+/// If the database rejects a statement, the whole transaction is rolled back, and later calls return the same error.
 /// To handle an expected conflict, write `on conflict do nothing`.
 ///
 /// Wait for nothing else while you hold a transaction, especially not for a write through the [`Db`](super::Db): with
@@ -39,7 +39,7 @@ impl Tx {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database refuses the statement or is not available.
+    /// Returns an error if the database rejects the statement or is not available.
     pub async fn execute(&mut self, sql: Sql) -> Result<u64, DbError> {
         Ok(self.query(sql).await?.changed)
     }
@@ -48,7 +48,7 @@ impl Tx {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database refuses one of the writes or is not available.
+    /// Returns an error if the database rejects one of the writes or is not available.
     pub async fn execute_both(&mut self, first: Sql, second: Sql) -> Result<(), DbError> {
         self.execute(Sql::both(first, second)).await.map(drop)
     }
@@ -75,7 +75,7 @@ impl Tx {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database refuses the statement or is not available, or if a row is not a `T`.
+    /// Returns an error if the database rejects the statement or is not available, or if a row is not a `T`.
     pub async fn all<T: FromRow>(&mut self, sql: Sql) -> Result<Vec<T>, DbError> {
         self.query(sql).await?.decode().collect()
     }
@@ -103,7 +103,7 @@ impl Tx {
     /// Commits, and returns when the changes are durable.
     ///
     /// With SQLite, a transaction can read changes whose group commit is still under way. So if you acknowledge
-    /// something because of what you have read, such as a repeated request, commit even though you changed nothing.
+    /// something because of what you have read, such as a retried request, commit even though you changed nothing.
     ///
     /// # Errors
     ///
@@ -114,7 +114,7 @@ impl Tx {
         self.outcome.await.map(drop)
     }
 
-    /// Rolls back like a drop does, but also waits until the locks are free.
+    /// Rolls back as dropping does, but also waits until the locks are free.
     pub async fn rollback(self) {
         drop(self.commands);
         self.outcome.await.ok();

@@ -39,7 +39,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Leaves out the content, which may be private.
+    /// Omits the content, which may be private.
     fn unexpected(&self, expected: Type) -> DbError {
         let found = match self {
             Self::Null => "Null",
@@ -79,7 +79,7 @@ pub trait FromSql: Sized {
     ///
     /// # Errors
     ///
-    /// Returns an error if the value has another type, or is out of range.
+    /// Returns an error if the value has a different type, or is out of range.
     fn from_sql(value: Value) -> Result<Self, DbError>;
 }
 
@@ -87,7 +87,7 @@ pub trait FromSql: Sized {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Json<T>(pub T);
 
-/// Defines the id of a table as a type of its own, so that ids of different tables cannot be mixed up.
+/// Defines the id of a table as a newtype, so that ids of different tables cannot be mixed up.
 ///
 /// The id is a `struct Name(pub i64)`. It is `Copy`, ordered, and hashable, and it is a plain number in columns,
 /// strings, and JSON.

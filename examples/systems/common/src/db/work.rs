@@ -1,6 +1,6 @@
 //! What a client does with a connection: one statement, or one transaction.
 //!
-//! The work runs in a task of its own, which holds the connection and the permit. So whenever the caller drops its
+//! The work runs in its own task, which holds the connection and the permit. So whenever the caller drops its
 //! future, the running statement still ends, the transaction is rolled back, and the client pays for both.
 
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ pub(super) enum Command {
     Commit,
 }
 
-/// Work that only lacks its commit.
+/// Work that has run, but is not committed yet.
 #[derive(Default)]
 pub(super) struct Finished {
     output: Output,

@@ -1,9 +1,9 @@
 //! The only connection that writes to SQLite.
 //!
-//! Clients take turns. A commit waits for the disk, so a write leaves it to a later one if others wait (group commit).
+//! Clients take turns. A commit waits for the disk, so concurrent writes share one (group commit).
 //!
-//! A commit serves many clients, so it takes a turn of its own. Turns are shared by time, and a client that had to pay for
-//! one stall of the disk would wait until each of the others had used as much: 10 s after 0.1 s, with 100 busy clients.
+//! A commit serves many clients, so it takes its own turn. Turns are shared by time used, so a client that was charged
+//! for one disk stall would wait until each of the others had used as much: 10 s after 0.1 s, with 100 busy clients.
 
 mod batch;
 mod slow;
@@ -109,7 +109,7 @@ impl Writer {
         Ok(result?.committed())
     }
 
-    /// Waits until another write commits. Commits itself if that `is_due`, or takes too long.
+    /// Waits until another write commits. Commits itself if the commit `is_due`, or if the wait takes too long.
     async fn wait_for(
         &self,
         mut commit: oneshot::Receiver<Result<(), DbError>>,
@@ -119,7 +119,7 @@ impl Writer {
             if !is_due {
                 sleep(MAX_COMMIT_DELAY).await;
             }
-            // The turn only decides who pays, so a commit that is refused one still runs.
+            // The turn only decides who pays, so the commit runs even if the bulkhead rejects it.
             let turn = self.commit_turns.acquire_async().await;
             (self.batch.lock().await, turn)
         };

@@ -20,7 +20,7 @@ pub(super) static OWNED: LazyLock<Family<Labels<1>, Gauge>> = LazyLock::new(Fami
 
 pub(crate) fn register_metrics(all: &mut Registry) {
     let all = all.sub_registry_with_prefix("objects");
-    all.register("up", "0 while the storage does not answer", UP.clone());
+    all.register("up", "0 while the storage does not respond", UP.clone());
     all.register("owned", "0 if this database may not delete objects", OWNED.clone());
     all.register("calls", "Calls to the storage by operation and outcome", CALLS.clone());
 }

@@ -31,7 +31,7 @@ pub enum ObjectError {
         reserve: u64,
     },
     /// The disk or S3 has not answered in this time. A write may still happen.
-    #[error("the object storage has not answered within {0:?}")]
+    #[error("the object storage did not respond within {0:?}")]
     Timeout(Duration),
     /// The disk or S3 failed, or the circuit breaker is open.
     #[error("cannot use the objects: {0}")]

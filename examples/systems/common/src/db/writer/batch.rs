@@ -1,4 +1,4 @@
-//! One transaction of SQLite that carries the writes of many clients, each in a savepoint.
+//! One SQLite transaction that carries the writes of many clients, each in a savepoint.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub(super) struct Batch {
     /// Whether a transaction has writes that are not committed.
     is_open: bool,
     /// Whether the savepoint of the last write still exists. The next write or the commit releases it, which saves a
-    /// handoff to the thread of SQLite.
+    /// handoff to SQLite's thread.
     has_savepoint: bool,
     subscribers: Vec<oneshot::Sender<Result<(), DbError>>>,
 }
@@ -55,6 +55,7 @@ impl Batch {
         };
         let connection = self.connection.insert(connection);
         connection.set_timeout(limits.timeout).await?;
+
         if needs_no_transaction {
             return work.run(connection).await;
         }
@@ -67,6 +68,7 @@ impl Batch {
             connection.script("begin immediate").await?;
             run(work, connection, may_grow).await.map(Ok)
         };
+
         match &result {
             Ok(_) => self.is_open = true,
             Err(error) => self.fail(error).await,
@@ -103,7 +105,7 @@ impl Batch {
             self.connection = None;
         }
 
-        // The cause belongs to one write, and must not look like the answer to another.
+        // The cause belongs to one write, and must not look like the result of another.
         self.end(&Err(match error {
             DbError::DiskFull => DbError::DiskFull,
             _ => DbError::unavailable(format!("the group commit has failed: {error}")),

@@ -33,7 +33,7 @@ struct SlowWrite {
 }
 
 impl SlowClients {
-    /// Notes a write. The node's own work has no client, and never pauses.
+    /// Records a write. The node's own work has no client, and never pauses.
     pub(super) fn record(&mut self, client: Option<Client>, started: Instant, ended: Instant) {
         let Some(client) = client else { return };
 
