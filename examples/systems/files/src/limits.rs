@@ -20,7 +20,8 @@ pub(crate) struct Limits {
     pub(crate) visits: Bulkhead,
     /// The requests of one network through links. Ten networks cannot take all `visits` of an owner.
     pub(crate) visitors: Bulkhead,
-    /// The writes of a tree run one at a time. In PostgreSQL, each one that waits there would hold a connection.
+    /// A row lock serializes the writes of a tree. In PostgreSQL, each write that waits for it holds a connection, so
+    /// only two for each owner reach the database: the one that runs, and the next one.
     pub(crate) writes: Bulkhead,
 }
 

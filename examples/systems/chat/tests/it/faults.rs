@@ -191,7 +191,7 @@ async fn each_restore_makes_old_positions_invalid() {
                 &[url, "--file", backup.join("postgres.sql").to_str().unwrap()],
             )),
             None => {
-                drop(std::fs::copy(backup.join("chat.db"), restored.directory().join("chat.db")))
+                drop(std::fs::copy(backup.join("chat.db"), restored.directory().join("chat.db")));
             }
         }
         assert!(!recovers(start(&restored, &[]), 1).await);

@@ -1,7 +1,7 @@
 //! The claim that gives a node without Redis exclusive use of the database.
 //!
-//! It is a read-write lock: nodes with Redis share it, and a node without Redis holds it exclusively. Unlike a row, a lock
-//! ends with the process that holds it.
+//! It is a read-write lock: nodes with Redis share it, and a node without Redis holds it exclusively. Unlike a row, a
+//! lock ends with the process that holds it.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;

@@ -47,7 +47,7 @@ async fn copy(
     match copied.await {
         Ok(_) => record.entry.end = End::Complete,
         Err(error) => {
-            record.entry.reason = Some(format!("the WebSocket ended prematurely: {error}"))
+            record.entry.reason = Some(format!("the WebSocket ended prematurely: {error}"));
         }
     }
     drop(body);

@@ -91,8 +91,11 @@ async fn set_quiet_hours(
         zone.iana_name().ok_or_else(|| invalid("zone", "a name such as Europe/Berlin"))?;
 
         let has_seconds = |time: &Time| time.second() != 0 || time.subsec_nanosecond() != 0;
-        if from == to || has_seconds(from) || has_seconds(to) {
-            return Err(invalid("from` or `to", "two different times without seconds"));
+        if has_seconds(from) {
+            return Err(invalid("from", "a time without seconds"));
+        }
+        if from == to || has_seconds(to) {
+            return Err(invalid("to", "a time without seconds that differs from `from`"));
         }
     }
 
