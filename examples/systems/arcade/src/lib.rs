@@ -11,14 +11,14 @@
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
 //! | `tickets` | single sign-on |
-//! | `page`, `figures`, `traffic` | the page with its buttons, its metrics, and demo traffic |
+//! | `page`, `metrics`, `traffic` | the page with its buttons, its metrics, and demo traffic |
 
 #![forbid(unsafe_code)]
 
 mod catalog;
 mod child;
-mod figures;
 mod launch;
+mod metrics;
 mod options;
 mod page;
 mod routing;
@@ -111,8 +111,11 @@ fn lock(directory: &Path) -> Result<File, Error> {
         Ok(Err(TryLockError::WouldBlock)) => "another arcade runs in it".to_owned(),
         Ok(Err(TryLockError::Error(error))) | Err(error) => error.to_string(),
     };
-    Err(format!("cannot use {}: {reason}. Choose another folder with --data", directory.display())
-        .into())
+    Err(format!(
+        "cannot use {}: {reason}. Choose another directory with --data",
+        directory.display()
+    )
+    .into())
 }
 
 fn welcome(gateway: &Gateway, secrets: &Secrets) {
