@@ -68,6 +68,13 @@ pub type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::res
 /// | `VOUSSOIR_RELEASE=DIRECTORY` | takes the program from this directory, and applies the thresholds for release builds |
 pub fn check(system: &impl System) {
     let filter = env::var("VOUSSOIR_SCENE").ok().or_else(|| crate::is_long().then(String::new));
+    if filter.is_none() {
+        crate::skip("the scenes outside the sample need VOUSSOIR_LONG=1");
+    }
+    if !crate::is_optimized() {
+        crate::skip("the strict latency threshold needs a release build");
+    }
+
     let failures = scene::play(system, filter.as_deref());
 
     let reports: Vec<_> = failures.iter().map(ToString::to_string).collect();

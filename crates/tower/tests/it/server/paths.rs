@@ -91,7 +91,7 @@ proptest! {
         prop_assert_eq!(matches(&pattern, &path), model(&pattern, &path));
     }
 
-    /// The same check as in the fuzz target `path_pattern`.
+    /// The same check as in the fuzz target `text`.
     #[test]
     fn no_text_panics_and_every_pattern_matches_itself(
         text in "\\PC{0,20}|(/[a*{}%/?é]{0,4}){0,4}",

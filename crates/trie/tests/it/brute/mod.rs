@@ -1,7 +1,6 @@
 //! Exact models that check every string for every query.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 
 use proptest::prelude::*;
 use voussoir_trie::{Fold, Hit};
@@ -18,9 +17,7 @@ pub(crate) fn cases(few: u32, many: u32) -> ProptestConfig {
 /// Says that a test does not run, or fails in CI.
 pub(crate) fn skip(missing: &str) {
     assert!(std::env::var_os("CI").is_none(), "{missing} is missing");
-    // Unlike `eprintln`, this is not captured.
-    let mut stderr = std::io::stderr();
-    writeln!(stderr, "skipped a test: {missing} is missing").unwrap();
+    voussoir_core::internal::report_skipped_test(&format!("{missing} is missing"));
 }
 
 /// Everything that a hit returns.

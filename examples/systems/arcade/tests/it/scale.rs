@@ -69,6 +69,9 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
         assert!(megabytes < 1000);
         assert!(percent < 5.0 || cfg!(debug_assertions), "a release build must be idle");
     }
+    if cfg!(debug_assertions) {
+        testing::skip("the limit on idle CPU time needs a release build");
+    }
 }
 
 /// Returns the megabytes and the percent of a core that all processes use without requests.

@@ -67,6 +67,8 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
         let proof = json!({ "ticket": ticket(&arcade, "chat").await });
         tokio::time::sleep(std::time::Duration::from_secs(31)).await;
         assert_eq!(status(sign_in(&arcade, "chat", &proof)).await, 401);
+    } else {
+        testing::skip("the expiry of a ticket needs VOUSSOIR_LONG=1");
     }
 }
 

@@ -44,6 +44,8 @@ async fn the_clients_also_recover_through_the_gateway() {
     run_clients(&data, &node, &url, is_long()).await;
     if is_long() {
         client("chat-page.mjs", &[&url]);
+    } else {
+        testing::skip("the browser and the Python client need VOUSSOIR_LONG=1");
     }
 }
 

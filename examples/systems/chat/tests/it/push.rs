@@ -85,7 +85,11 @@ async fn a_lively_group_of_500_does_not_delay_the_push_message_of_another_user()
     // Eight workers send at most 40 per second, so this many take at least 5 s.
     assert!(others < 200, "it has waited for the group");
     // On a busy machine, a build without optimization has no reliable timing.
-    assert!(!testing::is_optimized() || latency < Duration::from_secs(5));
+    if testing::is_optimized() {
+        assert!(latency < Duration::from_secs(5));
+    } else {
+        testing::skip("the latency limit needs a release build");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

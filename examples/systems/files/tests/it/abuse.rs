@@ -192,6 +192,8 @@ async fn locks_links_and_the_work_of_one_request_are_bounded() {
     if is_long() {
         assert_eq!(ada.status("DELETE /dav/big").await, 413);
         assert_eq!(ada.transfer("COPY", "/big", "/copy").await, 413);
+    } else {
+        skip("the limits of DELETE and COPY need VOUSSOIR_LONG=1");
     }
     assert_eq!(ada.status("PUT /shares/big").await, 413);
     assert_eq!(status(ada.request("LOCK /dav/new").body(LOCK)).await, 413);

@@ -172,6 +172,8 @@ async fn many_small_files() {
     });
     if is_long() && is_optimized() && data.postgres().is_none() {
         assert!(ours >= theirs / 3.0, "{:.2} of rclone's uploads per CPU second", ours / theirs);
+    } else {
+        skip("the comparison with rclone needs VOUSSOIR_LONG=1, a release build, and SQLite");
     }
     assert_eq!(
         rclone(&node.url("/dav"), data.folder(), "lsf server:").lines().count() as u64,

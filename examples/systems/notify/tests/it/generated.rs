@@ -129,7 +129,11 @@ async fn play(cases: &[Case]) {
         .await;
     }
     // Only long runs check the time, because they have the machine to themselves.
-    assert!(!is_long() || start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
+    if is_long() {
+        assert!(start.elapsed() < Duration::from_secs(10), "{:?}", start.elapsed());
+    } else {
+        testing::skip("the time limit needs VOUSSOIR_LONG=1");
+    }
     assert_eq!(system.metric("notify_provider_breaker_open").await, 0);
     assert_eq!(system.metric("notify_provider_pauses_total").await, 0);
 

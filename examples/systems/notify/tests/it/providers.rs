@@ -30,7 +30,11 @@ async fn the_second_provider_takes_over() {
         system.settle().await;
 
         println!("{behavior:?}: {count} messages in {:.1?}", start.elapsed());
-        assert!(!is_long() || start.elapsed() < REQUIRED);
+        if is_long() {
+            assert!(start.elapsed() < REQUIRED);
+        } else {
+            testing::skip("the time limit needs VOUSSOIR_LONG=1");
+        }
         assert!(system.list("GET /dead-letters").await.is_empty());
         assert_eq!(first.log().ids.union(&second.log().ids).count(), count, "{behavior:?}");
     }
@@ -236,7 +240,11 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
         let log = receiver.log();
         let urgent = log.messages.iter().rposition(|message| message["priority"] == 5).unwrap();
         println!("urgent {channel} behind {backlog} mails: {:.1?}", log.calls[urgent] - start);
-        assert!(!is_long() || log.calls[urgent] - start < REQUIRED);
+        if is_long() {
+            assert!(log.calls[urgent] - start < REQUIRED);
+        } else {
+            testing::skip("the time limit needs VOUSSOIR_LONG=1");
+        }
         // In one queue, the rest of the backlog would come first.
         assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
     }

@@ -66,7 +66,11 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
 
     println!("round trips of an event alone: {alone:?}; under load: {under_load:.1}");
     assert!(alone[0] <= 15 && under_load <= 15.0);
-    assert!(!is_long() || alone[alone.len() / 2] <= 15);
+    if is_long() {
+        assert!(alone[alone.len() / 2] <= 15);
+    } else {
+        skip("the limit on the median needs VOUSSOIR_LONG=1");
+    }
 }
 
 #[tokio::test]
@@ -101,7 +105,11 @@ async fn idle_streams_cause_no_queries() {
     println!("{count} idle streams: {cores:.3} cores, {queries:.0} round trips per second");
     // A node without streams polls its queues, which takes up to 25.
     assert!(queries < most);
-    assert!(!is_long() || cores < 0.05);
+    if is_long() {
+        assert!(cores < 0.05);
+    } else {
+        skip("the limit on CPU time needs VOUSSOIR_LONG=1");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

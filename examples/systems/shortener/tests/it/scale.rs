@@ -32,7 +32,10 @@ async fn redirects_take_less_than_100_ms_while_links_are_created() {
 
     assert_eq!(reads.failures + mixed.failures, 0);
     // Without optimization, 32 connections saturate the node, and the latency only shows how busy the machine is.
-    assert!(cfg!(debug_assertions) || mixed.p99 < Duration::from_millis(100), "{mixed}");
+    if cfg!(debug_assertions) {
+        return testing::skip("the latency limit needs a release build");
+    }
+    assert!(mixed.p99 < Duration::from_millis(100), "{mixed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -132,6 +132,8 @@ async fn answers_do_not_read_all_phrases_of_equal_popularity() {
     if is_long() {
         let all = type_phrases(500_000, 20).await;
         assert!(all.p99 < Duration::from_millis(100) && all.per_core() >= 5_000.0, "{all}");
+    } else {
+        testing::skip("the limits for 500,000 phrases need VOUSSOIR_LONG=1");
     }
 }
 

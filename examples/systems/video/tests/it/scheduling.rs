@@ -58,7 +58,11 @@ async fn a_short_clip_starts_while_three_other_users_have_hours_queued() {
     ada.publish("Clip", &file).await;
     println!("the clip was published after {:.1?}", start.elapsed());
     // Without any load, as in a long run, the whole publication takes less than the bar for its start.
-    assert!(!is_long() || start.elapsed() < Duration::from_secs(10));
+    if is_long() {
+        assert!(start.elapsed() < Duration::from_secs(10));
+    } else {
+        testing::skip("the time limit needs VOUSSOIR_LONG=1");
+    }
     assert_eq!(started(&tools).len(), 4);
 }
 
