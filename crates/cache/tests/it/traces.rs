@@ -208,9 +208,7 @@ fn no_policy_beats_the_optimum() {
 #[test]
 fn lru_of_the_oltp_trace_is_as_published() {
     let Some(oltp) = recorded().into_iter().find(|trace| trace.name == "oltp") else {
-        return voussoir_core::internal::report_skipped_test(
-            "VOUSSOIR_TRACES does not name the trace oltp",
-        );
+        return test_support::report_skipped_test("VOUSSOIR_TRACES does not name the trace oltp");
     };
     for (capacity, published, error) in [(1000, 32.83, 0.005), (5000, 53.65, 0.1)] {
         let hits = count_hits(Eviction::Lru, &oltp.keys, capacity);

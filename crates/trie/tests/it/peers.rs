@@ -61,7 +61,7 @@ fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
 fn characters_that_lucene_and_icu_treat_as_equal_get_the_same_key() {
     if !is_long() {
         let reason = "the comparison with Lucene and ICU needs VOUSSOIR_LONG=1";
-        return voussoir_core::internal::report_skipped_test(reason);
+        return test_support::report_skipped_test(reason);
     }
     let Some(peers) = run_peers() else { return skip("Java with Lucene and ICU") };
 

@@ -17,7 +17,7 @@ pub(crate) fn cases(few: u32, many: u32) -> ProptestConfig {
 /// Says that a test does not run, or fails in CI.
 pub(crate) fn skip(missing: &str) {
     assert!(std::env::var_os("CI").is_none(), "{missing} is missing");
-    voussoir_core::internal::report_skipped_test(&format!("{missing} is missing"));
+    test_support::report_skipped_test(&format!("{missing} is missing"));
 }
 
 /// Everything that a hit returns.
