@@ -1,0 +1,80 @@
+# Runs the gate for each change, and the long run once a week. All checks are in `.ci/run`, so they also run on your machine.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+    inputs:
+      long:
+        description: Start the long run instead of the gate
+        type: boolean
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  # Lists the arguments of `.ci/run`. Each part of the long run gets its own job, because a job may take at most 6 hours.
+  plan:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    outputs:
+      arguments: ${{ steps.list.outputs.arguments }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - id: list
+        env:
+          IS_LONG: ${{ github.event_name == 'schedule' || inputs.long }}
+        shell: bash
+        run: |
+          arguments='["library", "systems"]'
+          if [ "$IS_LONG" = true ]; then
+            arguments=$(.ci/run long list | jq -Rnc '[inputs | "long \(.)"]')
+          fi
+          echo "arguments=$arguments" >>"$GITHUB_OUTPUT"
+
+  run:
+    name: ${{ matrix.arguments }}
+    needs: plan
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments: ${{ fromJSON(needs.plan.outputs.arguments) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ startsWith(matrix.arguments, 'long') && 360 || 120 }}
+    # The gate installs Debian's packages as root. Its tests create namespaces and mounts, and kill processes, whose orphans
+    # `--init` reaps. PostgreSQL and Chromium need more shared memory than the default.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --shm-size 2g
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      # Some of the clients in the tests need a later Node.js than Debian's.
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+          package-manager-cache: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+      # The checkout belongs to another user, and `cargo package` reads the repository.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run ${{ matrix.arguments }}
+      - if: failure() && matrix.arguments == 'long fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-artifacts
+          path: fuzz/artifacts
