@@ -105,7 +105,7 @@ impl MerkleTree {
         self.sums[0]
     }
 
-    /// Returns the hashes of a node's children, which answer a [question](crate::MerkleExchange::question)
+    /// Returns the hashes of a node's children, which answer a [request](crate::MerkleExchange::request)
     /// of another replica. Returns `None` if the node is a leaf or does not exist.
     pub fn children(&self, node: MerkleNode) -> Option<&[u128; CHILDREN]> {
         if node.level >= self.depth || u64::from(node.index) >> (BITS * u32::from(node.level)) != 0

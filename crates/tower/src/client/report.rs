@@ -69,6 +69,7 @@ impl Report {
 }
 
 impl<R: Recipient + ?Sized> Report<R> {
+    #[cfg(feature = "balance")]
     pub(crate) fn classifier(&self) -> &dyn Classify {
         &*self.classifier
     }
