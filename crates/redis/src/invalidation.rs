@@ -52,8 +52,9 @@ const TARGET: &str = "voussoir::redis";
 /// // Reads use only the cache and the database.
 /// let name = names.get_or_load_async(&7, read_name).await?;
 ///
-/// // Update the database first, and then remove the key on all nodes. write_name(7,
-/// "Grace").await?; invalidator.remove(&7);
+/// // Update the database first, and then remove the key on all nodes.
+/// write_name(7, "Grace").await?;
+/// invalidator.remove(&7);
 ///
 /// // Before the process exits:
 /// invalidator.flush(Duration::from_secs(5)).await?;

@@ -47,15 +47,23 @@ use crate::response_future::ResponseFuture;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # type Body = http_body_util::Full<bytes::Bytes>;
 /// # let client = tower::service_fn(|_: Request<ReplayBody<Body>>| async { Ok::<_, std::io::Error>(http::Response::new(())) });
-/// // `client` is a `ReqwestService`, or a hyper client. Each backend sets its address. let backends = ["10.0.0.1:80",
-/// "10.0.0.2:80", "10.0.0.3:80"].map(|address| { let service = client.clone().map_request(move |mut request:
-/// Request<ReplayBody<Body>>| { let mut uri = request.uri().clone().into_parts(); (uri.scheme, uri.authority) =
-/// (Some(Scheme::HTTP), Some(Authority::from_static(address))); *request.uri_mut() =
-/// Uri::from_parts(uri).unwrap_or_default(); request }); Backend::new(address, service) }); let balancer =
-/// Balancer::builder(Algorithm::LeastConnections).backends(backends).build()?; let policy = Policy::builder()
-/// .attempt_timeout(Duration::from_secs(1))
-/// .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter())) .breaker(CircuitBreaker::builder())
-/// .build()?; let users = ServiceBuilder::new().layer(PolicyLayer::new(policy)).service(Balanced::new(balancer));
+/// // `client` is a `ReqwestService`, or a hyper client. Each backend sets its address.
+/// let backends = ["10.0.0.1:80", "10.0.0.2:80", "10.0.0.3:80"].map(|address| {
+///     let service = client.clone().map_request(move |mut request: Request<ReplayBody<Body>>| {
+///         let mut uri = request.uri().clone().into_parts();
+///         (uri.scheme, uri.authority) = (Some(Scheme::HTTP), Some(Authority::from_static(address)));
+///         *request.uri_mut() = Uri::from_parts(uri).unwrap_or_default();
+///         request
+///     });
+///     Backend::new(address, service)
+/// });
+/// let balancer = Balancer::builder(Algorithm::LeastConnections).backends(backends).build()?;
+/// let policy = Policy::builder()
+///     .attempt_timeout(Duration::from_secs(1))
+///     .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()))
+///     .breaker(CircuitBreaker::builder())
+///     .build()?;
+/// let users = ServiceBuilder::new().layer(PolicyLayer::new(policy)).service(Balanced::new(balancer));
 ///
 /// let response = users.clone().oneshot(Request::get("/users/7").body(Body::default())?).await?;
 /// # Ok(())

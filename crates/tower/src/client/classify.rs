@@ -24,7 +24,8 @@ use crate::grpc::{self, code};
 /// use voussoir::breaker::ErrorClass;
 /// use voussoir::tower::{Classify, DefaultClassifier};
 ///
-/// /// Also retries requests that got a 404, because new data arrives late. struct LateData;
+/// /// Also retries requests that got a 404, because new data arrives late.
+/// struct LateData;
 ///
 /// impl Classify for LateData {
 ///     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {

@@ -41,8 +41,8 @@ use crate::response_future::ResponseFuture;
 ///
 /// let request = Request::get("http://api.example/users/7").body(Body::default())?;
 /// let response = client.clone().oneshot(request).await?;
-/// // reqwest's response has methods such as `text` and `json`. println!("{}",
-/// reqwest::Response::from(response).text().await?);
+/// // reqwest's response has methods such as `text` and `json`.
+/// println!("{}", reqwest::Response::from(response).text().await?);
 /// # Ok(())
 /// # }
 /// ```

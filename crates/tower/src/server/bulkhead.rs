@@ -32,10 +32,11 @@ use crate::service::Layered;
 /// use voussoir::breaker::Bulkhead;
 /// use voussoir::tower::BulkheadLayer;
 ///
-/// // 100 concurrent requests. 50 others wait for up to a second. let bulkhead =
-/// Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build(); let app: Router =
-/// Router::new() .route("/report", get(|| async { "expensive" }))
-/// .layer(BulkheadLayer::new(bulkhead));
+/// // 100 concurrent requests. 50 others wait for up to a second.
+/// let bulkhead = Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build();
+/// let app: Router = Router::new()
+///     .route("/report", get(|| async { "expensive" }))
+///     .layer(BulkheadLayer::new(bulkhead));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///

@@ -26,8 +26,8 @@ const OVERHEAD: u64 = 512;
 /// use std::time::Duration;
 /// use voussoir::tower::IdempotencyTable;
 ///
-/// // 256 MiB in total, at most 4 MiB for each client, and each response for an hour. let responses
-/// = IdempotencyTable::new(256 << 20, 4 << 20).retention(Duration::from_secs(3600));
+/// // 256 MiB in total, at most 4 MiB for each client, and each response for an hour.
+/// let responses = IdempotencyTable::new(256 << 20, 4 << 20).retention(Duration::from_secs(3600));
 /// assert_eq!(responses.used_bytes(), 0);
 /// ```
 ///
