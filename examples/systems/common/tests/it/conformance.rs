@@ -97,7 +97,8 @@ fn a_sound_system_passes() {
 #[test]
 fn the_attacks_speak_http2() {
     let hello = Route::public(Request::new("POST /hello").body("{text}").port("--side"));
-    let notes = Notes(|description: Description| description.routes([hello.clone()]).http2());
+    let notes =
+        Notes(|description: Description| description.routes([hello.clone()]).http2("--side"));
     let failures = conformance::play(&notes, "HTTP/2, POST /hello");
     assert!(failures.is_empty(), "{failures:#?}");
 }

@@ -149,7 +149,7 @@ impl System for Gateway {
 
         // Without optimization, one scene over HTTP/2 takes most of a minute, so the sample leaves them out.
         let is_sample = !testing::is_long() && std::env::var_os("VOUSSOIR_SCENE").is_none();
-        if is_sample { description } else { description.http2() }
+        if is_sample { description } else { description.http2("--listen") }
     }
 
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {

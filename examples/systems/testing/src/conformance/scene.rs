@@ -13,7 +13,7 @@ use fastrand::Rng;
 use super::background::runtime;
 use super::deployment::{Deployment, Layout};
 use super::recovery::{Fault, Outage};
-use super::request::{LISTEN, Protocol};
+use super::request::Protocol;
 use super::route::Route;
 use super::server::Server;
 use super::system::{Dependency, Description, System};
@@ -99,9 +99,9 @@ fn all(description: &Description) -> Vec<Scene> {
     scenes.extend([Scene::Routes, Scene::RateLimits, Scene::Documentation, Scene::Connections]);
 
     let mut attacked = description.routes.clone();
-    if description.has_http2 {
+    if let Some(port) = description.http2_port {
         for mut route in description.routes.clone() {
-            if route.request.protocol == Protocol::Http1 && route.request.port == LISTEN {
+            if route.request.protocol == Protocol::Http1 && route.request.port == port {
                 route.request.protocol = Protocol::Http2;
                 attacked.push(route);
             }

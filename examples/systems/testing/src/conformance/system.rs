@@ -80,7 +80,7 @@ pub struct Description {
     pub(super) readme_ports: Vec<(u16, u16)>,
     pub(super) dependencies: Vec<(Dependency, &'static str)>,
     pub(super) routes: Vec<Route>,
-    pub(super) has_http2: bool,
+    pub(super) http2_port: Option<&'static str>,
     pub(super) deadline: Duration,
     pub(super) lease: Duration,
     pub(super) caches: u64,
@@ -112,7 +112,7 @@ impl Description {
             readme_ports: Vec::new(),
             dependencies: Vec::new(),
             routes: Vec::new(),
-            has_http2: false,
+            http2_port: None,
             deadline: Duration::from_secs(30),
             lease: Duration::ZERO,
             caches: 0,
@@ -178,9 +178,10 @@ impl Description {
         self
     }
 
-    /// Says that the HTTP routes of the main port also speak HTTP/2 without TLS, so that the suite attacks them with both versions.
-    pub fn http2(mut self) -> Self {
-        self.has_http2 = true;
+    /// Says that the port that this option sets, such as `--listen`, also speaks HTTP/2 without TLS. The suite attacks its
+    /// HTTP routes with both versions.
+    pub fn http2(mut self, option: &'static str) -> Self {
+        self.http2_port = Some(option);
         self
     }
 
