@@ -301,7 +301,7 @@ async fn renditions_reach_from_360p_to_4k() {
 #[tokio::test]
 async fn the_first_segments_of_noise_leave_time_to_start_at_one_megabit() {
     let noise = "-f lavfi -i testsrc2=size=640x360,noise=alls=30:allf=t -f lavfi -i anoisesrc";
-    let Some(file) = clip(&format!("{noise} -t 2.5 -preset ultrafast a.mp4")) else { return };
+    let Some(file) = clip(&format!("{noise} -t 3 -preset ultrafast a.mp4")) else { return };
     let (node, _worker) = start_nodes(&new_data(), &[]);
     let video = User::new(&node, "ada").await.publish("Noise", &file).await;
     let mut bytes = 0;
