@@ -89,8 +89,10 @@
 //! In a `ServiceBuilder`, the response body of the next layer must implement `Default`. The body of
 //! `TraceLayer` does not, which is another reason to put it first.
 //!
-//! Use only one layer that retries, and turn off the retries of the client: three layers with three
-//! attempts each send 27 requests to a service that is already in trouble.
+//! Use only one layer that retries: three layers with three attempts each send 27 requests to a service that is already
+//! in trouble. A plain `reqwest::Client::new()` is fine, because reqwest 0.13 only repeats requests that the server
+//! refused at the protocol level, such as with HTTP/2's `REFUSED_STREAM`, and at most twice. To leave those to the policy,
+//! too, build the client with `.retry(reqwest::retry::never())`.
 //!
 //! # What it does not do
 //!

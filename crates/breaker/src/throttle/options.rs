@@ -30,7 +30,7 @@ impl PolicyBuilder {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let api = Policy::builder()
     ///     .rate_limit(TokenBucket::per_second(50))
-    ///     .retry(Retry::default())
+    ///     .retry(Retry::default().idempotent())
     ///     .timeout(Duration::from_secs(120))
     ///     .build()?;
     ///
