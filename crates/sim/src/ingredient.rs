@@ -46,7 +46,8 @@ pub enum Ingredient {
     /// Early cancellation: good callers cancel their calls before the timeout, usually in less than 1 s.
     ShortPatience,
     /// The service has a rate limit above the usual traffic, as [`Cluster::rate_limit`](crate::Cluster::rate_limit)
-    /// tells. In half of these scenarios, it grants only half of that limit.
+    /// tells. In half of these scenarios, it grants only half of that limit. Pass the limit to the `rate_limit` of your
+    /// policy. For a fixed limit, write a scenario with [`Scenario::rate_limit`].
     RateLimit,
     /// The noisy neighbor adds load: it sends up to three times the capacity of the servers, in calls that cost up to 20
     /// times as much as others. The servers have a long queue, and a [fair bulkhead](ServerBulkhead::ByAccount). Needs a
