@@ -209,9 +209,15 @@ impl Scene {
 
         let wait =
             |it: &CallRecord| (it.end - it.start).saturating_sub(stalls.between(it.start, it.end));
-        let longest = records.iter().map(wait).max().unwrap_or_default();
-        if longest > cell.kind.deadline + SLACK {
-            violations.push(format!("a call waited for {longest:?}"));
+        let slowest = records.iter().max_by_key(|record| wait(record));
+        let longest = slowest.map(wait).unwrap_or_default();
+        if let Some(call) = slowest.filter(|_| longest > cell.kind.deadline + SLACK) {
+            violations.push(format!(
+                "a call waited for {longest:?} ({:?} with stalls), of which {:?} before the end of the fault: {:?}",
+                call.end - call.start,
+                fault_end.min(call.end).saturating_duration_since(call.start),
+                call.result,
+            ));
         }
 
         let failures: Vec<_> = records.iter().filter(|record| record.result.is_err()).collect();
