@@ -91,6 +91,12 @@ impl Links {
         self.last(node).is_some_and(|last| last.heartbeat.disk == DiskState::Full)
     }
 
+    /// Returns the nodes that have last reported a full disk.
+    pub(crate) fn full(&self) -> Vec<NodeId> {
+        let nodes: Vec<_> = self.0.read().keys().cloned().collect();
+        nodes.into_iter().filter(|node| self.is_full(node)).collect()
+    }
+
     /// Returns the median of the other clocks, if most clocks disagree with the time `ours`.
     ///
     /// The monotonic clock carries their last readings forward. So a jump of this node's clock shows

@@ -134,6 +134,8 @@ pub(crate) struct Status {
     /// The members that do not answer, have no usable disk, or whose address belongs to somebody else.
     pub(crate) down: Vec<NodeId>,
     pub(crate) down_because: Reasons,
+    /// The members whose last heartbeat has reported a full disk. They do not count toward the quorum of a new value.
+    pub(crate) full: Vec<NodeId>,
     /// The number of keys, including those that have expired.
     pub(crate) keys: usize,
     /// The number of hints that wait for each node.

@@ -197,6 +197,7 @@ impl Node {
             waiting_for,
             down: down_because.keys().cloned().collect(),
             down_because,
+            full: self.links.full(),
             wrong_clock: self.time.warning(),
             keys: self.store.keys(),
             hints: self.pending_hints(),

@@ -164,7 +164,7 @@ impl Lab {
                 let list = |field: &str| status[field].as_array().unwrap().iter();
                 let is_up = |other: String| {
                     list("view").any(|member| member["node"] == other && member["state"] == "up")
-                        && list("down").all(|down| *down != other)
+                        && list("down").chain(list("full")).all(|node| *node != other)
                 };
                 status["recovering"] == false
                     && status["problem"].is_null()
