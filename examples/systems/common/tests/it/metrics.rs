@@ -1,3 +1,4 @@
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -41,7 +42,10 @@ async fn metrics_count_each_route_and_the_objective() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
+    static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
+
     let slow = get(async || {
+        HAS_BEGUN.store(true, Ordering::SeqCst);
         tokio::time::sleep(Duration::from_millis(300)).await;
         "done"
     });
@@ -54,7 +58,7 @@ async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
 
     let url = format!("http://{}/", running.address());
     let request = tokio::spawn(async { reqwest::get(url).await.unwrap().text().await.unwrap() });
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    testing::until("the request runs", async || HAS_BEGUN.load(Ordering::SeqCst)).await;
 
     assert!(running.stop().await);
     assert_eq!(request.await.unwrap(), "done");
