@@ -137,7 +137,7 @@ async fn listings_that_nobody_reads_block_neither_other_visitors_nor_other_users
          insert into files select 'bob', 1, '/big/' || :name || n, 'folder', '', 0, 0, 0, '/big', '[]' from numbers",
         name = "#".repeat(240)
     );
-    database(&data).await.execute(fill).await.unwrap();
+    database(&data).await.with_timeout(Duration::from_mins(2)).execute(fill).await.unwrap();
     let link = bob.share("/big").await;
 
     let mut stuck = Vec::new();
