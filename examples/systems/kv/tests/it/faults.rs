@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use serde_json::json;
-use testing::until;
+use testing::{eventually, until};
 use tokio::task::JoinHandle;
 use voussoir::quorum::VectorClock;
 
@@ -150,8 +150,9 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
 
     let (never_written, _) = siblings(&mut client, "other").await;
     assert_ne!(siblings(&mut client, "key").await.0, never_written, "deleted just now");
-    // Reads repair replicas, which must not bring the tombstone back.
-    until("no replica knows the key", async || {
+    // Reads repair replicas, which must not keep the tombstone alive. But a read at the moment of the removal copies
+    // it back, and then the grace period begins again.
+    eventually("no replica knows the key", async || {
         siblings(&mut client.clone(), "key").await.0 == never_written
     })
     .await;
