@@ -50,7 +50,11 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
     }
 
     cluster.act(json!("join")).await;
-    eventually("the new node has joined", async || cluster.nodes().await[5]["state"] == "up").await;
+    // An update that began before the join does not list the node.
+    eventually("the new node has joined", async || {
+        cluster.nodes().await.get(5).is_some_and(|node| node["state"] == "up")
+    })
+    .await;
 
     let keys = async |node: usize| cluster.nodes().await[node]["status"]["keys"].as_u64().unwrap();
     let share = keys(5).await as f64 / key_count() as f64;
