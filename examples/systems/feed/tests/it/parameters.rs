@@ -63,7 +63,8 @@ const IGNORED: [(&str, &str); 11] = [
 
 #[tokio::test]
 async fn each_parameter_is_honored_or_rejected() {
-    let mut site = Site::start(EMPTY).await;
+    // A ranking that times out falls back to chronological order, so two equal requests would differ.
+    let mut site = Site::start(&[EMPTY, &["--ranking-timeout", "25s"]].concat()).await;
     // Each node has different URLs in its responses.
     site.nodes.truncate(1);
     let ada = site.user("ada").await;
