@@ -87,6 +87,8 @@ async fn retry_after_pauses_its_recipient_and_then_the_provider() {
         system.send_to(&users, "sms", 3, 0..20).await;
 
         let postponed = "jobs_attempts_total{queue=\"sms\",outcome=\"postponed\"";
+        // Messages are also postponed while they wait for a slow call, which has then not ended yet.
+        eventually("the calls end", async || system.calls("throttled").await >= calls).await;
         eventually("all are postponed", async || system.metric(postponed).await >= 20).await;
         assert_eq!(only.log().calls.len(), calls);
         assert_eq!(system.calls("throttled").await, calls);
