@@ -213,12 +213,21 @@ impl System {
 
     /// Lets the leases of a crashed node end now, unless the run is long. Returns the payloads of the jobs that have begun.
     pub(crate) async fn end_leases(db: &Db) -> Vec<String> {
-        let statement = if is_long() {
-            sql!("select payload from jobs where attempts > 0")
-        } else {
-            sql!("update jobs set due = 0 where attempts > 0 returning payload")
-        };
-        db.all(statement).await.unwrap()
+        let select = sql!("select payload from jobs where attempts > 0");
+        let mut begun: Vec<String> = db.all(select).await.unwrap();
+        if is_long() {
+            return begun;
+        }
+
+        // Waiting for a locked row could deadlock with a running node, which locks its batches in another order.
+        let update = sql!(
+            "update jobs set due = 0
+             where id in array(select id from jobs where attempts > 0 for update skip locked)
+             returning payload"
+        );
+        let ended: Vec<String> = db.all(update).await.unwrap();
+        begun.extend(ended);
+        begun
     }
 
     pub(crate) fn crash(&mut self) {
