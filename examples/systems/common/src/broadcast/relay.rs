@@ -119,10 +119,12 @@ pub(super) fn start<T: Hint>(
     };
 
     // Requests and jobs still write while the node drains, so the relay runs until they have ended.
-    let canceled = shutdown.canceled.clone();
-    tokio::spawn(async move {
+    let Shutdown { canceled, connections, .. } = shutdown.clone();
+    shutdown.cleanup.spawn(async move {
         let run = async { tokio::join!(relay.publish(), relay.listen(), relay.poll()) };
         canceled.run_until_cancelled(run).await;
+
+        connections.wait().await;
         relay.publish_once().await;
     });
     Ok(outbox)

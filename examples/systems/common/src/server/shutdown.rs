@@ -17,6 +17,8 @@ pub struct Shutdown {
     pub canceled: CancellationToken,
     /// The connections of clients, and other work that the shutdown waits for.
     pub connections: TaskTracker,
+    /// Work that follows the last connection, such as sending what it has left behind. It needs a timeout of its own.
+    pub cleanup: TaskTracker,
 }
 
 impl Shutdown {
@@ -35,6 +37,9 @@ impl Shutdown {
 
         self.canceled.cancel();
         self.connections.wait().await;
+
+        self.cleanup.close();
+        self.cleanup.wait().await;
         ended
     }
 

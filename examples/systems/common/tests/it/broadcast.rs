@@ -92,6 +92,30 @@ async fn a_watch_wakes_only_for_its_hint_and_misses_none() {
 }
 
 #[tokio::test]
+async fn a_stop_sends_the_hints_of_the_last_connection() {
+    let Some(server) = Server::start("", &[]).await else { return };
+    let url = format!("redis://127.0.0.1:{}", server.port);
+    let (_receiver, mut events) = open(Some(&url));
+    expect_lost(&mut events).await;
+
+    let node = async move {
+        let shutdown = Shutdown::default();
+        let sender = Broadcast::<u32>::open(Some(&url), "test", &shutdown).unwrap();
+        let canceled = shutdown.canceled.clone();
+        shutdown.connections.spawn(async move {
+            canceled.cancelled().await;
+            sender.send(7);
+        });
+        shutdown.run(Duration::ZERO).await;
+    };
+    // Like a process, this runtime drops all tasks when the node has stopped.
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    tokio::task::spawn_blocking(move || runtime().block_on(node)).await.unwrap();
+
+    expect(&mut events, |event| matches!(event, Event::Remote { hint: 7, .. })).await;
+}
+
+#[tokio::test]
 async fn hints_are_merged_in_order_and_an_overflow_is_announced() {
     let Some(server) = Server::start("", &[]).await else { return };
     let url = format!("redis://127.0.0.1:{}", server.port);
