@@ -39,6 +39,30 @@ pub(crate) fn picked_sorted<T>(balancer: &Balancer<T>, picks: usize) -> String {
     ids.into_iter().collect()
 }
 
+/// Asserts that `count` is within six standard deviations of this share of the picks.
+#[track_caller]
+pub(crate) fn assert_share(count: u64, picks: u64, share: f64) {
+    let mean = picks as f64 * share;
+    let deviation = (mean * (1.0 - share)).sqrt();
+    let is_close = (count as f64 - mean).abs() <= 6.0 * deviation;
+    assert!(is_close, "{count} of {picks}, expected {mean} ± {deviation}");
+}
+
+/// Calls `pick` this often, and asserts the share of each backend. Each call ends without an outcome.
+#[track_caller]
+pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -> Pick<usize>) {
+    let mut counts = vec![0; shares.len()];
+    for _ in 0..picks {
+        let call = pick();
+        counts[*call.value()] += 1;
+        call.ignore();
+    }
+
+    for (count, share) in counts.into_iter().zip(shares) {
+        assert_share(count, picks, *share);
+    }
+}
+
 /// Picks this backend as if the balancer had chosen it. If the backend is ejected, a probe must be due.
 pub(crate) fn pick_at<T>(balancer: &Balancer<T>, id: &str) -> Pick<T> {
     balancer.pick_if(|backend| backend.id() == id).expect("the backend accepts a call")

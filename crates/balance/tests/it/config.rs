@@ -47,6 +47,22 @@ fn algorithms_have_names() {
     );
 }
 
+#[test]
+fn the_error_for_an_algorithm_of_another_balancer_says_what_to_use() {
+    for (name, hint) in [
+        ("weighted_round_robin", "round_robin, which honors weights"),
+        ("weighted_random", "random, which honors weights"),
+        ("weighted_least_connections", "least_connections, which honors weights"),
+        ("least_response_time", "peak_ewma, which compares latencies"),
+        ("ip_hash", "`pick_ordered`"),
+        ("consistent_hash", "`pick_ordered`"),
+        ("consistent_hashing", "`pick_ordered`"),
+    ] {
+        let error = name.parse::<Algorithm>().expect_err("not our name").to_string();
+        assert!(error.contains(hint), "{error}");
+    }
+}
+
 #[cfg(feature = "serde")]
 mod files {
     use voussoir_balance::{Algorithm, Backend, Balancer, BalancerBuilder};

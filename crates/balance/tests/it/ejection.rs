@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use voussoir_balance::{Algorithm, Backend, Balancer, EjectionOptions, Outcome, Pick};
+use voussoir_balance::{Algorithm, Backend, Balancer, Clock, EjectionOptions, Outcome, Pick};
 use voussoir_core::internal::Random;
 use voussoir_core::{ManualClock, Nanos};
 
-use crate::common::{available, builder, check, eject, observed, pick_at, scaled};
+use crate::common::{
+    assert_share, assert_shares, available, builder, check, eject, observed, pick_at,
+    picked_sorted, scaled, weighted,
+};
 
 const MS: Duration = Duration::from_millis(1);
+const MINUTE: Duration = Duration::from_secs(60);
 
 /// Makes sequential calls that each take `time`, and returns how many failed. `is_broken` gets the index of the
 /// backend.
@@ -50,6 +54,24 @@ fn each_outcome_without_success_counts_unless_it_is_ignored() {
 }
 
 #[test]
+fn each_success_makes_up_for_one_failure_even_if_the_clock_stands_still() {
+    for time in [Nanos::ZERO, Nanos::MAX] {
+        let (builder, clock, _) = observed(2);
+        let policy = EjectionOptions::default().failures(500);
+        let balancer = builder.ejection(policy).build().expect("valid");
+        clock.set(time);
+
+        for outcome in [Outcome::Failure, Outcome::Success, Outcome::Failure] {
+            (0..499).for_each(|_| pick_at(&balancer, "0").finish(outcome));
+            assert_eq!(available(&balancer), "01", "at {time:?}");
+        }
+
+        pick_at(&balancer, "0").failure();
+        assert_eq!(available(&balancer), "1", "at {time:?}");
+    }
+}
+
+#[test]
 fn probes_get_rarer_and_the_first_success_ends_the_ejection() {
     let (builder, clock, events) = observed(2);
     let balancer = builder.build().expect("valid");
@@ -69,6 +91,53 @@ fn probes_get_rarer_and_the_first_success_ends_the_ejection() {
         events.take(),
         ["`0` is ejected; first probe in 100ms", "`0` returned from its ejection"]
     );
+}
+
+/// With one call per minute, a probe is always due.
+#[test]
+fn an_ejected_backend_gets_a_tenth_of_its_usual_share_as_probes() {
+    let clock = ManualClock::new();
+    let builder = Balancer::builder(Algorithm::RoundRobin).backends(weighted(&[1, 3, 16]));
+    let balancer = builder.clock(&clock).build().expect("valid");
+    eject(&balancer, "0");
+    eject(&balancer, "1");
+
+    assert_shares(20_000, &[0.005, 0.015, 0.98], || {
+        clock.advance(MINUTE);
+        balancer.pick().expect("a backend")
+    });
+}
+
+#[test]
+fn an_ejected_candidate_gets_a_tenth_of_its_calls_if_probes_are_due() {
+    for (pause, shares) in [(Duration::ZERO, [0.0, 1.0]), (MINUTE, [0.1, 0.9])] {
+        let (builder, clock, _) = observed(2);
+        let balancer = builder.build().expect("valid");
+        eject(&balancer, "0");
+
+        assert_shares(2000, &shares, || {
+            clock.advance(pause);
+            balancer.pick_ordered(["0", "1"]).expect("a candidate")
+        });
+    }
+}
+
+#[test]
+fn the_first_probe_ends_a_repeated_ejection_with_a_coarse_clock() {
+    let clock = ManualClock::new();
+    let coarse = Clock::from(&clock).with_tick(4 * MS, 32 * MS);
+    let balancer = builder(Algorithm::RoundRobin, 2).clock(coarse).build().expect("valid");
+    clock.advance(MS);
+    eject(&balancer, "0");
+
+    clock.advance(100 * MS);
+    pick_at(&balancer, "0").success();
+    pick_at(&balancer, "0").failure();
+    assert_eq!(available(&balancer), "1");
+
+    clock.advance(100 * MS);
+    pick_at(&balancer, "0").success();
+    assert_eq!(available(&balancer), "01");
 }
 
 #[test]
@@ -150,6 +219,26 @@ fn a_client_that_aims_at_a_backend_cannot_eject_it() {
 }
 
 #[test]
+fn successes_are_overdue_later_after_a_backend_has_become_quiet() {
+    let (builder, clock, _) = observed(2);
+    let balancer = builder.build().expect("valid");
+    let calls = |count: u32, pause: Duration, outcome: Outcome| {
+        for _ in 0..count {
+            clock.advance(pause);
+            balancer.pick_ordered(["0", "1"]).expect("available").finish(outcome);
+        }
+    };
+    calls(100, MS, Outcome::Success);
+    calls(100, 10_000 * MS, Outcome::Success);
+
+    calls(20, 1000 * MS, Outcome::Failure);
+    assert_eq!(available(&balancer), "01", "twice the usual time is not much longer");
+
+    calls(1, 2 * MINUTE, Outcome::Failure);
+    assert_eq!(available(&balancer), "1");
+}
+
+#[test]
 fn failures_with_different_keys_eject_a_backend_immediately() {
     let balancer = observed(3).0.build().expect("valid");
     for fallback in ["1", "2", "1", "2", "1"] {
@@ -224,6 +313,16 @@ fn a_share_of_0_turns_ejection_off() {
 }
 
 #[test]
+fn failures_do_not_count_as_load_if_ejection_is_off() {
+    let policy = EjectionOptions::default().max_share(0.0);
+    let balancer = builder(Algorithm::LeastConnections, 2).clock(&ManualClock::new());
+    let balancer = balancer.ejection(policy).build().expect("valid");
+    pick_at(&balancer, "0").failure();
+
+    assert_eq!(picked_sorted(&balancer, 4), "0011");
+}
+
+#[test]
 fn calls_to_a_removed_backend_do_not_eject_its_successor() {
     let (builder, _, events) = observed(2);
     let balancer = builder.build().expect("valid");
@@ -266,6 +365,32 @@ fn a_standby_that_failed_earlier_can_still_take_over() {
     // The standby gets few calls until the others have been silent for a second, too.
     traffic(&balancer, &clock, 300, 10 * MS, |index| index != 2);
     assert_eq!(available(&balancer), "2");
+}
+
+#[test]
+fn while_all_backends_fail_only_a_standby_without_any_success_loses_turns() {
+    let skipped = [29.0 / 60.0, 29.0 / 60.0, 1.0 / 30.0];
+
+    // The backend that succeeds in every tenth call, and the shares. The standby is 2.
+    for (alive, shares) in [(None, skipped), (Some(0), skipped), (Some(2), [1.0 / 3.0; 3])] {
+        let (builder, clock, _) = observed(2);
+        let standby = Backend::new("2", 2).with_priority(1);
+        let balancer = builder.backend(standby).build().expect("valid");
+
+        let calls_per_backend = |calls: u32| {
+            let mut counts = [0_u64; 3];
+            traffic(&balancer, &clock, calls, 10 * MS, |index| {
+                counts[index] += 1;
+                alive != Some(index) || !counts[index].is_multiple_of(10)
+            });
+            counts
+        };
+
+        calls_per_backend(500);
+        for (count, share) in calls_per_backend(3000).into_iter().zip(shares) {
+            assert_share(count, 3000, share);
+        }
+    }
 }
 
 proptest! {
@@ -361,4 +486,24 @@ fn an_inherited_ejection_follows_the_new_maximal_duration() {
     clock.advance(Duration::from_secs(10));
     pick_at(&balancer, "0").success();
     assert_eq!(available(&balancer), "01");
+}
+
+#[test]
+fn an_inherited_ejection_lasts_until_the_first_success_whatever_the_new_threshold() {
+    for failures in [2, 50] {
+        let clock = ManualClock::new();
+        let builder = || builder(Algorithm::RoundRobin, 2).clock(&clock);
+        let previous = builder().build().expect("valid");
+        eject(&previous, "0");
+
+        for (probe, expected) in [(Outcome::Failure, "1"), (Outcome::Success, "01")] {
+            let policy = EjectionOptions::default().failures(failures);
+            let balancer = builder().ejection(policy).build().expect("valid");
+            balancer.inherit(&previous);
+
+            clock.advance(100 * MS);
+            pick_at(&balancer, "0").finish(probe);
+            assert_eq!(available(&balancer), expected, "{probe:?}, threshold {failures}");
+        }
+    }
 }

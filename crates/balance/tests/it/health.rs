@@ -7,7 +7,8 @@ use voussoir_core::ManualClock;
 use voussoir_core::internal::Random;
 
 use crate::common::{
-    available, builder, check, eject, observed, pick_at, picked, picked_sorted, weighted,
+    assert_shares, available, builder, check, eject, observed, pick_at, picked, picked_sorted,
+    weighted,
 };
 
 #[test]
@@ -71,6 +72,17 @@ fn health_is_ignored_below_the_panic_threshold() {
     assert_eq!(available(&balancer), "3", "draining backends do not count");
     check(&balancer, "3", "FFF");
     assert_eq!(available(&balancer), "13");
+}
+
+#[test]
+fn draining_all_backends_does_not_start_panic_mode() {
+    let (builder, _, events) = observed(2);
+    let balancer = builder.build().expect("valid");
+    for id in ["0", "1"] {
+        balancer.drain(id).expect("known id");
+    }
+
+    assert_eq!(events.take(), Vec::<String>::new());
 }
 
 #[test]
@@ -201,6 +213,52 @@ fn calls_leave_an_overloaded_zone_and_come_back() {
         clock.advance(Duration::from_secs(1));
         (0..10).for_each(|_| balancer.pick().expect("a backend").success());
     }
+    assert_eq!(picked(&balancer, 100), "0".repeat(100));
+}
+
+/// Lets calls to a backend keep failing, but just too few of them to eject it.
+fn overload(balancer: &Balancer<usize>, id: &str) {
+    (0..3).for_each(|_| pick_at(balancer, id).failure());
+    for _ in 0..10 {
+        pick_at(balancer, id).failure();
+        pick_at(balancer, id).success();
+    }
+}
+
+#[test]
+fn calls_spill_over_up_to_an_even_spread() {
+    let balancer = zoned(&["here", "here", "here", "there", "there"], &ManualClock::new());
+    check(&balancer, "0", "FFF");
+    overload(&balancer, "1");
+
+    assert_shares(6000, &[0.0, 0.25, 0.25, 0.25, 0.25], || balancer.pick().expect("a backend"));
+}
+
+#[test]
+fn a_quiet_service_brings_its_calls_back_over_300_calls() {
+    let clock = ManualClock::new();
+    let balancer = zoned(&["here", "there"], &clock);
+    overload(&balancer, "0");
+
+    let remote_calls = |calls: usize| {
+        let call = |_| {
+            clock.advance(Duration::from_secs(60));
+            picked(&balancer, 1)
+        };
+        (0..calls).map(call).filter(|id| id == "1").count()
+    };
+
+    // The share falls from a half to 0, so the mean is 75, and the standard deviation is 7.
+    let remote = remote_calls(300);
+    assert!(remote > 30, "{remote}");
+    assert_eq!(remote_calls(100), 0);
+}
+
+#[test]
+fn failures_in_another_zone_keep_the_calls_in_the_own_zone() {
+    let balancer = zoned(&["here", "there"], &ManualClock::new());
+    overload(&balancer, "1");
+
     assert_eq!(picked(&balancer, 100), "0".repeat(100));
 }
 

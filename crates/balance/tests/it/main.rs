@@ -3,8 +3,10 @@
 mod auto_traits;
 mod common;
 mod config;
+mod debug;
 mod ejection;
 mod health;
+mod latency;
 mod observe;
 mod oracle;
 mod order;

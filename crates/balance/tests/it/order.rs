@@ -72,6 +72,19 @@ fn round_robin_gives_the_turn_of_an_excluded_backend_to_the_next() {
 }
 
 #[test]
+fn round_robin_continues_after_the_backend_that_took_a_turn_over() {
+    for turn in 0..4 {
+        for (id, expected) in [("a", "bcda"), ("b", "cdab"), ("c", "dabc"), ("d", "abcd")] {
+            let balancer = letters(Algorithm::RoundRobin, &["a", "b", "c", "d"]);
+            picked(&balancer, turn);
+
+            pick_at(&balancer, id).success();
+            assert_eq!(picked(&balancer, 4), expected, "{id} took turn {turn}");
+        }
+    }
+}
+
+#[test]
 fn least_connections_picks_the_least_loaded_and_equal_ones_in_turn() {
     let balancer = letters(Algorithm::LeastConnections, &["a", "b", "c"]);
     assert_eq!(picked(&balancer, 4), "abca");
@@ -86,6 +99,14 @@ fn least_connections_picks_the_least_loaded_and_equal_ones_in_turn() {
     assert_eq!(picked(&balancer, 4), "bcbc", "`a` is busy, the others share its turns equally");
     a.success();
     assert!(balancer.backends().iter().all(|backend| backend.in_flight == 0));
+}
+
+#[test]
+fn equally_busy_backends_take_turns_with_least_connections() {
+    let balancer = letters(Algorithm::LeastConnections, &["a", "b", "c"]);
+    let _held = ["a", "b", "c"].map(|id| pick_at(&balancer, id));
+
+    assert_eq!(picked(&balancer, 6), "abcabc");
 }
 
 #[test]

@@ -7,7 +7,10 @@ use std::time::Duration;
 use voussoir_balance::{Algorithm, Backend, Balancer, Outcome, Pick};
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, check, eject, observed, pick_at, picked, scaled, weighted};
+use crate::common::{
+    assert_share, assert_shares, builder, check, eject, observed, pick_at, picked, picked_sorted,
+    scaled, weighted,
+};
 
 /// Returns the number of calls to each backend. Each call ends before the next one begins.
 fn counts(algorithm: Algorithm, weights: &[u32], picks: u64) -> Vec<u64> {
@@ -15,13 +18,6 @@ fn counts(algorithm: Algorithm, weights: &[u32], picks: u64) -> Vec<u64> {
     let balancer = builder.build().expect("valid");
     (0..picks).for_each(|_| balancer.pick().expect("a backend").success());
     balancer.backends().iter().map(|backend| backend.calls).collect()
-}
-
-fn assert_share(count: u64, picks: u64, share: f64) {
-    let mean = picks as f64 * share;
-    let deviation = (mean * (1.0 - share)).sqrt();
-    let is_close = (count as f64 - mean).abs() <= 6.0 * deviation;
-    assert!(is_close, "{count} of {picks}, expected {mean} ± {deviation}");
 }
 
 #[test]
@@ -74,6 +70,33 @@ fn all_algorithms_honor_weights_idle_and_busy() {
 }
 
 #[test]
+fn the_calls_of_an_excluded_backend_are_shared_by_weight() {
+    for algorithm in [Algorithm::RoundRobin, Algorithm::Random, Algorithm::PowerOfTwo] {
+        let builder = Balancer::builder(algorithm).backends(weighted(&[1, 1, 2, 1000]));
+        let balancer = builder.build().expect("valid");
+
+        assert_shares(30_000, &[0.25, 0.25, 0.5, 0.0], || {
+            balancer.pick_if(|backend| backend.id() != "3").expect("a backend")
+        });
+    }
+}
+
+#[test]
+fn announcing_a_backend_again_does_not_disturb_the_weighted_round_robin() {
+    let builder = Balancer::builder(Algorithm::RoundRobin).backends(weighted(&[50, 10, 10]));
+    let balancer = builder.build().expect("valid");
+
+    let mut counts = [0; 3];
+    for _ in 0..70 {
+        let pick = balancer.pick().expect("a backend");
+        counts[*pick.value()] += 1;
+        balancer.insert(pick.backend().clone());
+        pick.success();
+    }
+    assert_eq!(counts, [50, 10, 10]);
+}
+
+#[test]
 fn power_of_two_never_picks_the_most_loaded_backend() {
     let balancer = builder(Algorithm::PowerOfTwo, 4).build().expect("valid");
     let held: Vec<_> = (0..40).map(|_| balancer.pick_ordered(["2"]).expect("available")).collect();
@@ -84,6 +107,16 @@ fn power_of_two_never_picks_the_most_loaded_backend() {
     held.into_iter().for_each(Pick::success);
     (0..10_000).for_each(|_| balancer.pick().expect("a backend").success());
     assert!(balancer.backends()[2].calls > 2_000);
+}
+
+#[test]
+fn power_of_two_compares_two_of_the_accepted_backends() {
+    let balancer = builder(Algorithm::PowerOfTwo, 3).build().expect("valid");
+    let _held = pick_at(&balancer, "0");
+
+    assert_shares(100, &[0.0, 1.0, 0.0], || {
+        balancer.pick_if(|backend| backend.id() != "2").expect("a backend")
+    });
 }
 
 #[test]
@@ -195,6 +228,19 @@ fn slow_start_raises_the_share_of_a_new_backend() {
     assert_share(0.1);
 }
 
+#[test]
+fn slow_start_ends_on_time_under_steady_traffic() {
+    let (builder, clock, _) = observed(1);
+    let balancer = builder.slow_start(Duration::from_secs(10)).build().expect("valid");
+    balancer.insert(Backend::new("1", 1));
+
+    for _ in 0..100 {
+        balancer.pick().expect("a backend").success();
+        clock.advance(Duration::from_millis(100));
+    }
+    assert_eq!(picked(&balancer, 400).matches('1').count(), 200);
+}
+
 /// envoy#19437: an idle backend has no load, whatever its weight.
 #[test]
 fn slow_start_holds_with_each_algorithm_at_each_load() {
@@ -278,6 +324,16 @@ fn open_streams_only_break_ties() {
 }
 
 #[test]
+fn a_stream_that_has_ended_leaves_no_load() {
+    let balancer = builder(Algorithm::LeastConnections, 2).build().expect("valid");
+    let mut stream = pick_at(&balancer, "0");
+    stream.responded();
+    stream.success();
+
+    assert_eq!(picked_sorted(&balancer, 4), "0011");
+}
+
+#[test]
 fn a_failure_counts_as_load_for_a_short_time() {
     let clock = ManualClock::new();
     let balancer = builder(Algorithm::LeastConnections, 2).clock(&clock).build().expect("valid");
@@ -286,6 +342,17 @@ fn a_failure_counts_as_load_for_a_short_time() {
 
     clock.advance(Duration::from_secs(5));
     assert_eq!(picked(&balancer, 4), "0101");
+}
+
+#[test]
+fn more_failures_count_as_more_load() {
+    let balancer = builder(Algorithm::LeastConnections, 2).clock(&ManualClock::new());
+    let balancer = balancer.build().expect("valid");
+    for id in ["1", "0", "0", "0"] {
+        pick_at(&balancer, id).failure();
+    }
+
+    assert_eq!(picked(&balancer, 4), "1111");
 }
 
 #[test]
