@@ -117,3 +117,13 @@ fn clocks_of_text_actors_need_no_string_and_are_collected_from_their_items() {
     assert_eq!(counters, [1, 1]);
     assert_eq!(clock.forget("a"), Some(Dot::new("a".to_owned(), 1)));
 }
+
+#[test]
+fn an_actor_with_counter_0_is_the_same_as_no_entry() {
+    let collected: Clock = [Dot::new(1, 0)].into_iter().collect();
+    assert_eq!(collected, Clock::new());
+
+    let mut observed = Clock::new();
+    observed.observe(&Dot::new(1, 0));
+    assert_eq!(observed, Clock::new());
+}

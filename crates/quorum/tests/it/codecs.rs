@@ -217,3 +217,13 @@ fn times_and_levels_are_parsed_strictly() {
     assert_eq!("local_quorum".parse(), Ok(ConsistencyLevel::LocalQuorum));
     assert!("QUORUMS".parse::<ConsistencyLevel>().is_err());
 }
+
+#[test]
+fn actor_ids_and_times_are_read_back_from_their_bits() {
+    let actor = ActorId::from_bits(0x00C0_FFEE);
+    assert_eq!(actor.to_bits(), 0x00C0_FFEE);
+
+    let time = HlcTime::new(0xABCD, 7).unwrap();
+    assert_eq!(time.to_bits(), 0xABCD_0007);
+    assert_eq!(HlcTime::from_bits(time.to_bits()), time);
+}

@@ -1,11 +1,14 @@
 //! The coordinators return correct outcomes, whatever happens in whatever order.
 
+use std::future::ready;
+
 use proptest::prelude::*;
 use voussoir_quorum::{
-    Dot, Hints, QueryOp, QueryStep, Quorum, QuorumRule, ReadMode, ReadOp, ReadOutcome, ReadStep,
-    ReplicaSet, VectorClock, WriteOp, WriteOutcome, WriteStep,
+    Dot, Hints, QueryOp, QueryStep, Quorum, QuorumRule, ReadMode, ReadOp, ReadOutcome, ReadReply,
+    ReadStep, ReplicaSet, VectorClock, WriteOp, WriteOutcome, WriteReply, WriteStep,
 };
 
+use crate::laws::block_on;
 use crate::quorums::{grid, weighted};
 
 fn permutations(n: u8) -> Vec<Vec<u8>> {
@@ -541,6 +544,136 @@ proptest! {
             let (which, well, _) = fates[turn % fates.len()];
             let replica = asked.swap_remove(usize::from(which) % asked.len());
             step = if well { write.on_ack(replica) } else { write.on_fail(replica) };
+        }
+    }
+}
+
+#[test]
+fn repeated_and_unknown_failures_do_not_use_a_fallback() {
+    let answers: [fn(&mut WriteOp, u8) -> WriteStep; 3] =
+        [WriteOp::on_ack, WriteOp::on_refused, WriteOp::on_fail];
+
+    for answer in answers {
+        let mut write = WriteOp::new(&Quorum::majority(3).unwrap()).hints(Hints::Count, 2);
+        let _ = write.start(ReplicaSet::first(5));
+        let _ = answer(&mut write, 0);
+        let before = write.clone();
+
+        // Replica 0 has answered, and the others were not asked.
+        for replica in [0, 4, 255] {
+            assert_eq!(write.on_fail(replica), WriteStep::Wait);
+            assert_eq!(write.on_refused(replica), WriteStep::Wait);
+        }
+        assert_eq!(write, before);
+    }
+}
+
+#[test]
+fn a_read_asks_for_each_repair_once_and_only_after_its_outcome() {
+    for (mode, expected) in [
+        (ReadMode::Fast, ReadStep::Wait),
+        (ReadMode::RepairAsync, ReadStep::Repair(ReplicaSet::one(1))),
+    ] {
+        let mut read = ReadOp::new(&Quorum::majority(5).unwrap(), mode).unwrap();
+        let _ = read.start(ReplicaSet::first(5));
+        let _ = read.on_reply(0, Some(&7_u64));
+        let _ = read.on_reply(1, Some(&6));
+        assert_eq!(read.repair(), ReadStep::Wait, "there is no outcome yet");
+
+        assert!(matches!(read.on_deadline(), ReadStep::Done(ReadOutcome::TooFew { .. })));
+        assert_eq!(read.repair(), expected, "{mode:?}");
+        assert_eq!(read.repair(), ReadStep::Wait);
+    }
+}
+
+#[test]
+fn a_query_starts_once_and_ignores_replicas_that_are_down() {
+    let mut query = QueryOp::<u64>::new(&Quorum::majority(3).unwrap());
+    assert_eq!(query.start([0, 2, 5].into()), QueryStep::Send([0, 2].into()));
+    assert_eq!(query.start(ReplicaSet::first(3)), QueryStep::Wait);
+
+    assert_eq!(query.on_version(1, Some(&9)), QueryStep::Wait);
+    assert_eq!(query.on_version(0, Some(&3)), QueryStep::Wait, "1 was not asked");
+    assert_eq!(query.on_version(2, Some(&4)), QueryStep::Write);
+    assert_eq!(query.newest(), Some(&4));
+}
+
+#[test]
+fn a_query_ignores_a_failure_after_an_answer() {
+    let mut query = QueryOp::<u64>::new(&Quorum::majority(3).unwrap());
+    let _ = query.start(ReplicaSet::first(3));
+    assert_eq!(query.on_version(0, Some(&3)), QueryStep::Wait);
+    assert_eq!(query.on_fail(0), QueryStep::Wait);
+    assert_eq!(query.on_fail(1), QueryStep::Wait, "0 has answered, and 2 can still answer");
+    assert_eq!(query.on_version(2, None), QueryStep::Write);
+}
+
+#[test]
+fn joining_replicas_raise_the_need_of_a_query_until_it_starts() {
+    let mut query = QueryOp::<u64>::new(&Quorum::majority(3).unwrap()).joining(1);
+    assert_eq!(query.start(ReplicaSet::first(5)), QueryStep::Send(ReplicaSet::first(4)));
+    assert_eq!(query.clone().joining(2), query, "it has started");
+
+    assert_eq!(query.on_version(3, None), QueryStep::Wait);
+    assert_eq!(query.on_version(0, None), QueryStep::Wait, "two of four are not enough");
+    assert_eq!(query.on_version(1, None), QueryStep::Write);
+}
+
+#[test]
+fn a_query_trims_a_context_to_the_merge_of_its_replies() {
+    let mut query = QueryOp::new(&Quorum::majority(3).unwrap());
+    let _ = query.start(ReplicaSet::first(3));
+    let _ = query.on_version(0, Some(&clock(1)));
+    assert_eq!(query.on_version(1, Some(&clock(2))), QueryStep::Write);
+
+    let honest = query.trim(&clock(3));
+    assert_eq!((honest.clock(), honest.is_trimmed()), (&clock(3), false));
+
+    let mut forged = clock(1);
+    forged.observe(&Dot::new(0, u64::MAX));
+    let trimmed = query.trim(&forged);
+    assert_eq!((trimmed.clock(), trimmed.is_trimmed()), (&clock(1), true));
+}
+
+#[test]
+fn running_a_write_sends_hints_for_replicas_that_refuse_or_fail() {
+    for failure in [WriteReply::Refused, WriteReply::Failed] {
+        let mut write = WriteOp::new(&Quorum::nrw(3, 1, 3).unwrap()).hints(Hints::Count, 1);
+        let mut requests = Vec::new();
+        let mut outcome = None;
+
+        let send = |replica, hint_target| {
+            requests.push((replica, hint_target));
+            ready(if replica == 1 { failure } else { WriteReply::Stored })
+        };
+        block_on(write.run(ReplicaSet::first(4), send, |done| outcome = Some(done)));
+
+        assert_eq!(requests, [(0, None), (1, None), (2, None), (3, Some(1))]);
+        let committed = WriteOutcome::Committed { acked: [0, 2, 3].into(), hinted: [1].into() };
+        assert_eq!(outcome, Some(committed));
+    }
+}
+
+#[test]
+fn running_a_read_repairs_all_replicas_and_sends_no_version_twice() {
+    for mode in [ReadMode::RepairAsync, ReadMode::Monotonic] {
+        for current in (1..8).map(ReplicaSet::from_bits) {
+            let mut read = ReadOp::new(&Quorum::majority(3).unwrap(), mode).unwrap();
+            let mut stored = [0, 1, 2].map(|replica| 6 + u64::from(current.contains(replica)));
+            let mut writes = Vec::new();
+
+            let send = |replica: u8, version: Option<&u64>| {
+                let ours = &mut stored[usize::from(replica)];
+                let Some(&version) = version else { return ready(ReadReply::Found(Some(*ours))) };
+
+                assert!(!writes.contains(&(replica, version)), "{mode:?}, {current}: {writes:?}");
+                writes.push((replica, version));
+                *ours = version.max(*ours);
+                ready(ReadReply::Stored)
+            };
+            block_on(read.run(ReplicaSet::first(3), send, |_, _| {}));
+
+            assert_eq!(stored, [7; 3], "{mode:?}, {current}");
         }
     }
 }

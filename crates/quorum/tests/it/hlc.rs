@@ -115,3 +115,12 @@ fn a_time_is_created_from_milliseconds_and_a_counter() {
     assert_eq!(HlcTime::new((1 << 48) - 1, u16::MAX), Ok(HlcTime::MAX));
     assert!(HlcTime::new(1 << 48, 0).is_err());
 }
+
+#[test]
+fn the_maximum_drift_is_at_most_one_day() {
+    let day = Duration::from_secs(24 * 3600);
+    assert!(Hlc::builder().max_drift(day).build().is_ok());
+
+    let error = Hlc::builder().max_drift(day + Duration::from_millis(1)).build().unwrap_err();
+    assert_eq!(error.option(), "max_drift");
+}

@@ -4,6 +4,7 @@ mod auto_traits;
 mod clocks;
 mod codecs;
 mod coordinators;
+mod formatting;
 mod hlc;
 mod laws;
 mod membership;

@@ -149,3 +149,19 @@ fn the_version_of_a_view_never_changes() {
     let bytes = b"a\xFF\x01\x01\0\0\0\0\0\0\0b\xFF\x02\x02\0\0\0\0\0\0\0";
     assert_eq!(view.version(), siphasher::sip::SipHasher13::new().hash(bytes));
 }
+
+#[test]
+fn a_write_uses_the_fallbacks_of_its_plan_and_no_others() {
+    let mut view = View::new();
+    for node in ["a", "b", "c", "e", "f"] {
+        view.set(node, 1, MemberState::Up);
+    }
+    view.set("d", 1, MemberState::Joining);
+    let plan = ReplicaPlan::new(&view, &["a", "d", "b", "c", "e", "f"], 3, 1).unwrap();
+    assert_eq!(plan.nodes(), ["a", "b", "c", "d", "e"]);
+
+    let mut write = plan.write_op(&Quorum::majority(3).unwrap(), Hints::Keep).unwrap();
+    assert_eq!(write.start(ReplicaSet::first(64)), WriteStep::Send(ReplicaSet::first(4)));
+    assert_eq!(write.on_fail(0), WriteStep::Send(ReplicaSet::one(4)));
+    assert_eq!(write.on_fail(4), WriteStep::Wait, "the plan has no replica 5");
+}

@@ -214,3 +214,91 @@ fn the_level_any_is_only_for_writes() {
     assert!(ConsistencyLevel::Any.read_rule(&zones, "b").is_err());
     assert_eq!(smallest(&ConsistencyLevel::Any.write_rule(&zones, "b").unwrap()), Some(1));
 }
+
+#[test]
+fn subsets_and_removals_match_the_members_of_a_set() {
+    for set in sets(3) {
+        for other in sets(3) {
+            let expected = set.iter().all(|replica| other.contains(replica));
+            assert_eq!(set.is_subset(other), expected, "{set} and {other}");
+        }
+
+        for replica in [0, 1, 2, 64] {
+            let mut rest = set;
+            assert_eq!(rest.remove(replica), set.contains(replica), "{replica} of {set}");
+            assert_eq!(rest, set - ReplicaSet::one(replica));
+        }
+    }
+}
+
+/// Includes counts that need no replica, all of their replicas, or more than they have.
+#[test]
+fn counts_intersect_if_no_two_of_their_quorums_are_disjoint() {
+    let all = ReplicaSet::first(3);
+    let counts = || sets(3).flat_map(|of| (0..=4).map(move |need| QuorumRule::at_least(need, of)));
+
+    for one in counts() {
+        for other in counts() {
+            let disjoint = sets(3).any(|set| one.is_met(set) && other.is_met(all - set));
+            assert_eq!(one.intersects(&other), Ok(!disjoint), "{one} and {other}");
+        }
+    }
+}
+
+#[test]
+fn different_parts_of_a_rule_intersect_if_they_share_a_replica() {
+    let pairs = [[0, 1], [1, 2], [0, 2]].map(|pair| QuorumRule::at_least(2, pair.into()));
+    let majority = QuorumRule::any_of(pairs).unwrap();
+    assert_eq!(majority.intersects(&majority), Ok(true));
+}
+
+#[test]
+fn rules_with_different_structures_are_compared_for_up_to_20_replicas() {
+    let tree = QuorumRule::any_of([QuorumRule::at_least(1, ReplicaSet::one(0))]).unwrap();
+    let all = |n| QuorumRule::at_least(n, ReplicaSet::first(n));
+
+    assert_eq!(tree.intersects(&all(20)), Ok(true));
+    assert_eq!(tree.intersects(&all(21)).unwrap_err().option(), "replicas");
+}
+
+/// Trying all 2^60 sets would never end.
+#[test]
+fn the_availability_of_large_zones_is_the_product_of_their_availabilities() {
+    let zone = |at: u8| QuorumRule::majority((15 * at..15 * (at + 1)).collect());
+    let each = QuorumRule::all_of((0..4).map(zone)).unwrap();
+
+    // With a probability of one half, a majority of 15 replicas is as likely to be up as down.
+    assert!((each.availability(0.5) - 1.0 / 16.0).abs() < 1e-12);
+}
+
+#[test]
+fn a_threshold_is_between_1_and_the_sum_of_the_weights_which_is_at_most_65535() {
+    let part = |replica| QuorumRule::at_least(1, ReplicaSet::one(replica));
+
+    for (need, weights, invalid) in [
+        (0, [2, 1], Some("need")),
+        (1, [2, 1], None),
+        (3, [2, 1], None),
+        (4, [2, 1], Some("need")),
+        (1, [65_534, 1], None),
+        (1, [65_535, 1], Some("weights")),
+        (1, [u32::MAX, 2], Some("weights")),
+    ] {
+        let rule = QuorumRule::threshold(need, weights.into_iter().zip((0..2).map(part)));
+        assert_eq!(rule.err().map(|error| error.option()), invalid, "{need} of {weights:?}");
+    }
+}
+
+#[test]
+fn a_quorum_rejects_a_rule_that_counts_a_replica_it_does_not_have() {
+    let rule = QuorumRule::at_least(3, ReplicaSet::first(4));
+    let error = Quorum::builder(3).write_rule(rule).build().unwrap_err();
+    assert_eq!(error.option(), "write");
+}
+
+#[test]
+fn the_error_for_reads_that_miss_writes_says_how_many_replies_they_need() {
+    let error = Quorum::nrw(5, 1, 2).unwrap_err();
+    assert_eq!((error.option(), error.given()), ("read", "1"));
+    assert!(error.expected().starts_with("4 to 5 "), "{error}");
+}

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use proptest::prelude::*;
-use voussoir_quorum::{HintStore, MerkleTree, Nanos, SweepRound, TombstoneGc, TombstoneStatus};
+use voussoir_quorum::{
+    HintStore, MerkleExchange, MerkleTree, Nanos, SweepRound, TombstoneGc, TombstoneStatus,
+};
 
 /// The memory that the store adds to each hint.
 fn overhead() -> usize {
@@ -223,11 +225,85 @@ fn an_exchange_takes_one_round_trip_per_level() {
     let leaves = (0..4096_u64).step_by(3).map(|leaf| leaf << 52);
     leaves.clone().for_each(|position| there.update(position, None, Some(1)));
 
-    let mut exchange = voussoir_quorum::MerkleExchange::new(&here, there.root());
+    let mut exchange = MerkleExchange::new(&here, there.root());
     for _ in 0..3 {
         for node in exchange.requests().collect::<Vec<_>>() {
             exchange.on_response(&here, node, there.children(node).unwrap());
         }
     }
     assert!(std::iter::from_fn(|| exchange.next_range()).map(|range| *range.start()).eq(leaves));
+}
+
+#[test]
+fn an_exchange_returns_a_range_as_soon_as_no_response_can_extend_it() {
+    let here = MerkleTree::new(2, [7; 16]).unwrap();
+    let mut there = here.clone();
+    for leaf in [0, 15, 16] {
+        there.update(leaf << 56, None, Some(1));
+    }
+
+    let mut exchange = MerkleExchange::new(&here, there.root());
+    let mut round_trip = || {
+        let node = exchange.request().unwrap();
+        exchange.on_response(&here, node, there.children(node).unwrap());
+
+        let ranges = std::iter::from_fn(|| exchange.next_range());
+        ranges.map(|range| (range.start() >> 56, range.end() >> 56)).collect::<Vec<_>>()
+    };
+
+    assert!(round_trip().is_empty(), "the root");
+    assert_eq!(round_trip(), [(0, 0)], "leaves 0 to 15");
+    assert_eq!(round_trip(), [(15, 16)], "leaves 16 to 31");
+}
+
+/// Requests come from other replicas, so they can name any node.
+#[test]
+fn leaves_and_nodes_that_do_not_exist_have_no_children() {
+    let tree = MerkleTree::new(2, [7; 16]).unwrap();
+    let mut node = MerkleExchange::new(&tree, 1).request().unwrap();
+
+    for (level, index, has_children) in [
+        (0, 0, true),
+        (0, 1, false),
+        (1, 15, true),
+        (1, 16, false),
+        (2, 0, false),
+        (u8::MAX, u32::MAX, false),
+    ] {
+        node.level = level;
+        node.index = index;
+        assert_eq!(tree.children(node).is_some(), has_children, "{node:?}");
+    }
+}
+
+#[test]
+fn a_cleared_tree_equals_a_new_one() {
+    let empty = MerkleTree::new(2, [7; 16]).unwrap();
+    let mut tree = empty.clone();
+    tree.update(42, None, Some(1));
+
+    tree.clear();
+    assert_eq!(tree, empty);
+}
+
+#[test]
+fn a_store_is_empty_only_when_all_targets_have_acknowledged_their_hints() {
+    let mut hints = HintStore::new();
+    for target in [0_u8, 1] {
+        hints.push(Nanos::ZERO, target, 0_usize, 0).unwrap();
+    }
+
+    for target in [0, 1] {
+        assert!(!hints.is_empty());
+        let (id, _) = hints.pending(Nanos::ZERO, &target).next().unwrap();
+        hints.acknowledge(&target, id);
+    }
+    assert!(hints.is_empty());
+}
+
+#[test]
+fn the_grace_period_is_ten_days_unless_it_is_set() {
+    let day = Duration::from_secs(24 * 3600);
+    assert_eq!(TombstoneGc::default().grace(), 10 * day);
+    assert_eq!(TombstoneGc::new(2 * day, day).unwrap().grace(), 2 * day);
 }

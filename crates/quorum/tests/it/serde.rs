@@ -113,3 +113,10 @@ fn a_large_view_is_read_as_fast_in_descending_as_in_ascending_order() {
     let descending = time(&mut (0..200_000).rev());
     assert!(descending < ascending * 10 + Duration::from_secs(3), "{ascending:?}, {descending:?}");
 }
+
+#[test]
+fn a_rule_with_both_replicas_and_parts_is_rejected() {
+    let rule = r#"{"need":1,"of":[0],"parts":[[1,{"need":1,"of":[1]}]]}"#;
+    let error = serde_json::from_str::<QuorumRule>(rule).unwrap_err();
+    assert!(error.to_string().contains("either `of` or `parts`"), "{error}");
+}

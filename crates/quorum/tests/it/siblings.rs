@@ -257,3 +257,56 @@ fn a_set_is_created_from_a_clock_and_siblings() {
         assert_eq!(DvvSet::from_parts(context.clone(), invalid), None);
     }
 }
+
+/// Every clock contains such a dot, so any replica would drop the value as already replaced.
+#[test]
+fn a_sibling_with_counter_0_is_rejected() {
+    let context: Clock = [Dot::new(1, 1)].into_iter().collect();
+    assert_eq!(DvvSet::from_parts(context, [(Dot::new(1, 0), "never written")]), None);
+}
+
+/// The actor's replica has removed the tombstone, but a client has read it from another replica.
+#[test]
+fn an_actor_accepts_a_context_with_its_own_writes_after_the_removal_of_a_tombstone() {
+    let actor = Actor::random();
+    let mut tombstone = DvvSet::new();
+    tombstone.put(&WriteContext::new(), &actor, "first").unwrap();
+    tombstone.put(&tombstone.write_context(), &actor, "second").unwrap();
+    tombstone.delete(&tombstone.write_context()).unwrap();
+
+    let dot = DvvSet::new().put(&tombstone.write_context(), &actor, "new");
+    assert_eq!(dot, Ok(Dot::new(*actor.id(), 3)));
+}
+
+#[test]
+fn a_merged_context_is_trimmed_if_either_part_is() {
+    let forged: Clock = [Dot::new(1, 1)].into_iter().collect();
+    let trimmed = DvvSet::<&str, u64>::new().trim(&forged);
+    let intact = WriteContext::new();
+
+    for (one, other, expected) in [
+        (&intact, &intact, false),
+        (&intact, &trimmed, true),
+        (&trimmed, &intact, true),
+        (&trimmed, &trimmed, true),
+    ] {
+        let mut merged = one.clone();
+        merged.merge(other);
+        assert_eq!(merged.is_trimmed(), expected, "{one:?} and {other:?}");
+    }
+}
+
+#[test]
+fn the_sibling_with_the_greatest_key_wins_and_the_greatest_dot_breaks_a_tie() {
+    let mut key = DvvSet::<&str, u64>::new();
+    for (actor, value) in [(2, "eggs"), (1, "milk"), (3, "tea")] {
+        key.put(&WriteContext::new(), &Actor::from_id(actor), value).unwrap();
+    }
+    let mut other = key.clone();
+
+    key.keep_latest_by_key(|value| value.len());
+    assert_eq!(key.values().collect::<Vec<_>>(), [&"eggs"]);
+
+    other.sync(&key);
+    assert_eq!(other, key, "other replicas drop the same siblings");
+}

@@ -1,0 +1,75 @@
+//! Values are formatted as documented, and outcomes name the replicas that an operator needs to know.
+
+use voussoir_quorum::{
+    ActorId, Dot, HlcTime, MemberState, MerkleTree, Quorum, QuorumRule, ReadOutcome, ReplicaSet,
+    Stamp, VectorClock, View, WriteOutcome,
+};
+
+#[test]
+fn actors_are_hexadecimal_in_dots_stamps_and_clocks() {
+    let actor = ActorId::from_bits(0x00C0_FFEE);
+    let dot = Dot::new(actor, 7);
+    assert_eq!(dot.to_string(), "c0ffee:7");
+
+    let time = HlcTime::new(1_735_689_600_000, 7).unwrap();
+    assert_eq!(Stamp::new(time, actor).to_string(), "1735689600000.7@c0ffee");
+
+    let clock: VectorClock = [dot, Dot::new(ActorId::from_bits(1), 3)].into_iter().collect();
+    assert_eq!(format!("{clock:?}"), "{1: 3, c0ffee: 7}");
+}
+
+#[test]
+fn a_member_shows_its_incarnation_and_state() {
+    let mut view = View::new();
+    view.set("b", 2, MemberState::Joining);
+    assert_eq!(view.members()[0].to_string(), "b (incarnation 2, Joining)");
+}
+
+#[test]
+fn a_quorum_shows_its_replicas_and_both_rules() {
+    let quorum = Quorum::nrw(3, 1, 3).unwrap();
+    assert_eq!(quorum.to_string(), "3 replicas, read 1 of {0, 1, 2}, write 3 of {0, 1, 2}");
+    assert_eq!(format!("{:?}", quorum.read_rule().replicas()), "{0, 1, 2}");
+}
+
+#[test]
+fn a_rule_shows_how_its_parts_combine() {
+    let part = |replica| QuorumRule::at_least(1, ReplicaSet::one(replica));
+
+    for (need, weights, expected) in [
+        (1, [1, 1, 1], "any of (1 of {0}, 1 of {1}, 1 of {2})"),
+        (2, [1, 1, 1], "2 of (1 of {0}, 1 of {1}, 1 of {2})"),
+        (3, [1, 1, 1], "all of (1 of {0}, 1 of {1}, 1 of {2})"),
+        (1, [2, 1, 0], "1 votes of (2 × 1 of {0}, 1 × 1 of {1}, 0 × 1 of {2})"),
+        (3, [2, 1, 1], "3 votes of (2 × 1 of {0}, 1 × 1 of {1}, 1 × 1 of {2})"),
+    ] {
+        let rule = QuorumRule::threshold(need, weights.into_iter().zip((0..3).map(part))).unwrap();
+        assert_eq!(rule.to_string(), expected);
+        assert_eq!(format!("{rule:?}"), expected);
+    }
+}
+
+#[test]
+fn a_read_outcome_mentions_stale_replicas_only_if_there_are_any() {
+    let found = |behind| ReadOutcome::Found { holders: [0, 2].into(), behind }.to_string();
+    assert_eq!(found(ReplicaSet::one(1)), "found at {0, 2}, behind: {1}");
+    assert_eq!(found(ReplicaSet::EMPTY), "found at {0, 2}");
+}
+
+#[test]
+fn a_write_outcome_mentions_hints_and_refusals_only_if_there_are_any() {
+    let committed = |hinted| WriteOutcome::Committed { acked: [0, 3].into(), hinted }.to_string();
+    assert_eq!(committed(ReplicaSet::EMPTY), "committed: acknowledged by {0, 3}");
+    assert_eq!(committed([1].into()), "committed: acknowledged by {0, 3}, with hints for {1}");
+
+    let not_stored = |refused| WriteOutcome::NotStored { up: [0, 2].into(), refused }.to_string();
+    assert_eq!(not_stored(ReplicaSet::EMPTY), "not stored: only {0, 2} are up");
+    assert_eq!(not_stored([0, 2].into()), "not stored: refused by {0, 2}");
+}
+
+#[test]
+fn the_debug_output_of_a_tree_omits_its_secret() {
+    let debug = |depth, secret| format!("{:?}", MerkleTree::new(depth, secret).unwrap());
+    assert_eq!(debug(1, [7; 16]), debug(1, [8; 16]));
+    assert_ne!(debug(1, [7; 16]), debug(2, [7; 16]));
+}
