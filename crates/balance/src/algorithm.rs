@@ -31,6 +31,9 @@ pub enum Algorithm {
     Random,
     /// The backend with the lowest load relative to its weight. Equal backends take turns by weight. O(n).
     ///
+    /// If a backend is busier or excluded when it has its turn, the next equal one in the list gets the call, whatever
+    /// its weight.
+    ///
     /// The load is the number of calls that wait for their response. Open [streams](crate::Pick::responded) only break
     /// ties. Recent failures count as load, so that a backend that fails immediately does not look idle.
     LeastConnections,
