@@ -48,12 +48,14 @@ impl Register {
     fn read(&mut self) -> Result<&'static str, Box<dyn Error>> {
         let mut read = ReadOp::<Stamp>::new(&self.quorum, ReadMode::Linearizable)?;
 
+        let mut replies = Vec::new();
         let mut steps = vec![read.start(self.up)];
         while let Some(step) = steps.pop() {
             match step {
                 ReadStep::Send(to) => {
                     for replica in to.iter() {
                         let stored = self.replicas[usize::from(replica)];
+                        replies.extend(stored);
                         steps.push(read.on_reply(replica, stored.map(|(stamp, _)| stamp).as_ref()));
                     }
                 }
@@ -65,10 +67,9 @@ impl Register {
                         steps.push(read.on_written_back(replica));
                     }
                 }
-                ReadStep::Done(ReadOutcome::Found { holders, .. }) => {
-                    let holder = holders.lowest().ok_or("no replica has the value")?;
-                    let stored = self.replicas[usize::from(holder)];
-                    return Ok(stored.ok_or("a replica lost the value")?.1);
+                ReadStep::Done(ReadOutcome::Found { .. }) => {
+                    let reply = replies.iter().find(|(stamp, _)| Some(stamp) == read.newest());
+                    return Ok(reply.ok_or("no reply has the newest version")?.1);
                 }
                 ReadStep::Done(other) => return Err(other.to_string().into()),
                 ReadStep::Wait => {}

@@ -60,10 +60,10 @@ pub enum ReadStep {
 #[must_use = "the outcome says whether the read has a result"]
 // Exhaustive, because a caller that ignored a new variant could lose data.
 pub enum ReadOutcome {
-    /// The result is the [newest](crate::ReadOp::newest) version.
+    /// The result is the [newest](crate::ReadOp::newest) version: return the value of a reply with exactly this version.
+    /// If there is none, the version combines siblings from several replicas: merge the values of the replies that it covers.
     Found {
-        /// The replicas that have exactly this version, so that the value of any of them is the result. If
-        /// the set is empty, the version combines siblings from several replicas: merge their values.
+        /// The replicas that have this version or, after a write-back, a later one.
         holders: ReplicaSet,
         /// The replicas that are behind. Repair them, unless the mode is [`ReadMode::Fast`].
         behind: ReplicaSet,
