@@ -163,7 +163,7 @@ fn check_rule(option: &'static str, rule: &QuorumRule, n: u8) -> Result<(), Conf
         return Ok(());
     }
 
-    if let Some(need) = rule.count() {
+    if let Some(need) = rule.count().filter(|_| rule.replicas() == all) {
         return Err(ConfigError::new(option, need, format!("1 to {n}")));
     }
     let expected = format!("a rule that replicas 0 to {} can meet", n - 1);

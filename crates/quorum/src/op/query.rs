@@ -109,9 +109,11 @@ impl<S: Version> QueryOp<S> {
 
     /// Reports that a replica does not respond.
     pub fn on_fail(&mut self, replica: u8) -> QueryStep {
-        if self.sent.contains(replica) && !self.answered.contains(replica) {
-            self.failed.insert(replica);
+        if !self.sent.contains(replica) || self.answered.contains(replica) {
+            return QueryStep::Wait;
         }
+
+        self.failed.insert(replica);
         self.decide()
     }
 

@@ -46,10 +46,6 @@ fn counts_have_disjoint_quorum(
     other_of: ReplicaSet,
     other_need: u32,
 ) -> bool {
-    if need > of.len() || other_need > other_of.len() {
-        return false;
-    }
-
     // Each rule first takes the replicas that the other does not count.
     let shared = need.saturating_sub((of - other_of).len());
     let other_shared = other_need.saturating_sub((other_of - of).len());

@@ -422,6 +422,13 @@ fn a_query_is_unavailable_if_too_few_replicas_can_answer() {
 }
 
 #[test]
+fn a_query_ignores_a_failure_before_its_start() {
+    let mut query = QueryOp::<u64>::new(&Quorum::majority(3).unwrap());
+    assert_eq!(query.on_fail(0), QueryStep::Wait);
+    assert_eq!(query.start(ReplicaSet::first(3)), QueryStep::Send(ReplicaSet::first(3)));
+}
+
+#[test]
 fn a_query_accepts_an_answer_after_a_failure() {
     let mut query = QueryOp::<u64>::new(&Quorum::majority(3).unwrap());
     let _ = query.start(ReplicaSet::first(3));

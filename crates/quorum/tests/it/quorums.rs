@@ -302,3 +302,10 @@ fn the_error_for_reads_that_miss_writes_says_how_many_replies_they_need() {
     assert_eq!((error.option(), error.given()), ("read", "1"));
     assert!(error.expected().starts_with("4 to 5 "), "{error}");
 }
+
+#[test]
+fn the_error_for_a_rule_with_an_unknown_replica_shows_the_rule() {
+    let rule = QuorumRule::at_least(2, [0, 1, 5].into());
+    let error = Quorum::builder(3).write_rule(rule).build().unwrap_err().to_string();
+    assert!(error.contains("{0, 1, 5}") && error.contains("replicas 0 to 2"), "{error}");
+}
