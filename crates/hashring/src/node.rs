@@ -19,9 +19,9 @@ pub struct Node {
     id: Arc<str>,
     #[cfg_attr(feature = "serde", serde(default = "default_weight"))]
     weight: u32,
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    #[cfg_attr(feature = "serde", serde(default))]
     zone: Option<Arc<str>>,
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    #[cfg_attr(feature = "serde", serde(default))]
     label: Option<Arc<str>>,
 }
 

@@ -110,13 +110,14 @@ impl<'de> Deserialize<'de> for ReplicaSet {
 #[serde(deny_unknown_fields)]
 struct RuleForm {
     need: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default)]
     of: Option<ReplicaSet>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     parts: Vec<(u32, QuorumRule)>,
 }
 
-/// Serializes the rule as `{"need": 2, "of": [0, 1, 2]}` or `{"need": 3, "parts": [[weight, rule], …]}`.
+/// Serializes the rule as `{"need": 2, "of": [0, 1, 2], "parts": []}` or `{"need": 3, "of": null, "parts": [[weight, rule], …]}`.
+/// In a configuration file, the empty field can be left out.
 impl Serialize for QuorumRule {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let (need, parts) = self.parts();

@@ -8,7 +8,7 @@ fn configurations_are_readable_json() {
     let config = Ring::builder().vnodes(5).nodes(nodes);
     let text = serde_json::to_string(&config).expect("text");
     let options = r#""layout":"absolute","vnodes":5"#;
-    let nodes = r#"[{"id":"a","weight":1},{"id":"b","weight":3,"zone":"z","label":"c"}]"#;
+    let nodes = r#"[{"id":"a","weight":1,"zone":null,"label":null},{"id":"b","weight":3,"zone":"z","label":"c"}]"#;
     assert_eq!(text, format!(r#"{{"nodes":{nodes},{options}}}"#));
     let parsed: RingBuilder = serde_json::from_str(&text).expect("the same text");
     assert_eq!(parsed, config);
@@ -17,6 +17,15 @@ fn configurations_are_readable_json() {
         let invalid = text.replacen(from, to, 1);
         assert!(serde_json::from_str::<RingBuilder>(&invalid).is_err(), "{invalid}");
     }
+}
+
+#[test]
+fn a_format_without_field_names_reads_a_configuration_back() {
+    let nodes = [Node::new("a"), Node::new("b").with_zone("z"), Node::new("c").with_label("d")];
+    let config = Ring::builder().nodes(nodes);
+
+    let bytes = postcard::to_stdvec(&config).expect("bytes");
+    assert_eq!(postcard::from_bytes::<RingBuilder>(&bytes).expect("the same bytes"), config);
 }
 
 #[cfg(feature = "ketama")]

@@ -15,6 +15,10 @@ use crate::quorums::{grid, weighted};
 fn same<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) -> String {
     let text = serde_json::to_string(value).expect("it serializes");
     assert_eq!(&serde_json::from_str::<T>(&text).expect(&text), value);
+
+    // This format has no field names, so it cannot skip a field.
+    let bytes = postcard::to_stdvec(value).expect("it serializes");
+    assert_eq!(&postcard::from_bytes::<T>(&bytes).expect(&text), value);
     text
 }
 
