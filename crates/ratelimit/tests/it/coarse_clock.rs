@@ -153,3 +153,32 @@ fn keys_without_space_get_their_shared_limit_and_no_more() {
     limiter.reconfigure(Limit::Unlimited).unwrap();
     assert_eq!(allowed(3_000..4_000), 1_000);
 }
+
+#[test]
+fn a_slow_bucket_allows_requests_by_the_coarse_clock() {
+    let clock = ManualClock::new();
+    let limiter = coarse(&clock, "1/s burst 10", 10);
+    assert!(limiter.check("ada").is_allowed());
+
+    clock.advance(LAG / 2);
+    assert_eq!(limiter.check("ada").reset_after(), Duration::from_secs(2));
+}
+
+#[test]
+fn a_cached_denial_of_keys_without_space_counts_down_and_expires_after_the_lag() {
+    let clock = ManualClock::new();
+    let limiter = coarse(&clock, "1/min", 1);
+    assert_eq!(
+        ["ada", "bob", "eve"].map(|key| limiter.check(key).is_allowed()),
+        [true, true, false]
+    );
+    limiter.refund("bob", 1);
+
+    clock.advance(LAG / 2);
+    let cached = limiter.check("eve");
+    let left = Duration::from_secs(60).saturating_sub(LAG / 2);
+    assert_eq!((retry_after(cached), cached.reset_after()), (Some(left), left));
+
+    clock.advance(LAG / 2);
+    assert!(limiter.check("eve").is_allowed());
+}

@@ -194,3 +194,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_denied_request_changes_the_refill_only_to_a_higher_rate() {
+    for (new, seconds) in [
+        ("100/day burst N", 3_600),
+        ("1/min burst N", 3_600),
+        ("2/min burst N", 30),
+        ("log N/min", 60),
+    ] {
+        let (limiter, _) = manual("blocked");
+        assert!(limiter.check_n(&ada("fixed N/h", 60), 60).is_allowed());
+
+        let wait = retry_after(limiter.check(&ada(new, 60)));
+        assert_eq!(wait, Some(Duration::from_secs(seconds)), "{new}");
+    }
+}

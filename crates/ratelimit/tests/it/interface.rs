@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use voussoir_ratelimit::{Answer, Key, Limit, ManualClock, RateLimit, RateLimiter, TokenBucket};
+use voussoir_ratelimit::{
+    Answer, ConfigError, Decision, Denied, Key, Limit, ManualClock, Plan, RateLimit, RateLimiter,
+    RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
+};
 
 use crate::{manual, plan};
 
@@ -98,8 +101,6 @@ fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
 #[cfg(feature = "serde")]
 #[test]
 fn a_file_has_a_limit_or_plans_and_can_be_reloaded() {
-    use voussoir_ratelimit::RateLimiterBuilder;
-
     let read = |text: &str| toml::from_str::<RateLimiterBuilder>(text);
     let single = read(r#"limit = "5/day""#).unwrap();
     assert_eq!(single, RateLimiter::builder(TokenBucket::per_day(5)));
@@ -115,4 +116,99 @@ fn a_file_has_a_limit_or_plans_and_can_be_reloaded() {
 
     let error = read("max_keys = 9").unwrap_err().to_string();
     assert!(error.contains("expected a `limit`, or 1 or more `plans`"), "{error}");
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_sets_the_bound_of_keys() {
+    let read: RateLimiterBuilder = toml::from_str("limit = '5/day' \n max_keys = 9").unwrap();
+    assert_eq!(read, RateLimiter::builder(TokenBucket::per_day(5)).max_keys(9));
+}
+
+#[test]
+fn a_restarted_limit_is_reported_with_its_plan() {
+    let (limiter, _) = manual("unlimited");
+    let restarted = RateLimit::reconfigure(&limiter, plan("free", "9/h").into()).unwrap();
+
+    let messages: Vec<_> = restarted.iter().map(ToString::to_string).collect();
+    assert_eq!(messages, ["limit `9/h` of plan `free` starts from scratch"]);
+}
+
+#[test]
+fn a_key_has_the_plan_or_the_limit_that_was_set_last() {
+    let limit = Limit::from(TokenBucket::per_hour(9));
+    let ada = Key::new("ada");
+
+    for (key, expected) in [
+        (ada, (None, None)),
+        (ada.with_limit(limit).with_plan("pro"), (Some("pro"), None)),
+        (ada.with_plan("pro").with_limit(limit), (None, Some(limit))),
+    ] {
+        assert_eq!((key.plan(), key.limit()), expected);
+    }
+}
+
+#[test]
+fn a_builder_returns_its_plans_in_order() {
+    let builder = RateLimiter::builder(plan("free", "1/s")).plan(plan("pro", "9/s"));
+    assert_eq!(builder.plans(), [plan("free", "1/s"), plan("pro", "9/s")]);
+}
+
+#[test]
+fn debug_output_shows_the_plan_but_never_the_key() {
+    let limiter = RateLimiter::new(plan("pro", "9/h"));
+    let key = Key::new("secret").with_plan("pro");
+    let answer = RateLimit::check(&limiter, &key, 1);
+
+    for text in [format!("{key:?}"), format!("{answer:?}"), format!("{limiter:?}")] {
+        assert!(text.contains("\"pro\"") && !text.contains("secret"), "{text}");
+    }
+}
+
+/// A limiter that implements only the required methods.
+struct Minimal(RateLimiter);
+
+impl RateLimit for Minimal {
+    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        RateLimit::check(&self.0, key, n)
+    }
+
+    fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        RateLimit::peek(&self.0, key, n)
+    }
+
+    fn until_ready_within(
+        &self,
+        key: &Key<'_>,
+        n: u32,
+        max_wait: Duration,
+    ) -> Answer<Result<(), Denied>> {
+        RateLimit::until_ready_within(&self.0, key, n, max_wait)
+    }
+
+    fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+        RateLimit::refund(&self.0, key, n)
+    }
+
+    fn force_consume(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+        RateLimit::force_consume(&self.0, key, n)
+    }
+
+    fn remove(&self, key: &Key<'_>) -> Answer<Result<bool, StoreError>> {
+        RateLimit::remove(&self.0, key)
+    }
+
+    fn reconfigure(&self, options: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
+        self.0.reconfigure(options)
+    }
+}
+
+#[test]
+fn your_own_limiter_can_block_a_thread_without_implementing_it() {
+    let limiter = Minimal(manual("2/h").0);
+    let key = Key::new("ada");
+    limiter.until_ready_blocking(&key, 2, Duration::ZERO).unwrap();
+
+    let denied = limiter.until_ready_blocking(&key, 1, Duration::ZERO).unwrap_err();
+    assert_eq!(denied.retry_after(), Some(HOUR / 2));
 }

@@ -1,11 +1,11 @@
 //! Limiters with many threads, clocks that misbehave, and floods of keys.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use voussoir_core::{Clock, ManualClock, Nanos};
-use voussoir_ratelimit::{Limit, RateLimiter, TokenBucket};
+use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 
 use crate::retry_after;
 
@@ -272,4 +272,28 @@ fn public_types_can_be_shared_by_threads() {
     use voussoir_ratelimit::{Denied, Plan, RateLimiterBuilder};
     fn is_shared<T: Clone + Send + Sync + Unpin + 'static>() {}
     is_shared::<(RateLimiter, RateLimiterBuilder, Plan, Denied)>();
+}
+
+/// A thread can be suspended between reading the clock and locking the key.
+#[test]
+fn an_outdated_reading_of_the_clock_brings_no_tokens_back() {
+    static IS_OUTDATED: AtomicBool = AtomicBool::new(false);
+    let now = || Nanos::from_secs(if IS_OUTDATED.swap(false, Ordering::Relaxed) { 5 } else { 10 });
+    let builder = RateLimiter::builder(crate::plan("a", "log 1/s"));
+    let limiter = builder.clock(Clock::new(now, |_| async {})).build().unwrap();
+    assert!(limiter.check("ada").is_allowed());
+
+    IS_OUTDATED.store(true, Ordering::Relaxed);
+    assert!(!limiter.peek("ada").is_allowed());
+    assert!(!limiter.check("ada").is_allowed());
+}
+
+#[test]
+fn the_length_includes_keys_with_a_custom_limit() {
+    let (limiter, _) = crate::manual("3/h");
+    assert!(limiter.is_empty());
+
+    limiter.force_consume("ada", 1);
+    limiter.force_consume(&Key::new("bob").with_limit(TokenBucket::per_hour(9)), 1);
+    assert_eq!((limiter.len(), limiter.is_empty()), (2, false));
 }

@@ -6,6 +6,8 @@ mod coarse_clock;
 mod composition;
 mod custom;
 mod custom_model;
+mod decision;
+mod eviction;
 mod interface;
 mod limiter;
 mod memory;
@@ -19,6 +21,7 @@ mod real_clock;
 mod text;
 #[cfg(feature = "tokio")]
 mod waiting;
+mod windows;
 
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use voussoir_core::ManualClock;
-use voussoir_ratelimit::{RateLimiter, TokenBucket};
+use voussoir_ratelimit::{Key, RateLimiter, SlidingWindowLog, TokenBucket};
 
 const FLOOD: u64 = 50_000;
 
@@ -55,4 +55,50 @@ fn a_known_key_does_not_allocate() {
     let check = || assert!(limiter.check("ada").is_allowed());
     check();
     assert_eq!(allocation_counter::measure(check).count_total, 0);
+}
+
+#[test]
+fn an_empty_limiter_reports_nearly_all_its_memory() {
+    let builder = RateLimiter::builder(TokenBucket::per_hour(9)).clock(&ManualClock::new());
+    let mut limiter = None;
+    let allocated = allocation_counter::measure(|| limiter = builder.build().ok());
+
+    let allocated = usize::try_from(allocated.bytes_current).unwrap();
+    let reported = limiter.unwrap().memory_bytes();
+    assert!(reported.abs_diff(allocated) < allocated / 10, "{reported} of {allocated} bytes");
+}
+
+#[test]
+fn the_reported_memory_grows_by_what_the_keys_allocate() {
+    for limits in ["9/h", "log 9/h", "9/h, fixed 9/day, log 9/day"] {
+        let builder = RateLimiter::builder(crate::plan("default", limits)).max_keys(50);
+        let limiter = builder.clock(&ManualClock::new()).build().unwrap();
+        let empty = limiter.memory_bytes();
+
+        let allocated = allocation_counter::measure(|| {
+            for key in (0..50_u32).cycle().take(250) {
+                assert!(limiter.check(&key).is_allowed());
+            }
+            // Half of the keys with a custom limit do not fit.
+            for key in 1..=100_u32 {
+                let key = Key::new(&key).with_limit(SlidingWindowLog::per_hour(key));
+                assert!(limiter.check(&key).is_allowed());
+            }
+        });
+
+        let allocated = usize::try_from(allocated.bytes_current).unwrap();
+        assert_eq!(limiter.memory_bytes(), empty + allocated, "{limits}");
+    }
+}
+
+#[test]
+fn a_new_key_releases_the_memory_of_removed_keys() {
+    let builder = RateLimiter::builder(TokenBucket::per_hour(1)).max_keys(250);
+    let limiter = builder.clock(&ManualClock::new()).build().unwrap();
+    assert!((0..250).all(|key| limiter.check(&key).is_allowed()));
+    let full = limiter.memory_bytes();
+
+    assert!((0..250).all(|key| limiter.remove(&key)));
+    assert!(limiter.check("ada").is_allowed());
+    assert!(limiter.memory_bytes() < full / 4, "{} of {full} bytes", limiter.memory_bytes());
 }

@@ -179,3 +179,16 @@ fn an_observer_can_use_its_limiter() {
     let limiter = LIMITER.get_or_init(|| builder.build().unwrap());
     assert!((0..9).all(|_| limiter.check("ada").is_allowed()));
 }
+
+#[test]
+fn a_cost_of_zero_causes_no_event() {
+    let costs = Arc::new(Mutex::new(Vec::new()));
+    let seen = Arc::clone(&costs);
+    let observer = move |event: &LimiterEvent<'_>| seen.lock().unwrap().push(event.decision.cost());
+    let limiter = RateLimiter::builder(BUCKET).observer(observer).build().unwrap();
+
+    for cost in [0, 1, 0] {
+        assert!(limiter.check_n("ada", cost).is_allowed());
+    }
+    assert_eq!(*costs.lock().unwrap(), [1]);
+}

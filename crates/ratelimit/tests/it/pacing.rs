@@ -256,3 +256,17 @@ async fn a_real_timer_never_exceeds_the_rate() {
         assert!(measured <= f64::from(*rate), "{limit}: {measured}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn reading_the_state_of_a_key_does_not_lower_its_rate() {
+    let limiter = limiter("5000/s burst 1");
+    let start = Instant::now();
+
+    let mut times = Vec::new();
+    for _ in 0..50 {
+        limiter.until_ready("all").await;
+        times.push(start.elapsed());
+        assert!(limiter.check_n("all", 0).is_allowed());
+    }
+    assert_paced(&times, 5_000, MILLISECOND, "with checks of cost 0");
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use voussoir_ratelimit::{Key, RateLimiter, RateLimiterBuilder};
 
-use crate::{manual, plan};
+use crate::{manual, plan, retry_after};
 
 const HUNDRED: [&str; 7] = [
     "100/h",
@@ -141,4 +141,59 @@ fn a_new_bound_of_keys_keeps_the_counts_and_outlasts_new_plans() {
     limiter.reconfigure(RateLimiter::builder(daily(2)).max_keys(1)).unwrap();
     assert_eq!(limiter.check_n("ada", 0).remaining(), 1);
     assert!(limiter.reconfigure(RateLimiter::builder(daily(2)).max_keys(0)).is_err());
+}
+
+#[test]
+fn a_new_limit_continues_the_most_similar_old_one() {
+    // After ten minutes, `60/h` has refilled 10 of the 50 tokens, `120/h` 20, and `60/90min` almost 7.
+    for (old, new, expected) in [
+        ("60/h, 60/90min", "100/80min", 56),
+        ("60/h, 60/90min", "100/70min", 60),
+        ("60/h, fixed 100/h", "fixed 200/h", 150),
+        ("fixed 100/h, 60/h", "200/h", 160),
+        ("60/h, 120/h", "120/h", 90),
+    ] {
+        let (limiter, clock) = manual(old);
+        assert!(limiter.check_n("ada", 50).is_allowed());
+        clock.advance(Duration::from_secs(600));
+
+        limiter.reconfigure(plan("default", new)).unwrap();
+        assert_eq!(left(&limiter, "ada", "default"), expected, "{old} to {new}");
+    }
+}
+
+#[test]
+fn requests_keep_their_age_under_a_similar_limit_and_count_as_new_under_another() {
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    for (old, new, minutes_until_reset) in [
+        ("10/h", "20/h", 5),
+        ("fixed 10/h anchored", "fixed 20/h anchored", 40),
+        ("sliding 10/h", "sliding 20/h", 50),
+        ("log 10/h", "log 20/2h", 100),
+        ("fixed 10/2h", "fixed 20/2h anchored", 120),
+        ("fixed 10/2h", "fixed 20/day", 24 * 60 - 70),
+        ("log 10/h", "sliding 20/h", 110),
+    ] {
+        let (limiter, clock) = manual(old);
+        clock.advance(50 * MINUTE);
+        assert!(limiter.check_n("ada", 5).is_allowed());
+        clock.advance(20 * MINUTE);
+
+        limiter.reconfigure(plan("default", new)).unwrap();
+        let reset = limiter.peek_n("ada", 0).reset_after();
+        assert_eq!(reset, minutes_until_reset * MINUTE, "{old} to {new}");
+    }
+}
+
+#[test]
+fn removing_another_plan_of_a_key_does_not_cancel_its_debt() {
+    let (limiter, _) = manual("10/s");
+    let free = plan("free", "10/s debt 20");
+    limiter.reconfigure(RateLimiter::builder(free.clone()).plan(plan("pro", "10/s"))).unwrap();
+    limiter.force_consume("ada", 30);
+    limiter.force_consume(&Key::new("ada").with_plan("pro"), 10);
+
+    limiter.reconfigure(free).unwrap();
+    assert_eq!(retry_after(limiter.check("ada")), Some(Duration::from_millis(2_100)));
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use voussoir_ratelimit::{Limit, ManualClock, RateLimiter, TokenBucket};
+use voussoir_ratelimit::{FixedWindow, LeakyBucket, Limit, ManualClock, RateLimiter, TokenBucket};
 
 #[test]
 fn a_limit_can_be_read_from_its_text() {
@@ -120,4 +120,37 @@ fn messages_round_the_wait_up_to_milliseconds() {
 
     let denied = limiter.check_n("all", 2).into_result().expect_err("too many");
     assert_eq!(denied.to_string(), "rate limited: cost 2 exceeds the limit of 1");
+}
+
+#[test]
+fn options_without_an_effect_leave_a_limit_equal() {
+    let leaky = LeakyBucket::per_second(5);
+    assert_eq!(leaky.queue(0), leaky);
+
+    let fixed = FixedWindow::per_minute(5);
+    assert_eq!(fixed.burst(9).anchored(), fixed.anchored());
+    assert_eq!(fixed.anchored().burst(9), fixed.anchored());
+}
+
+#[test]
+fn a_limit_tells_its_capacity_and_the_time_to_refill_it() {
+    for (text, capacity, seconds) in [
+        ("10/min burst 25", 25, 150),
+        ("leaky 10/min queue 4", 5, 30),
+        ("fixed 10/min burst 25", 25, 180),
+        ("log 10/min", 10, 60),
+        ("0/min burst 5", 0, 0),
+        ("unlimited", u32::MAX, 0),
+        ("blocked", 0, 0),
+    ] {
+        let limit: Limit = text.parse().expect(text);
+        assert_eq!(limit.capacity(), capacity, "{text}");
+        assert_eq!(limit.refill_time(), Duration::from_secs(seconds), "{text}");
+    }
+}
+
+#[test]
+fn a_bucket_has_no_debt_unless_one_is_set() {
+    let bucket = TokenBucket::per_second(5);
+    assert_eq!([bucket.max_debt(), bucket.debt(20).max_debt()], [0, 20]);
 }

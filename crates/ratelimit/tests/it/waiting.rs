@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{self, Instant};
 use voussoir_core::{Clock, Nanos};
+use voussoir_ratelimit::internal::{LineId, Wait, WaitLines};
 use voussoir_ratelimit::{Key, Limit, RateLimiter, TokenBucket};
 
 use crate::plan;
@@ -261,4 +262,35 @@ async fn the_limit_of_the_callers_plan_counts() {
         limiter.until_ready(&Key::new(&7).with_plan("pro")).await;
     }
     assert_eq!(start.elapsed().as_secs(), 1);
+}
+
+/// A slow answer does not cost the first caller its turn, and the line moves by more than one caller per round trip.
+#[tokio::test(start_paused = true)]
+async fn callers_ask_a_server_concurrently_once_the_first_has_found_enough_tokens() {
+    const ROUND_TRIP: Duration = Duration::from_millis(300);
+
+    let server = limiter("fixed 3/s anchored");
+    server.force_consume("all", 3);
+    let lines = Arc::new(WaitLines::remote(Clock::system(), Duration::from_secs(60)));
+    let start = Instant::now();
+
+    let spawn = |()| {
+        let server = server.clone();
+        let lines = Arc::clone(&lines);
+        tokio::spawn(async move {
+            let server = &server;
+            let ask = move |operation| async move {
+                time::sleep(ROUND_TRIP).await;
+                server.apply(&Key::new("all"), operation, 1)
+            };
+            let _ = lines.wait(LineId { key: 0, scope: 0 }, Wait::forever(), ask).await;
+            start.elapsed().as_millis()
+        })
+    };
+
+    let mut served = Vec::new();
+    for task in [(); 3].map(spawn) {
+        served.push(task.await.unwrap());
+    }
+    assert_eq!(served, [1_300, 1_600, 1_600]);
 }

@@ -1,0 +1,53 @@
+//! Decisions that other limiters create and combine, and decisions on a cost of 0.
+
+use std::time::Duration;
+
+use voussoir_ratelimit::Decision;
+
+use crate::{manual, retry_after};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+#[test]
+fn a_created_decision_returns_its_arguments() {
+    let numbers = |it: Decision| (it.limit(), it.cost(), it.remaining(), it.reset_after());
+
+    let allowed = Decision::allow(9, 2, 5, 7 * SECOND, SECOND);
+    assert_eq!(numbers(allowed), (9, 2, 5, 7 * SECOND));
+    assert_eq!((allowed.delay(), retry_after(allowed)), (SECOND, None));
+
+    let denied = Decision::deny(9, 2, 1, 7 * SECOND, SECOND);
+    assert_eq!(numbers(denied), (9, 2, 1, 7 * SECOND));
+    assert_eq!((denied.delay(), retry_after(denied)), (Duration::ZERO, Some(SECOND)));
+}
+
+#[test]
+fn the_strictest_decision_has_the_longest_wait_then_delay_then_the_fewest_tokens() {
+    let ascending = [
+        Decision::allow(9, 2, 5, SECOND, Duration::ZERO),
+        Decision::allow(9, 2, 1, SECOND, Duration::ZERO),
+        Decision::allow(9, 2, 5, SECOND, SECOND),
+        Decision::deny(9, 2, 1, SECOND, SECOND),
+        Decision::deny(9, 2, 1, SECOND, Duration::MAX),
+        // A cost above the capacity is stricter than any wait.
+        Decision::deny(1, 2, 1, SECOND, SECOND),
+    ];
+
+    for last in 0..ascending.len() {
+        let decisions = ascending[..=last].iter().copied();
+        assert_eq!(Decision::strictest(decisions.clone()).limit_index(), last);
+        assert_eq!(Decision::strictest(decisions.rev()).limit_index(), 0, "{last}");
+    }
+}
+
+#[test]
+fn a_cost_of_zero_is_allowed_immediately_despite_a_debt_or_a_full_queue() {
+    for limit in ["5/s debt 20", "leaky 5/s queue 3"] {
+        let (limiter, _) = manual(limit);
+        limiter.force_consume("ada", 100);
+
+        let decision = limiter.check_n("ada", 0);
+        assert!(decision.is_allowed(), "{limit}");
+        assert_eq!((decision.remaining(), decision.delay()), (0, Duration::ZERO), "{limit}");
+    }
+}

@@ -1,0 +1,82 @@
+//! Examples of the window algorithms, calculated by hand.
+
+use std::time::Duration;
+
+use voussoir_core::Nanos;
+use voussoir_ratelimit::Decision;
+
+use crate::{manual, retry_after};
+
+/// Returns the remaining tokens, the seconds until a retry (0 if there is none), and the seconds until the reset.
+fn numbers(decision: Decision) -> (u32, u64, u64) {
+    let wait = retry_after(decision).unwrap_or_default();
+    (decision.remaining(), wait.as_secs(), decision.reset_after().as_secs())
+}
+
+/// Checks one request for each step: its time in seconds, its cost, and the expected [`numbers`].
+fn assert_steps(limit: &str, steps: &[(u64, u32, (u32, u64, u64))]) {
+    let (limiter, clock) = manual(limit);
+    for &(time, cost, expected) in steps {
+        clock.set(Nanos::from_secs(time));
+        assert_eq!(numbers(limiter.check_n("ada", cost)), expected, "cost {cost} at {time} s");
+    }
+}
+
+#[test]
+fn the_previous_window_of_a_sliding_counter_fades_evenly() {
+    let steps = [
+        (0, 0, (10, 0, 0)),
+        (0, 10, (0, 0, 120)),
+        // Four tokens have faded 24 s into the next window.
+        (15, 4, (0, 69, 105)),
+        (75, 4, (2, 9, 45)),
+        (84, 4, (0, 0, 96)),
+    ];
+    assert_steps("sliding 10/min", &steps);
+}
+
+#[test]
+fn each_fixed_window_adds_its_limit_to_the_saved_tokens() {
+    let steps = [(0, 30, (0, 0, 180)), (15, 14, (0, 105, 165)), (130, 21, (20, 50, 50))];
+    assert_steps("fixed 10/min burst 30", &steps);
+}
+
+#[test]
+fn a_log_denies_a_request_until_enough_older_ones_have_expired() {
+    let steps = [
+        (0, 5, (5, 0, 60)),
+        (10, 3, (2, 0, 60)),
+        (20, 0, (2, 0, 50)),
+        (20, 7, (2, 40, 50)),
+        (20, 8, (2, 50, 50)),
+    ];
+    assert_steps("log 10/min", &steps);
+}
+
+#[test]
+fn a_log_refunds_its_newest_tokens_first() {
+    for (refund, remaining, reset) in [(1, 3, 60), (3, 5, 50), (5, 7, 50), (9, 10, 0)] {
+        let (limiter, clock) = manual("log 10/min");
+        limiter.force_consume("ada", 5);
+        clock.advance(Duration::from_secs(10));
+        limiter.force_consume("ada", 3);
+
+        limiter.refund("ada", refund);
+        assert_eq!(numbers(limiter.peek_n("ada", 0)), (remaining, 0, reset), "{refund}");
+
+        clock.advance(Duration::from_secs(reset));
+        assert_eq!(numbers(limiter.peek_n("ada", 0)), (10, 0, 0), "{refund}");
+    }
+}
+
+#[test]
+fn forcing_tokens_from_an_exhausted_window_does_not_postpone_its_reset() {
+    for (limit, reset) in [("fixed 5/min", 50), ("sliding 5/min", 110), ("log 5/min", 50)] {
+        let (limiter, clock) = manual(limit);
+        limiter.force_consume("ada", 5);
+        clock.advance(Duration::from_secs(10));
+
+        limiter.force_consume("ada", 5);
+        assert_eq!(numbers(limiter.peek_n("ada", 0)), (0, 0, reset), "{limit}");
+    }
+}
