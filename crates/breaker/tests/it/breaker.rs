@@ -235,3 +235,20 @@ fn threads_get_exactly_the_half_open_calls() {
         assert_eq!(breaker.state(), Open);
     }
 }
+
+#[test]
+fn an_ignored_permit_does_not_count_as_abandoned() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    for _ in 0..100 {
+        clock.advance(SECOND);
+        breaker.try_acquire().unwrap().ignore();
+    }
+
+    assert_eq!(breaker.state(), Closed);
+}
+
+#[test]
+fn states_print_their_names() {
+    let line = format!("{Closed} {Open:>6} {HalfOpen} {Isolated}");
+    assert_eq!(line, "closed   open half_open isolated");
+}

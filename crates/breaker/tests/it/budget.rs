@@ -205,3 +205,12 @@ fn a_file_can_turn_the_budget_off() {
     let error = read("'off'").unwrap_err().to_string();
     assert!(error.contains(r#"expected a share such as 0.1, or "unlimited""#), "{error}");
 }
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_can_give_the_share_as_an_integer() {
+    let mut file = serde_json::json!(retry());
+    file["budget"] = 2.into();
+
+    assert_eq!(serde_json::from_value::<Retry>(file).unwrap(), retry().budget(2.0));
+}

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::task::Poll;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use voussoir_breaker::{
     BreakerEvent, Bulkhead, BulkheadBuilder, BulkheadError, BulkheadPermit, Clock, ManualClock,
@@ -18,7 +18,7 @@ use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 use voussoir_core::internal::block_on;
 
-use crate::common::{Events, MS, poll, sized};
+use crate::common::{Events, MS, SECOND, poll, sized};
 
 /// Creates a bulkhead whose time stands still.
 fn build(builder: BulkheadBuilder) -> Bulkhead {
@@ -478,4 +478,126 @@ fn a_policy_passes_its_key_and_its_priority_to_the_bulkhead() {
         calls.retain_mut(|call| poll(call.as_mut()).is_pending());
     }
     assert_eq!(*served.borrow(), "HaXb");
+}
+
+fn hold(pool: &Bulkhead, clock: &ManualClock, time: Duration) {
+    let _permit = pool.try_acquire().expect("free");
+    clock.advance(time);
+}
+
+#[test]
+fn a_rejection_blames_the_key_only_if_it_holds_too_many_permits() {
+    use BulkheadError::{Full, ShareUsedUp};
+
+    for (own, others, limit, expected) in [
+        (8, 0, 10, ShareUsedUp),
+        (8, 2, 10, ShareUsedUp),
+        (5, 4, 10, ShareUsedUp),
+        (2, 8, 10, Full),
+        (0, 10, 10, Full),
+        (1, 0, 0, Full),
+    ] {
+        let pool = queue(10, 0);
+        let ann = pool.for_key("ann");
+        let _own: Vec<_> = (0..own).map(|_| ann.try_acquire().unwrap()).collect();
+        let _others: Vec<_> = (0..others).map(|_| pool.try_acquire().unwrap()).collect();
+
+        pool.set_limit(limit);
+        assert_eq!(ann.try_acquire().unwrap_err(), expected, "{own} + {others} of {limit}");
+    }
+}
+
+#[test]
+fn calls_without_a_key_leave_permits_free_only_while_a_key_waits() {
+    let pool = build(Bulkhead::builder(10).queue(10).max_per_key(1));
+    let mut running = take_all(&pool);
+    let mut waiting = pin!(pool.acquire_async());
+    assert!(poll(waiting.as_mut()).is_pending());
+    running.pop();
+    assert!(is_served(&poll(waiting)));
+    drop(running);
+
+    let ann = pool.for_key("ann");
+    let _running = ann.try_acquire().unwrap();
+    let mut waiting = pin!(ann.acquire_async());
+    assert!(poll(waiting.as_mut()).is_pending());
+    let _unkeyed = take_all(&pool);
+    assert!(pool.for_key("bob").try_acquire().is_ok());
+}
+
+#[test]
+fn a_free_permit_is_reserved_for_ten_milliseconds_and_then_goes_to_the_next_call() {
+    let clock = ManualClock::new();
+    let pool = Bulkhead::builder(1).queue(3).clock(&clock).build();
+    let running = pool.try_acquire().unwrap();
+    let mut calls = [(); 3].map(|()| Box::pin(pool.acquire_async()));
+    assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
+    drop(running);
+
+    clock.advance(9 * MS);
+    assert!(poll(calls[1].as_mut()).is_pending());
+    clock.advance(MS);
+    assert!(is_served(&poll(calls[1].as_mut())));
+}
+
+#[test]
+fn a_key_is_slow_if_it_holds_permits_four_times_as_long_as_the_recent_average() {
+    for (millis, is_slow) in [(30, false), (60, true)] {
+        let clock = ManualClock::new();
+        let pool = Bulkhead::builder(10).clock(&clock).build();
+        let usual = pool.for_key("usual");
+        hold(&usual, &clock, MS);
+        (0..200).for_each(|_| hold(&usual, &clock, 10 * MS));
+
+        let ann = pool.for_key("ann");
+        hold(&ann, &clock, millis * MS);
+
+        // A new key counts as slow, and takes all that slow keys may have beyond their first permits.
+        let _slow = take_all(&pool.for_key("new"));
+        assert_eq!(take_all(&ann).len(), if is_slow { 1 } else { 2 }, "{millis} ms");
+    }
+}
+
+#[test]
+fn a_short_call_does_not_hide_a_long_one_of_the_same_key() {
+    let clock = ManualClock::new();
+    let pool = Bulkhead::builder(10).clock(&clock).build();
+    let ann = pool.for_key("ann");
+    (0..10).for_each(|_| hold(&ann, &clock, 10 * MS));
+
+    let _long = ann.try_acquire().unwrap();
+    clock.advance(100 * MS);
+    hold(&ann, &clock, 10 * MS);
+
+    let _slow = take_all(&pool.for_key("new"));
+    assert_eq!(ann.try_acquire().unwrap_err(), BulkheadError::ShareUsedUp);
+}
+
+#[test]
+fn a_key_that_held_a_permit_all_night_loses_many_turns_but_not_for_hours() {
+    let clock = ManualClock::new();
+    let pool = Bulkhead::builder(1).queue(2).clock(&clock).build();
+    let ann = pool.for_key("ann");
+    let bob = pool.for_key("bob");
+    hold(&bob, &clock, SECOND);
+    hold(&ann, &clock, 8 * 3_600 * SECOND);
+
+    let mut running = bob.try_acquire().ok();
+    let mut waiting = pin!(ann.acquire_async());
+    assert!(poll(waiting.as_mut()).is_pending());
+
+    let lost_turns = (0..1_000).take_while(|_| {
+        let mut next = pin!(bob.acquire_async());
+        assert!(poll(next.as_mut()).is_pending());
+        clock.advance(SECOND);
+
+        drop(running.take());
+        if let Poll::Ready(permit) = poll(next) {
+            running = permit.ok();
+        }
+        running.is_some()
+    });
+    let lost_turns = lost_turns.count();
+    assert!((50..300).contains(&lost_turns), "{lost_turns}");
+    assert!(is_served(&poll(waiting)));
 }

@@ -78,3 +78,16 @@ fn would_admit_and_try_acquire_agree_after_the_clock_was_set_back() {
     assert!(breaker.would_admit());
     assert!(breaker.try_acquire().is_ok());
 }
+
+#[test]
+fn the_success_of_a_probe_does_not_shorten_its_round() {
+    let clock = ManualClock::new();
+    let options = CircuitBreaker::builder().failure_rate(0.5).min_calls(1).half_open_calls(2);
+    let breaker = options.open_for(SECOND).clock(coarse(&clock)).build().unwrap();
+    breaker.try_acquire().unwrap().failure();
+
+    clock.advance(SECOND);
+    breaker.try_acquire().unwrap().success();
+    let _running = breaker.try_acquire().unwrap();
+    assert_eq!(breaker.try_acquire().unwrap_err().retry_after(), Some(SECOND));
+}

@@ -102,3 +102,15 @@ fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
         assert_eq!(error.retry_after(), expected.map(|seconds| seconds * SECOND), "{error:?}");
     }
 }
+
+#[test]
+fn without_retries_only_a_rejection_says_when_to_come_back() {
+    let clock = ManualClock::new();
+    let breaker = CircuitBreaker::builder().consecutive_failures(2).open_for(10 * SECOND);
+    let policy = Policy::builder().breaker(breaker).clock(&clock).build().unwrap();
+    let fail = || policy.call(|_| query()).unwrap_err().retry_after();
+
+    assert_eq!(fail(), None);
+    fail();
+    assert_eq!(fail(), Some(10 * SECOND));
+}

@@ -1,10 +1,13 @@
 //! Hedged requests.
 
+use std::future::{pending, ready};
+
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
-use voussoir_breaker::{Bulkhead, Hedge, Policy};
+use voussoir_breaker::{Attempt, BreakerEvent, Bulkhead, Clock, ErrorClass, Hedge, Policy};
+use voussoir_core::Nanos;
 
-use crate::common::MS;
+use crate::common::{Events, MS};
 
 type Answer = (u32, Result<u8, u8>);
 
@@ -51,4 +54,32 @@ async fn a_hedge_obeys_the_bulkhead() {
         .build()
         .unwrap();
     assert_eq!(race(&policy, [(90, Err(1)), (1, Ok(2))]).await, (90, Err(1)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_permanent_error_ends_the_other_attempt() {
+    let policy = Policy::builder().hedge(Hedge::new(30 * MS)).build().unwrap();
+    let start = Instant::now();
+
+    let work = |attempt: Attempt| async move {
+        if attempt.is_hedge { Err::<(), _>("not found") } else { pending().await }
+    };
+    let error = policy.call_async_with(work, |_| ErrorClass::Permanent, |_, _| {}).await;
+    assert_eq!(error.unwrap_err().into_inner(), Some("not found"));
+    assert_eq!(start.elapsed(), 30 * MS);
+}
+
+#[test]
+fn a_thread_is_not_hedged_while_it_waits_for_the_bulkhead() {
+    let events = Events::default();
+    let timers_fire_immediately = Clock::new(|| Nanos::ZERO, |_| ready(()));
+    let policy = Policy::builder()
+        .hedge(Hedge::new(MS))
+        .bulkhead(Bulkhead::builder(1).queue(2).max_wait(5 * MS))
+        .observer(events.observer());
+    let policy = policy.clock(timers_fire_immediately).build().unwrap();
+    let _running = policy.bulkhead().unwrap().try_acquire().unwrap();
+
+    assert!(policy.call(|_| Ok::<_, ()>(())).is_err());
+    assert!(!events.take().contains(&BreakerEvent::HedgeStarted));
 }

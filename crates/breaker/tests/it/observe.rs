@@ -102,7 +102,7 @@ fn two_hosts(
 
 #[cfg(feature = "metrics")]
 mod with_metrics {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::sync::Mutex;
 
     use metrics::{
@@ -115,15 +115,22 @@ mod with_metrics {
 
     /// Stores the value of each counter and gauge, and the sum of each histogram, by name and labels.
     #[derive(Default)]
-    struct Memory(Mutex<BTreeMap<String, Arc<Sum>>>);
+    struct Memory {
+        values: Mutex<BTreeMap<String, Arc<Sum>>>,
+        described: Mutex<BTreeSet<String>>,
+    }
 
     #[derive(Default)]
     struct Sum(Mutex<f64>);
 
     impl Memory {
         fn value(&self, key: &Key) -> Arc<Sum> {
-            let mut values = self.0.lock().expect("no panic");
+            let mut values = self.values.lock().expect("no panic");
             Arc::clone(values.entry(key.to_string()).or_default())
+        }
+
+        fn describe(&self, name: &KeyName) {
+            self.described.lock().expect("no panic").insert(name.as_str().to_owned());
         }
 
         /// Returns the metrics whose name and labels contain `part`.
@@ -132,7 +139,7 @@ mod with_metrics {
                 let key = key.trim_start_matches("Key(").trim_end_matches(')');
                 format!("{key} {}", sum.0.lock().expect("no panic"))
             };
-            let values = self.0.lock().expect("no panic");
+            let values = self.values.lock().expect("no panic");
             values.iter().map(line).filter(|line| line.contains(part)).collect()
         }
     }
@@ -168,9 +175,17 @@ mod with_metrics {
     }
 
     impl Recorder for Memory {
-        fn describe_counter(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-        fn describe_gauge(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
-        fn describe_histogram(&self, _: KeyName, _: Option<Unit>, _: SharedString) {}
+        fn describe_counter(&self, name: KeyName, _: Option<Unit>, _: SharedString) {
+            self.describe(&name);
+        }
+
+        fn describe_gauge(&self, name: KeyName, _: Option<Unit>, _: SharedString) {
+            self.describe(&name);
+        }
+
+        fn describe_histogram(&self, name: KeyName, _: Option<Unit>, _: SharedString) {
+            self.describe(&name);
+        }
 
         fn register_counter(&self, key: &Key, _: &Metadata<'_>) -> Counter {
             Counter::from_arc(self.value(key))
@@ -204,6 +219,18 @@ mod with_metrics {
                 "policy_timeouts_total, [policy = shop] 2",
             ]
         );
+    }
+
+    #[test]
+    fn each_metric_has_a_description() {
+        let memory = Memory::default();
+        metrics::with_local_recorder(&memory, || cause_events(observe::metrics("shop")));
+
+        let described = memory.described.lock().expect("no panic");
+        for line in memory.lines("shop") {
+            let (name, _) = line.split_once(',').expect("has labels");
+            assert!(described.contains(name), "{name}");
+        }
     }
 
     #[test]
@@ -305,6 +332,33 @@ mod with_tracing {
         assert_eq!(
             lines.0.lock().expect("no panic")[0],
             r#"WARN breaker="hosts" name="down" from="closed" to="open""#
+        );
+    }
+
+    #[test]
+    fn a_long_outage_logs_only_its_start_and_its_end_above_debug() {
+        let lines = Lines::default();
+        let options = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(1);
+        let options = options.open_for(SECOND).observer(voussoir_breaker::observe::tracing("shop"));
+        let (breaker, clock) = crate::common::build(options);
+
+        tracing::subscriber::with_default(lines.clone(), || {
+            for _ in 0..2 {
+                breaker.try_acquire().unwrap().failure();
+                clock.advance(SECOND);
+            }
+            breaker.try_acquire().unwrap().success();
+        });
+
+        assert_eq!(
+            *lines.0.lock().expect("no panic"),
+            [
+                r#"WARN breaker="shop" from="closed" to="open""#,
+                r#"DEBUG breaker="shop" from="open" to="half_open""#,
+                r#"DEBUG breaker="shop" from="half_open" to="open""#,
+                r#"DEBUG breaker="shop" from="open" to="half_open""#,
+                r#"INFO breaker="shop" from="half_open" to="closed""#,
+            ]
         );
     }
 

@@ -147,3 +147,20 @@ fn a_file_can_say_no_timeout() {
         assert!(read(text).unwrap_err().message().contains("\"none\""), "{text}");
     }
 }
+
+#[test]
+fn debug_output_names_each_handle_and_shows_its_state() {
+    let (policy, breaker, _) = with_all_parts();
+    let bulkhead = policy.bulkhead().unwrap();
+    let permit = bulkhead.try_acquire().unwrap();
+
+    for (text, part) in [
+        (format!("{breaker:?}"), "Closed"),
+        (format!("{:?}", breaker.try_acquire().unwrap()), "Permit"),
+        (format!("{bulkhead:?}"), "limit: 1, available: 0, waiting: 0"),
+        (format!("{permit:?}"), "BulkheadPermit"),
+        (format!("{:?}", policy.retry_loop::<()>()), "next_attempt: 1"),
+    ] {
+        assert!(text.contains(part), "{text}");
+    }
+}

@@ -352,6 +352,56 @@ async fn the_full_rate_returns_soon_after_the_last_refusal() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_rate_halves_with_each_pause_down_to_an_eighth_and_doubles_every_ten_seconds() {
+    let policy = limited("10/s").build().unwrap();
+    let assert_gap = async |expected: u128| {
+        let start = Instant::now();
+        let times = join_all((0..2).map(|_| sent_at(&policy, start))).await;
+        let gap = times[1].unwrap() - times[0].unwrap();
+        assert!(gap.abs_diff(expected) <= expected / 8, "{gap} ms instead of {expected} ms");
+    };
+
+    for millis in [100, 200, 400, 800, 800] {
+        refused(&policy, SECOND).await;
+        assert_gap(millis).await;
+    }
+    for millis in [400, 200] {
+        sleep(9_400 * MS).await;
+        assert_gap(millis).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pause_immediately_ends_a_hurried_call_that_waits_behind_a_patient_one() {
+    let policy = limited("1/10s").no_timeout().build().unwrap();
+    let start = Instant::now();
+    let spawn = |policy: Policy| tokio::spawn(async move { sent_at(&policy, start).await });
+    let patient = spawn(policy.clone());
+    let hurried = spawn(policy.until(Deadline::within(25 * SECOND)));
+
+    let class = ErrorClass::Refused { retry_after: Some(30 * SECOND) };
+    let refusal = policy.call_once_async_with(sleep(700 * MS).map(Err::<(), _>), |()| class);
+    assert!(refusal.await.is_err());
+
+    assert!(is_rate_limited(&hurried.await.unwrap().unwrap_err()));
+    assert_eq!(start.elapsed(), 700 * MS);
+    assert!(patient.await.unwrap().is_ok());
+}
+
+#[test]
+fn a_clock_that_is_set_back_does_not_prolong_a_pause() {
+    let clock = ManualClock::new();
+    let policy = limited("unlimited").clock(&clock).build().unwrap();
+    let start = clock.now();
+
+    clock.advance(3_600 * SECOND);
+    assert!(policy.call_with(|_| Err::<(), _>(()), |()| ASKS_FOR_A_SECOND, |_, _| {}).is_err());
+
+    clock.set(start);
+    assert_eq!(policy.call(|_| Ok::<_, ()>(())), Ok(()));
+}
+
 /// A load balancer that has another server, or not.
 struct Balanced(bool);
 
@@ -452,6 +502,114 @@ async fn futures_that_nobody_polls_do_not_block_the_queue() {
     assert!(buffered.all(|result| ready(result.is_ok())).await);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_steady_flow_of_calls_does_not_keep_a_held_future_in_the_queue() {
+    let policy = limited("10/s burst 1").build().unwrap();
+    let start = Instant::now();
+    sent_at(&policy, start).await.unwrap();
+    let mut held = pin!(sent_at(&policy, start));
+    assert!(poll(held.as_mut()).is_pending());
+
+    let call = async |number: u32| {
+        sleep(number * 30 * MS).await;
+        sent_at(&policy, start).await
+    };
+    let times = join_all((0..50).map(call)).await;
+    assert!(times[0].unwrap() < 1_000, "{times:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_calls_behind_a_held_future_keep_their_order() {
+    let policy = limited("1/10s").no_timeout().build().unwrap();
+    let start = Instant::now();
+    sent_at(&policy, start).await.unwrap();
+
+    let spawn = |policy: Policy| tokio::spawn(async move { sent_at(&policy, start).await });
+    let earlier = [(); 3].map(|()| spawn(policy.clone()));
+    let mut held = pin!(sent_at(&policy, start));
+    assert!(timeout(3 * SECOND, held.as_mut()).await.is_err());
+
+    let later = sent_at(&policy, start).await.unwrap();
+    for call in earlier {
+        assert!(call.await.unwrap().unwrap() < later);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_passes_all_but_the_first_waiting_call() {
+    let policy = limited("1/s").retry(Retry::new(100 * MS).idempotent()).build().unwrap();
+    let start = Instant::now();
+
+    let retried = policy.call_async(|attempt| {
+        ready(if attempt.number == 1 { Err(()) } else { Ok(start.elapsed().as_millis()) })
+    });
+    let backlog = join_all((0..5).map(|_| sent_at(&policy, start)));
+    let (retried, _) = tokio::join!(biased; retried, backlog);
+    assert_eq!(retried, Ok(2_000));
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_with_equal_turns_wait_in_the_order_of_arrival_and_behind_an_urgent_call() {
+    let policy = limited("1/s").build().unwrap();
+    let clients = ["a", "b", "c", "d"].map(|key| policy.for_key(key).with_priority(1));
+    let start = Instant::now();
+
+    let backlog = join_all(clients.iter().map(|client| sent_at(client, start)));
+    let times = tokio::join!(biased; backlog, sent_at(&policy, start));
+    assert_eq!(times, (vec![Ok(0), Ok(1_000), Ok(3_000), Ok(4_000)], Ok(2_000)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_busy_keys_get_the_same_tokens_whatever_their_costs_and_whoever_came_first() {
+    for cost in [1, 3] {
+        let policy = limited("10/s burst 3").build().unwrap();
+        let early = policy.for_key("early").with_cost(cost);
+        let late = policy.for_key("late");
+        let start = Instant::now();
+
+        let early_calls = join_all((0..60 / cost).map(|_| sent_at(&early, start)));
+        let late_calls = join_all((0..30).map(|_| sent_at(&late, start)));
+        let (times, _) = tokio::join!(biased; early_calls, sleep(2_050 * MS).then(|()| late_calls));
+
+        // The limit allows 40 tokens in this time.
+        let shared = times.iter().filter(|time| (2_050..6_050).contains(&time.unwrap()));
+        let tokens: u32 = shared.map(|_| cost).sum();
+        assert!((16..=24).contains(&tokens), "cost {cost}: {tokens}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_keeps_twice_the_recent_latency_for_its_attempt_but_at_most_half_of_its_time() {
+    // In milliseconds. The next token is there at 1,000 ms.
+    for (latency, arrival, patience, is_sent) in [
+        (0, 400, 1_100, true),
+        (400, 400, 1_100, false),
+        (400, 400, 1_500, true),
+        (400, 700, 700, true),
+    ] {
+        let policy = limited("1/s burst 2").build().unwrap();
+        let start = Instant::now();
+        policy.call_async(|_| sleep(latency * MS).map(Ok::<_, ()>)).await.unwrap();
+        // One quick call does not hide the slow one.
+        sent_at(&policy, start).await.unwrap();
+
+        tokio::time::sleep_until(start + arrival * MS).await;
+        let result = sent_at(&policy.until(Deadline::within(patience * MS)), start).await;
+        assert_eq!(result.is_ok(), is_sent, "{latency}, {arrival}, {patience}: {result:?}");
+    }
+}
+
+#[test]
+fn the_wait_of_a_thread_does_not_count_toward_the_timeout_of_its_attempt() {
+    let clock = ManualClock::new();
+    let policy = limited("1/5s").attempt_timeout(SECOND).clock(&clock).build().unwrap();
+
+    for _ in 0..2 {
+        assert_eq!(policy.call(|attempt| Ok::<_, ()>(attempt.deadline.remaining())), Ok(SECOND));
+    }
+    assert_eq!(clock.now().as_duration(), 5 * SECOND);
+}
+
 /// A limiter in a server, which counts the requests that it gets.
 struct Remote {
     limiter: RateLimiter,
@@ -482,6 +640,10 @@ impl RateLimit for Remote {
         time: Duration,
     ) -> Answer<Result<(), Denied>> {
         self.ask(move |limiter| RateLimit::until_ready_within(&limiter, &Key::new("all"), n, time))
+    }
+
+    fn until_ready_blocking(&self, _: &Key<'_>, n: u32, time: Duration) -> Result<(), Denied> {
+        RateLimit::until_ready_blocking(&self.limiter, &Key::new("all"), n, time)
     }
 
     fn check(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
@@ -554,6 +716,37 @@ async fn a_limiter_that_hangs_does_not_outlast_the_timeout() {
     let error = policy.call_async(|_| pending::<Result<(), ()>>()).await.unwrap_err();
     assert!(matches!(error.cause, AttemptError::TimedOut(_)));
     assert_eq!(start.elapsed(), 30 * SECOND);
+}
+
+/// The futures of the limiter never end, because the thread blocks their runtime.
+#[tokio::test(start_paused = true)]
+async fn a_thread_awaits_no_future_of_the_limiter() {
+    let (policy, _) = remote("1/s", MS);
+    assert_eq!(policy.call(|_| Ok::<_, ()>(())), Ok(()));
+}
+
+#[test]
+fn options_differ_if_their_limits_or_limiters_do() {
+    let with_limiter = || Policy::builder().rate_limit(RateLimiter::new(limit("1/s")));
+
+    assert_ne!(limited("1/s"), limited("2/s"));
+    assert_ne!(limited("1/s"), with_limiter());
+    assert_ne!(with_limiter(), with_limiter());
+}
+
+#[test]
+fn debug_output_shows_the_limit_and_the_longest_wait() {
+    let options = limited("7/s").rate_limit_max_wait(123 * MS);
+
+    assert!(format!("{options:?}").contains(&format!("{:?}", limit("7/s"))));
+    assert!(format!("{:?}", options.build().unwrap()).contains("max_wait: 123ms"));
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_limit_of_the_wrong_type_is_reported_with_an_example() {
+    let error = toml::from_str::<PolicyBuilder>("rate_limit = 7").unwrap_err();
+    assert!(error.to_string().contains("expected a limit such as \"50/s\""), "{error}");
 }
 
 #[test]

@@ -155,3 +155,23 @@ fn a_file_gives_the_same_registry_as_the_methods() {
     assert_eq!(options, toml::from_str(text).unwrap());
     assert_eq!(options, toml::from_str(&toml::to_string(&options).unwrap()).unwrap());
 }
+
+#[test]
+fn idle_policies_stay_until_the_registry_is_full() {
+    let (hosts, clock) = registry(2);
+    drop(hosts.get("a"));
+
+    clock.advance(3_600 * SECOND);
+    drop(hosts.get("b"));
+    assert_eq!(names(&hosts), ["a", "b"]);
+}
+
+#[test]
+fn removing_a_name_frees_its_place() {
+    let (hosts, _) = registry(1);
+    drop(hosts.get("a"));
+
+    assert!(hosts.remove("a").is_some());
+    drop([hosts.get("b"), hosts.get("c")]);
+    assert_eq!(names(&hosts), ["b"]);
+}

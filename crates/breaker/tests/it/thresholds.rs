@@ -100,3 +100,13 @@ fn only_the_probes_that_vote_pass() {
     probes[0].report(Outcome::Success);
     assert!((0..100).all(|_| breaker.try_acquire().is_err()));
 }
+
+#[test]
+fn a_failure_rate_is_more_than_zero_and_at_most_one() {
+    let check = |rate| CircuitBreaker::builder().failure_rate(rate).build();
+
+    assert!(check(0.001).is_ok() && check(1.0).is_ok());
+    for rate in [-0.5, 0.0, 1.001, f64::NAN] {
+        assert_eq!(check(rate).unwrap_err().option(), "failure_rate", "{rate}");
+    }
+}

@@ -148,3 +148,30 @@ fn no_attempt_starts_after_the_earliest_deadline() {
         policy.until(Deadline::within(Duration::ZERO)).until(Deadline::within(Duration::MAX));
     assert!(matches!(late.call(|_| Ok::<_, ()>(())).unwrap_err().cause, AttemptError::TimedOut(_)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_deadline_of_a_caller_excuses_a_hang_however_long_it_is_but_no_error() {
+    let breaker = CircuitBreaker::builder().consecutive_failures(1);
+    let policy = Policy::builder().timeout(10 * SECOND).breaker(breaker).build().unwrap();
+    let breaker = policy.breaker().unwrap();
+
+    hang(&policy.until(Deadline::within(9 * SECOND))).await;
+    assert_eq!(breaker.state(), BreakerState::Closed);
+
+    let hurried = policy.until(Deadline::within(SECOND));
+    assert!(hurried.call_async(|_| ready(Err::<(), _>(()))).await.is_err());
+    assert_eq!(breaker.state(), BreakerState::Open);
+}
+
+#[test]
+fn a_task_waits_for_the_bulkhead_by_the_clock_of_its_policy() {
+    let clock = ManualClock::new();
+    let policy = Policy::builder().timeout(60 * SECOND).bulkhead(Bulkhead::builder(1).queue(1));
+    let policy = policy.clock(&clock).build().unwrap();
+    let _running = policy.bulkhead().unwrap().try_acquire().unwrap();
+
+    let mut call = pin!(hang(&policy));
+    assert!(call.as_mut().now_or_never().is_none());
+    clock.advance(60 * SECOND);
+    assert!(matches!(call.now_or_never(), Some(AttemptError::Full(_))));
+}

@@ -1,0 +1,150 @@
+//! The hidden API on which the middleware of `voussoir-tower` relies.
+
+use std::future::{pending, ready};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::time::Instant;
+use voussoir_breaker::{
+    Attempt, AttemptError, BorrowedPermit, Caller, CircuitBreaker, ErrorClass, ManualClock,
+    Outcome, Policy, Retry, StopReason, watch_for_unknown_outcome,
+};
+use voussoir_core::internal::{AttemptFacts, Ending};
+
+use crate::common::{MS, SECOND, build, trip_and_wait};
+
+/// A request whose errors are all `Unsent`, and what the middleware knows beyond that.
+#[derive(Debug, Default)]
+struct Request {
+    is_stream: bool,
+    may_have_run: bool,
+    retry_after: Option<Duration>,
+    uploads_until: Option<Instant>,
+    endings: Mutex<Vec<Ending>>,
+}
+
+impl Caller<()> for Request {
+    fn classify(&self, (): &()) -> ErrorClass {
+        ErrorClass::Unsent
+    }
+
+    fn may_have_run(&self, (): &()) -> bool {
+        self.may_have_run
+    }
+
+    fn retry_after(&self, (): &()) -> Option<Duration> {
+        self.retry_after
+    }
+
+    fn can_retry(&self, _: &AttemptError<()>) -> bool {
+        !self.is_stream
+    }
+
+    fn since_upload(&self) -> Option<Duration> {
+        self.uploads_until.map(|end| end.elapsed())
+    }
+
+    fn end_attempt(&self, _: &Attempt, facts: AttemptFacts, permit: Option<BorrowedPermit<'_>>) {
+        assert!(permit.is_none_or(|permit| format!("{permit:?}").starts_with("BorrowedPermit")));
+        self.endings.lock().unwrap().push(facts.ending);
+    }
+}
+
+fn hang(_: Attempt) -> impl Future<Output = Result<(), ()>> {
+    pending()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_caller_can_prevent_or_delay_a_retry() {
+    let policy = Policy::builder().retry(Retry::new(100 * MS).max_attempts(2)).build().unwrap();
+
+    for (request, stop, millis) in [
+        (Request::default(), StopReason::MaxAttempts, 100),
+        (Request { is_stream: true, ..Request::default() }, StopReason::Unrepeatable, 0),
+        (Request { may_have_run: true, ..Request::default() }, StopReason::NotIdempotent, 0),
+        (
+            Request { retry_after: Some(SECOND), ..Request::default() },
+            StopReason::MaxAttempts,
+            1_100,
+        ),
+    ] {
+        let start = Instant::now();
+        let error = policy.call_for(&request, |_| ready(Err::<(), _>(()))).await.unwrap_err();
+        assert_eq!((error.stop, start.elapsed()), (stop, millis * MS), "{request:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_restarts_the_timeout_of_the_attempt_but_not_that_of_the_call() {
+    let policy = Policy::builder().attempt_timeout(SECOND).timeout(10 * SECOND).build().unwrap();
+
+    for (upload, took) in [(0, 1_000), (2_500, 3_500), (60_000, 10_000)] {
+        let start = Instant::now();
+        let request = Request { uploads_until: Some(start + upload * MS), ..Request::default() };
+
+        let error = policy.call_for(&request, hang).await.unwrap_err();
+        assert!(matches!(error.cause, AttemptError::TimedOut(_)));
+        assert_eq!(start.elapsed(), took * MS);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_caller_learns_of_an_attempt_that_is_canceled() {
+    let policy = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
+    let request = Request::default();
+
+    assert!(policy.call_for(&request, hang).now_or_never().is_none());
+    assert_eq!(*request.endings.lock().unwrap(), [Ending::Cancellation]);
+}
+
+#[test]
+fn only_a_timeout_of_work_that_is_not_idempotent_has_an_unknown_outcome() {
+    let clock = ManualClock::new();
+    for (retry, class, expected) in [
+        (Retry::default(), ErrorClass::TimedOut, true),
+        (Retry::default(), ErrorClass::Transient, false),
+        (Retry::default().idempotent(), ErrorClass::TimedOut, false),
+    ] {
+        let policy = Policy::builder().retry(retry).clock(&clock).build().unwrap();
+        let call = || policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {});
+
+        let (_, is_unknown) = watch_for_unknown_outcome(call);
+        assert_eq!(is_unknown, expected, "{class:?}");
+    }
+}
+
+#[test]
+fn a_success_is_awaited_after_a_failure_and_while_the_breaker_is_half_open() {
+    let (breaker, clock) = build(CircuitBreaker::builder());
+    let mut stream = breaker.try_acquire().unwrap();
+    assert!(!stream.is_success_awaited());
+
+    breaker.try_acquire().unwrap().failure();
+    assert!(stream.is_success_awaited());
+    stream.report(Outcome::Success);
+    assert!(!stream.is_success_awaited());
+
+    trip_and_wait(&breaker, &clock);
+    assert!(breaker.try_acquire().unwrap().is_success_awaited());
+}
+
+#[test]
+fn a_stream_has_stalled_from_a_timeout_after_its_success_until_the_next_success() {
+    use Outcome::{Failure, Success, TimedOut};
+
+    for (reports, has_stalled) in [
+        (&[TimedOut][..], false),
+        (&[Success, Failure], false),
+        (&[Success, TimedOut], true),
+        (&[Success, TimedOut, Success], false),
+    ] {
+        let (breaker, _) = build(CircuitBreaker::builder());
+        let mut stream = breaker.try_acquire().unwrap();
+        for &outcome in reports {
+            stream.report(outcome);
+        }
+
+        assert_eq!(breaker.try_acquire().unwrap().has_stalled(), has_stalled, "{reports:?}");
+    }
+}
