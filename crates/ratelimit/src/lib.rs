@@ -32,7 +32,7 @@
 //! | evenly spaced calls to a fragile service | [`LeakyBucket`], `"leaky 5/s queue 50"` | calls at least 1/rate apart; the decision says how long to delay each call | 24 bytes |
 //! | a quota that resets at a fixed time | [`FixedWindow`], `"fixed 1000/day"` | at most n requests per window, but up to 2n around a reset | 24 bytes |
 //! | about n requests in any minute | [`SlidingWindowCounter`], `"sliding 100/min"` | always fewer than 2n, at most 1.2n with random traffic | 24 bytes |
-//! | exactly n requests in any minute | [`SlidingWindowLog`], `"log 100/min"` | at most n, and no request is denied too early | 64 bytes + 16 per request |
+//! | exactly n requests in any minute | [`SlidingWindowLog`], `"log 100/min"` | at most n, and no request is denied too early | 64 bytes + 16 to 32 per request |
 //!
 //! This is what limits of 10 per second do with the same requests:
 //!

@@ -33,8 +33,9 @@ use crate::state::{Algorithm, Log, State};
 ///
 /// # Memory
 ///
-/// A key needs 64 bytes, plus 16 bytes for each request of the last period, whatever its cost. A check
-/// takes constant time on average. Denying a cost of `n` looks at up to `n` requests.
+/// A key needs 64 bytes, plus 16 to 32 bytes for each request of its busiest period, whatever its cost, and space for at
+/// least four requests. A check takes constant time on average.
+/// Denying a cost of `n` looks at up to `n` requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SlidingWindowLog {
     pub(crate) rate: Rate,
