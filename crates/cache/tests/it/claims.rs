@@ -225,3 +225,103 @@ fn keys_behind_pointers_are_found_by_their_content() {
     ];
     assert_eq!(found, [true; 4]);
 }
+
+#[test]
+fn errors_compare_and_print_like_those_of_their_loaders() {
+    let error = |message: &'static str| LoadError::Load(SharedError::new(message));
+    assert_eq!(error("down"), error("down"));
+    assert_ne!(error("down"), error("slow"));
+    assert_eq!(format!("{:?}", error("down")), r#"Load("down")"#);
+}
+
+#[test]
+fn the_shards_of_a_full_cache_hold_exactly_its_capacity() {
+    let cache = Cache::<u64, u64>::new(1025);
+    (0..2000).for_each(|key| _ = cache.insert(key, key));
+
+    assert!(!cache.is_empty());
+    assert_eq!((cache.len(), cache.capacity(), cache.stats().evicted), (1025, 1025, 975));
+}
+
+#[test]
+fn rejected_values_are_counted_and_not_inserted() {
+    let cache = Cache::<u64, u64>::new(0);
+    (0..3).for_each(|key| _ = cache.insert(key, key));
+
+    let stats = cache.stats();
+    assert_eq!((stats.rejected, stats.inserted), (3, 0));
+}
+
+#[test]
+fn the_hit_ratio_is_the_share_of_reads_that_found_a_value() {
+    let cache = Cache::<u64, u64>::new(10);
+    let ratio = || cache.stats().hit_ratio().to_string();
+    assert_eq!(ratio(), "0");
+
+    for _ in 0..4 {
+        cache.get_or_insert_with(&1, |key| key);
+    }
+    assert_eq!(ratio(), "0.75");
+}
+
+#[test]
+fn a_weak_handle_reaches_the_cache_until_its_last_clone_is_dropped() {
+    let cache = Cache::<u64, u64>::new(10);
+    let weak = cache.downgrade();
+    weak.upgrade().unwrap().insert(1, 2);
+    assert_eq!(cache.get(&1), Some(2));
+
+    drop(cache);
+    assert!(weak.upgrade().is_none());
+    assert!(format!("{weak:?}").starts_with("WeakCache"));
+}
+
+#[test]
+fn a_cleared_cache_is_as_small_as_a_new_one() {
+    for policy in POLICIES {
+        let builder = Cache::<u64, u64>::builder(600).eviction(policy);
+        let cache = builder.ttl(Duration::MAX).weigher(|_, _| 1).build().unwrap();
+        let new = cache.memory_bytes();
+
+        (0..700).for_each(|key| _ = cache.insert(key, key));
+        cache.clear();
+        assert_eq!(cache.memory_bytes(), new, "{policy:?}");
+    }
+}
+
+#[test]
+fn the_reported_memory_includes_weights_and_the_history_of_keys() {
+    let bytes = |builder: CacheBuilder<u64, u64>| {
+        let cache = builder.build().unwrap();
+        (0..700).for_each(|key| _ = cache.insert(key, key));
+        cache.memory_bytes()
+    };
+    let lru = Cache::builder(600).eviction(Eviction::Lru);
+    let plain = bytes(lru.clone());
+
+    for builder in [lru.clone().weigher(|_, _| 1), lru.eviction(Eviction::TinyLfu)] {
+        let extra = (bytes(builder) - plain) / 600;
+        assert!((8..=16).contains(&extra), "{extra}");
+    }
+}
+
+#[test]
+fn a_scan_displaces_popular_entries_only_as_documented() {
+    for (policy, scanned, expected) in [
+        (Eviction::S3Fifo, 1000, 50..=50),
+        // Request counts are approximate, so a scanned key can look popular.
+        (Eviction::TinyLfu, 200, 45..=50),
+        (Eviction::Lru, 100, 0..=0),
+        (Eviction::Lfu, 200, 50..=50),
+        // Older uses count less.
+        (Eviction::Lfu, 1000, 0..=0),
+    ] {
+        let cache = Cache::<u64, u64>::builder(100).eviction(policy).build().unwrap();
+        for key in (0..50).cycle().take(300).chain(100..100 + scanned) {
+            cache.get_or_insert_with(&key, |key| key);
+        }
+
+        let kept = (0..50).filter(|key| cache.contains_key(key)).count();
+        assert!(expected.contains(&kept), "{policy:?} keeps {kept} after {scanned} keys");
+    }
+}

@@ -223,3 +223,18 @@ fn a_coarse_clock_ends_lives_early_by_at_most_its_lag_and_never_late() {
         assert_eq!(cache.get_stale(&1), None, "round {round}");
     }
 }
+
+#[test]
+fn ttl_by_does_not_apply_to_a_change() {
+    let clock = ManualClock::new();
+    let builder = Cache::<u8, u32>::builder(10).ttl_by(|_, &seconds| Some(seconds * SEC));
+    let cache = builder.clock(&clock).build().unwrap();
+
+    cache.insert(1, 60);
+    cache.update(1, |_| Update::Change(0));
+
+    clock.advance(59 * SEC);
+    assert_eq!(cache.get(&1), Some(0));
+    clock.advance(SEC);
+    assert_eq!(cache.get(&1), None);
+}

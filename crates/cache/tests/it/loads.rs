@@ -375,3 +375,20 @@ fn two_loads_that_wait_for_each_other_end() {
     let both = [&0, &1].map(|key| started(cache.get_or_load_async(key, load)));
     assert!(run_all(both.into()).iter().all(Result::is_err));
 }
+
+#[cfg(feature = "tokio")]
+#[tokio::test(start_paused = true)]
+async fn only_a_load_with_many_callers_runs_in_a_task_of_its_own() {
+    for (count, has_task) in [(1, false), (100, true)] {
+        let cache = Cache::<u32, u32>::new(10);
+        let load = async |key| {
+            sleep(SEC).await;
+            Ok::<_, &str>(key)
+        };
+        let _callers: Vec<_> =
+            (0..count).map(|_| started(cache.get_or_load_async(&1, load))).collect();
+
+        sleep(2 * SEC).await;
+        assert_eq!(cache.contains_key(&1), has_task, "{count} callers that are not polled");
+    }
+}

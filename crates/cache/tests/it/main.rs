@@ -10,6 +10,8 @@ mod ledger;
 mod load_many;
 mod loaders;
 mod loads;
+#[cfg(any(feature = "metrics", feature = "tracing"))]
+mod observe;
 mod oracle;
 mod overlaps;
 mod reentry;

@@ -3,8 +3,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use proptest::prelude::*;
-use voussoir_cache::Eviction::{Fifo, Lfu, Lru, S3Fifo};
+use voussoir_cache::Eviction::{Fifo, Lfu, Lru, S3Fifo, TinyLfu};
 use voussoir_cache::{Cache, Eviction};
+use voussoir_core::internal::Random;
 
 /// How many evicted keys `S3Fifo` remembers in a cache of up to 17 entries.
 const GHOST: usize = 16;
@@ -119,5 +120,118 @@ proptest! {
     #[test]
     fn s3_fifo_behaves_like_the_model(capacity in 1..17_usize, ops in ops()) {
         prop_assert!((0..5).any(|_| agrees(S3Fifo, capacity, &ops)));
+    }
+}
+
+const WINDOW: usize = 0;
+const PROBATION: usize = 1;
+const PROTECTED: usize = 2;
+
+/// `TinyLfu` with exact counts, for so few requests that the counts are never halved.
+struct TinyLfuModel {
+    capacity: usize,
+    /// The oldest key of each list comes first.
+    lists: [VecDeque<usize>; 3],
+    /// The hits of each key since it was last the oldest of its list.
+    hits: Vec<u32>,
+    requests: Vec<u32>,
+}
+
+impl TinyLfuModel {
+    /// Returns whether the request is a hit.
+    fn request(&mut self, key: usize) -> bool {
+        if self.lists.iter().any(|list| list.contains(&key)) {
+            self.hits[key] += 1;
+            return true;
+        }
+
+        if self.lists.iter().map(VecDeque::len).sum::<usize>() == self.capacity {
+            let victim = self.victim();
+            for list in &mut self.lists {
+                list.retain(|&other| other != victim);
+            }
+        }
+
+        self.hits[key] = 0;
+        self.count(key, 1);
+        if self.leaving_window().is_some() {
+            self.move_oldest(WINDOW, PROBATION);
+        }
+        self.lists[WINDOW].push_back(key);
+        false
+    }
+
+    fn victim(&mut self) -> usize {
+        self.oldest_unused(PROBATION, PROTECTED);
+        while self.lists[PROTECTED].len() > (self.capacity - self.window()) * 4 / 5 {
+            self.oldest_unused(PROTECTED, PROTECTED);
+            self.move_oldest(PROTECTED, PROBATION);
+        }
+
+        let new = self.leaving_window();
+        let old = self.lists[PROBATION].front().or(self.lists[PROTECTED].front()).copied();
+        [new, old].into_iter().flatten().min_by_key(|&key| self.requests[key]).unwrap()
+    }
+
+    fn window(&self) -> usize {
+        (self.capacity / 10).max(1)
+    }
+
+    fn leaving_window(&mut self) -> Option<usize> {
+        if self.lists[WINDOW].len() < self.window() {
+            return None;
+        }
+        self.oldest_unused(WINDOW, WINDOW)
+    }
+
+    /// Returns the oldest key of `list` without new hits, and moves the keys before it to the list `used`.
+    fn oldest_unused(&mut self, list: usize, used: usize) -> Option<usize> {
+        loop {
+            let key = *self.lists[list].front()?;
+            match std::mem::take(&mut self.hits[key]) {
+                0 => return Some(key),
+                hits => self.count(key, hits),
+            }
+            self.move_oldest(list, used);
+        }
+    }
+
+    fn move_oldest(&mut self, from: usize, to: usize) {
+        let key = self.lists[from].pop_front().unwrap();
+        self.lists[to].push_back(key);
+    }
+
+    fn count(&mut self, key: usize, requests: u32) {
+        self.requests[key] = (self.requests[key] + requests).min(15);
+    }
+}
+
+/// In fewer than one of 50 caches, a key shares all its counters with other keys. Each attempt has other hashes.
+#[test]
+fn tiny_lfu_behaves_like_the_model() {
+    for capacity in [1, 2, 7, 20, 30] {
+        let agrees = |_| {
+            let keys = 2 * capacity + 1;
+            let cache = Cache::builder(capacity as u64).eviction(TinyLfu).build().unwrap();
+            let mut random = Random::seeded(1);
+            let mut model = TinyLfuModel {
+                capacity,
+                lists: Default::default(),
+                hits: vec![0; keys],
+                requests: vec![0; keys],
+            };
+
+            (0..1000).all(|_| {
+                // Low keys are more popular.
+                let bound = 1 + random.below(keys as u32);
+                let key = random.below(bound) as u8;
+                let is_hit = cache.get(&key).is_some();
+                if !is_hit {
+                    cache.insert(key, ());
+                }
+                is_hit == model.request(key.into())
+            })
+        };
+        assert!((0..6).any(agrees), "capacity {capacity}");
     }
 }

@@ -33,6 +33,19 @@ fn a_value_with_a_short_life_is_not_reloaded_in_its_first_half() {
 }
 
 #[test]
+fn a_value_that_lives_exactly_as_long_as_refresh_ahead_is_reloaded_in_its_second_half() {
+    let clock = ManualClock::new();
+    let cache = builder().ttl_by(|_, _| Some(20 * SEC)).clock(&clock).build().unwrap();
+    let is_reloaded = || (0..100).any(|_| cache.get_or_insert_with(&1, |_| 1) == 1);
+    cache.insert(1, 0);
+
+    clock.advance(10 * SEC);
+    assert!(!is_reloaded());
+    clock.advance(9 * SEC);
+    assert!(is_reloaded());
+}
+
+#[test]
 fn others_get_the_old_value_during_the_one_refresh() {
     let clock = ManualClock::new();
     let cache = builder().clock(&clock).build().unwrap();

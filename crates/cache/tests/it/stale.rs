@@ -1,12 +1,13 @@
 //! Stale-if-error: how long readers wait, and how many queries a broken database gets.
 
-use std::future::pending;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_cache::{Cache, LoadError};
+use voussoir_cache::{Cache, CacheEvent, LoadError, ManualClock};
 
 use crate::support::{SEC, YieldTimes, panics, run, run_all, started};
 
@@ -210,7 +211,7 @@ async fn a_loader_that_panics_counts_as_failed() {
 
 #[test]
 fn without_a_runtime_only_the_first_caller_waits() {
-    let clock = voussoir_cache::ManualClock::new();
+    let clock = ManualClock::new();
     let cache =
         Cache::<u32, u32>::builder(9).ttl(SEC).keep_stale(SEC).clock(&clock).build().unwrap();
     cache.insert(0, STALE);
@@ -225,4 +226,43 @@ fn without_a_runtime_only_the_first_caller_waits() {
     let first = started(read());
     assert_eq!(run(read()).unwrap().value, STALE);
     assert_eq!(run_all(vec![first]).remove(0).unwrap().value, FRESH);
+}
+
+#[test]
+fn a_key_backs_off_for_the_configured_time_and_its_reads_are_misses() {
+    let clock = ManualClock::new();
+    let reads = Arc::new(Mutex::new(Vec::new()));
+    let log = Arc::clone(&reads);
+    let builder = Cache::<u32, u32>::builder(9).error_backoff(5 * SEC).observer(move |event| {
+        if matches!(event, CacheEvent::Hit | CacheEvent::Miss) {
+            log.lock().push(format!("{event:?}"));
+        }
+    });
+    let cache = builder.clock(&clock).build().unwrap();
+    let is_loaded = |answer: Answer| {
+        run(cache.get_or_stale_async(&0, PATIENCE, move |_| ready(answer))).is_ok()
+    };
+
+    assert!(!is_loaded(Err("down")));
+    clock.advance(4999 * MS);
+    assert!(!is_loaded(Ok(FRESH)));
+    clock.advance(MS);
+    assert!(is_loaded(Ok(FRESH)));
+    assert!(is_loaded(Err("down")));
+
+    assert_eq!(*reads.lock(), ["Miss", "Miss", "Miss", "Hit"]);
+    assert_eq!((cache.stats().misses, cache.stats().hits), (3, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn remove_expired_releases_the_memory_of_ended_backoffs() {
+    let service = Service::new(0).await;
+    for key in 0..20 {
+        assert!(service.clone().read(key, Some(MS), Err("down")).await.is_err());
+    }
+    let during = service.cache.memory_bytes();
+
+    sleep(SEC).await;
+    service.cache.remove_expired();
+    assert!(service.cache.memory_bytes() + 20 * size_of::<u32>() <= during);
 }

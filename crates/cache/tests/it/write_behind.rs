@@ -15,7 +15,7 @@ use voussoir_cache::{CacheEvent, ManualClock};
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
-use crate::support::{Polled, SEC, YieldTimes, is_long, run};
+use crate::support::{Polled, SEC, YieldTimes, is_long, run, run_all, started};
 
 /// A store in memory that takes three polls for a batch, and fails on demand.
 #[derive(Clone, Default)]
@@ -353,4 +353,115 @@ fn concurrent_writers_and_flushes_lose_nothing() {
         }
     });
     assert!(table.0.lock().history.values().all(|values| values.is_sorted()));
+}
+
+#[test]
+fn the_backoff_may_be_constant() {
+    assert!(builder().backoff(SEC).max_backoff(SEC).build(Table::default()).is_ok());
+}
+
+#[test]
+fn builders_are_equal_if_they_share_their_options_and_functions() {
+    let original = builder().merge(|sum, more| *sum += more);
+    assert_eq!(original.clone(), original);
+    assert_ne!(original.clone().batch_size(1), original);
+    assert_ne!(original.clone().merge(|old, new| *old = new), original);
+    assert_ne!(original.clone().observer(|_| {}), original);
+}
+
+#[test]
+fn debug_output_shows_neither_keys_nor_values() {
+    let options = builder().batch_size(2).capacity(2).max_attempts(1);
+    assert!(format!("{options:?}").contains("batch_size: 2"));
+
+    let (queue, table) = build(options);
+    table.0.lock().bad_key = Some(77);
+    queue.put(77, 77).and(queue.put(1, 77)).unwrap();
+    let waiting = format!("{queue:?}");
+    let full = queue.put(177, 77).unwrap_err();
+    let error = run(queue.flush()).unwrap_err();
+
+    for (text, expected) in [
+        (waiting, "pending: 2"),
+        (format!("{full:?}"), "capacity: 2"),
+        (format!("{error:?}"), "abandoned: 1"),
+        (format!("{:?}", error.writes), "planned"),
+    ] {
+        assert!(text.contains(expected) && !text.contains("77"), "{text}");
+    }
+}
+
+#[test]
+fn a_key_with_a_pending_change_is_read_without_the_store() {
+    let (queue, _) = build(builder());
+    let get = |key| run(queue.get(&key, || ready(Err("down"))));
+
+    run(queue.put_async(1, 1));
+    run(queue.delete_async(2));
+    assert_eq!([1, 2, 3].map(get), [Ok(Some(1)), Ok(None), Err("down")]);
+}
+
+#[test]
+fn a_flushed_queue_reports_no_loss_when_it_is_dropped() {
+    let events = Arc::new(Mutex::new(0));
+    let count = Arc::clone(&events);
+    let (queue, _) = build(builder().observer(move |_| *count.lock() += 1));
+
+    queue.put(1, 1).unwrap();
+    run(queue.flush()).unwrap();
+    drop(queue);
+    assert_eq!(*events.lock(), 0);
+}
+
+#[test]
+fn a_flush_counts_the_changes_abandoned_since_the_last_one_and_returns_at_most_the_capacity() {
+    let options = builder().batch_size(2).capacity(2).max_attempts(1);
+    let (queue, table) = build(options.clock(&ManualClock::new()));
+    let mut writer = Polled::new(queue.run());
+    table.0.lock().bad_key = Some(1);
+
+    for (values, abandoned, returned) in [(0..3, 3, &[0, 1][..]), (3..4, 1, &[3][..])] {
+        for value in values {
+            queue.put(1, value).and(queue.put(2, value)).unwrap();
+            settle(&mut writer);
+        }
+
+        let error = run(queue.flush()).unwrap_err();
+        let values: Vec<_> = error.writes.iter().filter_map(|write| write.value).collect();
+        assert_eq!((error.abandoned, &values[..]), (abandoned, returned));
+    }
+}
+
+#[test]
+fn a_failed_batch_is_retried_in_halves_with_the_latest_values() {
+    let (queue, table) = build(builder().clock(&ManualClock::new()));
+    table.0.lock().failures = 8;
+    (0..8).for_each(|key| queue.put(key, 1).unwrap());
+
+    let flush = started(queue.flush());
+    queue.put(0, 2).unwrap();
+    run_all(vec![flush]).remove(0).unwrap();
+
+    let table = table.0.lock();
+    let sizes: Vec<_> = table.batches.iter().map(|(_, writes)| writes.len()).collect();
+    assert_eq!(sizes, [8, 4, 4]);
+    assert_eq!(table.history[&0], [Some(2)]);
+    assert_eq!((queue.stats().written, queue.stats().coalesced), (8, 1));
+}
+
+#[test]
+fn a_bad_write_is_abandoned_after_exactly_eight_comparisons() {
+    let (queue, table) = build(builder().clock(&ManualClock::new()));
+    table.0.lock().bad_key = Some(1);
+    queue.put(1, 1).and(queue.put(2, 0)).unwrap();
+
+    for value in 1..=8 {
+        assert_eq!(run(queue.flush()).unwrap_err().pending, 1, "before comparison {value}");
+        queue.put(2, value).unwrap();
+        run(queue.flush()).unwrap_err();
+    }
+    _ = run(queue.flush());
+
+    assert_eq!((queue.stats().abandoned, queue.stats().pending), (1, 0));
+    assert!(table.0.lock().batches.iter().all(|(_, writes)| !writes.is_empty()));
 }

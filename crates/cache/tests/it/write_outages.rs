@@ -410,6 +410,138 @@ async fn reads_merge_pending_increments_into_the_stored_value() {
     assert_eq!(get().await, Ok(Some(4)));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_store_that_fails_every_retry_gets_one_or_two_calls_per_second() {
+    let (queue, database) = start(builder());
+    database.0.lock().names_bad_rows = true;
+    (0..60).for_each(|key| queue.put(key, if key == 0 { 1 } else { BAD }).unwrap());
+
+    sleep(30 * SEC).await;
+    database.0.lock().calls = 0;
+    sleep(30 * SEC).await;
+
+    let calls = database.0.lock().calls;
+    assert!((29..=61).contains(&calls), "{calls}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_of_bad_rows_do_not_pause_a_store_that_accepts_new_writes() {
+    let (queue, database) = start(builder().interval(Duration::ZERO));
+    database.0.lock().names_bad_rows = true;
+    (0..50).for_each(|key| queue.put(key, BAD).unwrap());
+
+    for key in 50..56 {
+        queue.put(key, 1).unwrap();
+        sleep(20 * MS).await;
+        assert!(database.0.lock().rows.contains_key(&key), "{key}");
+        sleep(480 * MS).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_keeps_changing_keeps_its_backoff() {
+    let (queue, database) = start(builder());
+    database.is_down_for(60 * SEC);
+    for value in 0..600 {
+        queue.put(1, value).unwrap();
+        sleep(100 * MS).await;
+    }
+
+    // Eight waits take at least 6 s in total, and each later one at least 5 s.
+    let calls = database.0.lock().calls;
+    assert!(calls <= 20, "{calls}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_uses_up_no_attempts() {
+    let (queue, database) = start(builder().max_attempts(1));
+    for key in 0..2 {
+        database.is_down_for(30 * SEC);
+        queue.put(key, 1).unwrap();
+        queue.flush().await.unwrap();
+        sleep(SEC).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn attempts_count_once_the_store_has_accepted_another_write() {
+    for (values, failures) in [([1, BAD], 3), ([BAD, 1], 1 + 3)] {
+        let options = builder().interval(Duration::ZERO).backoff(SEC).max_attempts(3);
+        let (queue, _) = start(options);
+        for (key, value) in (0..).zip(values) {
+            queue.put(key, value).unwrap();
+            sleep(10 * MS).await;
+        }
+
+        let error = timeout(60 * SEC, queue.flush()).await.unwrap().unwrap_err();
+        assert_eq!((error.pending, queue.stats().failures), (1, failures), "{values:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_good_row_in_their_batch_is_enough_for_a_flush_to_report_the_bad_ones() {
+    for good in [0, 10, 20, 30] {
+        let (queue, _) = start(builder().max_attempts(1));
+        (0..40).for_each(|key| queue.put(key, if key == good { 1 } else { BAD }).unwrap());
+
+        let error = timeout(600 * SEC, queue.flush()).await.unwrap().unwrap_err();
+        assert_eq!((error.pending, error.abandoned), (39, 0), "{good}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flush_does_not_blame_a_new_value_for_the_failures_of_the_old_one() {
+    let (queue, database) = start(builder());
+    queue.put(0, 1).and(queue.put(1, BAD)).unwrap();
+    assert_eq!(queue.flush().await.unwrap_err().pending, 1);
+
+    database.is_down_for(60 * SEC);
+    queue.put(1, 1).unwrap();
+    queue.flush().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_writer_has_at_most_eight_slow_batches() {
+    let (queue, database) = start(builder().batch_size(1));
+    let now = Instant::now();
+    database.0.lock().outages.push((now..now + 60 * SEC, Fault::Hangs));
+    (0..20).for_each(|key| queue.put(key, 1).unwrap());
+
+    sleep(29 * SEC).await;
+    assert_eq!(database.0.lock().calls, 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_that_hang_leave_a_batch_for_new_writes() {
+    let (queue, database) = start(builder().batch_size(1));
+    let now = Instant::now();
+    for key in 0..10 {
+        let locks =
+            [(key, now..now + SEC, Fault::Refuses), (key, now + SEC..now + 60 * SEC, Fault::Hangs)];
+        database.0.lock().locks.extend(locks);
+        queue.put(key, 1).unwrap();
+    }
+
+    sleep(20 * SEC).await;
+    queue.put(10, 1).unwrap();
+    sleep(SEC).await;
+    assert!(database.0.lock().rows.contains_key(&10));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_is_stuck_for_a_minute_accepts_one_key_and_after_a_success_a_batch() {
+    let (queue, _) = start(builder().batch_size(4).capacity(4));
+    let mut keys = 1..;
+    let mut fill = |value| keys.by_ref().take_while(|&key| queue.put(key, value).is_ok()).count();
+    queue.put(0, BAD).unwrap();
+
+    // The minute begins when the queue is full.
+    for (seconds, value, accepted) in [(50, BAD, 3), (40, 1, 0), (60, 1, 1), (10, 1, 4)] {
+        sleep(seconds * SEC).await;
+        assert_eq!(fill(value), accepted, "after a further {seconds} s");
+    }
+}
+
 /// A generated database and queue, and the rows that the database must end with.
 struct Scene {
     seed: u64,
