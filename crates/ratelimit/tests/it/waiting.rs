@@ -288,9 +288,9 @@ async fn callers_ask_a_server_concurrently_once_the_first_has_found_enough_token
         })
     };
 
-    let mut served = Vec::new();
+    let mut finished = Vec::new();
     for task in [(); 3].map(spawn) {
-        served.push(task.await.unwrap());
+        finished.push(task.await.unwrap());
     }
-    assert_eq!(served, [1_300, 1_600, 1_600]);
+    assert_eq!(finished, [1_300, 1_600, 1_600]);
 }
