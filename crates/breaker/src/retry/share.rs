@@ -9,7 +9,7 @@ const UNLIMITED: &str = "unlimited";
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 pub(super) fn serialize<S: Serializer>(share: &f64, serializer: S) -> Result<S::Ok, S::Error> {
-    if *share == f64::INFINITY {
+    if *share == f64::INFINITY && serializer.is_human_readable() {
         serializer.serialize_str(UNLIMITED)
     } else {
         serializer.serialize_f64(*share)
@@ -17,7 +17,11 @@ pub(super) fn serialize<S: Serializer>(share: &f64, serializer: S) -> Result<S::
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<f64, D::Error> {
-    deserializer.deserialize_any(Share)
+    if deserializer.is_human_readable() {
+        deserializer.deserialize_any(Share)
+    } else {
+        deserializer.deserialize_f64(Share)
+    }
 }
 
 struct Share;

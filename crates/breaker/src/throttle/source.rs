@@ -80,7 +80,7 @@ impl fmt::Debug for Source {
     }
 }
 
-/// In a file, the option is one limit or a list of limits.
+/// In a file, the option is one limit or a list of limits. Binary formats always have a list.
 #[cfg(feature = "serde")]
 mod text {
     use serde::de::{self, Deserializer, SeqAccess, Visitor};
@@ -99,7 +99,7 @@ mod text {
             };
 
             match plan.limits() {
-                [limit] => limit.serialize(serializer),
+                [limit] if serializer.is_human_readable() => limit.serialize(serializer),
                 limits => limits.serialize(serializer),
             }
         }
@@ -107,7 +107,11 @@ mod text {
 
     impl<'de> Deserialize<'de> for Source {
         fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-            deserializer.deserialize_any(OneOrMore)
+            if deserializer.is_human_readable() {
+                deserializer.deserialize_any(OneOrMore)
+            } else {
+                deserializer.deserialize_seq(OneOrMore)
+            }
         }
     }
 
