@@ -186,9 +186,14 @@ fn the_time_the_upload_and_the_reader_only_matter_for_failures() {
 #[test]
 #[cfg(feature = "breaker")]
 fn a_policy_gives_an_error_the_outcome_that_its_class_names() {
-    use voussoir::breaker::ErrorClass::{Permanent, Refused, TimedOut, Transient, Unsent};
+    use voussoir::breaker::ErrorClass::{
+        Permanent, Refused, TimedOut, Transient, Unavailable, Unsent,
+    };
 
-    for class in [Transient, TimedOut, Refused { retry_after: None }, Unsent, Permanent] {
+    let unavailable = Unavailable { retry_after: std::time::Duration::from_secs(1) };
+    for class in
+        [Transient, TimedOut, Refused { retry_after: None }, unavailable, Unsent, Permanent]
+    {
         assert_eq!(judge(AttemptFacts::new(class.into())), class.outcome(), "{class:?}");
     }
 }

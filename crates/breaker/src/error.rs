@@ -21,6 +21,7 @@ use crate::deadline::DeadlineExceeded;
 /// | `Transient` | 500, 502, connection reset, `UNAVAILABLE` | if idempotent | yes |
 /// | `TimedOut` | 504, `DEADLINE_EXCEEDED` | if idempotent | yes |
 /// | `Refused` | 429, `RESOURCE_EXHAUSTED` with `RetryInfo` | yes | no |
+/// | `Unavailable` | 503 with `Retry-After`, `UNAVAILABLE` with `RetryInfo` | yes | no |
 /// | `Permanent` | 400, 404, `INVALID_ARGUMENT` | no | no |
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -31,9 +32,18 @@ pub enum ErrorClass {
     /// The server did not answer in time. Retried only if the call is idempotent.
     TimedOut,
     /// The server refused the call and did not do the work. Always retried.
+    ///
+    /// A wait means that the client has exceeded its quota, so a policy with a rate limit pauses all of its calls.
     Refused {
         /// How long to wait, if the server said so.
         retry_after: Option<Duration>,
+    },
+    /// The server is overloaded (load shedding) or in maintenance, and did not do the work. Always retried.
+    ///
+    /// Unlike with [`Refused`](Self::Refused), the wait delays only this call.
+    Unavailable {
+        /// How long to wait.
+        retry_after: Duration,
     },
     /// The call never reached the server. Always retried.
     Unsent,
@@ -49,15 +59,17 @@ impl ErrorClass {
             Self::Transient => "transient",
             Self::TimedOut => "timed_out",
             Self::Refused { .. } => "refused",
+            Self::Unavailable { .. } => "unavailable",
             Self::Unsent => "unsent",
             Self::Permanent => "permanent",
         }
     }
 
     /// Returns the wait that the server asked for.
-    pub(crate) const fn retry_after(self) -> Option<Duration> {
+    pub const fn retry_after(self) -> Option<Duration> {
         match self {
             Self::Refused { retry_after } => retry_after,
+            Self::Unavailable { retry_after } => Some(retry_after),
             _ => None,
         }
     }
@@ -69,7 +81,7 @@ impl ErrorClass {
         match self {
             Self::Transient | Self::Unsent => Outcome::Failure,
             Self::TimedOut => Outcome::TimedOut,
-            Self::Refused { .. } => Outcome::Refused,
+            Self::Refused { .. } | Self::Unavailable { .. } => Outcome::Refused,
             Self::Permanent => Outcome::Ignored,
         }
     }
@@ -228,7 +240,7 @@ impl<E> CallError<E> {
 
     /// Returns how long to wait before the next call, or `None` if that is unknown.
     ///
-    /// It is known if the server [asked for a wait](ErrorClass::Refused) in the last attempt, or if the circuit breaker
+    /// It is known if the server [asked for a wait](ErrorClass::retry_after) in the last attempt, or if the circuit breaker
     /// or the rate limit ended the call.
     pub const fn retry_after(&self) -> Option<Duration> {
         self.retry_after

@@ -52,7 +52,7 @@
 //! | use a `&mut` client, or a future that exists only once | [`Policy::retry_loop`], [`Policy::call_once_async`] |
 //! | return your own error type, `anyhow::Error`, or `Box<dyn Error>` | [`CallError::flatten`] |
 //! | let a call take any time | [`PolicyBuilder::no_timeout`] |
-//! | honor a `Retry-After` header | [`ErrorClass::Refused`] |
+//! | honor a `Retry-After` header | [`ErrorClass::Refused`] for status 429, [`ErrorClass::Unavailable`] for 503 |
 //! | limit a retry storm, or retry until a call succeeds | [`Retry::budget`] |
 //! | open the breaker at a failure rate, as resilience4j does | [thresholds](CircuitBreaker#thresholds) |
 //! | keep one client from taking all permits | [`Bulkhead::for_key`], [`Policy::for_key`] |

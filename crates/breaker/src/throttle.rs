@@ -70,6 +70,8 @@ pub(crate) struct Request {
     pub(crate) client: Option<u64>,
     pub(crate) priority: u8,
     pub(crate) kind: RequestKind,
+    /// The number of the attempt, from 1.
+    pub(crate) number: u32,
     pub(crate) is_thread: bool,
     /// The end of the call.
     pub(crate) end: Nanos,
@@ -336,7 +338,7 @@ impl<'a> LineEntry<'a> {
         // An attempt that the limiter will deny must not delay the following ones by its cost.
         let cost = if state.rate.never_allows(self.request.cost) { 0 } else { self.request.cost };
         let gap = state.rate.interval.unwrap_or_default().saturating_mul(cost);
-        state.pause.try_start(now, gap)
+        state.pause.try_start(now, gap, self.request.number)
     }
 
     async fn sleep(&self, time: Duration) {

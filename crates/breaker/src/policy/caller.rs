@@ -97,7 +97,7 @@ impl From<ErrorClass> for Ending {
         match class {
             ErrorClass::Transient | ErrorClass::Unsent => Self::Error,
             ErrorClass::TimedOut => Self::ReportedTimeout,
-            ErrorClass::Refused { .. } => Self::Refusal,
+            ErrorClass::Refused { .. } | ErrorClass::Unavailable { .. } => Self::Refusal,
             ErrorClass::Permanent => Self::InvalidRequest,
         }
     }

@@ -51,6 +51,7 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
             client: self.policy.client,
             priority: self.policy.priority,
             kind,
+            number,
             is_thread: self.mode == Mode::Blocking,
             end: self.end,
             max_reserve: self.parts.attempt_timeout.min(time_of_call / 2),
@@ -120,8 +121,11 @@ impl<'a, E, C: Caller<E>> Call<'a, E, C> {
     /// Returns how long an error of this class pauses all calls.
     pub(super) fn pause_after(&self, class: ErrorClass) -> Option<Duration> {
         self.parts.throttle.as_ref()?;
+        // A server that sheds load rejects only the excess, so a pause would fail the calls that it could have served.
+        let ErrorClass::Refused { retry_after } = class else { return None };
+
         // One server's refusal says nothing about the other servers.
-        class.retry_after().filter(|time| !time.is_zero() && !self.caller.has_untried_server())
+        retry_after.filter(|time| !time.is_zero() && !self.caller.has_untried_server())
     }
 }
 

@@ -67,13 +67,15 @@ impl PolicyBuilder {
     ///
     /// One [`Refused`](crate::ErrorClass::Refused) with a `retry_after` pauses **all** calls of the policy in this
     /// process. Behind a load balancer, that happens only when the call has no other server left. To keep one tenant's
-    /// refusal from pausing the others, give each its own policy.
+    /// refusal from pausing the others, give each its own policy. A server that sheds load with status 503 causes no
+    /// pause, because its class is [`Unavailable`](crate::ErrorClass::Unavailable).
     ///
     /// | When | Effect |
     /// |---|---|
     /// | during the pause, for at most 60 s | no attempt starts; calls that cannot wait so long fail immediately |
     /// | for 10 s after it | attempts are evenly spaced at the rate of the limit, without a burst |
     /// | if the server accepts some of these, and asks again | the rate halves, down to an eighth, and then doubles every 10 s |
+    /// | before the third and later attempts of a call | the spacing doubles, so that one call does not get all refusals |
     ///
     /// The retry of the refused call needs no [retry budget](crate::Retry::budget), because the pause prevents a storm.
     #[doc(alias("throttle", "pace", "quota", "client-side throttling"))]

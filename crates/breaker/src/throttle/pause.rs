@@ -63,7 +63,8 @@ impl Pause {
     }
 
     /// Lets an attempt start and returns zero, or returns the time until one may. The limit allows one per `gap`.
-    pub(super) fn try_start(&mut self, now: Nanos, gap: Duration) -> Duration {
+    /// `number` is that of the attempt within its call.
+    pub(super) fn try_start(&mut self, now: Nanos, gap: Duration, number: u32) -> Duration {
         if now.saturating_add(MAX_PAUSE) < self.start {
             // The clock was set back.
             *self = Self::default();
@@ -72,15 +73,25 @@ impl Pause {
         if !self.spaces_attempts(now) {
             return Duration::ZERO;
         }
-        if now < self.next_attempt {
-            return self.next_attempt.saturating_duration_since(now);
-        }
 
         // The spacing ends within a minute, and a longer gap could overflow.
         let gap = gap.min(MAX_PAUSE).mul_f64(self.slowdown_at(now));
-        let due = self.next_attempt.max(now.saturating_sub(TIMER_LAG));
+        let earliest = self.earliest_start(gap, number);
+        if now < earliest {
+            return earliest.saturating_duration_since(now);
+        }
+
+        let due = earliest.max(now.saturating_sub(TIMER_LAG));
         self.next_attempt = due.saturating_add(gap).min(self.spacing_ends);
         Duration::ZERO
+    }
+
+    /// Retries go first, so the same calls would try out the rate after each pause, until they are out of attempts.
+    /// Therefore a call that has failed twice waits for an extra gap, unless it is the first one after the pause.
+    fn earliest_start(&self, gap: Duration, number: u32) -> Nanos {
+        let needs_extra_gap = number > 2 && self.next_attempt > self.end;
+        let extra = if needs_extra_gap { gap } else { Duration::ZERO };
+        self.next_attempt.saturating_add(extra).min(self.spacing_ends)
     }
 
     fn slowdown_at(&self, now: Nanos) -> f64 {

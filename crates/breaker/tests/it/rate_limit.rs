@@ -12,10 +12,11 @@ use futures_util::{FutureExt, StreamExt, stream};
 use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_breaker::{
-    AttemptError, BreakerEvent, BreakerState, Bulkhead, CallError, Caller, CircuitBreaker,
+    Attempt, AttemptError, BreakerEvent, BreakerState, Bulkhead, CallError, Caller, CircuitBreaker,
     ConfigError, Deadline, ErrorClass, Hedge, ManualClock, Policy, PolicyBuilder, PolicyRegistry,
     Retry, StopReason,
 };
+use voussoir_core::internal::Random;
 use voussoir_ratelimit::{
     Answer, Decision, Denied, Key, Limit, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
     RestartedLimit, StoreError,
@@ -93,16 +94,39 @@ async fn batch(client_limit: &str, server_limit: &str, latency: Duration) -> Bat
 
 #[tokio::test(start_paused = true)]
 async fn a_thousand_calls_succeed_against_a_server_that_grants_half_of_the_limit() {
+    const LATENCIES: [Duration; 3] =
+        [Duration::ZERO, Duration::from_millis(20), Duration::from_millis(100)];
+    let seeds = if std::env::var_os("VOUSSOIR_LONG").is_some() { 200 } else { 2 };
+
     for server in ["25/s", "25/s burst 5", "25/s burst 1", "fixed 25/s", "sliding 25/s", "log 25/s"]
     {
-        for latency in [Duration::ZERO, 20 * MS, 100 * MS] {
+        // The jitter of the backoff decides which retries meet.
+        for (seed, latency) in (0..seeds).flat_map(|seed| LATENCIES.map(|it| (seed, it))) {
+            Random::seed_thread(seed);
             let batch = batch("50/s burst 1", server, latency).await;
-            println!("{server}, {latency:?}: {batch:?}");
+            println!("{server}, {latency:?}, seed {seed}: {batch:?}");
 
             assert_eq!((batch.failed, batch.breaker_changes), (0, 0), "{server}: {batch:?}");
             assert!(batch.refusals <= 50 && batch.took < 75 * SECOND, "{server}: {batch:?}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_were_refused_twice_leave_with_twice_the_spacing() {
+    let policy = limited("10/s burst 2").retry(Retry::new(Duration::ZERO)).build().unwrap();
+    let start = Instant::now();
+
+    let request = |attempt: Attempt| async move {
+        let sent = start.elapsed().as_millis();
+        sleep(500 * MS).await;
+        if attempt.number < 3 { Err(()) } else { Ok(sent) }
+    };
+    let call = || policy.call_async_with(request, |()| ASKS_FOR_A_SECOND, |_, _| {});
+    let (first, second) = tokio::join!(call(), call());
+
+    // Nothing has succeeded between the pauses, so the rate has not fallen.
+    assert_eq!(first.unwrap().abs_diff(second.unwrap()), 200);
 }
 
 #[tokio::test(start_paused = true)]

@@ -5,7 +5,9 @@ use std::future::{pending, ready};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use voussoir_breaker::ErrorClass::{self, Permanent, Refused, TimedOut, Transient, Unsent};
+use voussoir_breaker::ErrorClass::{
+    self, Permanent, Refused, TimedOut, Transient, Unavailable, Unsent,
+};
 use voussoir_breaker::StopReason::{self, Deadline, MaxAttempts, NotIdempotent};
 use voussoir_breaker::{Attempt, Backoff, Caller, ManualClock, Policy, Retry};
 
@@ -23,6 +25,7 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
         (&careful, Unsent, (3, MaxAttempts, 3)),
         (&careful, Refused { retry_after: None }, (3, MaxAttempts, 3)),
         (&careful, asks(5 * SECOND), (3, MaxAttempts, 13)),
+        (&careful, Unavailable { retry_after: 5 * SECOND }, (3, MaxAttempts, 13)),
         (&careful, asks(20 * SECOND), (2, Deadline, 21)),
         (&careful, asks(Duration::MAX), (1, Deadline, 0)),
         (&idempotent, Transient, (3, MaxAttempts, 3)),

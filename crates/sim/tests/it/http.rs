@@ -66,6 +66,7 @@ fn statuses_mean_the_same_in_http_and_grpc() {
         (status(429, true), ErrorClass::Refused { retry_after: Some(secs(1)) }),
         (status(429, false), ErrorClass::Refused { retry_after: None }),
         (status(500, false), ErrorClass::Transient),
+        (status(503, true), ErrorClass::Unavailable { retry_after: secs(1) }),
         (status(503, false), ErrorClass::Transient),
         (status(504, false), ErrorClass::TimedOut),
     ];

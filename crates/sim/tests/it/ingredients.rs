@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tower::Layer;
-use voussoir_breaker::{CircuitBreaker, Policy, Retry};
+use voussoir_breaker::{CircuitBreaker, Policy, PolicyBuilder, Retry};
 use voussoir_ratelimit::TokenBucket;
 use voussoir_sim::{
     Call, Cluster, Fault, FaultKind, Ingredient, Property, Scenario, ServerChange, Simulation,
@@ -172,6 +172,31 @@ fn a_batch_loses_no_call_to_a_rate_limit_only_if_the_policy_knows_it() {
     assert!(totals.calls > 950 && totals.failed == 0, "{totals:?}");
     assert!((1..=50).contains(&(totals.attempts - totals.calls)), "{totals:?}");
     assert!(run(false).failed > 800);
+}
+
+#[test]
+fn a_rate_limit_far_above_the_traffic_does_not_turn_load_shedding_into_an_outage() {
+    let failed = |scenario: &Scenario, policy: PolicyBuilder| {
+        let client = |cluster: Cluster| {
+            let policy = policy.clone().attempt_timeout(cluster.timeout()).retry(Retry::default());
+            let service = PolicyLayer::new(policy.build().unwrap()).layer(cluster);
+            async move |call: Call| call.send(service.clone()).await
+        };
+        scenario.run(client).unwrap().client().failed
+    };
+
+    let shedding = FaultKind::Status { code: 503, retry_after: true, share: 0.3 };
+    for kind in [FaultKind::Spike { factor: 3.0 }, FaultKind::Hang, shedding] {
+        let fault = Fault::new(kind, secs(5)..secs(25));
+        let scenario = Scenario::new().workers(4).rate(50.0);
+        let scenario = scenario.queue(5).retry_after(true).fault(fault);
+
+        let unlimited = failed(&scenario, Policy::builder());
+        let limited =
+            failed(&scenario, Policy::builder().rate_limit(TokenBucket::per_second(10_000)));
+        assert!(unlimited > 0, "{scenario}");
+        assert!(limited <= unlimited + unlimited / 20, "{limited} and {unlimited}: {scenario}");
+    }
 }
 
 #[test]

@@ -49,8 +49,8 @@ pub trait Classify: Send + Sync + 'static {
     /// Returns the class of an error.
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass;
 
-    /// Returns whether a response of the class [`Refused`](ErrorClass::Refused) proves that the request did not run.
-    /// A request that is not idempotent is retried only with this proof.
+    /// Returns whether a response of the class [`Refused`](ErrorClass::Refused) or [`Unavailable`](ErrorClass::Unavailable)
+    /// proves that the request did not run. A request that is not idempotent is retried only with this proof.
     ///
     /// By default, each refusal does, with these exceptions:
     ///
@@ -91,7 +91,8 @@ pub trait Classify: Send + Sync + 'static {
 ///
 /// | Response | Class |
 /// |---|---|
-/// | 429, `RESOURCE_EXHAUSTED`; with a [wait](Classify::retry_after) also 403, 503, and `UNAVAILABLE` | [`Refused`](ErrorClass::Refused) |
+/// | 429, `RESOURCE_EXHAUSTED`; with a [wait](Classify::retry_after) also 403 | [`Refused`](ErrorClass::Refused) |
+/// | 503 and `UNAVAILABLE` with a wait | [`Unavailable`](ErrorClass::Unavailable) |
 /// | 408, 504, `DEADLINE_EXCEEDED` | [`TimedOut`](ErrorClass::TimedOut) |
 /// | other 5xx, other `UNAVAILABLE`, `INTERNAL`, `UNKNOWN`, `DATA_LOSS`, `ABORTED` | [`Transient`](ErrorClass::Transient) |
 /// | everything else, including 404 and 501 | success: the server works |
@@ -116,15 +117,15 @@ pub struct DefaultClassifier;
 impl Classify for DefaultClassifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         let refusal = || ErrorClass::Refused { retry_after: self.retry_after(status, headers) };
-        let refusal_with_wait = || {
-            let wait = self.retry_after(status, headers)?;
-            Some(ErrorClass::Refused { retry_after: Some(wait) })
+        let unavailable = || match self.retry_after(status, headers) {
+            Some(retry_after) => ErrorClass::Unavailable { retry_after },
+            None => ErrorClass::Transient,
         };
 
         match status {
             StatusCode::OK => match grpc::status(headers)? {
                 code::RESOURCE_EXHAUSTED => Some(refusal()),
-                code::UNAVAILABLE => refusal_with_wait().or(Some(ErrorClass::Transient)),
+                code::UNAVAILABLE => Some(unavailable()),
                 code::DEADLINE_EXCEEDED => Some(ErrorClass::TimedOut),
                 code::INTERNAL | code::UNKNOWN | code::DATA_LOSS | code::ABORTED => {
                     Some(ErrorClass::Transient)
@@ -132,8 +133,8 @@ impl Classify for DefaultClassifier {
                 _ => None,
             },
             StatusCode::TOO_MANY_REQUESTS => Some(refusal()),
-            StatusCode::FORBIDDEN => refusal_with_wait(),
-            StatusCode::SERVICE_UNAVAILABLE => refusal_with_wait().or(Some(ErrorClass::Transient)),
+            StatusCode::FORBIDDEN => Some(refusal()).filter(|class| class.retry_after().is_some()),
+            StatusCode::SERVICE_UNAVAILABLE => Some(unavailable()),
             StatusCode::REQUEST_TIMEOUT | StatusCode::GATEWAY_TIMEOUT => Some(ErrorClass::TimedOut),
             StatusCode::NOT_IMPLEMENTED | StatusCode::HTTP_VERSION_NOT_SUPPORTED => None,
             _ => status.is_server_error().then_some(ErrorClass::Transient),

@@ -215,12 +215,15 @@ impl<S, A> PolicyCall<S, A> {
     /// Returns whether there is proof that the server has not run the attempt that ended with this failure.
     fn is_unprocessed<B>(&self, failure: &Failure<B>) -> bool {
         match (failure.class, &failure.result) {
-            (ErrorClass::Refused { .. }, Ok(response)) => {
+            (ErrorClass::Refused { .. } | ErrorClass::Unavailable { .. }, Ok(response)) => {
                 self.options.classifier.is_unprocessed(response.status(), response.headers())
             }
             // A client reads the body when it has a connection. So the error is that of a later request, or of the body.
             (ErrorClass::Unsent, Err(_)) => !self.body.was_polled(),
-            (ErrorClass::Refused { .. } | ErrorClass::Unsent, _) => true,
+            (
+                ErrorClass::Refused { .. } | ErrorClass::Unavailable { .. } | ErrorClass::Unsent,
+                _,
+            ) => true,
             _ => false,
         }
     }

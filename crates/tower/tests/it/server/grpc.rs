@@ -151,6 +151,7 @@ async fn the_deadline_of_a_client_reaches_the_handler() {
 fn read(headers: &HeaderMap) -> Option<Duration> {
     match DefaultClassifier.response(StatusCode::OK, headers) {
         Some(ErrorClass::Refused { retry_after }) => retry_after,
+        Some(ErrorClass::Unavailable { retry_after }) => Some(retry_after),
         other => panic!("{other:?} instead of a refusal"),
     }
 }

@@ -130,9 +130,10 @@ impl Failure {
 
     /// An error about one user or one message is permanent, so it cannot open the breaker for all.
     fn class(&self) -> ErrorClass {
-        match self.status().map(|status| status.as_u16()) {
-            Some(429 | 503) => ErrorClass::Refused { retry_after: self.retry_after },
-            Some(400 | 404 | 413 | 422) => ErrorClass::Permanent,
+        match (self.status().map(|status| status.as_u16()), self.retry_after) {
+            (Some(503), Some(retry_after)) => ErrorClass::Unavailable { retry_after },
+            (Some(429 | 503), retry_after) => ErrorClass::Refused { retry_after },
+            (Some(400 | 404 | 413 | 422), _) => ErrorClass::Permanent,
             _ => ErrorClass::Transient,
         }
     }

@@ -81,7 +81,7 @@ fn judge(response: &Response) -> Result<(), CallError> {
 
     // The library knows the forms of `Retry-After`, and the headers that vendors send instead.
     let class = DefaultClassifier.response(status, response.headers());
-    if let Some(ErrorClass::Refused { retry_after: Some(time) }) = class {
+    if let Some(time) = class.and_then(ErrorClass::retry_after) {
         return Err(CallError::Throttled(time.clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)));
     }
 
