@@ -2,11 +2,13 @@
 //! to backends that a balancer picks.
 //!
 //! Whatever happens to the futures, no permit and no count is lost, no caller blocks the others, and
-//! loads do not multiply. Random tests print their seed. `VOUSSOIR_SEED=7` repeats a run, and
-//! `VOUSSOIR_LONG=1` makes the tests longer. The simulated network has a fixed seed, unless you set one.
+//! loads do not multiply. Random tests have a fixed seed. `VOUSSOIR_SEED=7` chooses another one, and
+//! `VOUSSOIR_LONG=1` makes the tests longer.
 
 mod bad_clients;
 mod bad_servers;
+#[cfg(feature = "serde")]
+mod binary_formats;
 mod caches;
 mod clocks;
 mod defaults;

@@ -16,8 +16,6 @@ use voussoir_core::ConfigError;
 /// assert_eq!(Algorithm::LeastConnections.to_string(), "least_connections");
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case", try_from = "String"))]
 #[non_exhaustive]
 pub enum Algorithm {
     /// Weighted round robin: the backends take turns in proportion to their weights. O(1) with equal weights, otherwise
@@ -83,13 +81,8 @@ impl FromStr for Algorithm {
     }
 }
 
-impl TryFrom<String> for Algorithm {
-    type Error = ConfigError;
-
-    fn try_from(name: String) -> Result<Self, ConfigError> {
-        name.parse()
-    }
-}
+#[cfg(feature = "serde")]
+voussoir_core::serde_as_text!(Algorithm);
 
 /// Suggests our name for an algorithm of another load balancer.
 fn expected_instead_of(name: &str) -> String {

@@ -14,24 +14,62 @@ use crate::server::refusal::RefusalReason;
 /// Without conditions, a rule applies to every request. [`RuleSet::new`](crate::RuleSet::new)
 /// checks the options.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", derive(serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 pub struct Rule {
     name: String,
     limit: Limit,
     key: RuleKey,
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Vec::is_empty"))]
+    #[cfg_attr(feature = "serde", serde(default))]
     methods: Vec<String>,
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "Option::is_none"))]
+    #[cfg_attr(feature = "serde", serde(default))]
     path: Option<PathPattern>,
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "BTreeMap::is_empty"))]
+    #[cfg_attr(feature = "serde", serde(default))]
     headers: BTreeMap<String, String>,
-    #[cfg_attr(feature = "serde", serde(default, skip_serializing_if = "BTreeMap::is_empty"))]
+    #[cfg_attr(feature = "serde", serde(default))]
     attributes: BTreeMap<String, String>,
     #[cfg_attr(feature = "serde", serde(default))]
     missing: MissingKey,
     #[cfg_attr(feature = "serde", serde(default))]
     shadow: bool,
+}
+
+/// Leaves out the conditions that are not set, except in binary formats, which need every field.
+#[cfg(feature = "serde")]
+impl serde::Serialize for Rule {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        use serde::ser::SerializeStruct;
+
+        let Self { name, limit, key, methods, path, headers, attributes, missing, shadow } = self;
+        let needs_all = !serializer.is_human_readable();
+        let are_empty =
+            [methods.is_empty(), path.is_none(), headers.is_empty(), attributes.is_empty()];
+        let are_written = are_empty.map(|is_empty| needs_all || !is_empty);
+        let [has_methods, has_path, has_headers, has_attributes] = are_written;
+
+        let conditions = are_written.into_iter().filter(|&is_written| is_written).count();
+        let mut fields = serializer.serialize_struct("Rule", 5 + conditions)?;
+        fields.serialize_field("name", name)?;
+        fields.serialize_field("limit", limit)?;
+        fields.serialize_field("key", key)?;
+
+        if has_methods {
+            fields.serialize_field("methods", methods)?;
+        }
+        if has_path {
+            fields.serialize_field("path", path)?;
+        }
+        if has_headers {
+            fields.serialize_field("headers", headers)?;
+        }
+        if has_attributes {
+            fields.serialize_field("attributes", attributes)?;
+        }
+
+        fields.serialize_field("missing", missing)?;
+        fields.serialize_field("shadow", shadow)?;
+        fields.end()
+    }
 }
 
 /// What happens to requests that lack the key of a rule.

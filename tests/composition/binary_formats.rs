@@ -1,0 +1,84 @@
+//! Options survive a round trip through a format that does not describe itself, such as postcard or bincode.
+//!
+//! Such a format cannot read a value whose fields were skipped, or that has one of several shapes.
+
+use std::fmt::Debug;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use voussoir::balance::{Algorithm, Balancer};
+use voussoir::breaker::{Bulkhead, CircuitBreaker, Hedge, Policy, PolicyRegistry, Retry};
+use voussoir::cache::Cache;
+use voussoir::cache::write_behind::WriteBehind;
+use voussoir::hashring::Ring;
+use voussoir::idgen::{Layout, Snowflake};
+use voussoir::quorum::Hlc;
+use voussoir::ratelimit::{Limit, Plan, RateLimiter};
+use voussoir::tower::{Rule, RuleOrder, RuleSet};
+
+use crate::service::{MS, SECOND};
+
+#[track_caller]
+fn assert_round_trip<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T) {
+    let bytes = postcard::to_allocvec(value).unwrap();
+    assert_eq!(postcard::from_bytes::<T>(&bytes).as_ref(), Ok(value));
+}
+
+fn limit(text: &str) -> Limit {
+    text.parse().unwrap()
+}
+
+fn two_limits() -> Plan {
+    Plan::from(limit("50/s")).and(limit("fixed 10000/day"))
+}
+
+#[test]
+fn policies_survive() {
+    let policies = [
+        Policy::builder(),
+        Policy::builder().timeout(Duration::MAX).attempt_timeout(SECOND),
+        Policy::builder().retry(Retry::default()),
+        Policy::builder().retry(Retry::new(SECOND).budget(f64::INFINITY)),
+        Policy::builder().retry(Retry::default().idempotent()).hedge(Hedge::new(50 * MS)),
+        Policy::builder().breaker(CircuitBreaker::builder()).bulkhead(Bulkhead::builder(10)),
+        Policy::builder().rate_limit(limit("50/s")).rate_limit_max_wait(SECOND),
+        Policy::builder().rate_limit(two_limits()).rate_limit_key("api"),
+    ];
+
+    for policy in policies {
+        assert_round_trip(&policy);
+        assert_round_trip(&PolicyRegistry::builder(policy));
+    }
+}
+
+#[test]
+fn rules_survive_with_each_combination_of_conditions() {
+    let conditions: [fn(Rule) -> Rule; 4] = [
+        |rule| rule.method("POST"),
+        |rule| rule.path("/projects/{project}/*".parse().unwrap()),
+        |rule| rule.header("x-plan", "free"),
+        |rule| rule.attribute("region", "eu"),
+    ];
+
+    for chosen in 0..1 << conditions.len() {
+        let mut rule = Rule::new("login", limit("5/min"), "client".parse().unwrap());
+        for (bit, condition) in conditions.iter().enumerate() {
+            if chosen & (1 << bit) != 0 {
+                rule = condition(rule);
+            }
+        }
+        assert_round_trip(&RuleSet::new(RuleOrder::AllMatch, [rule]).unwrap());
+    }
+}
+
+#[test]
+fn the_builders_of_the_other_crates_survive() {
+    assert_round_trip(&RateLimiter::builder(two_limits()));
+    assert_round_trip(&Cache::<u32, u32>::builder(100).ttl(SECOND));
+    assert_round_trip(&WriteBehind::<u32, u32>::builder());
+    assert_round_trip(&Balancer::<u32>::builder(Algorithm::LeastConnections).slow_start(SECOND));
+    assert_round_trip(&Ring::builder());
+    assert_round_trip(&Snowflake::builder(Layout::new(41, 10, 12).unwrap()));
+    assert_round_trip(&Hlc::builder());
+}
