@@ -17,7 +17,7 @@ use voussoir::breaker::{Backoff, CircuitBreaker, Hedge, Policy, PolicyBuilder, R
 use voussoir::tower::{Balanced, Layered, PolicyLayer, ReplayBody, RequestError};
 use voussoir_core::internal::Random;
 
-use crate::service::{MS, SECOND, chosen_seed};
+use crate::service::{MS, SECOND};
 
 /// The servers obey the time in this header, or else time out after 10 s. It includes the upload.
 const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
@@ -91,7 +91,7 @@ impl Network {
         algorithm: Algorithm,
         policy: PolicyBuilder,
     ) -> Self {
-        let seed = chosen_seed().unwrap_or(1);
+        let seed = test_support::seed();
         fastrand::seed(seed);
         Random::seed_thread(seed);
 

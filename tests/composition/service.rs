@@ -204,12 +204,8 @@ pub(crate) async fn progresses<F: Future>(future: F) -> F::Output {
     timeout(Duration::from_secs(3600), future).await.expect("no deadlock")
 }
 
-pub(crate) fn chosen_seed() -> Option<u64> {
-    env::var("VOUSSOIR_SEED").ok().map(|seed| seed.parse().expect("a number"))
-}
-
 pub(crate) fn random() -> Random {
-    let seed = chosen_seed().unwrap_or_else(|| Random::from_entropy().next_u64());
+    let seed = test_support::seed();
     println!("VOUSSOIR_SEED={seed}");
     Random::seeded(seed)
 }

@@ -1,11 +1,24 @@
 //! What the tests of several library crates share. This crate is not published.
 
+mod logs;
+
 use std::io::{Write, stderr};
 use std::thread;
+
+pub use logs::capture_logs;
 
 /// Prints the name of the running test, and why it checks nothing.
 pub fn report_skipped_test(reason: &str) {
     let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
     // `cargo test` hides the output of `eprintln!` if a test passes.
     _ = stderr().write_all(line.as_bytes());
+}
+
+/// Returns the seed for random tests: `VOUSSOIR_SEED`, or else 1.
+///
+/// # Panics
+///
+/// Panics if the variable is not a number.
+pub fn seed() -> u64 {
+    std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().expect("a number as seed"))
 }

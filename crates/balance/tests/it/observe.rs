@@ -87,56 +87,16 @@ mod metrics_adapter {
 
 #[cfg(feature = "tracing")]
 mod tracing_adapter {
-    use std::fmt::{Debug, Write};
-    use std::sync::{Arc, Mutex};
-
-    use tracing::field::{Field, Visit};
-    use tracing::span::{Attributes, Id, Record};
-    use tracing::{Event, Metadata, Subscriber};
-
-    /// Keeps each log event as a line.
-    #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<String>>>);
-
-    struct Line(String);
-
-    impl Visit for Line {
-        fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-            write!(self.0, " {}={value:?}", field.name()).expect("writing to a string succeeds");
-        }
-    }
-
-    impl Subscriber for Lines {
-        fn enabled(&self, _: &Metadata<'_>) -> bool {
-            true
-        }
-
-        fn new_span(&self, _: &Attributes<'_>) -> Id {
-            Id::from_u64(1)
-        }
-
-        fn record(&self, _: &Id, _: &Record<'_>) {}
-        fn record_follows_from(&self, _: &Id, _: &Id) {}
-        fn enter(&self, _: &Id) {}
-        fn exit(&self, _: &Id) {}
-
-        fn event(&self, event: &Event<'_>) {
-            assert_eq!(event.metadata().target(), "voussoir::balance");
-            let mut line = Line(event.metadata().level().to_string());
-            event.record(&mut line);
-            self.0.lock().expect("not poisoned").push(line.0);
-        }
-    }
+    use test_support::capture_logs;
 
     #[test]
     fn events_are_logged_with_the_name_of_the_balancer() {
-        let lines = Lines::default();
-        tracing::subscriber::with_default(lines.clone(), || {
+        let lines = capture_logs("voussoir::balance", || {
             super::cause_events(voussoir_balance::observe::tracing("shop"));
         });
 
         assert_eq!(
-            *lines.0.lock().expect("not poisoned"),
+            lines,
             [
                 r#"WARN message=ejected balancer="shop" backend="0" duration=100ms"#,
                 r#"INFO message=returned balancer="shop" backend="0""#,

@@ -278,71 +278,26 @@ mod with_metrics {
 
 #[cfg(feature = "tracing")]
 mod with_tracing {
-    use std::fmt::{Debug, Write};
-    use std::sync::Mutex;
-
-    use tracing::field::{Field, Visit};
-    use tracing::span::{Attributes, Id, Record};
-    use tracing::{Event, Metadata, Subscriber};
+    use test_support::capture_logs;
 
     use super::*;
 
-    /// Stores each event as a line.
-    #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<String>>>);
-
-    struct Line(String);
-
-    impl Visit for Line {
-        fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-            write!(self.0, " {}={value:?}", field.name()).expect("a string grows");
-        }
-    }
-
-    impl Subscriber for Lines {
-        fn enabled(&self, _: &Metadata<'_>) -> bool {
-            true
-        }
-
-        fn new_span(&self, _: &Attributes<'_>) -> Id {
-            Id::from_u64(1)
-        }
-
-        fn record(&self, _: &Id, _: &Record<'_>) {}
-        fn record_follows_from(&self, _: &Id, _: &Id) {}
-        fn enter(&self, _: &Id) {}
-        fn exit(&self, _: &Id) {}
-
-        fn event(&self, event: &Event<'_>) {
-            let metadata = event.metadata();
-            assert_eq!(metadata.target(), "voussoir::breaker");
-            let mut line = Line(metadata.level().to_string());
-            event.record(&mut line);
-            self.0.lock().expect("no panic").push(line.0);
-        }
-    }
-
     #[test]
     fn the_log_names_the_host_that_is_down() {
-        let lines = Lines::default();
-        tracing::subscriber::with_default(lines.clone(), || {
+        let lines = capture_logs("voussoir::breaker", || {
             two_hosts(voussoir_breaker::observe::tracing_by_name("hosts"));
         });
 
-        assert_eq!(
-            lines.0.lock().expect("no panic")[0],
-            r#"WARN breaker="hosts" name="down" from="closed" to="open""#
-        );
+        assert_eq!(lines[0], r#"WARN breaker="hosts" name="down" from="closed" to="open""#);
     }
 
     #[test]
     fn a_long_outage_logs_only_its_start_and_its_end_above_debug() {
-        let lines = Lines::default();
         let options = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(1);
         let options = options.open_for(SECOND).observer(voussoir_breaker::observe::tracing("shop"));
         let (breaker, clock) = crate::common::build(options);
 
-        tracing::subscriber::with_default(lines.clone(), || {
+        let lines = capture_logs("voussoir::breaker", || {
             for _ in 0..2 {
                 breaker.try_acquire().unwrap().failure();
                 clock.advance(SECOND);
@@ -351,7 +306,7 @@ mod with_tracing {
         });
 
         assert_eq!(
-            *lines.0.lock().expect("no panic"),
+            lines,
             [
                 r#"WARN breaker="shop" from="closed" to="open""#,
                 r#"DEBUG breaker="shop" from="open" to="half_open""#,
@@ -364,13 +319,12 @@ mod with_tracing {
 
     #[test]
     fn events_are_logged() {
-        let lines = Lines::default();
-        tracing::subscriber::with_default(lines.clone(), || {
+        let lines = capture_logs("voussoir::breaker", || {
             cause_events(voussoir_breaker::observe::tracing("shop"));
         });
 
         assert_eq!(
-            *lines.0.lock().expect("no panic"),
+            lines,
             [
                 r#"DEBUG policy="shop" hedge="started""#,
                 r#"TRACE policy="shop" hedge="won""#,

@@ -89,7 +89,7 @@ fn a_thread_never_waits_for_a_task_that_may_need_it() {
 #[tokio::test(start_paused = true)]
 async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
     let rounds = if is_long() { 5000 } else { 300 };
-    let seed = Random::from_entropy().next_u64();
+    let seed = test_support::seed();
     println!("seed {seed}");
     let mut random = Random::seeded(seed);
 

@@ -1,15 +1,9 @@
 //! What the adapters for `metrics` and `tracing` report.
 
-use std::sync::Arc;
-
 use anyhow::anyhow;
-use parking_lot::Mutex;
 use voussoir_cache::{Cache, CacheEvent, ManualClock, observe};
 
 use crate::support::SEC;
-
-#[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<String>>>);
 
 /// Removes an entry for each cause, and then fails to load one.
 fn cause_events(observer: impl Fn(&CacheEvent<'_, u8, u64>) + Send + Sync + 'static) {
@@ -31,11 +25,17 @@ fn cause_events(observer: impl Fn(&CacheEvent<'_, u8, u64>) + Send + Sync + 'sta
 
 #[cfg(feature = "metrics")]
 mod with_metrics {
+    use std::sync::Arc;
+
     use metrics::{
         Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
     };
+    use parking_lot::Mutex;
 
-    use super::{Lines, cause_events, observe};
+    use super::{cause_events, observe};
+
+    #[derive(Clone, Default)]
+    struct Lines(Arc<Mutex<Vec<String>>>);
 
     impl Lines {
         fn register(&self, key: &Key) {
@@ -88,52 +88,14 @@ mod with_metrics {
 
 #[cfg(feature = "tracing")]
 mod with_tracing {
-    use std::fmt::{Debug, Write};
+    use test_support::capture_logs;
 
-    use tracing::field::{Field, Visit};
-    use tracing::span::{Attributes, Id, Record};
-    use tracing::{Event, Metadata, Subscriber};
-
-    use super::{Lines, cause_events, observe};
-
-    struct Line(String);
-
-    impl Visit for Line {
-        fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-            write!(self.0, " {}={value:?}", field.name()).unwrap();
-        }
-    }
-
-    impl Subscriber for Lines {
-        fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-            metadata.target() == "voussoir::cache"
-        }
-
-        fn new_span(&self, _: &Attributes<'_>) -> Id {
-            Id::from_u64(1)
-        }
-
-        fn record(&self, _: &Id, _: &Record<'_>) {}
-        fn record_follows_from(&self, _: &Id, _: &Id) {}
-        fn enter(&self, _: &Id) {}
-        fn exit(&self, _: &Id) {}
-
-        fn event(&self, event: &Event<'_>) {
-            let mut line = Line(event.metadata().level().to_string());
-            event.record(&mut line);
-            self.0.lock().push(line.0);
-        }
-    }
+    use super::{cause_events, observe};
 
     #[test]
     fn the_log_has_the_causes_of_removals_and_errors() {
-        let lines = Lines::default();
-        tracing::subscriber::set_global_default(lines.clone()).unwrap();
-        cause_events(observe::tracing("users"));
+        let lines = capture_logs("voussoir::cache", || cause_events(observe::tracing("users")));
 
-        // The subscriber is global, so it also gets the events of other tests.
-        let mut lines = lines.0.lock().clone();
-        lines.retain(|line| line.contains("users"));
         assert_eq!(
             lines,
             [

@@ -80,9 +80,10 @@ async fn nobody_gets_a_value_that_was_removed_before_the_call() {
     let model =
         Arc::new(Model { cache, clock, database: Default::default(), oldest: Default::default() });
 
-    let work = |may_block| work(Arc::clone(&model), Random::from_entropy().next_u64(), may_block);
+    let mut seeds = Random::seeded(test_support::seed());
+    let mut work = |may_block| work(Arc::clone(&model), seeds.next_u64(), may_block);
     let threads =
-        [true; 4].map(work).map(|work| thread::spawn(|| futures_executor::block_on(work)));
+        [true; 4].map(&mut work).map(|work| thread::spawn(|| futures_executor::block_on(work)));
 
     for task in [false; 24].map(work).map(tokio::spawn) {
         task.await.unwrap();

@@ -173,7 +173,7 @@ async fn streams_and_joins_get_each_number_once() {
 
 #[tokio::test(start_paused = true)]
 async fn futures_dropped_at_random_polls_lose_no_wake_up() {
-    let seed = Random::from_entropy().next_u64();
+    let seed = test_support::seed();
     println!("seed {seed}");
     let mut random = Random::seeded(seed);
     let keys = RangeAllocator::builder(slow_counter()).block(4).max_block(4).build().unwrap();

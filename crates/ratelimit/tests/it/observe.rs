@@ -109,64 +109,22 @@ mod metrics {
 
 #[cfg(feature = "tracing")]
 mod tracing {
-    use std::fmt::{Debug, Write};
-    use std::sync::{Arc, Mutex};
-
-    use tracing::field::{Field, Visit};
-    use tracing::span::{Attributes, Id, Record};
-    use tracing::{Event, Metadata, Subscriber};
+    use test_support::capture_logs;
     use voussoir_core::ManualClock;
     use voussoir_ratelimit::{RateLimiter, observe};
 
-    /// Keeps each event as a line.
-    #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<String>>>);
-
-    struct Line(String);
-
-    impl Visit for Line {
-        fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
-            write!(self.0, " {}={value:?}", field.name()).expect("writing to a string cannot fail");
-        }
-    }
-
-    impl Subscriber for Lines {
-        fn enabled(&self, _: &Metadata<'_>) -> bool {
-            true
-        }
-
-        fn new_span(&self, _: &Attributes<'_>) -> Id {
-            Id::from_u64(1)
-        }
-
-        fn record(&self, _: &Id, _: &Record<'_>) {}
-        fn record_follows_from(&self, _: &Id, _: &Id) {}
-        fn enter(&self, _: &Id) {}
-        fn exit(&self, _: &Id) {}
-
-        fn event(&self, event: &Event<'_>) {
-            let metadata = event.metadata();
-            let mut line = Line(format!("{} {}", metadata.level(), metadata.target()));
-            event.record(&mut line);
-            self.0.lock().expect("no panic before").push(line.0);
-        }
-    }
-
     #[test]
     fn a_decision_is_an_event() {
-        let lines = Lines::default();
-        tracing::subscriber::with_default(lines.clone(), || {
+        let lines = capture_logs("voussoir::ratelimit", || {
             let builder = RateLimiter::builder(super::BUCKET).clock(&ManualClock::new());
             let limiter = builder.observer(observe::tracing("mail")).build().expect("valid");
             let _ = (limiter.check_n("all", 2), limiter.check("all"));
         });
 
-        let target = "voussoir::ratelimit";
-        let lines = lines.0.lock().expect("no panic before");
         assert_eq!(lines.len(), 2);
-        assert!(lines[0].starts_with(&format!("TRACE {target} limiter=\"mail\"")), "{}", lines[0]);
+        assert!(lines[0].starts_with("TRACE limiter=\"mail\""), "{}", lines[0]);
         assert!(lines[0].contains("outcome=\"allowed\""), "{}", lines[0]);
-        assert!(lines[1].starts_with(&format!("DEBUG {target}")), "{}", lines[1]);
+        assert!(lines[1].starts_with("DEBUG"), "{}", lines[1]);
         assert!(lines[1].contains("request denied; retry after 500ms"), "{}", lines[1]);
     }
 }

@@ -33,6 +33,11 @@ pub fn is_long() -> bool {
     std::env::var_os("VOUSSOIR_LONG").is_some()
 }
 
+/// Returns the seed for random tests: `VOUSSOIR_SEED`, or else 1.
+pub fn seed() -> u64 {
+    std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().expect("a number as seed"))
+}
+
 /// Waits until a condition holds, for at most 20 seconds.
 pub async fn until<F: Future<Output = bool>>(what: &str, condition: impl Fn() -> F) {
     let start = Instant::now();

@@ -27,7 +27,7 @@ pub(crate) async fn database(data: &Data) -> Db {
 
 /// Returns the random number generator of a test. `VOUSSOIR_SEED` chooses other cases.
 pub(crate) fn random() -> fastrand::Rng {
-    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testing::seed();
     println!("seed {seed}");
     fastrand::Rng::with_seed(seed)
 }

@@ -76,7 +76,7 @@ async fn timelines(site: &Site) -> [Vec<i64>; 2] {
 
 #[tokio::test]
 async fn random_changes_give_the_feeds_of_the_model_and_so_does_a_rebuild() {
-    let seed = fastrand::u64(..);
+    let seed = testing::seed();
     println!("seed {seed}");
 
     let mut site = Site::start(EMPTY).await;

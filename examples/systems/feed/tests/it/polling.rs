@@ -11,7 +11,7 @@ use crate::support::{EMPTY, HTTP, Site, User, ids};
 
 #[tokio::test]
 async fn polling_with_min_id_misses_nothing_and_repeats_nothing() {
-    let seed = fastrand::u64(..);
+    let seed = testing::seed();
     println!("seed {seed}");
     let mut random = Rng::with_seed(seed);
     let steps = if is_long() { 200 } else { 5 };

@@ -248,7 +248,7 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
 }
 
 fn cases(sizes: &[usize], count: usize) -> Vec<Case> {
-    let seed = if testing::is_long() { rand::random() } else { 59 };
+    let seed = if testing::is_long() { testing::seed() } else { 59 };
     println!("seed {seed}");
 
     let mut random = StdRng::seed_from_u64(seed);

@@ -241,7 +241,7 @@ async fn overwrite_shared_keys(stranger: &Stranger) {
 async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair() {
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
     let length = Duration::from_secs(if is_long() { 600 } else { 0 });
-    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testing::seed();
     eprintln!("VOUSSOIR_SEED={seed}");
     let mut random = SmallRng::seed_from_u64(seed);
 

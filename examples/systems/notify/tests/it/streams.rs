@@ -128,7 +128,7 @@ impl Stream {
 }
 
 async fn start() -> (System, Db, Rng) {
-    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testing::seed();
     println!("seed {seed}");
 
     let system = System::start("", &[]).await;

@@ -63,7 +63,7 @@ enum Scene {
 /// Runs the scenes whose names contain `filter`, or else a sample.
 pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     let description = system.describe();
-    let seed = env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().expect("a number as seed"));
+    let seed = crate::seed();
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
 
     let mut scenes = all(&description);

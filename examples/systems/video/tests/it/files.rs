@@ -154,7 +154,7 @@ async fn any_picture_becomes_upright_progressive_sdr_and_plays_to_its_end() {
 
 /// Streams of random durations and delays, in random containers.
 async fn generated(library: &mut Library) {
-    let seed = std::env::var("VOUSSOIR_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = testing::seed();
     println!("seed {seed}");
     let mut random = Rng::with_seed(seed);
 
