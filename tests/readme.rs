@@ -6,10 +6,12 @@
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{env, fs};
 
 use tokio::time::{Instant, sleep_until};
 use voussoir::ConfigError;
 use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir_sim::{CallKind, CheckError, Simulation};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -41,6 +43,33 @@ fn the_readme_and_the_example_have_this_policy() {
     for program in [include_str!("../README.md"), include_str!("../examples/axum.rs")] {
         assert!(without_spaces(program).contains(&without_spaces(POLICY_SOURCE)));
     }
+}
+
+/// `VOUSSOIR_WRITE_CHART=1 cargo test --features axum --test readme` generates the chart.
+#[test]
+fn the_readme_shows_the_report_and_the_chart_of_its_simulation() {
+    let policy = Policy::builder()
+        .attempt_timeout(SECOND)
+        .retry(Retry::new(Backoff::exponential(50 * MS).jitter()).idempotent())
+        .breaker(CircuitBreaker::builder().open_for(60 * SECOND));
+
+    let simulation = Simulation::new().servers(1).rate(20.0).utilization(0.3).timeout(SECOND);
+    let result = simulation.calls([CallKind::Get]).check(0..10, |database| {
+        let policy = policy.clone().build().unwrap();
+        async move |call| policy.call_async(|_| database.call(call)).await.is_ok()
+    });
+    let Err(CheckError::Violation(report)) = result else { panic!("no violation: {result:?}") };
+
+    let readme = include_str!("../README.md");
+    for line in report.to_string().lines() {
+        assert!(readme.contains(line.trim_end()), "the README lacks a line of:\n{report}");
+    }
+
+    let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/simulation.svg");
+    if env::var_os("VOUSSOIR_WRITE_CHART").is_some() {
+        fs::write(chart, report.to_svg()).unwrap();
+    }
+    assert!(fs::read_to_string(chart).unwrap() == report.to_svg(), "{chart} is out of date");
 }
 
 /// Serves 200 queries per second, in the order of their arrival.
