@@ -60,8 +60,8 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::upstream::context::RequestContext;
 
-/// A buffer of a message counts twice. These buffers move between threads, whose allocators keep the freed ones for a while.
-const BUFFER_COST: usize = 2;
+/// A buffer of a message counts three times. These buffers move between threads, whose allocators keep the freed ones for a while.
+const BUFFER_COST: usize = 3;
 
 /// The gRPC API of a route.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ impl Transcoder {
             response_timeout: config.timeouts.response,
             longest_pause: config.timeouts.request_body,
             upload_rate: config.bounds.upload_rate,
-            max_decoded: config.bounds.memory_per_client / 4 * 3,
+            max_decoded: config.bounds.memory_per_client / 2,
         })
     }
 

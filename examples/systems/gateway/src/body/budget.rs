@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::sync::Semaphore;
+use tokio::task::yield_now;
 
 use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
@@ -118,9 +119,14 @@ impl Budget {
     }
 
     fn open_account(self: &Arc<Self>, client: Option<ClientKey>) -> Account {
-        let budget = Arc::clone(self);
-        let disk_threads = Arc::new(Semaphore::new(DISK_THREADS));
-        Account(Arc::new(Usage { budget, client, memory: 0.into(), disk: 0.into(), disk_threads }))
+        Account(Arc::new(Usage {
+            budget: Arc::clone(self),
+            client,
+            memory: 0.into(),
+            disk: 0.into(),
+            disk_threads: Arc::new(Semaphore::new(DISK_THREADS)),
+            turn: Semaphore::new(1),
+        }))
     }
 }
 
@@ -141,6 +147,7 @@ struct Usage {
     memory: AtomicU64,
     disk: AtomicU64,
     disk_threads: Arc<Semaphore>,
+    turn: Semaphore,
 }
 
 /// The bound that a charge would exceed.
@@ -166,6 +173,14 @@ impl Account {
 
     pub(crate) fn empty_charge(&self, resource: Resource) -> Charge {
         Charge { account: self.clone(), resource, bytes: 0.into() }
+    }
+
+    /// Lets the tasks of other clients run. Call it between two steps of work that keeps the CPU busy.
+    ///
+    /// The runtime is fair to tasks, not to clients. So only one task of a client continues in each of its rounds.
+    pub(crate) async fn wait_for_turn(&self) {
+        let _turn = self.0.turn.acquire().await;
+        yield_now().await;
     }
 
     pub(super) fn budget(&self) -> &Budget {

@@ -40,5 +40,5 @@ fn default_max_message() -> usize {
 }
 
 fn default_max_values() -> usize {
-    30_000
+    20_000
 }

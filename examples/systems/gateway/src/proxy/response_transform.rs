@@ -6,11 +6,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::StreamExt;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, VARY};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
-use http_body::Body;
-use http_body_util::BodyExt;
-use tower::{Layer, ServiceExt, service_fn};
+use http_body::{Body, Frame};
+use http_body_util::{BodyStream, StreamBody};
+use tower::{BoxError, Layer, ServiceExt, service_fn};
 use tower_http::compression::predicate::{Predicate, SizeAbove};
 use tower_http::compression::{Compression, CompressionLevel};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, CorsLayer};
@@ -25,6 +27,8 @@ type Answer = Response<Content>;
 
 /// Smaller bodies fit into one packet anyway.
 const MIN_COMPRESSED: u64 = 1000;
+/// After this many compressed bytes, a response lets other clients use the CPU.
+const BYTES_PER_TURN: usize = 16 << 10;
 /// How long browsers cache the response to a preflight request.
 const PREFLIGHT_AGE: Duration = Duration::from_secs(600);
 
@@ -118,12 +122,24 @@ async fn compress(request: Request<()>, response: Answer, account: &Account) -> 
         *tag = weak;
     }
 
-    // The closure keeps the charge for as long as the compressor exists.
-    let keep_charge = move |error| {
+    let account = account.clone();
+    let mut bytes = 0;
+    let take_turns = move |frame: Result<Frame<Bytes>, BoxError>| {
+        // The closure keeps the charge for as long as the compressor exists.
         let _memory = &memory;
-        error
+
+        bytes += frame.as_ref().ok().and_then(Frame::data_ref).map_or(0, Bytes::len);
+        let account = (bytes >= BYTES_PER_TURN).then(|| account.clone());
+        bytes %= BYTES_PER_TURN;
+
+        async move {
+            if let Some(account) = account {
+                account.wait_for_turn().await;
+            }
+            frame
+        }
     };
-    response.map(|body| Content::boxed(body.map_err(keep_charge)))
+    response.map(|body| Content::boxed(StreamBody::new(BodyStream::new(body).then(take_turns))))
 }
 
 fn is_text(headers: &HeaderMap) -> bool {

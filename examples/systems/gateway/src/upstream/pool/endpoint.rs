@@ -10,6 +10,7 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::connection::{Connection, Sender};
 use super::connector::{Body, Connector};
@@ -37,12 +38,15 @@ pub(super) struct Endpoint {
     http2: http2::Connections,
     /// Whether the last attempt to connect has failed.
     is_down: AtomicBool,
+    /// If the task only ended at its next tick, a flood of registrations that replace each other would pile up tasks.
+    _stop_maintenance: DropGuard,
 }
 
 impl Endpoint {
     /// Creates an endpoint, and the task that maintains it.
     pub(super) fn start(address: SocketAddr, connector: Arc<Connector>) -> Arc<Self> {
         connector.is_unreachable.store(false, Ordering::Relaxed);
+        let stop = CancellationToken::new();
         let endpoint = Arc::new(Self {
             address,
             was_silent: AtomicBool::new(false),
@@ -50,9 +54,10 @@ impl Endpoint {
             http1: Mutex::default(),
             http2: http2::Connections::default(),
             is_down: AtomicBool::new(false),
+            _stop_maintenance: stop.clone().drop_guard(),
         });
 
-        tokio::spawn(maintain(Arc::downgrade(&endpoint)));
+        tokio::spawn(stop.run_until_cancelled_owned(maintain(Arc::downgrade(&endpoint))));
         endpoint
     }
 
