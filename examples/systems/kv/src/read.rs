@@ -1,10 +1,13 @@
 //! Quorum reads with read repair, which any node coordinates. Writes use the same [`Operation`].
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 use voussoir::quorum::{
     ConsistencyLevel, DvvSet, Quorum, ReadMode, ReadOutcome, ReadReply, ReplicaPlan, ReplicaSet,
 };
@@ -18,17 +21,26 @@ use crate::topology::{NodeId, REPLICAS, Topology};
 /// The maximum length of a key. The store adds 8 bytes and allows 65,535.
 const MAX_KEY: usize = 65_527;
 
+/// How long a read that has its quorum stays charged at most. Otherwise, one frozen replica would stall the client.
+const MAX_CHARGED: Duration = Duration::from_millis(500);
+
 impl Node {
     /// Reads a key from enough replicas and repairs those that are behind.
+    ///
+    /// Keeps a clone of `charge` until the slowest replica has answered, and the repair has ended, for at most
+    /// [`MAX_CHARGED`].
     pub(crate) async fn read(
         self: &Arc<Self>,
         key: &Bytes,
         levels: Consistency,
+        charge: Arc<impl Send + Sync + 'static>,
     ) -> Outcome<Record> {
         check_key(key)?;
         let _running = self.running.acquire().await;
-        let read =
-            |topology| async move { Operation::new(self, topology, key, levels)?.read().await };
+        let read = |topology| {
+            let charge = Arc::clone(&charge);
+            async move { Operation::new(self, topology, key, levels)?.read(charge).await }
+        };
         self.with_topology(read).await
     }
 }
@@ -102,7 +114,7 @@ impl Operation {
         unavailable(format!("too few replicas: {}", self.problems.lock().join("; ")))
     }
 
-    async fn read(self) -> Outcome<Record> {
+    async fn read(self, charge: impl Send + 'static) -> Outcome<Record> {
         let mode = if self.is_strong(self.levels.read) {
             ReadMode::Linearizable
         } else {
@@ -128,7 +140,13 @@ impl Operation {
                 // The client may have disconnected.
                 let _ = result.send(if is_certain { Ok(record) } else { Err(self.too_few()) });
             };
-            read.run(self.up, send, done).await;
+
+            let mut run = pin!(read.run(self.up, send, done));
+            let is_slow = timeout(MAX_CHARGED, run.as_mut()).await.is_err();
+            drop(charge);
+            if is_slow {
+                run.await;
+            }
         });
 
         outcome.await.map_err(|_| unavailable("the node is stopping"))?

@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use common::resp::Reply;
 
-use super::shares::{MAX_COST, READ_COST};
+use super::shares::{MAX_COST, READ_COST, Share};
 use crate::error::{Outcome, invalid};
 use crate::message::{Consistency, Status, Write};
 use crate::node::Node;
@@ -82,19 +82,24 @@ impl Command {
     }
 
     /// Runs the command, and counts it.
-    pub(crate) async fn run(&self, node: &Arc<Node>, levels: Consistency) -> Outcome<Reply> {
+    pub(crate) async fn run(
+        &self,
+        node: &Arc<Node>,
+        share: &Share,
+        levels: Consistency,
+    ) -> Outcome<Reply> {
         let start = Instant::now();
-        let result = self.result(node, self.consistency.unwrap_or(levels)).await;
+        let result = self.result(node, share, self.consistency.unwrap_or(levels)).await;
 
         node.metrics.on_command(start.elapsed(), result.as_ref().err());
         result
     }
 
-    async fn result(&self, node: &Arc<Node>, levels: Consistency) -> Outcome<Reply> {
+    async fn result(&self, node: &Arc<Node>, share: &Share, levels: Consistency) -> Outcome<Reply> {
         let name = &*self.name;
         let now = node.time.now();
         let bulk = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
-        let get = |key| async move { Outcome::Ok(node.read(key, levels).await?.value(now)) };
+        let get = |key| async move { Outcome::Ok(share.read(node, key, levels).await?.value(now)) };
         let write =
             |key, write| async move { node.write(key, write, levels).await.map(|_| Reply::OK) };
         let set = |value, options: &[Bytes]| {
@@ -118,14 +123,14 @@ impl Command {
             ("STRLEN", [key]) => Reply::count(get(key).await?.unwrap_or_default().len()),
             ("TYPE", [key]) => Reply::Simple(get(key).await?.map_or("none", |_| "string")),
             ("TTL" | "PTTL" | "EXPIRETIME" | "PEXPIRETIME", [key]) => {
-                lifetime(name, &node.read(key, levels).await?, now)
+                lifetime(name, &share.read(node, key, levels).await?, now)
             }
             ("MGET", keys @ [_, ..]) => {
-                let values = many::read(node, keys, levels, |value| value).await?;
+                let values = many::read(node, share, keys, levels, |value| value).await?;
                 Reply::Array(values.into_iter().map(bulk).collect())
             }
             ("EXISTS", keys @ [_, ..]) => {
-                let values = many::read(node, keys, levels, |_| Bytes::new()).await?;
+                let values = many::read(node, share, keys, levels, |_| Bytes::new()).await?;
                 Reply::count(values.iter().flatten().count())
             }
             ("SET", [key, value, options @ ..]) => write(key, set(value, options)?).await?,
@@ -144,7 +149,7 @@ impl Command {
                 Reply::count(many::write(node, writes, levels).await?)
             }
             ("VGET", [key]) => {
-                let Record(set) = node.read(key, levels).await?;
+                let Record(set) = share.read(node, key, levels).await?;
                 let values = set.values().filter_map(|item| item.value(now)).map(Reply::Bulk);
                 Reply::Array([Reply::text(set.context())].into_iter().chain(values).collect())
             }

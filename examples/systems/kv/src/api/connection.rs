@@ -88,7 +88,7 @@ impl Connection {
             vec![Err(failure.clone()); batch.len()]
         } else {
             let levels = self.session.consistency;
-            join_all(batch.iter().map(|command| command.run(&self.node, levels))).await
+            join_all(batch.iter().map(|command| command.run(&self.node, &self.share, levels))).await
         };
 
         for reply in replies {

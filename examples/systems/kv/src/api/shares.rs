@@ -5,9 +5,11 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use common::ServerOptions;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -15,6 +17,9 @@ use tokio::time::timeout;
 use voussoir::tower::{ClientSource, Network};
 
 use crate::error::{Outcome, unavailable};
+use crate::message::Consistency;
+use crate::node::Node;
+use crate::record::Record;
 
 /// The cost of reading a key, in units of writing one. A read may bring a large value from each replica, while the value
 /// of a write already counts as input.
@@ -26,6 +31,13 @@ pub(super) const MAX_COST: u32 = 64;
 
 /// The units of cost for each of `--client-requests`.
 const UNITS: u32 = 16;
+
+/// The bytes of values that may be on their way from each replica, for each of `--client-requests`. The commands of other
+/// clients wait behind them on the connections between the nodes.
+const READ_BYTES: u32 = 512 << 10;
+
+/// The size that the first reads of a client are expected to have.
+const LARGE_VALUE: usize = 1 << 20;
 
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
@@ -66,6 +78,10 @@ impl Shares {
 pub(crate) struct Share {
     units: u32,
     commands: Arc<Semaphore>,
+    max_read_bytes: u32,
+    read_bytes: Arc<Semaphore>,
+    /// The size of the largest record that the client has read recently.
+    expected_size: AtomicUsize,
     large_inputs: Arc<Semaphore>,
     huge_inputs: Arc<Semaphore>,
 }
@@ -73,10 +89,14 @@ pub(crate) struct Share {
 impl Share {
     fn new(requests: u16) -> Self {
         let units = UNITS * u32::from(requests);
+        let max_read_bytes = READ_BYTES * u32::from(requests.min(1_000));
         Self {
             units,
             commands: Arc::new(Semaphore::new(units as usize)),
-            large_inputs: Arc::new(Semaphore::new(requests.into())),
+            max_read_bytes,
+            read_bytes: Arc::new(Semaphore::new(max_read_bytes as usize)),
+            expected_size: AtomicUsize::new(LARGE_VALUE),
+            large_inputs: Arc::new(Semaphore::new(requests.div_ceil(2).into())),
             huge_inputs: Arc::new(Semaphore::new(1)),
         }
     }
@@ -84,6 +104,43 @@ impl Share {
     /// Waits until the client may run commands with this cost, and hold their replies.
     pub(super) async fn commands(&self, cost: u32) -> Outcome<OwnedSemaphorePermit> {
         acquire(&self.commands, cost.min(self.units)).await
+    }
+
+    /// Reads a key, and charges its bytes. The charge can outlast the reply, because that needs only a quorum.
+    ///
+    /// Only the answers show the size, so the read is first charged like the client's recent ones.
+    pub(super) async fn read(
+        &self,
+        node: &Arc<Node>,
+        key: &Bytes,
+        levels: Consistency,
+    ) -> Outcome<Record> {
+        let expected = self.expected_size.load(Relaxed).min(self.max_read_bytes as usize);
+        let charge = acquire(&self.read_bytes, expected as u32).await;
+        let charge = charge.inspect_err(|_| _ = node.metrics.throttled.inc())?;
+        let charge = Arc::new(Mutex::new(charge));
+
+        let record = node.read(key, levels, Arc::clone(&charge)).await?;
+        let size = record.size();
+        self.correct(&mut charge.lock(), size);
+
+        let fade = |recent: usize| Some(size.max(recent - recent / 32));
+        let _ = self.expected_size.fetch_update(Relaxed, Relaxed, fade);
+        Ok(record)
+    }
+
+    /// Changes a charge to the real size, as far as the share allows. Two reads that waited for more could deadlock.
+    fn correct(&self, charge: &mut OwnedSemaphorePermit, size: usize) {
+        let charged = charge.num_permits();
+        if size <= charged {
+            drop(charge.split(charged - size));
+            return;
+        }
+
+        let missing = (size - charged).min(self.read_bytes.available_permits());
+        if let Ok(more) = Arc::clone(&self.read_bytes).try_acquire_many_owned(missing as u32) {
+            charge.merge(more);
+        }
     }
 
     /// Waits until the client may send one more command with a large value.

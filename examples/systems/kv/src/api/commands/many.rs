@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 
-use crate::api::shares::{MAX_COST, READ_COST};
+use crate::api::shares::{MAX_COST, READ_COST, Share};
 use crate::error::{Failure, Outcome, invalid};
 use crate::message::{Consistency, Write};
 use crate::node::Node;
@@ -18,6 +18,7 @@ const MAX_REPLY: usize = 16 << 20;
 /// Reads keys, and returns the part of each value that `keep` selects.
 pub(super) async fn read(
     node: &Arc<Node>,
+    share: &Share,
     keys: &[Bytes],
     levels: Consistency,
     keep: fn(Bytes) -> Bytes,
@@ -26,7 +27,7 @@ pub(super) async fn read(
     let mut bytes = 0;
 
     for keys in keys.chunks((MAX_COST / READ_COST) as usize) {
-        for record in try_join_all(keys.iter().map(|key| node.read(key, levels))).await? {
+        for record in try_join_all(keys.iter().map(|key| share.read(node, key, levels))).await? {
             let value = record.value(node.time.now()).map(keep);
             bytes += value.as_ref().map_or(0, Bytes::len);
             values.push(value);
