@@ -4,13 +4,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
+use tokio::time::Instant;
 use voussoir::breaker::{AttemptError, CircuitBreaker, ConfigError, Policy};
 
 use super::{ObjectError, Result};
+
+/// How long the storage counts as down after a failure. If only some connections are dead, the next probe can succeed
+/// within a millisecond, and no scrape would see the fault.
+const MIN_DOWN: Duration = Duration::from_secs(2);
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
@@ -31,6 +37,7 @@ pub(super) struct Calls {
     policy: Policy,
     timeout: Duration,
     is_up: AtomicBool,
+    failed_at: Mutex<Option<Instant>>,
 }
 
 impl Calls {
@@ -39,7 +46,13 @@ impl Calls {
             CircuitBreaker::builder().consecutive_failures(5).open_for(Duration::from_secs(1));
         let policy = Policy::builder().timeout(timeout).breaker(breaker).build()?;
 
-        Ok(Self { system, policy, timeout, is_up: AtomicBool::new(true) })
+        Ok(Self {
+            system,
+            policy,
+            timeout,
+            is_up: AtomicBool::new(true),
+            failed_at: Mutex::new(None),
+        })
     }
 
     /// Makes a call. Only an outage counts as a failure for the breaker. An error response of the storage does not,
@@ -98,9 +111,18 @@ impl Calls {
     }
 
     pub(super) fn set_is_up(&self, is_up: bool) {
-        UP.get_or_create(&[("system", self.system)]).set(is_up.into());
+        let mut failed_at = self.failed_at.lock();
+        if !is_up {
+            *failed_at = Some(Instant::now());
+        } else if failed_at.is_some_and(|time| time.elapsed() < MIN_DOWN) {
+            return;
+        }
 
-        match (self.is_up.swap(is_up, Ordering::Relaxed), is_up) {
+        UP.get_or_create(&[("system", self.system)]).set(is_up.into());
+        let was_up = self.is_up.swap(is_up, Ordering::Relaxed);
+        drop(failed_at);
+
+        match (was_up, is_up) {
             (true, false) => tracing::warn!("the object storage is not available"),
             (false, true) => tracing::info!("the object storage is available again"),
             _ => {}
@@ -110,4 +132,22 @@ impl Calls {
 
 fn count(operation: &'static str, outcome: &'static str) {
     CALLS.get_or_create(&[("operation", operation), ("outcome", outcome)]).inc();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_success_does_not_hide_a_failure_from_the_next_scrape() {
+        let calls = Calls::new("flapping", Duration::from_secs(1)).unwrap();
+        let start = Instant::now();
+        calls.set_is_up(false);
+        calls.set_is_up(true);
+        assert!(!calls.is_up() || start.elapsed() >= MIN_DOWN);
+
+        tokio::time::sleep(MIN_DOWN).await;
+        calls.set_is_up(true);
+        assert!(calls.is_up());
+    }
 }

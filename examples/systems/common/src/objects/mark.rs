@@ -203,6 +203,7 @@ async fn monitor(shared: Weak<Shared>) {
         tokio::time::sleep(Duration::from_secs(if is_up { 3 } else { 1 })).await;
 
         let Some(shared) = shared.upgrade() else { return };
-        is_up = Objects(shared).probe().await.is_ok();
+        let objects = Objects(shared);
+        is_up = objects.probe().await.is_ok() && objects.is_up();
     }
 }

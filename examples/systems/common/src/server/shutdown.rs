@@ -8,6 +8,9 @@ use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+/// How long a shutdown waits for its [cleanup](Shutdown::cleanup), whose servers may be down.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The progress of the shutdown, which all tasks share.
 #[derive(Clone, Debug, Default)]
 pub struct Shutdown {
@@ -17,7 +20,7 @@ pub struct Shutdown {
     pub canceled: CancellationToken,
     /// The connections of clients, and other work that the shutdown waits for.
     pub connections: TaskTracker,
-    /// Work that follows the last connection, such as sending what it has left behind. It needs a timeout of its own.
+    /// Work that follows the last connection, such as sending what it has left behind. It gets at most 3 s.
     pub cleanup: TaskTracker,
 }
 
@@ -39,7 +42,11 @@ impl Shutdown {
         self.connections.wait().await;
 
         self.cleanup.close();
-        self.cleanup.wait().await;
+        if tokio::time::timeout(CLEANUP_TIMEOUT, self.cleanup.wait()).await.is_err() {
+            tracing::warn!(
+                "stopping without the cleanup, which took more than {CLEANUP_TIMEOUT:?}"
+            );
+        }
         ended
     }
 
@@ -61,5 +68,19 @@ impl Shutdown {
         if let Err(error) = result {
             tracing::debug!(%error, "connection to a client failed");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_cleanup_that_hangs_does_not_prevent_the_stop() {
+        let shutdown = Shutdown::default();
+        shutdown.cleanup.spawn(std::future::pending::<()>());
+
+        let stop = tokio::time::timeout(10 * CLEANUP_TIMEOUT, shutdown.run(Duration::ZERO));
+        assert!(stop.await.is_ok());
     }
 }
