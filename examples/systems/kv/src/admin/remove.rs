@@ -39,7 +39,8 @@ impl Admin {
                 print_loss(&topology, &without_data.iter().cloned().collect::<Vec<_>>());
             }
 
-            if nodes.iter().all(|node| status.view.state(node) == Some(Gone)) {
+            if are_gone(nodes, &status) && self.is_known_to_others(nodes, &topology, &status).await
+            {
                 println!("removed {names}");
                 return Ok(());
             }
@@ -52,6 +53,22 @@ impl Admin {
         }
     }
 
+    /// Returns whether the remaining members that can be reached know that these nodes are gone. Until then, they can
+    /// reject commands for lack of these replicas.
+    async fn is_known_to_others(
+        &self,
+        nodes: &[NodeId],
+        topology: &Topology,
+        ours: &Status,
+    ) -> bool {
+        let remains =
+            |node: &&NodeId| ours.view.state(node) != Some(Gone) && !ours.down.contains(node);
+        let knows = async |node: &NodeId| {
+            status(&self.peers, node).await.ok().is_none_or(|theirs| are_gone(nodes, &theirs))
+        };
+        join_all(topology.nodes.iter().filter(remains).map(knows)).await.into_iter().all(|it| it)
+    }
+
     /// Returns the members that are down or abandoned, or that may have lost their disk.
     async fn without_data(&self, topology: &Topology, ours: &Status) -> BTreeSet<NodeId> {
         let lacks_data = async |node: &NodeId| {
@@ -62,6 +79,10 @@ impl Admin {
         };
         join_all(topology.nodes.iter().map(lacks_data)).await.into_iter().flatten().collect()
     }
+}
+
+fn are_gone(nodes: &[NodeId], status: &Status) -> bool {
+    nodes.iter().all(|node| status.view.state(node) == Some(Gone))
 }
 
 fn print_new_waits(status: &Status, shown: &mut Reasons) {
