@@ -41,6 +41,9 @@ pub enum ErrorClass {
     /// The server is overloaded (load shedding) or in maintenance, and did not do the work. Always retried.
     ///
     /// Unlike with [`Refused`](Self::Refused), the wait delays only this call.
+    ///
+    /// Status 503 alone does not prove that the work was not done, because a proxy also sends it for a server that
+    /// did not answer. Behind a proxy, classify it as [`Transient`](Self::Transient) if the call is not idempotent.
     Unavailable {
         /// How long to wait.
         retry_after: Duration,

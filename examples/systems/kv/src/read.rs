@@ -21,7 +21,7 @@ use crate::topology::{NodeId, REPLICAS, Topology};
 /// The maximum length of a key. The store adds 8 bytes and allows 65,535.
 const MAX_KEY: usize = 65_527;
 
-/// How long a read that has its quorum stays charged at most. Otherwise, one frozen replica would stall the client.
+/// The age from which a read that has its reply is no longer charged. Otherwise, one frozen replica would stall the client.
 const MAX_CHARGED: Duration = Duration::from_millis(500);
 
 impl Node {

@@ -15,7 +15,8 @@ use voussoir::breaker::{AttemptError, CircuitBreaker, ConfigError, Policy};
 use super::{ObjectError, Result};
 
 /// How long the storage counts as down after a failure. If only some connections are dead, the next probe can succeed
-/// within a millisecond, and no scrape would see the fault.
+/// within a millisecond, and hide the fault.
+/// Infrequent scrapes can still miss it, but `objects_calls_total` counts it.
 const MIN_DOWN: Duration = Duration::from_secs(2);
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
