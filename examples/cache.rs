@@ -38,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .keep_stale(Duration::from_secs(3600))
         .eviction(Eviction::Lru) // optional: the default suits most services
         .observer(|event| match event {
-            CacheEvent::StaleHit => println!("  (serving an expired value)"),
+            CacheEvent::StaleHit { .. } => println!("  (serving an expired value)"),
             CacheEvent::Removed { key, cause: RemovalCause::Removed, .. } => {
                 println!("  (user {key} was removed)");
             }

@@ -101,9 +101,11 @@ pub enum BreakerEvent {
         took: Duration,
     },
     /// A hedge started: a second attempt that runs concurrently with a slow one.
-    HedgeStarted,
+    #[non_exhaustive]
+    HedgeStarted {},
     /// The hedge succeeded first.
-    HedgeWon,
+    #[non_exhaustive]
+    HedgeWon {},
 }
 
 impl BreakerEvent {

@@ -174,7 +174,7 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         let value = shard.read_stale(hash, key)?.clone();
         drop(shard);
 
-        self.notify(&CacheEvent::StaleHit);
+        self.notify(&CacheEvent::StaleHit {});
         Some(MaybeStale { value, is_stale: true })
     }
 }
@@ -238,7 +238,7 @@ impl<K, V> Cache<K, V> {
     }
 
     pub(crate) fn notify_read(&self, is_hit: bool) {
-        self.notify(&if is_hit { CacheEvent::Hit } else { CacheEvent::Miss });
+        self.notify(&if is_hit { CacheEvent::Hit {} } else { CacheEvent::Miss {} });
     }
 
     pub(crate) fn notify(&self, event: &CacheEvent<'_, K, V>) {

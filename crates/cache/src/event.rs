@@ -26,11 +26,14 @@ pub(crate) type Observer<K, V> =
 #[non_exhaustive]
 pub enum CacheEvent<'a, K, V> {
     /// A read found a valid value.
-    Hit,
+    #[non_exhaustive]
+    Hit {},
     /// A read found no valid value.
-    Miss,
+    #[non_exhaustive]
+    Miss {},
     /// A read returned a stale value.
-    StaleHit,
+    #[non_exhaustive]
+    StaleHit {},
     /// An entry left the cache. Expired entries are reported when they are reclaimed.
     #[non_exhaustive]
     Removed {

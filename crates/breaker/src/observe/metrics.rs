@@ -114,8 +114,8 @@ impl Source {
             }
             BreakerEvent::Succeeded { took, .. } => self.end_call("success", took),
             BreakerEvent::GaveUp { reason, took, .. } => self.end_call(reason.name(), took),
-            BreakerEvent::HedgeStarted => self.count("policy_hedges_total", "policy", &[]),
-            BreakerEvent::HedgeWon => self.count("policy_hedge_wins_total", "policy", &[]),
+            BreakerEvent::HedgeStarted { .. } => self.count("policy_hedges_total", "policy", &[]),
+            BreakerEvent::HedgeWon { .. } => self.count("policy_hedge_wins_total", "policy", &[]),
         }
     }
 

@@ -73,10 +73,12 @@ fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
         BreakerEvent::GaveUp { attempts, reason, .. } => {
             debug!(target: TARGET, policy = source, name, attempts, reason = reason.name());
         }
-        BreakerEvent::HedgeStarted => {
+        BreakerEvent::HedgeStarted { .. } => {
             debug!(target: TARGET, policy = source, name, hedge = "started");
         }
-        BreakerEvent::HedgeWon => trace!(target: TARGET, policy = source, name, hedge = "won"),
+        BreakerEvent::HedgeWon { .. } => {
+            trace!(target: TARGET, policy = source, name, hedge = "won");
+        }
     }
 }
 

@@ -81,5 +81,5 @@ fn a_thread_is_not_hedged_while_it_waits_for_the_bulkhead() {
     let _running = policy.bulkhead().unwrap().try_acquire().unwrap();
 
     assert!(policy.call(|_| Ok::<_, ()>(())).is_err());
-    assert!(!events.take().contains(&BreakerEvent::HedgeStarted));
+    assert!(!events.take().iter().any(|event| matches!(event, BreakerEvent::HedgeStarted { .. })));
 }

@@ -109,7 +109,7 @@ mod with_metrics {
         Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata,
         Recorder, SharedString, Unit,
     };
-    use voussoir_breaker::observe;
+    use voussoir_breaker::{BulkheadError, observe};
 
     use super::*;
 
@@ -265,13 +265,14 @@ mod with_metrics {
         let memory = Memory::default();
         metrics::with_local_recorder(&memory, || {
             let observe = observe::metrics_by_name("hosts");
-            (0..1_500).for_each(|name| observe(&name.to_string(), &BreakerEvent::HedgeWon));
+            let event = BreakerEvent::BulkheadRejected(BulkheadError::Full);
+            (0..1_500).for_each(|name| observe(&name.to_string(), &event));
         });
 
-        assert_eq!(memory.lines("hedge").len(), 1_001);
+        assert_eq!(memory.lines("bulkhead_rejections").len(), 1_001);
         assert_eq!(
             memory.lines("other"),
-            ["policy_hedge_wins_total, [policy = hosts, name = other] 500"]
+            ["bulkhead_rejections_total, [bulkhead = hosts, name = other, reason = full] 500"]
         );
     }
 }

@@ -44,9 +44,9 @@ pub fn metrics<K: 'static, V: 'static>(
     });
 
     move |event| match event {
-        CacheEvent::Hit => hits.increment(1),
-        CacheEvent::Miss => misses.increment(1),
-        CacheEvent::StaleHit => stale_hits.increment(1),
+        CacheEvent::Hit { .. } => hits.increment(1),
+        CacheEvent::Miss { .. } => misses.increment(1),
+        CacheEvent::StaleHit { .. } => stale_hits.increment(1),
         CacheEvent::Removed { cause, .. } => {
             counter!(REMOVALS, "cache" => name.clone(), "cause" => cause.name()).increment(1);
         }

@@ -27,8 +27,8 @@ pub fn tracing<K: 'static, V: 'static>(
     move |event| {
         let cache = name.as_str();
         match event {
-            CacheEvent::Hit | CacheEvent::Miss => {}
-            CacheEvent::StaleHit => event!(target: TARGET, Level::DEBUG, cache, "stale hit"),
+            CacheEvent::Hit { .. } | CacheEvent::Miss { .. } => {}
+            CacheEvent::StaleHit { .. } => event!(target: TARGET, Level::DEBUG, cache, "stale hit"),
             CacheEvent::Removed { cause, .. } => {
                 event!(target: TARGET, Level::TRACE, cache, removed = cause.name());
             }

@@ -234,7 +234,7 @@ fn a_key_backs_off_for_the_configured_time_and_its_reads_are_misses() {
     let reads = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&reads);
     let builder = Cache::<u32, u32>::builder(9).error_backoff(5 * SEC).observer(move |event| {
-        if matches!(event, CacheEvent::Hit | CacheEvent::Miss) {
+        if matches!(event, CacheEvent::Hit { .. } | CacheEvent::Miss { .. }) {
             log.lock().push(format!("{event:?}"));
         }
     });
