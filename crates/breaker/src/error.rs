@@ -248,6 +248,13 @@ impl<E> CallError<E> {
     pub const fn retry_after(&self) -> Option<Duration> {
         self.retry_after
     }
+
+    /// Returns [`retry_after`](Self::retry_after) in whole seconds, rounded up, for the HTTP header `Retry-After`.
+    /// It is at least 1.
+    pub fn retry_after_secs(&self) -> Option<u64> {
+        let wait = self.retry_after?;
+        Some(wait.as_secs().saturating_add((wait.subsec_nanos() > 0).into()).max(1))
+    }
 }
 
 impl<E: std::error::Error + 'static> std::error::Error for CallError<E> {

@@ -114,3 +114,17 @@ fn without_retries_only_a_rejection_says_when_to_come_back() {
     fail();
     assert_eq!(fail(), Some(10 * SECOND));
 }
+
+#[test]
+fn the_seconds_for_retry_after_are_rounded_up() {
+    let waits =
+        [(Duration::ZERO, 1), (SECOND, 1), (SECOND * 11 / 10, 2), (Duration::MAX, u64::MAX)];
+
+    for (retry_after, seconds) in waits {
+        let policy = Policy::builder().build().unwrap();
+        let class = ErrorClass::Unavailable { retry_after };
+        let error: CallError<()> =
+            policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).unwrap_err();
+        assert_eq!(error.retry_after_secs(), Some(seconds), "{retry_after:?}");
+    }
+}
