@@ -31,6 +31,8 @@ struct Shared {
 }
 
 /// What service discovery tells a client, through [`Cluster::watch`].
+///
+/// The enum is exhaustive on purpose: a client that ignored a new kind of change would fail for no visible reason.
 #[derive(Clone, Debug)]
 pub enum ServerChange {
     /// A server has joined, or a known server is announced again without a change.
