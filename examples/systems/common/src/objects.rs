@@ -25,6 +25,8 @@
 //! Each call has a timeout, and so does each chunk of a stream. After five timeouts or failed connections in a row, a
 //! circuit breaker makes calls fail fast. The metrics are `objects_up`, `objects_owned`, and `objects_calls_total`.
 //!
+//! A [client](crate::client) makes up to eight calls concurrently. Further ones wait for at most one more timeout.
+//!
 //! In a directory, a write fails if it would leave less than `--keep-free` on the disk. For a limit per account, see
 //! [`quota`](crate::quota).
 

@@ -1,4 +1,4 @@
-//! The timeout and the circuit breaker around each call to the storage, and their metrics.
+//! The bulkhead, the timeout, and the circuit breaker around each call to the storage, and their metrics.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -10,9 +10,22 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
-use voussoir::breaker::{AttemptError, CircuitBreaker, ConfigError, Policy};
+use voussoir::breaker::{
+    AttemptError, Bulkhead, BulkheadPermit, CircuitBreaker, ConfigError, Policy,
+};
 
 use super::{ObjectError, Result};
+use crate::client::Client;
+
+/// The calls of one client that run concurrently. The storage knows no clients, so further ones would wait there, ahead of
+/// those of others.
+pub(super) const CALLS_PER_CLIENT: u32 = 8;
+
+/// The clients that can use their whole share at the same time.
+const CLIENTS: u32 = 128;
+
+/// The calls that may wait for their turn.
+const QUEUE: u32 = 4096;
 
 /// How long the storage counts as down after a failure. If only some connections are dead, the next probe can succeed
 /// within a millisecond, and hide the fault.
@@ -35,6 +48,7 @@ pub(crate) fn register_metrics(all: &mut Registry) {
 #[derive(Debug)]
 pub(super) struct Calls {
     system: &'static str,
+    turns: Bulkhead,
     policy: Policy,
     timeout: Duration,
     is_up: AtomicBool,
@@ -46,9 +60,11 @@ impl Calls {
         let breaker =
             CircuitBreaker::builder().consecutive_failures(5).open_for(Duration::from_secs(1));
         let policy = Policy::builder().timeout(timeout).breaker(breaker).build()?;
+        let turns = Bulkhead::builder(CLIENTS * CALLS_PER_CLIENT).max_per_key(CALLS_PER_CLIENT);
 
         Ok(Self {
             system,
+            turns: turns.queue(QUEUE).max_wait(timeout).build(),
             policy,
             timeout,
             is_up: AtomicBool::new(true),
@@ -63,6 +79,8 @@ impl Calls {
         operation: &'static str,
         call: impl Future<Output = Result<T, E>>,
     ) -> Result<T> {
+        let _turn = self.take_turn().await.inspect_err(|_| count(operation, "throttled"))?;
+
         let answer = Box::pin(async {
             match call.await.map_err(Into::into) {
                 Err(error) if error.is_outage() => Err(error),
@@ -88,6 +106,15 @@ impl Calls {
 
         count(operation, outcome);
         result
+    }
+
+    /// Waits for the turn of the current client. The wait is outside the policy, so that one client's backlog cannot open
+    /// the breaker. The node's own work, such as the health check, never waits.
+    async fn take_turn(&self) -> Result<Option<BulkheadPermit>> {
+        let Some(client) = Client::current() else { return Ok(None) };
+
+        let turn = self.turns.for_key(&client).acquire_async().await;
+        turn.map(Some).map_err(|error| ObjectError::Unavailable(Arc::new(error)))
     }
 
     /// Waits for the next chunk of a stream. It bypasses the breaker, so a download that still works continues.

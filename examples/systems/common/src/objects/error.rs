@@ -33,7 +33,7 @@ pub enum ObjectError {
     /// The disk or S3 has not answered in this time. A write may still happen.
     #[error("the object storage did not respond within {0:?}")]
     Timeout(Duration),
-    /// The disk or S3 failed, or the circuit breaker is open.
+    /// The disk or S3 failed, the circuit breaker is open, or the client has waited too long for its turn.
     #[error("cannot use the objects: {0}")]
     Unavailable(Arc<dyn std::error::Error + Send + Sync>),
 }

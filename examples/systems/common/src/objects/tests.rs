@@ -1,10 +1,13 @@
-//! The timeouts, with a storage that stalls in paused time.
+//! The timeouts and the shares of clients, with a storage that stalls in paused time.
 
+use futures_util::future::join_all;
 use object_store::memory::InMemory;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use tokio::time::{Instant, sleep};
 
+use super::calls::CALLS_PER_CLIENT;
 use super::*;
+use crate::client::Client;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const FOREVER: Duration = Duration::from_secs(1_000_000);
@@ -86,4 +89,35 @@ async fn the_breaker_opens_for_an_outage_but_not_for_bad_requests_or_slow_client
     store.config_mut(|config| *config = ThrottleConfig::default());
     sleep(Duration::from_secs(2)).await;
     objects.get("a/b").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backlog_delays_only_its_own_client_and_is_no_outage() {
+    const LATENCY: Duration = Duration::from_secs(3);
+
+    for operation in [0, 1, 2, 4, 6] {
+        let (objects, store) = open().await;
+        store.config_mut(|config| {
+            config.wait_get_per_call = LATENCY;
+            config.wait_put_per_call = LATENCY;
+            config.wait_delete_per_call = LATENCY;
+        });
+
+        let started = Instant::now();
+        let flood = join_all((0..100).map(|_| call(&objects, operation)));
+        let other = async {
+            call(&objects, operation).await.unwrap();
+            started.elapsed()
+        };
+        let (results, latency) = tokio::join!(
+            Client::account("mallory").scope(flood),
+            Client::account("ada").scope(other)
+        );
+
+        // Four rounds begin within the timeout.
+        let succeeded = results.iter().filter(|result| result.is_ok()).count();
+        assert_eq!(succeeded, 4 * CALLS_PER_CLIENT as usize, "{operation}");
+        assert_eq!(latency.as_secs(), LATENCY.as_secs(), "{operation}");
+        assert!(objects.is_up(), "{operation}");
+    }
 }
