@@ -172,7 +172,7 @@ pub(crate) fn answer(
         }
 
         if let Some(client) = tunnel {
-            return websocket::start(client, response, record);
+            return websocket::start(client, response, account.clone(), record);
         }
 
         if record.state.shutdown.connections.is_closed() && version != Version::HTTP_2 {

@@ -178,6 +178,7 @@ impl Account {
     /// Lets the tasks of other clients run. Call it between two steps of work that keeps the CPU busy.
     ///
     /// The runtime is fair to tasks, not to clients. So only one task of a client continues in each of its rounds.
+    /// The wait needs no timeout, because it depends on no peer: it takes one round for each task that is ahead.
     pub(crate) async fn wait_for_turn(&self) {
         let _turn = self.0.turn.acquire().await;
         yield_now().await;

@@ -5,25 +5,30 @@ use std::io;
 use http::Response;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio_util::io::InspectWriter;
 
+use crate::body::budget::Account;
 use crate::protocol::headers;
 use crate::proxy::request_record::RequestRecord;
 use crate::proxy::response_body::{Content, ResponseBody};
 use crate::telemetry::log_entry::End;
 
+/// After this many bytes in one direction, a connection lets other clients use the CPU.
+const BYTES_PER_TURN: u64 = 64 << 10;
+
 /// Connects the client to the upstream that has sent this response, and returns the response for the client.
 pub(crate) fn start(
     client: OnUpgrade,
     mut response: Response<Content>,
+    account: Account,
     record: Box<RequestRecord>,
 ) -> Response<ResponseBody> {
     let upstream = hyper::upgrade::on(&mut response);
     let shutdown = record.state.shutdown.clone();
     headers::add_websocket(response.headers_mut());
     response.map(|body| {
-        let tunnel = copy(client, upstream, body, record);
+        let tunnel = copy(client, upstream, body, account, record);
         shutdown.connections.spawn(shutdown.canceled.run_until_cancelled_owned(tunnel));
         ResponseBody::default()
     })
@@ -36,13 +41,19 @@ async fn copy(
     client: OnUpgrade,
     upstream: OnUpgrade,
     body: Content,
+    account: Account,
     mut record: Box<RequestRecord>,
 ) {
     let copied = async {
         let (client, upstream) = tokio::try_join!(client, upstream).map_err(io::Error::other)?;
+        let (from_client, to_client) = split(TokioIo::new(client));
+        let (from_upstream, to_upstream) = split(TokioIo::new(upstream));
         let count = |sent: &[u8]| record.entry.bytes += sent.len() as u64;
-        let mut client = InspectWriter::new(TokioIo::new(client), count);
-        copy_bidirectional(&mut client, &mut TokioIo::new(upstream)).await
+
+        tokio::try_join!(
+            forward(from_client, to_upstream, &account),
+            forward(from_upstream, InspectWriter::new(to_client, count), &account),
+        )
     };
     match copied.await {
         Ok(_) => record.entry.end = End::Complete,
@@ -51,4 +62,72 @@ async fn copy(
         }
     }
     drop(body);
+}
+
+/// Copies one direction to its end, and passes that end on.
+async fn forward(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    account: &Account,
+) -> io::Result<()> {
+    loop {
+        let mut turn = (&mut from).take(BYTES_PER_TURN);
+        if tokio::io::copy(&mut turn, &mut to).await? < BYTES_PER_TURN {
+            return to.shutdown().await;
+        }
+        account.wait_for_turn().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+    use tokio::io::{repeat, sink};
+    use tokio::task::yield_now;
+
+    use super::*;
+    use crate::Config;
+    use crate::body::budget::Budget;
+
+    fn account() -> Account {
+        Budget::new(&Config::default().bounds, |_| false).proxy_account()
+    }
+
+    #[tokio::test]
+    async fn no_byte_is_lost_between_two_turns() {
+        for length in [0, 1, BYTES_PER_TURN - 1, BYTES_PER_TURN, 3 * BYTES_PER_TURN + 1] {
+            let sent: Vec<_> = (0..length).map(|index| (index % 251) as u8).collect();
+            let mut received = Vec::new();
+            forward(&*sent, &mut received, &account()).await.unwrap();
+            assert!(received == sent, "{length} bytes");
+        }
+    }
+
+    #[tokio::test]
+    async fn more_connections_get_a_client_no_more_of_the_cpu() {
+        const ROUNDS: u64 = 20;
+
+        for connections in [1, 10, 200] {
+            let account = account();
+            let copied = Arc::new(AtomicU64::new(0));
+            let mut tasks = tokio::task::JoinSet::new();
+            for _ in 0..connections {
+                let account = account.clone();
+                let copied = Arc::clone(&copied);
+                let count = move |sent: &[u8]| _ = copied.fetch_add(sent.len() as u64, Relaxed);
+                let to = InspectWriter::new(sink(), count);
+                tasks.spawn(async move { forward(repeat(0), to, &account).await });
+            }
+
+            // This task acts as another client. Only the first turn of a connection needs no wait.
+            for _ in 0..ROUNDS {
+                yield_now().await;
+            }
+            let turns = copied.load(Relaxed) / BYTES_PER_TURN;
+            let expected = connections..=connections + 2 * ROUNDS;
+            assert!(expected.contains(&turns), "{connections} connections had {turns} turns");
+        }
+    }
 }
