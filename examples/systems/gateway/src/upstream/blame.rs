@@ -7,7 +7,7 @@
 //! | Failure | Counts |
 //! |---|---|
 //! | no connection | always |
-//! | no response on a stale connection | never |
+//! | no response on a reused connection | not the first time; if it repeats before a client gets a response, as any other |
 //! | any other, if the last failure at this upstream was another client's | yes, unless only these two fail and a third succeeds |
 //! | any other, while another client has had a success here | no |
 //! | any other, of the only client that this upstream has had for an hour | if an equal upstream shows that its requests can succeed |

@@ -5,7 +5,7 @@
 //!
 //! An open connection can be stale: after a failover, or when a NAT has forgotten it, the server is healthy but the
 //! connection is dead. So a failure on a reused connection closes the others of its age, and does not count against
-//! the server.
+//! the server, unless it happens again before any client has had a response.
 
 mod addresses;
 mod connection;
@@ -119,7 +119,7 @@ impl Pool {
 
                 // This is not a retry: it needs no budget, and must not move the request to a standby.
                 let Some(again) = unsent.or(copy).filter(|_| was_stale) else {
-                    *is_stale = was_stale;
+                    *is_stale = was_stale && (!is_from_client || connection.use_excuse());
                     return Err(AttemptError::new(problem, &error));
                 };
                 request = again;

@@ -58,8 +58,8 @@ struct Server {
     /// The ids of the `POST` requests that have arrived, and whether one of them has come twice.
     posts: Arc<Mutex<BTreeSet<String>>>,
     got_post_twice: AtomicBool,
-    /// Lets all requests fail, except for health checks.
-    is_broken: AtomicBool,
+    /// The way in which all requests fail, except for health checks.
+    fault: Mutex<Option<&'static str>>,
     hanging: AtomicU32,
     /// With this many hanging requests, health checks hang, too.
     workers: AtomicU32,
@@ -83,7 +83,7 @@ impl Server {
             address: listener.local_addr().unwrap(),
             posts: peer.map(|peer| Arc::clone(&peer.posts)).unwrap_or_default(),
             got_post_twice: false.into(),
-            is_broken: false.into(),
+            fault: Mutex::new(None),
             hanging: 0.into(),
             workers: u32::MAX.into(),
             checks: 0.into(),
@@ -142,9 +142,9 @@ impl Server {
             pending::<()>().await;
         }
 
-        let is_broken = self.is_broken.load(SeqCst) && !is_check;
+        let fault = self.fault.lock().filter(|_| !is_check);
         let response = Response::builder();
-        let response = match if is_broken { "500" } else { header("x-fail") } {
+        let response = match fault.unwrap_or(header("x-fail")) {
             "500" => response.status(500),
             "503-retry-after" => response.status(503).header("retry-after", "30"),
             "grpc-internal" => response.header("grpc-status", "13"),
@@ -445,18 +445,54 @@ async fn a_server_that_fails_for_everybody_loses_its_traffic_until_it_recovers()
             get_from(1 + (number % clients) as u8, &gateway, &format!("/{number}")).await
         };
 
-        a.is_broken.store(true, SeqCst);
+        *a.fault.lock() = Some("500");
         let mut failures = 0;
         for _ in 0..100 {
             failures += u32::from(next().await.0 != 200);
         }
         assert!(failures <= 35, "{other:?}, {clients} clients: {failures} of 100 requests failed");
 
-        a.is_broken.store(false, SeqCst);
+        *a.fault.lock() = None;
         testing::eventually("`a` gets requests again", async || {
             join_all((0..10).map(|_| next())).await.contains(&(StatusCode::OK, "a".into()))
         })
         .await;
+    }
+}
+
+/// At low traffic, each request finds a connection that a health check has left in the pool.
+#[tokio::test]
+async fn health_checks_between_requests_hide_no_fault_of_a_server() {
+    let check = async |fault, method, has_http2| {
+        let a = Server::start("a", has_http2, None).await;
+        let standby = Server::start("standby", has_http2, None).await;
+        let options = PATIENT.replace("[health]", "[health]\ninterval = '10ms'")
+            + if fault == "timeout" {
+                "[policy]\nattempt_timeout = '50ms'\n"
+            } else {
+                "[policy]\n"
+            }
+            + &a.config(has_http2, "")
+            + &standby.config(has_http2, "priority = 1");
+        let gateway = gateway(&options, &[]).await;
+        *a.fault.lock() = Some(fault);
+
+        for client in 1..=40 {
+            let before = a.checks.load(SeqCst);
+            testing::until("a whole check", async || a.checks.load(SeqCst) > before + 1).await;
+
+            let request = request("/").method(method).body(full("")).unwrap();
+            send_from([127, 0, 1, client], gateway.address(), request).await;
+            if ejections(&gateway).await > 0 {
+                return;
+            }
+        }
+        panic!("not ejected: {fault}, {method}, HTTP/2: {has_http2}");
+    };
+
+    for fault in ["500", "close", "timeout"] {
+        let cases = [("GET", false), ("GET", true), ("POST", false), ("POST", true)];
+        join_all(cases.map(|(method, has_http2)| check(fault, method, has_http2))).await;
     }
 }
 

@@ -29,9 +29,9 @@ pub(crate) struct Connection {
     /// The time at which the request got the connection.
     started: Instant,
     is_reused: bool,
-    /// Whether a silence is attributed to the connection. This holds only for the first one, because health checks keep
-    /// leaving new connections in the pool of a server whose other requests hang.
-    excuses_silence: bool,
+    /// Whether a missing response is attributed to the connection. This holds only for the first one, because health
+    /// checks keep leaving new connections in the pool of a server that drops or ignores all other requests.
+    has_excuse: bool,
 }
 
 #[derive(Debug)]
@@ -48,12 +48,12 @@ pub(super) struct SilenceWatch<'a> {
 
 impl Connection {
     pub(super) fn new(sender: Sender, endpoint: Arc<Endpoint>) -> Self {
-        Self { sender, endpoint, started: Instant::now(), is_reused: false, excuses_silence: false }
+        Self { sender, endpoint, started: Instant::now(), is_reused: false, has_excuse: false }
     }
 
     pub(super) fn reused(sender: Sender, endpoint: Arc<Endpoint>) -> Self {
-        let excuses_silence = !endpoint.was_silent.load(Relaxed);
-        Self { is_reused: true, excuses_silence, ..Self::new(sender, endpoint) }
+        let has_excuse = !endpoint.has_used_excuse.load(Relaxed);
+        Self { is_reused: true, has_excuse, ..Self::new(sender, endpoint) }
     }
 
     pub(super) fn is_reused(&self) -> bool {
@@ -81,8 +81,8 @@ impl Connection {
         }
 
         // All cores read the flag, so a needless write would slow them down.
-        if is_for_client && self.endpoint.was_silent.load(Relaxed) {
-            self.endpoint.was_silent.store(false, Relaxed);
+        if is_for_client && self.endpoint.has_used_excuse.load(Relaxed) {
+            self.endpoint.has_used_excuse.store(false, Relaxed);
         }
     }
 
@@ -103,6 +103,14 @@ impl Connection {
             self.retire_with_older_ones();
         }
         is_stale
+    }
+
+    /// Returns whether the lack of a response is attributed to this connection, and not to the server.
+    pub(super) fn use_excuse(&self) -> bool {
+        if self.is_reused {
+            self.endpoint.has_used_excuse.store(true, Relaxed);
+        }
+        self.has_excuse
     }
 
     /// Returns the connection to its pool after the end of the response.
@@ -130,10 +138,7 @@ impl Connection {
         if self.started.elapsed() >= SILENCE {
             self.retire_with_older_ones();
         }
-        if self.is_reused {
-            self.endpoint.was_silent.store(true, Relaxed);
-        }
-        self.excuses_silence
+        self.use_excuse()
     }
 
     fn retire_with_older_ones(&self) {

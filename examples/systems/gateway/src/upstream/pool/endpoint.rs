@@ -29,9 +29,9 @@ const MAX_IDLE: Duration = Duration::from_secs(45);
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) address: SocketAddr,
-    /// Whether a request has got no response on a reused connection, and no client has had one since. Another silence
-    /// is then due to the server.
-    pub(super) was_silent: AtomicBool,
+    /// Whether a request has got no response on a reused connection, and no client has had one since. The next missing
+    /// response is then due to the server.
+    pub(super) has_used_excuse: AtomicBool,
     connector: Arc<Connector>,
     /// Each with the time since which it is idle. The one at the end was used last, and is used next.
     http1: Mutex<Vec<(http1::SendRequest<Body>, Instant)>>,
@@ -49,7 +49,7 @@ impl Endpoint {
         let stop = CancellationToken::new();
         let endpoint = Arc::new(Self {
             address,
-            was_silent: AtomicBool::new(false),
+            has_used_excuse: AtomicBool::new(false),
             connector,
             http1: Mutex::default(),
             http2: http2::Connections::default(),
