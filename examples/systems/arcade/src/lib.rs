@@ -89,9 +89,11 @@ async fn run(options: &Options) -> Result<(), Error> {
         welcome(&gateway, &secrets);
         std::future::pending().await
     };
+    let exits = join_all(systems.iter().map(|system| system.deregister_after_each_exit(&gateway)));
     let result = tokio::select! {
         failure = start => failure,
         () = arcade.watch(&gateway) => Ok(()),
+        _ = exits => Ok(()),
         _ = signal() => Ok(()),
     };
 

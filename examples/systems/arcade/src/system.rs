@@ -6,6 +6,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
+use gateway::Gateway;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStderr, ChildStdout};
@@ -74,6 +75,19 @@ impl System {
     pub(crate) async fn stop(&self) {
         self.change(State::has_process, State::Stopping);
         self.until(|state| *state != State::Stopping).await;
+    }
+
+    /// Deregisters each process that has ended, because one that crashes cannot do so itself. Another program could take its
+    /// port, and would get the cookies of its users.
+    pub(crate) async fn deregister_after_each_exit(&self, gateway: &Gateway) {
+        while let running @ State::Running { address, .. } =
+            self.until(|state| matches!(state, State::Running { .. })).await
+        {
+            self.until(|state| *state != running && *state != State::Stopping).await;
+            if let Err(error) = gateway.deregister(address) {
+                tracing::warn!("cannot deregister {}: {error}", self.entry.name);
+            }
+        }
     }
 
     /// Sets the state if it meets a condition, and returns whether it does.

@@ -159,6 +159,18 @@ impl Gateway {
         snapshot.routes.iter().map(|it| (it.config.name.clone(), it.metrics.counts())).collect()
     }
 
+    /// Removes the servers that have registered at this address, without waiting for their leases to end.
+    ///
+    /// A supervisor calls this when a process has crashed. Otherwise, the next program that listens at the address would
+    /// get its requests.
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the cluster of such a server no longer exists.
+    pub fn deregister(&self, address: SocketAddr) -> Result<(), Error> {
+        self.state.leave_address(address)
+    }
+
     /// Reads the configuration file again, without interrupting a request. The addresses, the console, and
     /// the timeouts for clients stay as they are. Returns the names of any of these options that the file has changed.
     ///

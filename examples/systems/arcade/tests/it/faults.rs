@@ -2,10 +2,12 @@
 
 use std::net::TcpListener;
 use std::process::Command;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::json;
 use testing::{Data, answer, eventually, ok, status, until};
+use tokio::time::timeout;
 
 use crate::support::{ARCADE, Arcade, Ports, SYSTEMS};
 use crate::usage::{family, runs};
@@ -48,6 +50,13 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     assert!(Command::new("kill").args(["-KILL", &process]).status().unwrap().success());
     until("the crash is shown", async || arcade.state("shortener").await["state"] == "failed")
         .await;
+
+    // Until its lease of 15 s ends, whoever takes the port would get the requests.
+    let is_gone = async || {
+        let upstreams = ok(arcade.http.get(arcade.console("/upstreams"))).await;
+        upstreams.as_array().unwrap().iter().all(|upstream| upstream["cluster"] != "shortener")
+    };
+    timeout(Duration::from_secs(10), until("it is deregistered", is_gone)).await.unwrap();
 
     for name in SYSTEMS {
         assert_eq!(arcade.answers(name).await, *name != "shortener", "{name}");

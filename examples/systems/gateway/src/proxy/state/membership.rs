@@ -1,5 +1,6 @@
 //! Membership changes that no file records: registrations and drains. A restart hands them over to the new process.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -81,6 +82,16 @@ impl State {
         tracing::info!("`{id}` has left");
         sources.tell_successor(Change::Left { id: id.to_owned() });
         self.cluster_named(&server.cluster)?.remove(id)
+    }
+
+    /// Removes the servers that have registered at this address.
+    pub(crate) fn leave_address(&self, address: SocketAddr) -> Result<(), Error> {
+        let sources = self.sources.lock();
+        let servers = sources.leases.servers().filter(|it| it.host().parse() == Ok(address));
+        let ids: Vec<_> = servers.map(|server| server.id.clone()).collect();
+        drop(sources);
+
+        ids.iter().try_for_each(|id| self.leave(id))
     }
 
     /// Stops or resumes the new requests to an upstream, if it exists.
