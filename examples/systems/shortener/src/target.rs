@@ -39,12 +39,14 @@ fn add_parameters(target: &str, query: &str) -> String {
 }
 
 /// Returns the names of the parameters, in one form for the spellings that common servers take for the same name:
-/// `to`, `TO`, `t%6F`, `to[]`, and a `to` after a semicolon.
+/// `to`, `TO`, `t%6F`, `to[]`, `[to]`, and a `to` after a semicolon.
 fn names(query: &str) -> impl Iterator<Item = String> {
     let pairs = query.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()));
-    pairs.map(|(name, _)| {
-        let name = name.split('[').next().unwrap_or_default();
-        // PHP reads dots and spaces as underscores.
-        name.trim().to_lowercase().replace(['.', ' '], "_")
+    pairs.flat_map(|(name, _)| {
+        // PHP ends a name at a null byte, and reads dots, spaces, and a bracket that is never closed as underscores.
+        let whole = name.split('\0').next().unwrap_or_default();
+        let base =
+            whole.trim_start_matches(['[', ']']).split(['[', ']']).next().unwrap_or_default();
+        [whole, base].map(|name| name.trim().to_lowercase().replace(['.', ' ', '['], "_"))
     })
 }

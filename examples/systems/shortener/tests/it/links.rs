@@ -58,10 +58,16 @@ async fn an_expired_link_is_gone_and_its_code_is_free() {
 #[tokio::test]
 async fn parameters_are_passed_on_but_replace_none_of_the_target() {
     let node = start(&Data::new(), &[]);
-    let pay = code(&node, example("?sign=a%20b&to=alice#top")).await;
-    for spelling in ["to", "TO", "t%6F", "to[]", "to%5Bx%5D", "+to", "y=1;to"] {
+    let pay = code(&node, example("?sign=a%20b&pay_to=alice#top")).await;
+
+    // Each kind of spelling leaves the name the same for PHP, Express, or ASP.NET.
+    let names = ["pay_to", "PAY_TO", "pay_t%6F", "pay.to", "pay+to"];
+    let patterns = ["@", "@[]", "@%5Bx%5D", "+@", "y=1;@", "@%00x", "[@]", "[@][x]"];
+    let spellings = names.iter().flat_map(|name| patterns.map(|it| it.replace('@', name)));
+    for spelling in spellings.chain(["pay[to".to_owned()]) {
         let target = open(&node, &format!("{pay}/?{spelling}=mallory&x=%0d%0a")).await.1;
-        assert_eq!(target, "https://example.com/?sign=a%20b&to=alice&x=%0d%0a#top", "{spelling}");
+        let expected = "https://example.com/?sign=a%20b&pay_to=alice&x=%0d%0a#top";
+        assert_eq!(target, expected, "{spelling}");
     }
 
     let fixed = code(&node, json!({ "url": "https://example.com/", "forward_query": false })).await;
