@@ -1,16 +1,20 @@
 //! `--remove`: takes running or dead nodes out of the cluster.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use common::Error;
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use voussoir::quorum::MemberState::Gone;
 
 use super::{Admin, call, print_loss, status};
 use crate::failure_detector::INTERVAL;
 use crate::message::{Reasons, Request, Status};
 use crate::topology::{NodeId, Topology};
+
+/// How long the other members get to learn of a finished removal.
+const MAX_SPREAD: Duration = Duration::from_secs(10);
 
 impl Admin {
     /// Removes members, and waits until they have left. With `force`, nobody waits for their data.
@@ -39,10 +43,8 @@ impl Admin {
                 print_loss(&topology, &without_data.iter().cloned().collect::<Vec<_>>());
             }
 
-            if are_gone(nodes, &status) && self.is_known_to_others(nodes, &topology, &status).await
-            {
-                println!("removed {names}");
-                return Ok(());
+            if are_gone(nodes, &status) {
+                break;
             }
 
             sleep(INTERVAL).await;
@@ -51,6 +53,20 @@ impl Admin {
             // A forced removal also proceeds without a node that goes down meanwhile.
             without_data.extend(status.down.iter().cloned());
         }
+
+        let spread = async {
+            while !self.is_known_to_others(nodes, &topology, &status).await {
+                sleep(INTERVAL).await;
+            }
+        };
+        if timeout(MAX_SPREAD, spread).await.is_err() {
+            println!(
+                "Not all members know of the removal yet. They can reject commands until then."
+            );
+        }
+
+        println!("removed {names}");
+        Ok(())
     }
 
     /// Returns whether the remaining members that can be reached know that these nodes are gone. Until then, they can
