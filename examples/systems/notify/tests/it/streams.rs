@@ -138,6 +138,22 @@ async fn start() -> (System, Db, Rng) {
 }
 
 #[tokio::test]
+async fn a_poll_that_cannot_read_its_messages_gets_an_error_status() {
+    let (system, db, _) = start().await;
+    let scene = Scene::new(&system, &db, "broken", &[false, false]).await;
+    db.execute(sql!("alter table deliveries rename to unreadable")).await.unwrap();
+
+    for topics in [scene.topics[0].clone(), scene.topics.join(",")] {
+        for format in ["json", "sse", "raw"] {
+            for since in ["all", "1m", "latest"] {
+                let line = format!("GET /{topics}/{format}?poll=1&since={since}");
+                assert_eq!(status(system.request(&line)).await, 503, "{line}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
     let (system, db, mut random) = start().await;
     let count = if is_long() { 400 } else { 40 };

@@ -12,7 +12,7 @@ use common::db::DbError;
 use common::problem::invalid;
 use common::time::{millis, now};
 use futures_util::FutureExt;
-use futures_util::stream::{self, Stream, StreamExt};
+use futures_util::stream::{self, Stream, StreamExt, TryStreamExt};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use serde_json::json;
 use tokio::time::{sleep, timeout};
@@ -60,10 +60,12 @@ pub(super) async fn stream(
     };
 
     let reader = app.inboxes.reader(users, &since).await?;
-    let lines = pages(reader, is_poll).map(move |page| page.map(|it| format.messages(it))).boxed();
+    let mut lines = pages(reader, is_poll).map_ok(move |page| format.messages(page)).boxed();
 
     let lines = if is_poll {
-        lines
+        // Before the response headers, an error still becomes a status. Later, it can only end the connection.
+        let first = lines.try_next().await?;
+        stream::iter(first.map(Ok)).chain(lines).boxed()
     } else {
         let open = Ok(format.signal("open", &topics));
         stream::iter([open]).chain(with_keepalive(lines, format, topics)).boxed()
