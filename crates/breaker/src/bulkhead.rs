@@ -386,3 +386,16 @@ impl Drop for Waiter<'_> {
         let _waker = self.bulkhead.shared.change(|state| state.leave(self.call));
     }
 }
+
+#[cfg(all(test, not(loom)))]
+mod tests {
+    use super::Bulkhead;
+
+    #[test]
+    fn calls_without_a_key_need_no_lock_again_after_a_change() {
+        let bulkhead = Bulkhead::builder(1).build();
+        bulkhead.set_limit(2);
+
+        assert!(bulkhead.take_without_lock().is_ok());
+    }
+}

@@ -70,3 +70,24 @@ impl<T> AsRef<T> for Reference<T> {
         &self.0.0
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::thread;
+
+    use super::{STRIPES, own_stripe};
+
+    #[test]
+    fn threads_keep_their_stripes_and_use_all_of_them() {
+        let stripe_of_new_thread = |_| {
+            let [first, second] = thread::spawn(|| [own_stripe(), own_stripe()]).join().unwrap();
+            assert_eq!(first, second);
+            first
+        };
+
+        // More than one round, because the threads of other tests may take turns in between.
+        let used: BTreeSet<_> = (0..4 * STRIPES).map(stripe_of_new_thread).collect();
+        assert_eq!(used, (0..STRIPES).collect());
+    }
+}
