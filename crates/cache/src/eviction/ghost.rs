@@ -71,4 +71,13 @@ mod tests {
         assert!(known(4500..5000) > 480, "evicted half a length ago");
         assert_eq!(known(4500..5000), 0, "taken");
     }
+
+    #[test]
+    fn its_memory_follows_large_changes_of_the_length() {
+        let mut ghost = Ghost::default();
+        for (length, bytes) in [(1600, 3200), (3200, 3200), (800, 3200), (160, 320), (1600, 3200)] {
+            ghost.insert(1, length);
+            assert_eq!(ghost.memory_bytes(), bytes, "length {length}");
+        }
+    }
 }

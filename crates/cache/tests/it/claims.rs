@@ -132,6 +132,19 @@ fn a_cache_without_limit_uses_memory_only_for_its_entries() {
 }
 
 #[test]
+fn a_cache_that_fills_up_grows_in_few_steps() {
+    let cache = Cache::<u64, u64>::builder(600).build().unwrap();
+    let insert = |key| {
+        cache.insert(key, key);
+        cache.memory_bytes()
+    };
+
+    let mut sizes: Vec<_> = (0..600).map(insert).collect();
+    sizes.dedup();
+    assert!(sizes.len() <= 30, "{sizes:?}");
+}
+
+#[test]
 fn entries_are_as_small_as_documented() {
     // The index is fullest and emptiest at these sizes.
     for capacity in [682, 683] {
