@@ -14,5 +14,9 @@ use voussoir_core::Clock;
 #[test]
 #[ignore = "holds only if this package is built alone"]
 fn the_default_clock_is_that_of_the_operating_system() {
-    assert_eq!(Clock::default(), Clock::unpausable());
+    let clock = Clock::default();
+    assert_eq!(clock, Clock::unpausable());
+
+    let first = clock.now();
+    assert!(clock.now() >= first);
 }
