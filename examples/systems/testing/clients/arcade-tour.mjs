@@ -55,7 +55,13 @@ const uses = {
     await page.setInputFiles("#picker", { name: `${text}.txt`, mimeType: "text/plain", buffer: Buffer.from(text) });
     await page.getByRole("link", { name: `${text}.txt` }).first().waitFor();
   },
-  gateway: page => page.locator("#upstreams").getByText("chat").first().waitFor(),
+  gateway: async page => {
+    await page.locator("#upstreams").getByText("chat").first().waitFor();
+    await page.waitForFunction(() => ["flow", "rates"].every(id => {
+      const canvas = document.getElementById(id);
+      return canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean);
+    }));
+  },
 };
 
 for (const [device, page] of Object.entries({ desktop, phone })) {

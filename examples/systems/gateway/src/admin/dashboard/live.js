@@ -61,7 +61,7 @@ function render() {
   about(sample);
 }
 
-let before = 0, painted = 0;
+let before = 0, painted = -Infinity;
 const still = matchMedia("(prefers-reduced-motion: reduce)").matches;
 function frame(time) {
   requestAnimationFrame(frame);
