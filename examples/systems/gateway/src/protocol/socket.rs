@@ -1,8 +1,13 @@
-//! The options of all sockets, to clients and to upstreams.
+//! The sockets to clients and to upstreams.
 
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
 /// The size of each buffer between an upstream and a client. A client that reads nothing fills about three.
@@ -12,18 +17,120 @@ pub(crate) const BUFFER: u32 = 64 << 10;
 /// connection.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// Sets the options. On Linux, the connection ends if the other end accepts no data for `send_timeout`.
-#[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
-pub(crate) fn configure(stream: &TcpStream, send_timeout: Option<Duration>) {
-    // The connection also works if the kernel lacks an option.
-    let _ = stream.set_nodelay(true);
+/// Vectored writes of up to this many bytes are copied into one piece.
+const SMALL_WRITE: usize = 2 << 10;
 
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3);
-    let _ = SockRef::from(stream).set_tcp_keepalive(&keepalive);
-    #[cfg(target_os = "linux")]
-    {
-        let _ = SockRef::from(stream).set_tcp_user_timeout(send_timeout);
-        // Otherwise, the kernel keeps megabytes for each client that reads nothing.
-        let _ = SockRef::from(stream).set_tcp_notsent_lowat(2 * BUFFER);
+/// A TCP connection with the gateway's options.
+#[derive(Debug)]
+pub(crate) struct Socket(TcpStream);
+
+impl Socket {
+    /// Sets the options. On Linux, the connection ends if the other end accepts no data for `send_timeout`.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
+    pub(crate) fn new(stream: TcpStream, send_timeout: Option<Duration>) -> Self {
+        // The connection also works if the kernel lacks an option.
+        let _ = stream.set_nodelay(true);
+
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE / 3);
+        let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+        #[cfg(target_os = "linux")]
+        {
+            let _ = SockRef::from(&stream).set_tcp_user_timeout(send_timeout);
+            // Otherwise, the kernel keeps megabytes for each client that reads nothing.
+            let _ = SockRef::from(&stream).set_tcp_notsent_lowat(2 * BUFFER);
+        }
+
+        Self(stream)
+    }
+
+    /// Waits for data, and copies it without consuming it.
+    pub(crate) async fn peek(&self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.peek(buffer).await
+    }
+
+    /// Makes the connection end with a reset.
+    pub(crate) fn reset_on_close(&self) {
+        let _ = SockRef::from(&self.0).set_linger(Some(Duration::ZERO));
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, data)
+    }
+
+    /// Avoids `writev` where it can. Unlike `send`, it passes through the kernel's file layer, which costs 3% of a small request.
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        pieces: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if let [piece] = pieces {
+            return self.poll_write(cx, piece);
+        }
+
+        let mut joined = [MaybeUninit::uninit(); SMALL_WRITE];
+        let mut joined = ReadBuf::uninit(&mut joined);
+        for piece in pieces {
+            if piece.len() > joined.remaining() {
+                return Pin::new(&mut self.0).poll_write_vectored(cx, pieces);
+            }
+            joined.put_slice(piece);
+        }
+        self.poll_write(cx, joined.filled())
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn vectored_writes_of_any_size_arrive_unchanged() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut socket = Socket::new(stream, None);
+        let (mut other_end, _) = listener.accept().await.unwrap();
+
+        let lengths = [0, 1, SMALL_WRITE - 1, SMALL_WRITE, SMALL_WRITE + 1];
+        for (first, second) in lengths.into_iter().flat_map(|first| lengths.map(|it| (first, it))) {
+            let sent: Vec<u8> = (0..first + second).map(|_| rand::random()).collect();
+            let (head, body) = sent.split_at(first);
+            let written = socket.write_vectored(&[head, body].map(IoSlice::new)).await.unwrap();
+            assert_eq!(written, sent.len());
+
+            let mut received = vec![0; written];
+            other_end.read_exact(&mut received).await.unwrap();
+            assert_eq!(received, sent, "{first} and {second} bytes");
+        }
     }
 }

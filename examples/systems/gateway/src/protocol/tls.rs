@@ -15,15 +15,15 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
 use crate::config::error::InvalidOption;
 use crate::config::{Certificate, Tls, Upstream};
+use crate::protocol::socket::Socket;
 
 /// A connection without or with TLS. With one type for both, the compiler generates the HTTP code only once.
-pub(crate) type Stream = Either<TcpStream, Box<TlsStream<TcpStream>>>;
+pub(crate) type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
 /// The certificates by their host names. The first one also has the name "", for clients that name no
 /// host, or an unknown one.

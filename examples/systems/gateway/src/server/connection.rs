@@ -26,7 +26,7 @@ use crate::body::receive_window;
 use crate::config::Timeouts;
 use crate::protocol::client::Peer;
 use crate::protocol::problem::Problem;
-use crate::protocol::socket::{self, BUFFER};
+use crate::protocol::socket::{BUFFER, Socket};
 use crate::protocol::tls::Stream;
 use crate::proxy;
 use crate::proxy::connection_limits::Slot;
@@ -93,7 +93,7 @@ pub(crate) async fn serve(
         (_, None) => return,
     };
 
-    socket::configure(&stream, Some(state.timeouts.send));
+    let stream = Socket::new(stream, Some(state.timeouts.send));
     let inbound = Inbound { state, peer, slot, head: snapshot.bounds.head };
     drop(snapshot);
 
@@ -109,7 +109,7 @@ pub(crate) async fn serve(
 }
 
 impl Inbound {
-    async fn run(&self, stream: TcpStream, tls: Option<Arc<ServerConfig>>) {
+    async fn run(&self, stream: Socket, tls: Option<Arc<ServerConfig>>) {
         let opened = self.state.shutdown.draining.run_until_cancelled(self.open(stream, tls));
         match Box::pin(opened).await {
             Some(Ok((stream, true))) => Box::pin(self.serve_http2(self.metered(stream))).await,
@@ -125,7 +125,7 @@ impl Inbound {
     /// Returns the stream for HTTP, and whether the client speaks HTTP/2.
     async fn open(
         &self,
-        stream: TcpStream,
+        stream: Socket,
         tls: Option<Arc<ServerConfig>>,
     ) -> io::Result<(Stream, bool)> {
         let Some(tls) = tls else {

@@ -4,9 +4,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::either::Either;
 
@@ -45,7 +43,7 @@ impl Drop for Metered {
                 Either::Left(socket) => socket,
                 Either::Right(tls) => tls.get_ref().0,
             };
-            let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
+            socket.reset_on_close();
         }
     }
 }

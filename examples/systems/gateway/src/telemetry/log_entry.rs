@@ -7,11 +7,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use common::trace::TRACEPARENT;
 use http::header::{HOST, USER_AGENT};
 use http::uri::PathAndQuery;
-use http::{HeaderValue, Request, Version};
+use http::{HeaderMap, HeaderName, Request, Version};
 use serde::{Serialize, Serializer};
 
 use crate::protocol::problem::Problem;
 use crate::protocol::request_id::REQUEST_ID;
+
+static LOGGED_HEADERS: [HeaderName; 4] = [REQUEST_ID, TRACEPARENT, HOST, USER_AGENT];
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub(crate) struct LogEntry {
@@ -80,14 +82,14 @@ impl Texts {
         ["id", "trace", "method", "host", "path", "version", "user_agent", "limit"];
 
     pub(crate) fn of<B>(request: &Request<B>) -> Self {
-        let header = |name| request.headers().get(name).map_or(&[][..], HeaderValue::as_bytes);
+        let [id, trace, host, user_agent] = first_values(request.headers(), &LOGGED_HEADERS);
         let uri = request.uri();
         let mut texts = Self(Vec::with_capacity(256));
 
-        texts.push(header(REQUEST_ID), 128);
-        texts.push(header(TRACEPARENT).get(3..).unwrap_or_default(), 32);
+        texts.push(id, 128);
+        texts.push(trace.get(3..).unwrap_or_default(), 32);
         texts.push(request.method().as_str(), 32);
-        texts.push(uri.host().map_or_else(|| header(HOST), str::as_bytes), 256);
+        texts.push(uri.host().map_or(host, str::as_bytes), 256);
         texts.push(uri.path_and_query().map_or("", PathAndQuery::as_str), 1024);
 
         let version = match request.version() {
@@ -96,7 +98,7 @@ impl Texts {
             _ => "HTTP/1.1",
         };
         texts.push(version, 8);
-        texts.push(header(USER_AGENT), 256);
+        texts.push(user_agent, 256);
         texts
     }
 
@@ -125,6 +127,20 @@ impl Serialize for Texts {
         let mut lines = self.lines().map(String::from_utf8_lossy);
         to.collect_map(Self::NAMES.map(|name| (name, lines.next().unwrap_or_default())))
     }
+}
+
+/// Returns the first value for each name, which is empty if the header is missing. One pass is faster than several lookups.
+fn first_values<'a, const N: usize>(
+    headers: &'a HeaderMap,
+    names: &[HeaderName; N],
+) -> [&'a [u8]; N] {
+    let mut values = [None; N];
+    for (name, value) in headers {
+        if let Some(index) = names.iter().position(|wanted| wanted == name) {
+            values[index].get_or_insert(value.as_bytes());
+        }
+    }
+    values.map(Option::unwrap_or_default)
 }
 
 /// Returns the milliseconds, with three decimal places.

@@ -17,7 +17,7 @@ use voussoir::tower::ReplayBody;
 
 use crate::body::request::RequestBody;
 use crate::config::{self, Timeouts};
-use crate::protocol::socket;
+use crate::protocol::socket::Socket;
 use crate::protocol::tls::{self, Stream};
 
 /// The body of a request to an upstream: that of a client, or that of the gateway itself.
@@ -54,8 +54,7 @@ impl Connector {
     }
 
     pub(super) async fn connect(&self, address: SocketAddr) -> Result<Stream, Error> {
-        let stream = TcpStream::connect(address).await?;
-        socket::configure(&stream, None);
+        let stream = Socket::new(TcpStream::connect(address).await?, None);
 
         let Some(tls) = &self.tls else { return Ok(Either::Left(stream)) };
         let name = ServerName::try_from(self.host.clone())?;
