@@ -18,7 +18,7 @@ use crate::node::Node;
 use crate::record::{Item, Record};
 use crate::topology::{NodeId, REPLICAS, Topology};
 
-/// The maximum length of a key. The store adds 8 bytes and allows 65,535.
+/// The maximum length of a key. The store keeps the length in 2 bytes.
 const MAX_KEY: usize = 65_527;
 
 /// The age from which a read that has its reply is no longer charged. Otherwise, one frozen replica would stall the client.

@@ -3,6 +3,9 @@
 //! ```text
 //! position on the ring: 8 bytes   key   →   when this node stored it: 8 bytes   record
 //! ```
+//!
+//! The engine keeps the first key of each 4 KiB block in memory, so long keys would all stay there. It therefore gets only
+//! their beginning and their SHA-256 digest, and the whole key precedes the value, with its length in 2 bytes.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -17,6 +20,7 @@ use fjall::{
     PersistMode,
 };
 use parking_lot::Mutex;
+use sha2::{Digest, Sha256};
 use voussoir::quorum::DvvSet;
 
 use super::health::{DiskState, Health};
@@ -35,7 +39,7 @@ pub(crate) const PAGE_BYTES: usize = 512 << 10;
 pub(crate) const START_EMPTY: &str = "start the node with an empty directory and --join";
 
 /// The key of the [`Metadata`]. Change it whenever the format of the directory changes.
-const FORMAT: &str = "format 3";
+const FORMAT: &str = "format 4";
 
 /// The key of the [`Seal`].
 const SEAL: &str = "seal";
@@ -45,6 +49,9 @@ const MEMTABLE_BYTES: u64 = 16 << 20;
 
 /// The free space that a commit needs beyond its records. The engine accepts no more writes after one has failed.
 const HEADROOM: u64 = 1 << 20;
+
+/// The length of the longest key that the engine gets unchanged.
+const MAX_SHORT_KEY: usize = 256;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -143,7 +150,11 @@ impl Disk {
 
     /// Returns when the record of a key has last changed here, and the record.
     pub(crate) fn get_dated(&self, key: &[u8]) -> Result<Option<(u64, Record)>, Error> {
-        let read = || self.data.get(stored_key(key))?.map(|bytes| decode(&bytes)).transpose();
+        let read = || {
+            let stored_key = stored_key(key);
+            let Some(value) = self.data.get(&stored_key)? else { return Ok(None) };
+            decode(split_key(&stored_key, &value)?.1).map(Some)
+        };
         self.health.check(read())
     }
 
@@ -194,8 +205,7 @@ impl Disk {
             difference = difference.wrapping_sub(checksum(key, before));
 
             if after.is_some() {
-                let value = [&now.to_be_bytes(), &*record.0.to_bytes()].concat();
-                batch.insert(&self.data, stored_key(key), value);
+                batch.insert(&self.data, stored_key(key), stored_value(key, now, record)?);
             } else {
                 batch.remove(&self.data, stored_key(key));
             }
@@ -262,7 +272,36 @@ impl Disk {
 }
 
 fn stored_key(key: &[u8]) -> Vec<u8> {
-    [&position(key).to_be_bytes(), key].concat()
+    let position = position(key).to_be_bytes();
+    if key.len() <= MAX_SHORT_KEY {
+        [&position, key].concat()
+    } else {
+        [&position, &key[..MAX_SHORT_KEY], &Sha256::digest(key)].concat()
+    }
+}
+
+fn stored_value(key: &[u8], now: u64, record: &Record) -> Result<Vec<u8>, Error> {
+    let now = now.to_be_bytes();
+    let record = record.0.to_bytes();
+    if key.len() <= MAX_SHORT_KEY {
+        return Ok([&now, &*record].concat());
+    }
+
+    let length = u16::try_from(key.len())?.to_be_bytes();
+    Ok([&length, key, &now, &*record].concat())
+}
+
+/// Returns the client's key of an entry, and the rest of its value.
+fn split_key<'a>(stored_key: &'a [u8], value: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), Error> {
+    let key = stored_key.get(8..).ok_or("a stored key is too short")?;
+    if key.len() <= MAX_SHORT_KEY {
+        return Ok((key, value));
+    }
+
+    let split = value
+        .split_first_chunk()
+        .and_then(|(length, rest)| rest.split_at_checked(u16::from_be_bytes(*length).into()));
+    Ok(split.ok_or("a stored record lacks its key")?)
 }
 
 fn decode(bytes: &[u8]) -> Result<(u64, Record), Error> {
@@ -272,6 +311,48 @@ fn decode(bytes: &[u8]) -> Result<(u64, Record), Error> {
 
 fn decode_entry(entry: Guard) -> Result<(Bytes, Record), Error> {
     let (key, value) = entry.into_inner()?;
-    let key = key.get(8..).ok_or("a stored key is too short")?;
-    Ok((Bytes::copy_from_slice(key), decode(&value)?.1))
+    let (key, value) = split_key(&key, &value)?;
+    Ok((Bytes::copy_from_slice(key), decode(value)?.1))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use voussoir::quorum::{Actor, ActorId, HlcTime, Stamp, WriteContext};
+
+    use super::*;
+    use crate::record::Item;
+
+    #[test]
+    fn keys_of_any_length_return_whole_and_stay_short_in_the_index() {
+        let directory = tempfile::tempdir().unwrap();
+        let (disk, _) = Disk::open(directory.path()).unwrap();
+        let mut record = Record::default();
+        let stamp = Stamp::new(HlcTime::from_bits(1), ActorId::from_bits(1));
+        let item = Item::new(stamp, 0, Some(b"value"));
+        record.0.put(&WriteContext::default(), &Actor::random(), item).unwrap();
+
+        // Keys of the same length differ only in their last byte.
+        let lengths = [1, MAX_SHORT_KEY, MAX_SHORT_KEY + 1, MAX_SHORT_KEY + 32, 65_527];
+        let keys = lengths.map(|length| [b'a', b'b'].map(|last| (length, last)));
+        let key = |(length, last)| Bytes::from([vec![b'k'; length - 1], vec![last]].concat());
+        let keys: BTreeSet<Bytes> = keys.into_iter().flatten().map(key).collect();
+        disk.write(7, keys.iter().map(|key| (key, None, &record))).unwrap();
+
+        for key in &keys {
+            assert_eq!(disk.get_dated(key).unwrap(), Some((7, record.clone())));
+        }
+        assert!(disk.data.iter().all(|entry| entry.key().unwrap().len() < 300));
+        assert_eq!(disk.verify().unwrap(), keys.len());
+
+        let mut paged = Vec::new();
+        while let (_, Some(key)) =
+            disk.range(&(0..=u64::MAX), paged.last().map(Bytes::as_ref), 1).unwrap()
+        {
+            paged.push(key);
+        }
+        paged.sort();
+        assert!(paged.iter().eq(&keys));
+    }
 }
