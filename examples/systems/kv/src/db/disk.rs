@@ -4,7 +4,7 @@
 //! position on the ring: 8 bytes   key   →   when this node stored it: 8 bytes   record
 //! ```
 //!
-//! The engine keeps the first key of each 4 KiB block in memory, so long keys would all stay there. It therefore gets only
+//! The engine keeps one key of each 4 KiB block in memory, so long keys would all stay there. It therefore gets only
 //! their beginning and their SHA-256 digest, and the whole key precedes the value, with its length in 2 bytes.
 
 use std::ops::RangeInclusive;
