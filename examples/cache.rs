@@ -36,6 +36,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let users = Cache::<u32, String>::builder(10_000)
         .ttl(200 * MS)
         .keep_stale(Duration::from_secs(3600))
+        .background_timeout(Duration::from_secs(5))
         .eviction(Eviction::Lru) // optional: the default suits most services
         .observer(|event| match event {
             CacheEvent::StaleHit { .. } => println!("  (serving an expired value)"),

@@ -134,7 +134,12 @@ fn ratelimit(benchmarks: &mut Benchmarks) -> Outcome {
 
 fn cache(benchmarks: &mut Benchmarks) -> Outcome {
     let plain = Cache::<u64, u64>::new(2 * KEYS);
-    let expiring = Cache::builder(2 * KEYS).ttl(HOUR).keep_stale(HOUR).clock(CLOCK).build()?;
+    let expiring = Cache::builder(2 * KEYS)
+        .ttl(HOUR)
+        .keep_stale(HOUR)
+        .background_timeout(HOUR)
+        .clock(CLOCK)
+        .build()?;
     for key in 0..KEYS {
         plain.insert(key, key);
         expiring.insert(key, key);
@@ -164,6 +169,10 @@ impl Store<u64, u64> for NoDatabase {
 
     async fn write_batch(&self, _: &[Write<u64, u64>]) -> Result<(), BatchError<Infallible>> {
         Ok(())
+    }
+
+    fn is_permanent(_: &Self::Error) -> bool {
+        false
     }
 }
 

@@ -19,8 +19,8 @@ use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::breaker::{
     AttemptError, BulkheadError, CircuitBreaker, DeadlineExceeded, Policy, Retry,
 };
+use voussoir::cache::Cache;
 use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
-use voussoir::cache::{Cache, SharedError};
 use voussoir::idgen::{CodeError, NextError, RangeAllocator};
 use voussoir::quorum::{
     CounterOverflow, DecodeError, DeleteError, HintStore, HlcError, PutError, ReplicaPlanError,
@@ -56,6 +56,10 @@ impl Store<u8, u8> for BrokenStore {
         _: &[Write<u8, u8>],
     ) -> impl Future<Output = Result<(), BatchError<QueryError>>> + Send {
         ready(Err(query_error().into()))
+    }
+
+    fn is_permanent(_: &Self::Error) -> bool {
+        false
     }
 }
 
@@ -125,13 +129,13 @@ fn check_policies(checked: &mut Checked) {
 
 async fn check_caches(checked: &mut Checked) {
     let cache = Cache::<u8, u8>::new(10);
-    checked.wrapper(&cache.get_or_load(&1, |_| Err(query_error())).unwrap_err(), &CAUSES);
-    checked.wrapper(&SharedError::new(query_error()), &CAUSES);
+    // The chain ends at a `LoadError`, because the loader's error need not implement `Error`.
+    checked.wrapper(&cache.get_or_load(&1, |_| Err(query_error())).unwrap_err(), &CAUSES[..1]);
 
     // A cache in front of a policy, as in the README.
     let policy = Policy::builder().retry(Retry::new(MS).idempotent()).build().unwrap();
     let load = |_| policy.call(|_| Err(query_error()));
-    checked.wrapper(&cache.get_or_load(&2, load).unwrap_err(), &CAUSES);
+    checked.wrapper(cache.get_or_load(&2, load).unwrap_err().loader_error().unwrap(), &CAUSES);
 
     let queue = WriteBehind::builder().batch_size(1).capacity(1).build(BrokenStore).unwrap();
     queue.put(1, 1).unwrap();

@@ -39,7 +39,9 @@ async fn a_client_whose_calls_always_fail_harms_no_other() {
 
 #[tokio::test(start_paused = true)]
 async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
-    let service = Service::with_cache(|cache| cache.ttl(SECOND).keep_stale(60 * SECOND));
+    let service = Service::with_cache(|cache| {
+        cache.ttl(SECOND).keep_stale(60 * SECOND).background_timeout(10 * SECOND)
+    });
     let keys = 0..10;
     for key in keys.clone() {
         assert_eq!(service.get(0, key).await, Ok(key));

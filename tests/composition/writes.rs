@@ -37,6 +37,10 @@ impl Store<u32, u32> for Table {
         }
         Ok(())
     }
+
+    fn is_permanent(_: &Self::Error) -> bool {
+        false
+    }
 }
 
 #[tokio::test(start_paused = true)]

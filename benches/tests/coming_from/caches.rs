@@ -225,7 +225,12 @@ fn errors_are_not_stored_and_fall_back_as_in_cached() {
         load()
     }
 
-    let cache = Cache::<(), _>::builder(1).ttl(SECOND).keep_stale(60 * SECOND).build().unwrap();
+    let cache = Cache::<(), _>::builder(1)
+        .ttl(SECOND)
+        .keep_stale(60 * SECOND)
+        .background_timeout(SECOND)
+        .build()
+        .unwrap();
     let ours =
         || cache.get_or_load(&(), |()| load()).or_else(|_| cache.get_stale(&()).ok_or("down"));
 

@@ -13,7 +13,6 @@ use voussoir_core::ConfigError;
 use crate::builder::CacheBuilder;
 use crate::event::{CacheEvent, RemovalCause};
 use crate::expiry::Lifetimes;
-use crate::load_stale::MaybeStale;
 use crate::shard::{NewValue, Removals, Shard};
 
 /// Smaller shards lower the hit ratio.
@@ -141,7 +140,8 @@ impl<K: Hash + Eq, V> Cache<K, V> {
     ///
     /// let minute = Duration::from_secs(60);
     /// let clock = ManualClock::new();
-    /// let users = Cache::<u32, _>::builder(100).ttl(minute).keep_stale(60 * minute).clock(&clock).build()?;
+    /// let users = Cache::<u32, _>::builder(100).ttl(minute).keep_stale(60 * minute).background_timeout(minute);
+    /// let users = users.clock(&clock).build()?;
     /// users.insert(7, Some("Ada"));
     /// clock.advance(2 * minute);
     ///
@@ -260,10 +260,29 @@ impl<K, V> CacheBuilder<K, V> {
     ///
     /// # Errors
     ///
-    /// Returns an error for a `jitter` outside 0 to 1, and for a `refresh_ahead` without a time to live or with a
-    /// `ttl` that is not longer. A `ttl` of 0 is always valid.
+    /// Returns an error for:
+    ///
+    /// * a `jitter` outside 0 to 1
+    /// * a `refresh_ahead` without a time to live, or with a `ttl` that is not longer; a `ttl` of 0 is always valid
+    /// * a `keep_stale` without a `background_timeout`, or a `background_timeout` of 0
     pub fn build(self) -> Result<Cache<K, V>, ConfigError> {
         self.check()?;
         Ok(Cache::with_options(self))
+    }
+}
+
+/// A value that [`Cache::get_or_stale_async`] returns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MaybeStale<V> {
+    /// The value.
+    pub value: V,
+    /// Whether the value has expired, and is returned because the load has failed or is slow.
+    pub is_stale: bool,
+}
+
+impl<V> MaybeStale<V> {
+    pub(crate) fn fresh(value: V) -> Self {
+        Self { value, is_stale: false }
     }
 }

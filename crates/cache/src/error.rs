@@ -3,19 +3,23 @@
 use std::any::Any;
 use std::error::Error;
 use std::fmt;
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
+use std::time::Duration;
+
+use voussoir_core::duration;
 
 pub(crate) type DynError = dyn Error + Send + Sync + 'static;
 
 /// The reason why a load returned no value.
 ///
-/// It prints the loader's error and has the same [`source`](Error::source), so `?` keeps the whole chain of causes.
+/// A loader's error can have any type that is `Debug + Send + Sync + 'static`, such as an HTTP status. If that type also
+/// implements `Display`, this one is an [`Error`] with the same message, so `?` converts it to `anyhow::Error` or to a
+/// boxed error. It has no [`source`](Error::source): the chain of causes begins at [`loader_error`](Self::loader_error).
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LoadError<E> {
     /// The loader returned this error. All callers that waited for the load share it.
-    Load(SharedError<E>),
+    Load(Arc<E>),
     /// An async loader panicked, or its runtime was shut down.
     Panicked,
     /// The loader requested the key that it was loading.
@@ -53,13 +57,14 @@ impl<E> LoadError<E> {
     /// ```
     ///
     /// Callers share the error, so it must implement `Clone`. For `anyhow::Error` and boxed errors, use `?` instead.
+    /// [`get_or_insert_async`](crate::Cache::get_or_insert_async) returns any error by value.
     #[doc(alias = "flatten", alias = "into_inner")]
     pub fn into_loader_error(self, otherwise: impl FnOnce(Self) -> E) -> E
     where
         E: Clone,
     {
         match self {
-            Self::Load(shared) => Arc::unwrap_or_clone(shared.error),
+            Self::Load(shared) => Arc::unwrap_or_clone(shared),
             Self::Panicked | Self::Recursive => otherwise(self),
         }
     }
@@ -86,126 +91,8 @@ impl<E: fmt::Display> fmt::Display for LoadError<E> {
     }
 }
 
-impl<E: fmt::Debug + fmt::Display> Error for LoadError<E> {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        match self {
-            Self::Load(error) => error.source(),
-            Self::Panicked | Self::Recursive => None,
-        }
-    }
-}
-
-/// The error of a loader, shared by all callers of its load. It dereferences to that error.
-pub struct SharedError<E> {
-    error: Arc<E>,
-    /// Remembers [`LoaderError::as_error`], because `impl Error` cannot name the trait's parameter.
-    as_error: fn(&E) -> Option<&DynError>,
-}
-
-impl<E> SharedError<E> {
-    /// Wraps the error of a loader, for example to compare it in a test.
-    pub fn new<Kind>(error: E) -> Self
-    where
-        E: LoaderError<Kind>,
-    {
-        Self { error: Arc::new(error), as_error: E::as_error }
-    }
-}
-
-impl<E> Deref for SharedError<E> {
-    type Target = E;
-
-    fn deref(&self) -> &E {
-        &self.error
-    }
-}
-
-impl<E> Clone for SharedError<E> {
-    fn clone(&self) -> Self {
-        Self { error: Arc::clone(&self.error), as_error: self.as_error }
-    }
-}
-
-impl<E: PartialEq> PartialEq for SharedError<E> {
-    fn eq(&self, other: &Self) -> bool {
-        self.error == other.error
-    }
-}
-
-impl<E: Eq> Eq for SharedError<E> {}
-
-impl<E: fmt::Debug> fmt::Debug for SharedError<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.error.fmt(f)
-    }
-}
-
-impl<E: fmt::Display> fmt::Display for SharedError<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.error.fmt(f)
-    }
-}
-
-impl<E: fmt::Debug + fmt::Display> Error for SharedError<E> {
-    fn source(&self) -> Option<&(dyn Error + 'static)> {
-        (self.as_error)(&self.error)?.source()
-    }
-}
-
-/// An error that a loader can return: any [`Error`], `anyhow::Error`, `eyre::Report`,
-/// `Box<dyn Error + Send + Sync>`, `String`, or `&'static str`.
-///
-/// You need not implement or name this trait, and the compiler infers `Kind`. The parameter exists because
-/// `anyhow::Error` and boxed errors do not implement [`Error`], so a single implementation cannot cover all of them.
-#[diagnostic::on_unimplemented(
-    message = "a loader cannot return `{Self}` as its error",
-    note = "implement `std::error::Error` for it, or return `anyhow::Error`, `Box<dyn Error + Send + Sync>`, or a string"
-)]
-pub trait LoaderError<Kind>: fmt::Debug + fmt::Display + Send + Sync + 'static {
-    /// Returns the start of the chain of causes, or `None` for a plain message.
-    fn as_error(&self) -> Option<&(dyn Error + Send + Sync + 'static)>;
-}
-
-/// The values of the parameter of [`LoaderError`].
-#[expect(unnameable_types, reason = "the compiler infers them")]
-mod kind {
-    #[derive(Debug)]
-    pub enum Standard {}
-
-    #[derive(Debug)]
-    pub enum Boxed {}
-
-    #[derive(Debug)]
-    pub enum Message {}
-}
-
-impl<E: Error + Send + Sync + 'static> LoaderError<kind::Standard> for E {
-    fn as_error(&self) -> Option<&DynError> {
-        Some(self)
-    }
-}
-
-// With `Deref`, an `Arc<dyn Error>` would be of two kinds, and the compiler could not choose.
-impl<E> LoaderError<kind::Boxed> for E
-where
-    E: DerefMut<Target = DynError> + fmt::Debug + fmt::Display + Send + Sync + 'static,
-{
-    fn as_error(&self) -> Option<&DynError> {
-        Some(&**self)
-    }
-}
-
-impl LoaderError<kind::Message> for String {
-    fn as_error(&self) -> Option<&DynError> {
-        None
-    }
-}
-
-impl LoaderError<kind::Message> for &'static str {
-    fn as_error(&self) -> Option<&DynError> {
-        None
-    }
-}
+// `source` would need `E: Error`, which `anyhow::Error` and boxed errors are not.
+impl<E: fmt::Debug + fmt::Display> Error for LoadError<E> {}
 
 pub(crate) type SharedResult<V> = Result<V, Failure>;
 
@@ -218,31 +105,45 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    pub(crate) fn new<E: LoaderError<Kind>, Kind>(error: E) -> Self {
-        Self::Load(Arc::new(SharedError::new(error)))
+    pub(crate) fn new(error: impl AnyError) -> Self {
+        Self::Load(Arc::new(error))
     }
 }
 
-/// A [`SharedError`] of any type.
-pub(crate) trait AnyError: Any + Send + Sync {
-    /// Returns the loader's own error if possible, so that observers can downcast it.
-    fn for_observer(&self) -> &DynError;
+/// The error of any loader.
+pub(crate) trait AnyError: Any + fmt::Debug + Send + Sync {}
+
+impl<E: Any + fmt::Debug + Send + Sync> AnyError for E {}
+
+/// What the observer sees of a load that has exceeded the background timeout.
+#[derive(Clone, Copy)]
+pub(crate) struct BackgroundTimeout(pub(crate) Duration);
+
+impl fmt::Debug for BackgroundTimeout {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the load took longer than the background_timeout of {}", duration::text(self.0))
+    }
 }
 
-impl<E: fmt::Debug + fmt::Display + Send + Sync + 'static> AnyError for SharedError<E> {
-    fn for_observer(&self) -> &DynError {
-        (self.as_error)(&self.error).unwrap_or(self)
+/// What the observer sees of an error that only the loader's own caller gets.
+pub(crate) struct UnsharedError;
+
+impl fmt::Debug for UnsharedError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the error was returned to the caller of get_or_insert_async")
     }
 }
 
 /// Returns the result of a load for a caller whose loader has the error `E`. Returns `None` if the loader panicked
 /// or had an error of another type.
-pub(crate) fn downcast<V, E: 'static>(result: SharedResult<V>) -> Option<Result<V, LoadError<E>>> {
+pub(crate) fn downcast<V, E: Send + Sync + 'static>(
+    result: SharedResult<V>,
+) -> Option<Result<V, LoadError<E>>> {
     match result {
         Ok(value) => Some(Ok(value)),
         Err(Failure::Load(error)) => {
-            let error: &dyn Any = &*error;
-            Some(Err(LoadError::Load(error.downcast_ref::<SharedError<E>>()?.clone())))
+            let error: Arc<dyn Any + Send + Sync> = error;
+            Some(Err(LoadError::Load(error.downcast().ok()?)))
         }
         Err(Failure::Recursive) => Some(Err(LoadError::Recursive)),
         Err(Failure::Panicked) => None,

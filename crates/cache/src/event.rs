@@ -1,6 +1,7 @@
 //! The events that observers see.
 
 use std::error::Error;
+use std::fmt::Debug;
 use std::time::Duration;
 
 pub(crate) type Observer<K, V> =
@@ -59,8 +60,9 @@ pub enum CacheEvent<'a, K, V> {
         key: &'a K,
         /// How long the loader took.
         took: Duration,
-        /// The error of the loader, with its chain of causes. It is `None` if the loader panicked or was dropped.
-        error: Option<&'a (dyn Error + Send + Sync + 'static)>,
+        /// The error of the loader, or a message about the [background timeout](crate::CacheBuilder::background_timeout).
+        /// It is `None` if the loader panicked or was canceled.
+        error: Option<&'a (dyn Debug + Send + Sync)>,
     },
     /// The store of a write-behind queue did not accept a batch, or a part of it.
     #[non_exhaustive]
@@ -70,7 +72,7 @@ pub enum CacheEvent<'a, K, V> {
         /// The error of the first one.
         error: &'a (dyn Error + Send + Sync + 'static),
     },
-    /// A write-behind queue abandoned a change that kept failing alone while others succeeded.
+    /// A write-behind queue abandoned a change that failed alone with a permanent error.
     #[non_exhaustive]
     WriteAbandoned {
         /// The key that was to be changed.

@@ -135,15 +135,17 @@ impl Lifetimes {
         self.slots.get(slot).is_none_or(|life| self.is_before(life.end.saturating_add(stale)))
     }
 
-    /// Decides randomly whether a read refreshes the value. If so, returns the rest of its time to live.
+    /// Decides randomly whether a read refreshes the value.
     #[inline]
-    pub(crate) fn draw_refresh(&mut self, slot: usize) -> Option<Duration> {
+    pub(crate) fn draw_refresh(&mut self, slot: usize) -> bool {
         let now = self.time.now();
-        let life = self.slots.get(slot).filter(|life| life.refresh_from < now)?;
+        let Some(life) = self.slots.get(slot).filter(|life| life.refresh_from < now) else {
+            return false;
+        };
 
         let window = life.ttl_end.saturating_duration_since(life.refresh_from);
         let rest = life.ttl_end.saturating_duration_since(now);
-        (self.random.up_to(window) >= rest).then_some(rest)
+        self.random.up_to(window) >= rest
     }
 
     pub(crate) fn postpone_refresh(&mut self, slot: usize) {

@@ -28,6 +28,7 @@
 //! |---|---|
 //! | prevent a cache stampede: load a missing value once for all callers (single flight) | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
 //! | load with a future that borrows, such as from a transaction | [`Cache::get_or_load_scoped_async`] |
+//! | get the loader's own error by value | [`Cache::get_or_insert_async`] |
 //! | load many missing values with one query | [`Cache::get_many_or_load_async`] |
 //! | keep callers from waiting for reloads (refresh-ahead) | [`CacheBuilder::refresh_ahead`] |
 //! | serve stale values while the database is down or slow (stale-if-error) | [`Cache::get_or_stale_async`] |
@@ -48,6 +49,19 @@
 //! The chart shows the concurrent loads of a value that lives for a second and takes 200 ms to load:
 //!
 #![doc = include_str!("../docs/stampede.svg")]
+//!
+//! ## Which calls share a load?
+//!
+//! Only calls of the same row do. If calls of several rows miss a key concurrently, each row runs one load, and the cache
+//! keeps the value of the load that began last.
+//!
+//! | The loader | Methods |
+//! |---|---|
+//! | blocks its thread | [`Cache::get_or_load`], [`Cache::get_or_insert_with`] |
+//! | is a future that owns its data | [`Cache::get_or_load_async`], [`Cache::get_or_stale_async`] |
+//! | is a future that may borrow | [`Cache::get_or_load_scoped_async`], [`Cache::get_or_insert_async`] |
+//!
+//! No caller joins a refresh, or a load of [`Cache::get_many_or_load_async`].
 //!
 #![doc = include_str!("../docs/patterns.md")]
 //!
@@ -73,7 +87,7 @@
 //!
 //! * **Clean up in the background.** Reads skip expired entries, and later insertions reclaim their
 //!   memory. [`Cache::remove_expired`] reclaims it immediately.
-//! * **Time out a load.** Put a timeout into the loader.
+//! * **Time out a load that a caller waits for.** Put a timeout around the call, or into the loader.
 //! * **Share entries between processes.** For that, use a server such as Redis.
 //! * **Notice changes to the source data.** Set a time to live, or remove entries.
 //!
@@ -97,6 +111,7 @@
 //! | [`ttl`](CacheBuilder::ttl), [`tti`](CacheBuilder::tti) | none | only you know how long your data is valid |
 //! | [`jitter`](CacheBuilder::jitter), [`refresh_ahead`](CacheBuilder::refresh_ahead) | 0 | both cause more loads |
 //! | [`keep_stale`](CacheBuilder::keep_stale) | 0 | expired values take capacity from valid ones |
+//! | [`background_timeout`](CacheBuilder::background_timeout) | 10 s; required with `keep_stale` | a load that hangs must release its connection |
 //! | [`error_backoff`](CacheBuilder::error_backoff) | 1 s | a database that is down gets one query per key and second |
 //! | [`clock`](CacheBuilder::clock) | [`Clock::system`] | it never jumps |
 
@@ -108,8 +123,7 @@
 // How to read this crate:
 // * A key goes from `cache` to its `shard`. The shard finds it in `index`, stores it in `list`, and asks `expiry` and
 //   `eviction` when to remove it.
-// * A missing key goes on to `lookup`, which records the load in the shard's `load_table`. Each way to load has a file
-//   `load*`. Tasks drive a future that owns its data together, in `shared_load`.
+// * A missing key goes on to `load`, which has a file for each way to load.
 // * `write_behind` is independent of the cache.
 mod builder;
 mod cache;
@@ -120,17 +134,9 @@ mod expiry;
 mod index;
 mod list;
 mod load;
-mod load_blocking;
-mod load_many;
-mod load_scoped;
-mod load_stale;
-mod load_table;
-mod lookup;
 mod maintenance;
 pub mod observe;
-mod runtime;
 mod shard;
-mod shared_load;
 mod stats;
 mod steady_time;
 mod update;
@@ -139,11 +145,10 @@ mod weak;
 pub mod write_behind;
 
 pub use builder::CacheBuilder;
-pub use cache::Cache;
-pub use error::{LoadError, LoaderError, SharedError};
+pub use cache::{Cache, MaybeStale};
+pub use error::LoadError;
 pub use event::{CacheEvent, RemovalCause};
 pub use eviction::Eviction;
-pub use load_stale::MaybeStale;
 pub use stats::CacheStats;
 pub use update::Update;
 pub use voussoir_core::{Clock, ConfigError, ManualClock};

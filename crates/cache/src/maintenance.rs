@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::cache::Cache;
-use crate::load_table::Filter;
+use crate::load::table::Filter;
 use crate::stats::CacheStats;
 
 impl<K, V> Cache<K, V> {

@@ -15,7 +15,7 @@ use crate::eviction::{Eviction, Evictor};
 use crate::expiry::Lifetimes;
 use crate::index::Index;
 use crate::list::Lists;
-use crate::load_table::{LoadId, LoadTable};
+use crate::load::table::{LoadId, LoadTable};
 use crate::stats::CacheStats;
 
 /// The slots that an insertion checks for expired entries. It adds only one, so the search keeps up.

@@ -28,6 +28,8 @@ pub struct CacheStats {
     pub removed: u64,
     /// Values that were not stored.
     pub rejected: u64,
+    /// Loads that were dropped because of [`background_timeout`](crate::CacheBuilder::background_timeout).
+    pub background_timeouts: u64,
 }
 
 impl CacheStats {
@@ -71,6 +73,7 @@ impl CacheStats {
             expired: self.expired + other.expired,
             removed: self.removed + other.removed,
             rejected: self.rejected + other.rejected,
+            background_timeouts: self.background_timeouts + other.background_timeouts,
         }
     }
 }

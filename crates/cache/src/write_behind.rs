@@ -22,6 +22,10 @@
 //!         }
 //!         Ok(())
 //!     }
+//!
+//!     fn is_permanent(error: &io::Error) -> bool {
+//!         error.kind() == io::ErrorKind::InvalidData
+//!     }
 //! }
 //!
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -42,8 +46,8 @@
 //!   change of its key. Changes of different keys have no order. After an error or a dropped future, the store must
 //!   not complete that write later, or it could replace a newer one.
 //! * **At least once**: a change is retried until the store accepts it, so the store may get it twice.
-//! * **No silent loss**: every accepted change is written, replaced by a later change of its key, or abandoned as a bad
-//!   write. The next [flush](WriteBehind::flush) returns the abandoned changes, and the
+//! * **No silent loss**: every accepted change is written, replaced by a later change of its key, or abandoned after a
+//!   permanent error. The next [flush](WriteBehind::flush) returns the abandoned changes, and the
 //!   [observer](WriteBehindBuilder::observer) sees them immediately.
 //! * **Backpressure**: when the queue is full, [`put`](WriteBehind::put) returns the change, and
 //!   [`put_async`](WriteBehind::put_async) waits.
@@ -52,21 +56,19 @@
 //!
 //! # Outages and bad writes
 //!
-//! The store need not say why a batch has failed. The queue finds out:
+//! A write is abandoned only if it fails alone, with an error that the store calls [permanent](Store::is_permanent). All
+//! other writes stay pending, however long they fail. If they fill the queue, it applies backpressure to all new keys.
 //!
 //! | The store | The queue |
 //! |---|---|
-//! | fails a batch | splits it into halves, and those again, until the good writes are through |
-//! | fails everything | keeps all writes; after 16 failures in a row, it probes the store with a backoff of up to 1 s |
-//! | hangs on a batch | sends other batches meanwhile, and treats the [timeout](WriteBehindBuilder::timeout) as a failure |
-//! | fails one write, but accepts others | retries that write alone [`max_attempts`](WriteBehindBuilder::max_attempts) times, and then compares it with new writes |
+//! | fails a whole batch | splits it into halves, and those again, until the good writes are through |
+//! | fails one write with a transient error | retries it alone, with a [backoff](WriteBehindBuilder::backoff); such retries wait for each other, but no other write waits for them |
+//! | fails everything | after 16 failures in a row, only probes the store, with a backoff of up to 1 s |
+//! | hangs on a batch | sends other batches meanwhile, and treats the [timeout](WriteBehindBuilder::timeout) as a transient error |
 //!
-//! In a comparison, the queue sends the suspect write, and right after it a new one. The write is abandoned only after
-//! the store has refused it and accepted the new one eight times in a row, because nothing else tells a bad write from
-//! an outage or a rate limit. So without new writes, a bad write stays pending, and a flush reports it as such.
-//!
-//! A part of the store that is down for longer than the attempts last, such as one shard, looks like bad writes. Give
-//! each part its own queue, or raise `max_attempts`.
+//! **A store with shards should name the failed writes** with [`BatchError::Some`], and give each shard a short timeout.
+//! Otherwise, one shard that is down fails nearly every batch, and the queue needs up to two calls for each write to get
+//! the others through.
 //!
 //! # Counters
 //!
@@ -79,6 +81,7 @@
 //! # impl Store<u32, u64> for Database {
 //! #     type Error = std::io::Error;
 //! #     async fn write_batch(&self, _: &[Write<u32, u64>]) -> Result<(), BatchError<Self::Error>> { Ok(()) }
+//! #     fn is_permanent(_: &Self::Error) -> bool { false }
 //! # }
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let views = WriteBehind::builder().merge(|sum: &mut u64, more| *sum += more).build(Database)?;
@@ -100,10 +103,7 @@
 //! A merge such as "keep the larger one" is idempotent by itself.
 
 // How to read this module: `handle` talks to callers and to the store, and `queue` tracks all changes. `pending` holds
-// the changes of one key, `schedule` chooses the next batch, `blame` decides when a write is abandoned, and `admission` when
-// the queue is full.
-mod admission;
-mod blame;
+// the changes of one key, and `schedule` chooses the next batch.
 mod builder;
 mod error;
 mod handle;

@@ -25,7 +25,7 @@ pub(super) fn cache(workload: Workload, database: Cluster) -> impl AsyncFn(Call)
     let builder = match workload.mode {
         Mode::Plain => builder,
         Mode::Refresh => builder.refresh_ahead(workload.ttl / 4),
-        Mode::StaleIfError => builder.keep_stale(STALE_TIME),
+        Mode::StaleIfError => builder.keep_stale(STALE_TIME).background_timeout(time),
     };
     let cache = builder.build().unwrap();
 

@@ -116,7 +116,7 @@ pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
     (workload, simulation.scenario(seed).unwrap().workers(whole(workers) + 1).cache(true))
 }
 
-fn one_of<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+pub(super) fn one_of<T: Copy>(random: &mut Random, choices: &[T]) -> T {
     choices[random.below_u64(choices.len() as u64) as usize]
 }
 

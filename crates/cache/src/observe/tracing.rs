@@ -10,8 +10,8 @@ const TARGET: &str = "voussoir::cache";
 /// Returns an observer that emits events of `tracing` with the target `voussoir::cache`.
 ///
 /// Changes that a store did not receive have the level `ERROR`, failed loads and batches `WARN`, other loads
-/// and stale hits `DEBUG`, and removed entries `TRACE`. Other reads are not logged. The field `error` holds an
-/// error and its causes, separated by colons.
+/// and stale hits `DEBUG`, and removed entries `TRACE`. Other reads are not logged. The field `error` holds the
+/// `Debug` output of a loader's error, or a store's error and its causes, separated by colons.
 ///
 /// ```
 /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
@@ -36,7 +36,10 @@ pub fn tracing<K: 'static, V: 'static>(
                 event!(target: TARGET, Level::DEBUG, cache, ?took, "loaded");
             }
             CacheEvent::LoadFailed { took, error, .. } => {
-                let error = error.map_or_else(|| "canceled or panicked".to_owned(), with_causes);
+                let error = error.map_or_else(
+                    || "canceled or panicked".to_owned(),
+                    |error| format!("{error:?}"),
+                );
                 event!(target: TARGET, Level::WARN, cache, ?took, error, "load failed");
             }
             CacheEvent::BatchFailed { changes, error } => {

@@ -32,7 +32,6 @@ pub(super) struct Options {
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub(super) interval: Duration,
     pub(super) capacity: usize,
-    pub(super) max_attempts: u32,
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub(super) backoff: Duration,
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
@@ -59,21 +58,8 @@ impl<K, V> WriteBehindBuilder<K, V> {
 
     /// Sets the maximum number of keys with pending changes, which bounds the memory during an outage. The default is
     /// 65,536.
-    ///
-    /// There is one exception, so that bad writes cannot block the queue. After each minute in which it is full and the
-    /// store accepts nothing, it takes one more key to test the store. Once a write succeeds, it has space for one more
-    /// batch until it is below its capacity again.
     pub fn capacity(mut self, keys: usize) -> Self {
         self.options.capacity = keys;
-        self
-    }
-
-    /// Sets how often a [bad write](super#outages-and-bad-writes) is tried alone before it is abandoned. The default is
-    /// 10, which with the default backoff outlasts a row that is locked for 11 seconds.
-    ///
-    /// A number below 8 also lowers the number of comparisons, so an unreliable store is more likely to lose a write.
-    pub fn max_attempts(mut self, attempts: u32) -> Self {
-        self.options.max_attempts = attempts;
         self
     }
 
@@ -141,9 +127,6 @@ impl Options {
         if self.capacity < self.batch_size {
             return Err(ConfigError::new("capacity", self.capacity, "at least the batch_size"));
         }
-        if self.max_attempts == 0 {
-            return Err(ConfigError::new("max_attempts", 0, "1 or more"));
-        }
         if self.timeout.is_zero() {
             return Err(ConfigError::new("timeout", duration::text(self.timeout), "more than 0"));
         }
@@ -164,7 +147,6 @@ impl Default for Options {
             batch_size: 128,
             interval: Duration::from_millis(100),
             capacity: 65_536,
-            max_attempts: 10,
             backoff: Duration::from_millis(50),
             max_backoff: Duration::from_secs(10),
             timeout: Duration::from_secs(30),

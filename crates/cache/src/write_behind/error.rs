@@ -65,7 +65,7 @@ impl<K, V> Error for FlushError<K, V> {
     }
 }
 
-/// A dead letter: a change that was abandoned because it kept failing alone while the store accepted others.
+/// A dead letter: a change that was abandoned because it failed alone with a [permanent](super::Store::is_permanent) error.
 #[doc(alias = "dead letter")]
 #[derive(Clone)]
 #[non_exhaustive]

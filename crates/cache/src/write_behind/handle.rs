@@ -16,12 +16,17 @@ use super::builder::{Options, WriteBehindBuilder};
 use super::error::{FlushError, QueueFull};
 use super::pending::Merge;
 use super::queue::{Batch, Flush, Next, Queue, WriteStats};
-use super::store::{AnyStore, BatchError, Store, share};
+use super::schedule::Origin;
+use super::store::{AnyStore, BatchError, Store, StoreError};
 use crate::event::{CacheEvent, Observer};
 use crate::wakers::{Waiter, Wakers};
 
 /// The maximum number of batches in flight per writer. The last slot is reserved for keys that have not failed yet.
 const MAX_BATCHES: usize = 8;
+
+/// How many of these may be retries of single keys, which the writer never waits for. With one, a row that hangs would
+/// stop all other retries.
+const MAX_RETRIES: usize = 2;
 
 /// A batch that has used this fraction of its timeout may hang, so the writer does not wait for it.
 const SLOW_AFTER_ONE_IN: u32 = 30;
@@ -113,9 +118,9 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Returns a future that writes each batch when it is due. The future never completes.
     ///
-    /// Each such future writes one batch at a time, or up to 8 if they are [slow](WriteBehindBuilder::timeout). If you
-    /// drop it while the store writes, its batches are written again later. If you keep it without polling it, a flush
-    /// waits for them.
+    /// Each such future writes one batch at a time, and meanwhile retries up to two failed writes. If batches are
+    /// [slow](WriteBehindBuilder::timeout), it has up to 8 calls in flight. If you drop it while the store writes, its
+    /// batches are written again later. If you keep it without polling it, a flush waits for them.
     pub fn run(&self) -> impl Future<Output = ()> + use<K, V> {
         let queue = self.clone();
         async move { queue.write_batches(None).await }
@@ -123,28 +128,27 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Writes all earlier changes without waiting for their interval. It works with and without [`run`](Self::run).
     ///
-    /// Returns when the store has confirmed each of them, or a later change that replaces it. That takes as long as an
-    /// outage lasts, and a bad write with no other writes around it looks like an outage. So prefer
-    /// [`flush_within`](Self::flush_within), which has a deadline. Dropping the future loses no change.
+    /// Returns when the store has confirmed each of them, or a later change that replaces it. That takes as long as any
+    /// of them fails with a transient error. So prefer [`flush_within`](Self::flush_within), which has a deadline.
+    /// Dropping the future loses no change.
     ///
     /// # Errors
     ///
-    /// Returns the changes that were abandoned since the last flush. Also fails if a change has used up its attempts,
-    /// but [too few others have succeeded](super#outages-and-bad-writes) to abandon it. Such a change stays pending.
+    /// Returns the changes that were abandoned since the last flush.
     pub async fn flush(&self) -> Result<(), FlushError<K, V>> {
-        let flush = self.0.queue.lock().begin_flush(false);
+        let flush = self.0.queue.lock().begin_flush();
         self.write_batches(Some(flush)).await;
         self.0.queue.lock().end_flush(flush)
     }
 
-    /// Like [`flush`](Self::flush), but keeps trying all earlier changes until `timeout` has passed, and no longer.
+    /// Like [`flush`](Self::flush), but returns after `timeout` at the latest.
     ///
     /// # Errors
     ///
     /// Also returns an error if earlier changes are still pending after `timeout`. They stay in the queue.
     #[doc(alias = "flush_timeout")]
     pub async fn flush_within(&self, timeout: Duration) -> Result<(), FlushError<K, V>> {
-        let flush = self.0.queue.lock().begin_flush(true);
+        let flush = self.0.queue.lock().begin_flush();
         select(pin!(self.write_batches(Some(flush))), pin!(self.0.clock.timer(timeout))).await;
         self.0.queue.lock().end_flush(flush)
     }
@@ -183,29 +187,40 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
     async fn write_batches(&self, flush: Option<Flush>) {
         let Shared { queue, writers, clock, timeout, .. } = &*self.0;
         let waiter = writers.add();
-        let mut slow = Vec::new();
+        let mut in_flight = Vec::new();
 
         loop {
             register(&waiter).await;
-            let next = match MAX_BATCHES - slow.len() {
-                0 => Next::Wait(None),
-                places => queue.lock().next(flush, places > 1),
+            let retries = in_flight.iter().filter(|(origin, _)| *origin == Origin::Retry).count();
+            let origins: &[_] = match MAX_BATCHES - in_flight.len() {
+                0 => &[],
+                1 => &[Origin::Fresh],
+                _ if retries == MAX_RETRIES => &[Origin::Fresh, Origin::Half],
+                _ => &[Origin::Fresh, Origin::Half, Origin::Retry],
             };
+            let next = queue.lock().next(flush, origins);
 
             match next {
-                Next::Flushed if slow.is_empty() => return,
-                Next::Flushed | Next::Wait(None) => while_polling(&mut slow, next_poll()).await,
+                Next::Flushed if in_flight.is_empty() => return,
+                Next::Flushed | Next::Wait(None) => {
+                    while_polling(&mut in_flight, next_poll()).await
+                }
                 Next::Wait(Some(time)) => {
                     let timer = pin!(clock.timer(time));
-                    while_polling(&mut slow, select(timer, next_poll())).await;
+                    while_polling(&mut in_flight, select(timer, next_poll())).await;
+                }
+                Next::Write(batch) if batch.origin == Origin::Retry => {
+                    let batch = RunningBatch { shared: &self.0, batch: Some(batch) };
+                    in_flight.push((Origin::Retry, Box::pin(batch.write())));
                 }
                 Next::Write(batch) => {
+                    let origin = batch.origin;
                     let batch = RunningBatch { shared: &self.0, batch: Some(batch) };
                     let mut write = Box::pin(batch.write());
                     let timer = pin!(clock.timer(*timeout / SLOW_AFTER_ONE_IN));
-                    let first = while_polling(&mut slow, select(&mut write, timer)).await;
+                    let first = while_polling(&mut in_flight, select(&mut write, timer)).await;
                     if matches!(first, Either::Right(_)) {
-                        slow.push(write);
+                        in_flight.push((origin, write));
                     }
 
                     // Waiting for its own wake lets other tasks run, even if the store is always ready.
@@ -220,11 +235,11 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
 /// Waits for `future`. Meanwhile, it polls `batches`, and removes those that end.
 fn while_polling<F: Future + Unpin>(
-    batches: &mut Vec<Pin<Box<impl Future>>>,
+    batches: &mut Vec<(Origin, Pin<Box<impl Future>>)>,
     mut future: F,
 ) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
-        batches.retain_mut(|batch| batch.as_mut().poll(context).is_pending());
+        batches.retain_mut(|(_, batch)| batch.as_mut().poll(context).is_pending());
         Pin::new(&mut future).poll(context)
     })
 }
@@ -257,7 +272,7 @@ impl<K: Hash + Eq + Clone, V: Clone> RunningBatch<'_, K, V> {
             Either::Right(_) => {
                 let message =
                     format!("the store did not respond within {}", duration::text(*timeout));
-                Err(BatchError::All(share(message)))
+                Err(BatchError::All(StoreError::transient(&message)))
             }
         };
 
@@ -272,10 +287,11 @@ impl<K: Hash + Eq + Clone, V: Clone> RunningBatch<'_, K, V> {
         }
 
         if let Some((error, changes)) = failure {
-            observer
-                .notify(|observe| observe(&CacheEvent::BatchFailed { changes, error: &**error }));
+            observer.notify(|observe| {
+                observe(&CacheEvent::BatchFailed { changes, error: &*error.cause })
+            });
         }
-        for write in &abandoned {
+        if let Some(write) = &abandoned {
             let event = CacheEvent::WriteAbandoned {
                 key: &write.key,
                 value: write.value.as_ref(),
@@ -323,7 +339,7 @@ impl<K: Sync + 'static, V: Sync + 'static> WriteBehindBuilder<K, V> {
     ///
     /// # Errors
     ///
-    /// Returns an error if `batch_size`, `max_attempts`, or `timeout` is 0, if `capacity` is less than `batch_size`,
+    /// Returns an error if `batch_size` or `timeout` is 0, if `capacity` is less than `batch_size`,
     /// or if `backoff` is more than `max_backoff`.
     pub fn build(self, store: impl Store<K, V>) -> Result<WriteBehind<K, V>, ConfigError> {
         self.options.check()?;

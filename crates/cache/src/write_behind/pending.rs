@@ -5,8 +5,6 @@ use std::sync::Arc;
 use smallvec::{SmallVec, smallvec};
 use voussoir_core::Nanos;
 
-use super::blame::Record;
-
 pub(super) type Merge<V> = Arc<dyn Fn(&mut V, V) + Send + Sync>;
 
 /// The position of a change in the queue.
@@ -31,13 +29,13 @@ pub(super) struct Pending<V> {
     /// Oldest first, and never empty. There are at most three: one that was sent, a deletion, and a merged value.
     changes: SmallVec<[Change<V>; 1]>,
     is_in_batch: bool,
-    /// The failures of the first change.
-    pub(super) record: Record,
+    /// The failures that determine the backoff of the key. A new value does not reset them.
+    pub(super) failures: u32,
 }
 
 impl<V> Pending<V> {
     pub(super) fn new(change: Change<V>) -> Self {
-        Self { changes: smallvec![change], is_in_batch: false, record: Record::default() }
+        Self { changes: smallvec![change], is_in_batch: false, failures: 0 }
     }
 
     pub(super) fn first(&self) -> &Change<V> {
@@ -79,7 +77,7 @@ impl<V> Pending<V> {
     /// Removes the first change, and returns the later ones.
     pub(super) fn without_first(mut self) -> Option<Self> {
         self.changes.remove(0);
-        let rest = Self { changes: self.changes, is_in_batch: false, record: Record::default() };
+        let rest = Self { changes: self.changes, is_in_batch: false, failures: 0 };
         (!rest.changes.is_empty()).then_some(rest)
     }
 
@@ -93,9 +91,6 @@ impl<V> Pending<V> {
         };
 
         self.changes[last].position = self.changes[first].position;
-        if first == 0 {
-            self.record.acquit();
-        }
         self.changes.drain(first..last).count() as u64
     }
 }

@@ -12,12 +12,11 @@ use std::time::Duration;
 use voussoir_core::Nanos;
 use voussoir_core::internal::Random;
 
-use super::admission::Admission;
 use super::builder::Options;
 use super::error::{AbandonedWrite, FlushError, QueueFull};
 use super::pending::{Change, Merge, Pending, Position};
 use super::schedule::{Origin, Schedule};
-use super::store::{BatchError, Write};
+use super::store::{BatchError, StoreError, Write};
 use crate::error::DynError;
 use crate::steady_time::SteadyTime;
 
@@ -54,18 +53,7 @@ pub(super) enum Next<K, V> {
 
 pub(super) struct Batch<K, V> {
     pub(super) writes: Vec<Write<K, V>>,
-    origin: Origin,
-    follows_success: bool,
-    /// The suspects for which this batch is the control.
-    tried: Vec<K>,
-}
-
-/// What the store did with other writes when one failed.
-#[derive(Clone, Copy, PartialEq)]
-enum Others {
-    Unknown,
-    WrittenJustBefore,
-    WrittenInSameBatch,
+    pub(super) origin: Origin,
 }
 
 /// The state of the queue when a flush began.
@@ -74,8 +62,6 @@ pub(super) struct Flush {
     /// The flush waits for the changes with lower numbers.
     end: u64,
     reported: u64,
-    failures: u64,
-    has_deadline: bool,
 }
 
 pub(super) struct Queue<K, V> {
@@ -85,7 +71,6 @@ pub(super) struct Queue<K, V> {
     /// Each key, by the number of its oldest change.
     unconfirmed: BTreeMap<u64, K>,
     schedule: Schedule<K>,
-    admission: Admission,
     /// The changes that were abandoned since the last flush.
     unreported: Vec<AbandonedWrite<K, V>>,
     /// The value of `stats.abandoned` at the end of the last flush.
@@ -104,7 +89,6 @@ impl<K, V> Queue<K, V> {
             keys: HashMap::new(),
             unconfirmed: BTreeMap::new(),
             schedule: Schedule::new(options.clone()),
-            admission: Admission::new(&options),
             unreported: Vec::new(),
             reported: 0,
             last_error: None,
@@ -125,12 +109,11 @@ impl<K, V> Queue<K, V> {
 
     /// Returns whether a change of a further key is accepted.
     pub(super) fn has_room(&self) -> bool {
-        self.admission.accepts(self.keys.len())
+        self.keys.len() < self.options.capacity
     }
 
-    pub(super) fn begin_flush(&self, has_deadline: bool) -> Flush {
-        let WriteStats { accepted, failures, .. } = self.stats;
-        Flush { end: accepted, reported: self.reported, failures, has_deadline }
+    pub(super) fn begin_flush(&self) -> Flush {
+        Flush { end: self.stats.accepted, reported: self.reported }
     }
 
     pub(super) fn end_flush(&mut self, flush: Flush) -> Result<(), FlushError<K, V>> {
@@ -176,17 +159,16 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         self.keys.get(key).into_iter().flat_map(Pending::values).cloned().collect()
     }
 
-    /// Returns what a writer does next. Without `may_retry`, it gets no keys that have failed before.
-    pub(super) fn next(&mut self, flush: Option<Flush>, may_retry: bool) -> Next<K, V> {
-        if flush.is_some_and(|flush| self.is_over(flush)) {
+    /// Returns what a writer does next, if it can start a batch of these origins.
+    pub(super) fn next(&mut self, flush: Option<Flush>, origins: &[Origin]) -> Next<K, V> {
+        if flush.is_some_and(|flush| self.unconfirmed.range(..flush.end).next().is_none()) {
             return Next::Flushed;
         }
 
         let now = self.now();
-        let Some((keys, origin)) =
-            self.schedule.take(now, flush.map_or(0, |flush| flush.end), may_retry)
-        else {
-            let due = self.schedule.next_due(now, may_retry);
+        let flush = flush.map_or(0, |flush| flush.end);
+        let Some((keys, origin)) = self.schedule.take(now, flush, origins) else {
+            let due = origins.iter().filter_map(|&origin| self.schedule.due(origin, flush)).min();
             return Next::Wait(due.map(|due| due.saturating_duration_since(now)));
         };
 
@@ -194,82 +176,69 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
             let Change { value, id, attempts, .. } = self.keys.get_mut(&key)?.send();
             Some(Write { key, value: value.clone(), id: *id, attempt: *attempts })
         });
-        let writes = writes.collect();
-        let follows_success = self.schedule.follows_success(now);
-        let tried = if origin == Origin::Control { self.schedule.take_tried() } else { Vec::new() };
-        Next::Write(Batch { writes, origin, follows_success, tried })
+        Next::Write(Batch { writes: writes.collect(), origin })
     }
 
-    /// Records the result of a batch, and returns the abandoned writes.
+    /// Records the result of a batch. Returns its only write if that was abandoned.
     pub(super) fn complete(
         &mut self,
         batch: Batch<K, V>,
-        result: &Result<(), BatchError<Arc<DynError>>>,
-    ) -> Vec<AbandonedWrite<K, V>> {
-        let now = self.now();
-        let Batch { writes, origin, follows_success, tried } = batch;
+        result: &Result<(), BatchError<StoreError>>,
+    ) -> Option<AbandonedWrite<K, V>> {
+        let Batch { writes, origin } = batch;
         let size = writes.len();
-        self.schedule.note_end(origin);
 
         let mut failed = Vec::new();
         for (index, write) in writes.into_iter().enumerate() {
             match result.as_ref().err().and_then(|error| error.get(index)) {
-                Some(error) => failed.push((write, Arc::clone(error))),
+                Some(error) => {
+                    self.fail(&write.key, error);
+                    failed.push((write, error));
+                }
                 None => self.confirm(write.key),
             }
         }
 
-        self.stats.failures += failed.len() as u64;
-        if let Some((_, error)) = failed.last() {
-            self.last_error = Some(Arc::clone(error));
+        // An error that names its writes says nothing about the next fresh keys, which may belong to another shard.
+        let concerns_others = origin != Origin::Fresh || matches!(result, Err(BatchError::All(_)));
+        if failed.len() < size || failed.iter().any(|(_, error)| error.is_permanent) {
+            self.schedule.note_answer();
+        } else if concerns_others {
+            self.schedule.note_failure(origin);
         }
 
-        let is_success = failed.len() < size;
-        if is_success {
-            self.schedule.note_success(now);
-        } else {
-            self.schedule.note_failure(origin, now);
-        }
-
-        for key in tried {
-            if let Some(pending) = self.keys.get_mut(&key) {
-                pending.record.compare(is_success, self.options.max_attempts);
-            }
-        }
-
-        let mut abandoned = Vec::new();
-        if size > 1 && !is_success {
+        if size > 1 && failed.len() == size {
             self.split(failed.into_iter().map(|(write, _)| write.key).collect());
-        } else {
-            let others = match (is_success, follows_success) {
-                (true, _) => Others::WrittenInSameBatch,
-                (false, true) => Others::WrittenJustBefore,
-                (false, false) => Others::Unknown,
-            };
-            for (write, error) in failed {
-                abandoned.extend(self.fail_alone(write, error, origin, others));
-            }
+            return None;
         }
 
-        self.admission.update(self.keys.len(), is_success, now);
-        abandoned
+        for (write, error) in failed {
+            if !error.is_permanent {
+                self.retry_later(write.key);
+            } else if size == 1 && !self.is_replaced(&write) {
+                return Some(self.abandon(write, error));
+            } else {
+                // The error may be that of another write, for example in the same transaction of a shard.
+                self.schedule.add_half(vec![write.key]);
+            }
+        }
+        None
     }
 
     /// Takes back a batch that was dropped before the store answered. This is not a failure.
     pub(super) fn cancel(&mut self, batch: Batch<K, V>) {
         let now = self.now();
         let mut half = Vec::new();
-        self.schedule.note_end(batch.origin);
 
         for Write { key, .. } in batch.writes {
             let Some(pending) = self.keys.get_mut(&key) else { continue };
             self.stats.coalesced += pending.take_back(self.merge.is_some());
             match batch.origin {
-                Origin::Fresh | Origin::Control => {
+                Origin::Fresh => {
                     _ = self.schedule.add_fresh(pending.first().position, key);
                 }
                 Origin::Half => half.push(key),
-                Origin::Suspect | Origin::Trial => self.schedule.add_suspect(key, 0, false, now),
+                Origin::Retry => self.schedule.add_retry(key, 0, now),
             }
         }
 
@@ -278,74 +247,52 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         }
     }
 
-    /// Returns whether a flush has nothing left to wait for. In a quiet queue, a bad write may lack the controls to
-    /// be abandoned. A flush without a deadline tries it once more and then ends, because it would never end otherwise.
-    fn is_over(&self, flush: Flush) -> bool {
-        let mut awaited =
-            self.unconfirmed.range(..flush.end).filter_map(|(_, key)| self.keys.get(key));
-        awaited.all(|Pending { record, .. }| {
-            !flush.has_deadline
-                && record.is_hopeless(self.options.max_attempts)
-                && record.failed_at > flush.failures
-        })
-    }
-
     fn confirm(&mut self, key: K) {
         self.stats.written += 1;
         self.remove_first_change(key);
     }
 
-    /// Schedules the keys of a failed batch as two halves.
-    fn split(&mut self, mut keys: Vec<K>) {
-        for key in &keys {
-            let Some(pending) = self.keys.get_mut(key) else { continue };
-            pending.record.fail_in_batch(self.stats.written);
+    /// Takes back a change that has failed. The caller schedules its key again.
+    fn fail(&mut self, key: &K, error: &StoreError) {
+        self.stats.failures += 1;
+        self.last_error = Some(Arc::clone(&error.cause));
+
+        if let Some(pending) = self.keys.get_mut(key) {
             self.stats.coalesced += pending.take_back(self.merge.is_some());
         }
+    }
 
+    /// Schedules the keys of a failed batch as two halves.
+    fn split(&mut self, mut keys: Vec<K>) {
         let second = keys.split_off(keys.len() / 2);
         self.schedule.add_half(keys);
         self.schedule.add_half(second);
     }
 
-    /// Schedules a write for another attempt, or abandons and returns it.
-    fn fail_alone(
-        &mut self,
-        write: Write<K, V>,
-        error: Arc<DynError>,
-        origin: Origin,
-        others: Others,
-    ) -> Option<AbandonedWrite<K, V>> {
-        let now = self.time.now();
+    fn retry_later(&mut self, key: K) {
+        let now = self.now();
+        let Some(pending) = self.keys.get_mut(&key) else { return };
+
+        pending.failures = pending.failures.saturating_add(1);
+        self.schedule.add_retry(key, pending.failures, now);
+    }
+
+    /// Returns whether a later change has taken the place of a failed write.
+    fn is_replaced(&self, write: &Write<K, V>) -> bool {
+        self.keys.get(&write.key).is_some_and(|pending| pending.first().id != write.id)
+    }
+
+    fn abandon(&mut self, write: Write<K, V>, error: &StoreError) -> AbandonedWrite<K, V> {
         let Write { key, value, attempt, .. } = write;
-        let pending = self.keys.get_mut(&key)?;
-        let max_attempts = self.options.max_attempts;
-
-        pending.record.failed_at = self.stats.failures;
-        if origin == Origin::Trial {
-            self.schedule.note_failed_trial(&key);
-        } else {
-            pending.record.fail_alone(self.stats.written, others != Others::Unknown);
-        }
-        if others == Others::WrittenInSameBatch {
-            pending.record.compare(true, max_attempts);
-        }
-        self.stats.coalesced += pending.take_back(self.merge.is_some());
-
-        let record = &pending.record;
-        if !record.is_bad(max_attempts) {
-            self.schedule.add_suspect(key, record.failures, record.is_hopeless(max_attempts), now);
-            return None;
-        }
-
         self.remove_first_change(key.clone());
         self.stats.abandoned += 1;
 
-        let abandoned = AbandonedWrite { key, value, attempts: attempt, error };
+        let abandoned =
+            AbandonedWrite { key, value, attempts: attempt, error: Arc::clone(&error.cause) };
         if self.unreported.len() < self.options.capacity {
             self.unreported.push(abandoned.clone());
         }
-        Some(abandoned)
+        abandoned
     }
 
     fn add_key(&mut self, key: K, pending: Pending<V>) -> bool {

@@ -18,11 +18,21 @@ pub trait Store<K, V>: Send + Sync + 'static {
     ///
     /// Failed changes are retried, possibly in other batches, so a store of increments must apply a batch
     /// [atomically or idempotently](super#counters). A panic or a [timeout](super::WriteBehindBuilder::timeout) counts
-    /// as a failure of the whole batch.
+    /// as a transient error of the whole batch.
+    ///
+    /// Calls can overlap, but no key is in two of them.
     fn write_batch(
         &self,
         writes: &[Write<K, V>],
     ) -> impl Future<Output = Result<(), BatchError<Self::Error>>> + Send;
+
+    /// Returns whether `error` means that a write is invalid and can never succeed, such as a violated constraint.
+    /// The queue [abandons](super#outages-and-bad-writes) a write that fails alone with such an error.
+    ///
+    /// Return `false` for whatever time or an operator can repair: a lost connection, a locked row, a full disk, or a
+    /// wrong password. If you are not sure, return `false`. A bad write then stays pending and takes capacity, but no
+    /// good one is lost.
+    fn is_permanent(error: &Self::Error) -> bool;
 }
 
 /// A change on its way to the store.
@@ -71,30 +81,44 @@ pub(super) trait AnyStore<K, V>: Send + Sync {
     fn write_batch<'a>(
         &'a self,
         writes: &'a [Write<K, V>],
-    ) -> BoxFuture<'a, Result<(), BatchError<Arc<DynError>>>>;
+    ) -> BoxFuture<'a, Result<(), BatchError<StoreError>>>;
 }
 
 impl<K: Sync, V: Sync, S: Store<K, V>> AnyStore<K, V> for S {
     fn write_batch<'a>(
         &'a self,
         writes: &'a [Write<K, V>],
-    ) -> BoxFuture<'a, Result<(), BatchError<Arc<DynError>>>> {
+    ) -> BoxFuture<'a, Result<(), BatchError<StoreError>>> {
+        let classify = |error: S::Error| StoreError {
+            is_permanent: S::is_permanent(&error),
+            cause: error.into().into(),
+        };
         let write = async move {
             Store::write_batch(self, writes).await.map_err(|error| match error {
-                BatchError::All(error) => BatchError::All(share(error)),
+                BatchError::All(error) => BatchError::All(classify(error)),
                 BatchError::Some(errors) => BatchError::Some(
-                    errors.into_iter().map(|(at, error)| (at, share(error))).collect(),
+                    errors.into_iter().map(|(at, error)| (at, classify(error))).collect(),
                 ),
             })
         };
 
         Box::pin(async move {
             let result = AssertUnwindSafe(write).catch_unwind().await;
-            result.unwrap_or_else(|_| Err(BatchError::All(share("the store panicked"))))
+            result.unwrap_or_else(|_| {
+                Err(BatchError::All(StoreError::transient("the store panicked")))
+            })
         })
     }
 }
 
-pub(super) fn share(error: impl Into<Box<DynError>>) -> Arc<DynError> {
-    error.into().into()
+/// The error of any store.
+pub(super) struct StoreError {
+    pub(super) cause: Arc<DynError>,
+    pub(super) is_permanent: bool,
+}
+
+impl StoreError {
+    pub(super) fn transient(message: &str) -> Self {
+        Self { cause: Box::<DynError>::from(message).into(), is_permanent: false }
+    }
 }

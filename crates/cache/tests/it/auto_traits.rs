@@ -7,8 +7,7 @@ use voussoir_cache::write_behind::{
     WriteStats,
 };
 use voussoir_cache::{
-    Cache, CacheBuilder, CacheStats, Eviction, LoadError, MaybeStale, RemovalCause, SharedError,
-    Update,
+    Cache, CacheBuilder, CacheStats, Eviction, LoadError, MaybeStale, RemovalCause, Update,
 };
 
 const fn clone<T: Clone + Send + Sync + Unpin + 'static>() {}
@@ -31,7 +30,6 @@ const _: () = {
     copy::<WriteStats>();
     copy::<MaybeStale<u8>>();
     copy::<Update<u8>>();
-    clone::<SharedError<std::io::Error>>();
     clone::<AbandonedWrite<String, u8>>();
     error::<FlushError<String, u8>>();
 };

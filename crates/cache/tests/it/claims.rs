@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use voussoir_cache::{Cache, CacheBuilder, Eviction, LoadError, RemovalCause, SharedError};
+use voussoir_cache::{Cache, CacheBuilder, Eviction, LoadError, RemovalCause};
 use voussoir_core::{Clock, ManualClock};
 
 use crate::support::{POLICIES, SEC, removals};
@@ -213,7 +213,7 @@ fn tiny_lfu_keeps_a_loop_among_scans() {
 
 #[test]
 fn errors_show_their_cause() {
-    let error = LoadError::Load(SharedError::new("no such user"));
+    let error = LoadError::Load(Arc::new("no such user"));
     assert_eq!(
         (error.to_string().as_str(), error.loader_error()),
         ("no such user", Some(&"no such user"))
@@ -241,7 +241,7 @@ fn keys_behind_pointers_are_found_by_their_content() {
 
 #[test]
 fn errors_compare_and_print_like_those_of_their_loaders() {
-    let error = |message: &'static str| LoadError::Load(SharedError::new(message));
+    let error = |message: &'static str| LoadError::Load(Arc::new(message));
     assert_eq!(error("down"), error("down"));
     assert_ne!(error("down"), error("slow"));
     assert_eq!(format!("{:?}", error("down")), r#"Load("down")"#);

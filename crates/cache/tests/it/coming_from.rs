@@ -64,7 +64,11 @@ fn only_the_time_to_idle_begins_again_at_each_read() {
 #[test]
 fn only_some_is_stored_and_remains_as_a_fallback() {
     let clock = ManualClock::new();
-    let cache = Cache::<u8, Option<u8>>::builder(10).ttl(SEC).keep_stale(SEC).clock(&clock);
+    let cache = Cache::<u8, Option<u8>>::builder(10)
+        .ttl(SEC)
+        .keep_stale(SEC)
+        .background_timeout(10 * SEC)
+        .clock(&clock);
     let cache = cache.ttl_by(|_, value| value.is_none().then_some(Duration::ZERO)).build().unwrap();
 
     cache.insert(1, Some(1));

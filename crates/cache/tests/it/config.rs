@@ -10,6 +10,8 @@ fn invalid_options_are_refused_by_name() {
     for (builder, option) in [
         (builder().jitter(1.5), "jitter"),
         (builder().jitter(f64::NAN), "jitter"),
+        (builder().ttl(SEC).keep_stale(SEC), "keep_stale"),
+        (builder().background_timeout(0 * SEC), "background_timeout"),
         (builder().refresh_ahead(SEC), "refresh_ahead"),
         (builder().ttl(SEC).refresh_ahead(SEC), "refresh_ahead"),
     ] {
@@ -37,9 +39,12 @@ fn builders_are_read_from_text() {
     use voussoir_cache::{CacheBuilder, Eviction};
 
     let read = |json: &str| serde_json::from_str::<CacheBuilder<u8, u8>>(json).ok();
-    let builder =
-        Cache::builder(1000).eviction(Eviction::S3Fifo).ttl(90 * SEC).keep_stale(3600 * SEC);
-    let json = r#"{"capacity": 1000, "eviction": "s3_fifo", "ttl": "1m30s", "keep_stale": "1h"}"#;
+    let builder = Cache::builder(1000)
+        .eviction(Eviction::S3Fifo)
+        .ttl(90 * SEC)
+        .keep_stale(3600 * SEC)
+        .background_timeout(10 * SEC);
+    let json = r#"{"capacity": 1000, "eviction": "s3_fifo", "ttl": "1m30s", "keep_stale": "1h", "background_timeout": "10s"}"#;
     assert_eq!(read(json), Some(builder.clone()));
     assert_eq!(read(&serde_json::to_string(&builder).unwrap()), Some(builder));
     assert_eq!(read(r#"{"capacity": 1, "tll": "1s"}"#), None);

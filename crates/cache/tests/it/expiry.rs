@@ -99,7 +99,12 @@ fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
 fn the_longest_times_do_not_overflow() {
     let clock = ManualClock::new();
     let max = Duration::MAX;
-    let builder = Cache::builder(10).ttl(max).tti(max).keep_stale(max).refresh_ahead(max / 2);
+    let builder = Cache::builder(10)
+        .ttl(max)
+        .tti(max)
+        .keep_stale(max)
+        .background_timeout(10 * SEC)
+        .refresh_ahead(max / 2);
     let cache = builder.jitter(1.0).clock(&clock).build().unwrap();
 
     cache.insert(1, 1);
@@ -209,7 +214,7 @@ fn a_coarse_clock_ends_lives_early_by_at_most_its_lag_and_never_late() {
             1 => builder.tti(life),
             _ => builder.ttl_by(move |_, _| Some(life)),
         };
-        let cache = builder.keep_stale(life).build().unwrap();
+        let cache = builder.keep_stale(life).background_timeout(10 * SEC).build().unwrap();
         clock.advance(random.up_to(SEC));
         cache.insert(1, 1);
 

@@ -73,6 +73,7 @@ fn check(policy: Eviction, capacity: u64, steps: Vec<(Op, u8, Value)>) {
         .ttl_by(|_, value| Some(value.ttl * SEC))
         .tti(TTI * SEC)
         .keep_stale(KEEP_STALE * SEC)
+        .background_timeout(10 * SEC)
         .clock(&clock)
         .observer(removals(move |key, value, cause| report.send((*key, *value, cause)).unwrap()))
         .build()

@@ -1,6 +1,7 @@
-//! Loaders as real programs have them: they borrow, and their errors have causes.
+//! Loaders as real programs have them: they borrow, and their errors have any type.
 
 use std::error::Error;
+use std::fmt::Debug;
 use std::future::ready;
 use std::io;
 use std::rc::Rc;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use anyhow::Context;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
-use voussoir_cache::{Cache, CacheEvent, LoadError, LoaderError};
+use voussoir_cache::{Cache, CacheEvent, LoadError};
 
 use crate::support::{Polled, SEC, YieldTimes, panics, run, run_all, started};
 
@@ -122,34 +123,78 @@ fn shared_and_boxed_keys_are_loaded_by_their_slices() {
 #[error("query failed")]
 struct QueryError(#[source] io::Error);
 
-/// Returns the chain of causes as the caller sees it, after checking that the observer sees the same.
-fn chain<E: LoaderError<Kind>, Kind>(error: E) -> String {
+/// Returns the error as the caller gets it, after checking that the observer sees the same.
+fn fail<E: Debug + Send + Sync + 'static>(error: E) -> LoadError<E> {
+    let expected = format!("{error:?}");
     let seen = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&seen);
     let cache = Numbers::builder(10).observer(move |event| {
         if let CacheEvent::LoadFailed { error: Some(error), .. } = event {
-            log.lock().extend(anyhow::Chain::new(*error).map(ToString::to_string));
+            log.lock().push(format!("{error:?}"));
         }
     });
 
     let error = cache.build().unwrap().get_or_load(&1, |_| Err(error)).unwrap_err();
-    let chain = format!("{:#}", anyhow::Error::from(error));
-    assert_eq!(seen.lock().join(": "), chain);
-    chain
+    assert_eq!(*seen.lock(), [expected]);
+    error
 }
 
 #[test]
-fn each_kind_of_error_prints_each_cause_once() {
+fn an_error_needs_only_debug() {
+    assert_eq!(fail(()).loader_error(), Some(&()));
+    assert_eq!(fail((404, "no such user")).loader_error(), Some(&(404, "no such user")));
+}
+
+#[test]
+fn each_error_with_a_message_converts_to_anyhow() {
     let cause = || io::Error::other("password rejected");
-    let chains = [
-        chain(QueryError(cause())),
-        chain(Box::<dyn Error + Send + Sync>::from(QueryError(cause()))),
-        chain(Arc::new(QueryError(cause())) as Arc<dyn Error + Send + Sync>),
-        chain(Err::<(), _>(cause()).context("query failed").unwrap_err()),
-        chain("query failed: password rejected"),
-        chain("query failed: password rejected".to_owned()),
+    let errors: [anyhow::Error; 4] = [
+        fail(QueryError(cause())).into(),
+        fail(Box::<dyn Error + Send + Sync>::from(QueryError(cause()))).into(),
+        fail(Err::<(), _>(cause()).context("query failed").unwrap_err()).into(),
+        fail("query failed").into(),
     ];
-    assert_eq!(chains, ["query failed: password rejected"; 6]);
+    assert_eq!(errors.map(|error| error.to_string()), ["query failed"; 4]);
+}
+
+async fn by_value(cache: &Numbers, answer: Answer) -> Answer {
+    let load = async |_| {
+        YieldTimes(3).await;
+        answer
+    };
+    cache.get_or_insert_async(&1, load).await
+}
+
+#[test]
+fn callers_that_own_their_errors_load_in_turn_until_one_succeeds() {
+    let cache = Numbers::new(0);
+    let callers = [Err("a"), Err("b"), Ok(3), Err("d"), Ok(5)]
+        .map(|answer| started(by_value(&cache, answer)));
+
+    assert_eq!(run_all(callers.into()), [Err("a"), Err("b"), Ok(3), Ok(3), Ok(3)]);
+}
+
+#[test]
+fn both_kinds_of_scoped_callers_share_a_value_but_no_error() {
+    for (answer, expected) in [(Ok(1), 1), (Err("down"), 2)] {
+        let cache = Numbers::new(0);
+        let first = started(by_value(&cache, answer));
+        let second = started(scoped(&cache, &Ok(2)));
+        run_all(vec![first]);
+        assert_eq!(run_all(vec![second]), [Ok(expected)]);
+
+        let first = started(scoped(&cache, &answer));
+        let second = started(by_value(&cache, Ok(2)));
+        run_all(vec![first]);
+        assert_eq!(run_all(vec![second]), [Ok(expected)]);
+    }
+}
+
+#[tokio::test]
+async fn a_loader_that_owns_its_error_may_request_its_own_key_in_a_task() {
+    let cache = Numbers::new(10);
+    let call = async move { cache.get_or_insert_async(&1, |_| by_value(&cache, Ok(7))).await };
+    assert_eq!(tokio::spawn(call).await.unwrap(), Ok(7));
 }
 
 #[tokio::test(start_paused = true)]

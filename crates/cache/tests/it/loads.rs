@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures_executor::block_on;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_cache::{Cache, Clock, LoadError, SharedError};
+use voussoir_cache::{Cache, Clock, LoadError};
 
 use crate::support::{Polled, SEC, YieldTimes, run, run_all, started};
 
@@ -64,7 +64,12 @@ async fn count_polls(polls: Arc<AtomicU32>, call: impl Future<Output = Loaded>) 
 
 #[tokio::test(start_paused = true)]
 async fn a_hundred_tokio_tasks_share_one_load_even_if_the_cache_is_disabled() {
-    let no_time = Cache::builder(10).ttl(Duration::ZERO).keep_stale(SEC).build().unwrap();
+    let no_time = Cache::builder(10)
+        .ttl(Duration::ZERO)
+        .keep_stale(SEC)
+        .background_timeout(10 * SEC)
+        .build()
+        .unwrap();
     for (cache, stored) in [(Cache::new(10), 1), (Cache::new(0), 0), (no_time, 0)] {
         let polls = Arc::new(AtomicU32::new(0));
         let call =
@@ -130,7 +135,7 @@ fn a_hundred_threads_share_one_value_or_one_error() {
             result
         };
 
-        let expected = result.map_err(|error| LoadError::Load(SharedError::new(error)));
+        let expected = result.map_err(|error| LoadError::Load(Arc::new(error)));
         assert!(
             on_threads(|_| cache.get_or_load(&1, load))
                 .into_iter()
@@ -329,17 +334,14 @@ fn errors_are_shared_only_with_loaders_of_the_same_type() {
 
     let failing = vec![fail("first"), fail("second")];
     let other = started(get(&cache, 7));
-    assert_eq!(
-        run_all(failing),
-        vec![Err(LoadError::Load(SharedError::new("first".to_owned()))); 2]
-    );
+    assert_eq!(run_all(failing), vec![Err(LoadError::Load(Arc::new("first".to_owned()))); 2]);
     assert_eq!(run_all(vec![other]), [Ok(7)]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_loader_that_requests_its_own_key_gets_an_error() {
     let cache = Numbers::new(0);
-    let recursive = Err(LoadError::Load(SharedError::new(LoadError::Recursive)));
+    let recursive = Err(LoadError::Load(Arc::new(LoadError::Recursive)));
     assert_eq!(cache.get_or_load(&1, |key| cache.get_or_load(&key, Ok::<_, &str>)), recursive);
     assert_eq!(cache.get_or_insert_with(&1, |key| cache.get_or_insert_with(&key, |_| 7)), 7);
 

@@ -1,6 +1,5 @@
 //! What the adapters for `metrics` and `tracing` report.
 
-use anyhow::anyhow;
 use voussoir_cache::{Cache, CacheEvent, ManualClock, observe};
 
 use crate::support::SEC;
@@ -20,7 +19,7 @@ fn cause_events(observer: impl Fn(&CacheEvent<'_, u8, u64>) + Send + Sync + 'sta
     clock.advance(SEC);
     cache.remove_expired();
 
-    cache.get_or_load(&5, |_| Err(anyhow!("refused").context("no connection"))).unwrap_err();
+    cache.get_or_load(&5, |_| Err(std::io::ErrorKind::NotConnected)).unwrap_err();
 }
 
 #[cfg(feature = "metrics")]
@@ -104,7 +103,7 @@ mod with_tracing {
                 r#"TRACE cache="users" removed="rejected""#,
                 r#"TRACE cache="users" removed="removed""#,
                 r#"TRACE cache="users" removed="expired""#,
-                r#"WARN message=load failed cache="users" took=0ns error="no connection: refused""#,
+                r#"WARN message=load failed cache="users" took=0ns error="NotConnected""#,
             ]
         );
     }

@@ -68,7 +68,7 @@ fn failed_refreshes_reach_only_the_observer_and_are_repeated_after_a_pause() {
         let time = clock.clone();
         let cache = builder().clock(&clock).observer(move |event| {
             if let CacheEvent::LoadFailed { error: Some(error), .. } = event {
-                assert_eq!(error.to_string(), "down");
+                assert_eq!(format!("{error:?}"), r#""down""#);
                 log.lock().unwrap().push(time.now().as_duration().as_secs());
             }
         });
@@ -113,7 +113,7 @@ mod on_tokio {
 
     #[tokio::test(start_paused = true)]
     async fn a_refresh_that_fails_hangs_or_panics_harms_no_reader() {
-        for (fault, expected) in [("error", 2..=4), ("hang", 1..=1), ("panic", 2..=4)] {
+        for (fault, expected) in [("error", 2..=4), ("hang", 1..=2), ("panic", 2..=4)] {
             let cache = builder().build().unwrap();
             let connection = Arc::new(());
             let mut loads = 0;
@@ -135,8 +135,13 @@ mod on_tokio {
             }
 
             assert_eq!(cache.get_or_load_async(&1, async |_| Ok::<_, &str>(7)).await, Ok(7));
-            sleep(SEC / 10).await;
-            assert_eq!(Arc::strong_count(&connection), 1, "the refresh ends with the value");
+            sleep(10 * SEC).await;
+            assert_eq!(
+                Arc::strong_count(&connection),
+                1,
+                "the refresh ends at the default timeout"
+            );
+            assert_eq!(cache.stats().background_timeouts, if fault == "hang" { loads } else { 0 });
             assert!(expected.contains(&loads), "{fault}: {loads}");
         }
     }
@@ -145,8 +150,13 @@ mod on_tokio {
 #[test]
 fn a_deleted_row_never_returns() {
     let clock = ManualClock::new();
-    let users =
-        Cache::builder(10).ttl(60 * SEC).keep_stale(3600 * SEC).clock(&clock).build().unwrap();
+    let users = Cache::builder(10)
+        .ttl(60 * SEC)
+        .keep_stale(3600 * SEC)
+        .background_timeout(10 * SEC)
+        .clock(&clock)
+        .build()
+        .unwrap();
     users.insert(7, Some("Ada"));
     clock.advance(120 * SEC);
 
@@ -161,7 +171,7 @@ fn hits_misses_and_stale_hits_are_counted_and_observed() {
     let clock = ManualClock::new();
     let events = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&events);
-    let cache = builder().keep_stale(SEC).clock(&clock);
+    let cache = builder().keep_stale(SEC).background_timeout(10 * SEC).clock(&clock);
     let cache = cache
         .observer(move |event| log.lock().unwrap().push(format!("{event:?}")))
         .build()

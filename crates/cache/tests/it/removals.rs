@@ -75,7 +75,11 @@ async fn work(model: Arc<Model>, seed: u64, may_block: bool) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_gets_a_value_that_was_removed_before_the_call() {
     let clock = ManualClock::new();
-    let cache = Cache::builder(2).ttl(3 * SEC).refresh_ahead(5 * SEC / 2).keep_stale(9 * SEC);
+    let cache = Cache::builder(2)
+        .ttl(3 * SEC)
+        .refresh_ahead(5 * SEC / 2)
+        .keep_stale(9 * SEC)
+        .background_timeout(10 * SEC);
     let cache = cache.clock(&clock).build().unwrap();
     let model =
         Arc::new(Model { cache, clock, database: Default::default(), oldest: Default::default() });

@@ -29,7 +29,12 @@ struct Service {
 impl Service {
     /// Returns a service whose keys `0..keys` are stale.
     async fn new(keys: u32) -> Self {
-        let cache = Cache::builder(1000).ttl(60 * SEC).keep_stale(3600 * SEC).build().unwrap();
+        let cache = Cache::builder(1000)
+            .ttl(60 * SEC)
+            .keep_stale(3600 * SEC)
+            .background_timeout(10 * SEC)
+            .build()
+            .unwrap();
         (0..keys).for_each(|key| _ = cache.insert(key, STALE));
         sleep(60 * SEC).await;
         Self { cache, queries: Arc::default(), connections: Arc::default() }
@@ -82,7 +87,7 @@ async fn while_the_database_hangs_no_read_waits_beyond_its_patience() {
         assert!(reads.iter().all(|&(answer, latency)| answer == Ok(STALE) && latency <= PATIENCE));
         let waiting = reads.iter().filter(|(_, latency)| !latency.is_zero()).count();
         assert!(waiting <= 300, "patience counts from the start of a load, but {waiting} waited");
-        assert!(service.running_queries() <= 3 * 20);
+        assert!(service.running_queries() <= 20);
 
         // The queries that hang never end, but they do not keep new ones from succeeding.
         sleep(11 * SEC).await;
@@ -112,7 +117,7 @@ async fn a_database_that_is_down_gets_one_query_per_key_and_second() {
 
 #[tokio::test(start_paused = true)]
 async fn a_slow_load_replaces_the_value_after_its_callers_are_gone() {
-    for (time, is_canceled) in [(3 * SEC, false), (3 * SEC, true), (45 * SEC, false)] {
+    for (time, is_canceled) in [(3 * SEC, false), (3 * SEC, true), (9 * SEC, false)] {
         let service = Service::new(1).await;
         let read = service.clone().read(0, Some(time), Ok(FRESH));
         let limit = if is_canceled { PATIENCE / 2 } else { SEC };
@@ -124,29 +129,56 @@ async fn a_slow_load_replaces_the_value_after_its_callers_are_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn loads_that_hang_do_not_keep_slow_ones_from_replacing_the_value() {
-    for (hanging_reads, time) in [(1, 15 * SEC), (1, 100 * SEC), (100, 15 * SEC), (100, 100 * SEC)]
-    {
-        let service = Service::new(1).await;
-        let mut reads = 0;
-        while service.cache.get(&0).is_none() {
-            let time = (reads >= hanging_reads).then_some(time);
-            service.clone().read(0, time, Ok(FRESH)).await.unwrap();
-            sleep(SEC).await;
-
-            reads += 1;
-            assert!(reads < 500 && service.running_queries() <= 3, "{hanging_reads}, {time:?}");
-        }
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_load_that_hangs_ends_with_the_stale_value() {
+async fn a_load_that_hangs_ends_at_the_timeout_and_its_key_backs_off() {
     let service = Service::new(1).await;
     assert_eq!(service.clone().read(0, None, Ok(FRESH)).await, Ok(STALE));
 
-    sleep(3610 * SEC).await;
-    assert_eq!(service.running_queries(), 0);
+    sleep(10 * SEC).await;
+    assert_eq!((service.running_queries(), service.cache.stats().background_timeouts), (0, 1));
+    assert_eq!(service.clone().read(0, Some(MS), Ok(FRESH)).await, Ok(STALE));
+
+    sleep(SEC).await;
+    assert_eq!(service.read(0, Some(MS), Ok(FRESH)).await, Ok(FRESH));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_the_timeout_a_load_continues_only_for_its_earlier_callers() {
+    for (patience, expected, timeouts) in [(20 * SEC, Some(FRESH), 0), (12 * SEC, None, 1)] {
+        let service = Service::new(1).await;
+        service.clone().read(0, Some(15 * SEC), Ok(FRESH)).await.unwrap();
+        let join = || service.cache.get_or_load_async(&0, async |_| Err("own load"));
+
+        let late = async {
+            sleep(11 * SEC).await;
+            join().await
+        };
+        let (early, late) = tokio::join!(timeout(patience, join()), late);
+
+        assert_eq!(early.ok(), expected.map(Ok));
+        assert_eq!(late.unwrap_err().loader_error(), Some(&"own load"));
+        assert_eq!((service.cache.get(&0), service.running_queries()), (expected, 0));
+        assert_eq!(service.cache.stats().background_timeouts, timeouts);
+    }
+}
+
+#[cfg(feature = "tracing")]
+#[test]
+fn the_warning_about_a_timeout_names_the_option() {
+    #[tokio::main(flavor = "current_thread", start_paused = true)]
+    async fn time_out() {
+        let builder =
+            Cache::<u32, u32>::builder(9).ttl(SEC).keep_stale(60 * SEC).background_timeout(3 * SEC);
+        let cache = builder.observer(voussoir_cache::observe::tracing("users")).build().unwrap();
+        cache.insert(0, STALE);
+        sleep(SEC).await;
+
+        cache.get_or_stale_async(&0, PATIENCE, |_| pending::<Answer>()).await.unwrap();
+        sleep(3 * SEC).await;
+    }
+
+    let lines = test_support::capture_logs("voussoir::cache", time_out);
+    let last = lines.last().unwrap();
+    assert!(last.starts_with("WARN") && last.contains("background_timeout of 3s"), "{lines:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -212,8 +244,13 @@ async fn a_loader_that_panics_counts_as_failed() {
 #[test]
 fn without_a_runtime_only_the_first_caller_waits() {
     let clock = ManualClock::new();
-    let cache =
-        Cache::<u32, u32>::builder(9).ttl(SEC).keep_stale(SEC).clock(&clock).build().unwrap();
+    let cache = Cache::<u32, u32>::builder(9)
+        .ttl(SEC)
+        .keep_stale(SEC)
+        .background_timeout(10 * SEC)
+        .clock(&clock)
+        .build()
+        .unwrap();
     cache.insert(0, STALE);
     clock.advance(SEC);
 

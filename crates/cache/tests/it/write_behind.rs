@@ -52,14 +52,20 @@ impl Store<u8, u32> for Table {
         assert!(!std::mem::take(&mut state.panics), "intended");
 
         for (index, write) in writes.iter().enumerate() {
-            if state.failures > 0 || state.bad_key == Some(write.key) {
-                state.failures = state.failures.saturating_sub(1);
+            if state.bad_key == Some(write.key) {
+                failed.insert(index, "bad row");
+            } else if state.failures > 0 {
+                state.failures -= 1;
                 failed.insert(index, "planned");
             } else {
                 state.history.entry(write.key).or_default().push(write.value);
             }
         }
         if failed.is_empty() { Ok(()) } else { Err(BatchError::Some(failed)) }
+    }
+
+    fn is_permanent(error: &Self::Error) -> bool {
+        *error == "bad row"
     }
 }
 
@@ -132,31 +138,27 @@ async fn backoffs_double_up_to_the_longest() {
 }
 
 #[test]
-fn a_new_value_has_all_its_attempts() {
-    for polls in 1..9 {
-        let (queue, table) = build(builder().max_attempts(3).clock(&ManualClock::new()));
-        table.0.lock().bad_key = Some(1);
-        queue.put(1, 1).and(queue.put(2, 0)).unwrap();
-        let mut writer = Polled::new(queue.flush());
-        assert!((0..polls).all(|_| writer.poll().is_pending()));
-        drop(writer);
+fn a_new_value_is_not_abandoned_for_the_error_of_the_old_one() {
+    let (queue, table) = build(builder().clock(&ManualClock::new()));
+    table.0.lock().bad_key = Some(1);
+    queue.put(1, 1).unwrap();
+    let mut flush = started(queue.flush());
 
-        queue.put(1, 2).unwrap();
-        let mut abandoned = Vec::new();
-        for value in 0..5 {
-            queue.put(2, value).unwrap();
-            abandoned.extend(run(queue.flush()).err().into_iter().flat_map(|error| error.writes));
-        }
-        let [write] = &abandoned[..] else { panic!("{abandoned:?}") };
-        assert!(write.value == Some(2) && write.attempts >= 3, "{write:?}");
+    queue.put(1, 2).unwrap();
+    while queue.stats().failures == 0 {
+        assert!(flush.poll().is_pending());
     }
+    table.0.lock().bad_key = None;
+
+    run_all(vec![flush]).remove(0).unwrap();
+    assert_eq!(table.value(1), Some(2));
 }
 
 #[test]
 fn failed_abandoned_and_lost_changes_are_reported() {
     let events = Arc::new(Mutex::new(Vec::new()));
     let log = Arc::clone(&events);
-    let (queue, table) = build(builder().max_attempts(1).observer(move |event| {
+    let (queue, table) = build(builder().observer(move |event| {
         log.lock().push(match event {
             CacheEvent::BatchFailed { changes, error, .. } => format!("{changes} failed: {error}"),
             CacheEvent::WriteAbandoned { key, attempts, error, .. } => {
@@ -176,7 +178,12 @@ fn failed_abandoned_and_lost_changes_are_reported() {
 
     assert_eq!(
         *events.lock(),
-        ["1 failed: planned", "8 after 1: planned", "WritesLost { changes: 1 }"]
+        [
+            "1 failed: bad row",
+            "1 failed: bad row",
+            "8 after 2: bad row",
+            "WritesLost { changes: 1 }"
+        ]
     );
 }
 
@@ -192,8 +199,8 @@ fn a_store_that_panics_is_tried_again() {
 }
 
 #[test]
-fn a_flush_that_is_dropped_costs_no_attempt() {
-    let (queue, table) = build(builder().max_attempts(1));
+fn a_flush_that_is_dropped_loses_no_change() {
+    let (queue, table) = build(builder());
     queue.put(1, 1).unwrap();
     for polls in 0..3 {
         let mut flush = Polled::new(queue.flush());
@@ -261,7 +268,6 @@ fn invalid_options_are_refused_by_name() {
     for (builder, name) in [
         (builder().batch_size(0), "batch_size"),
         (builder().capacity(9), "capacity"),
-        (builder().max_attempts(0), "max_attempts"),
         (builder().timeout(Duration::ZERO), "timeout"),
         (builder().backoff(20 * SEC), "backoff"),
     ] {
@@ -275,14 +281,8 @@ fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
     for seed in 0..if is_long() { 5000 } else { 200 } {
         let clock = ManualClock::new();
         let mut random = Random::seeded(seed);
-        let (queue, table) = build(
-            builder()
-                .batch_size(2)
-                .backoff(SEC)
-                .max_attempts(999)
-                .timeout(Duration::MAX)
-                .clock(&clock),
-        );
+        let (queue, table) =
+            build(builder().batch_size(2).backoff(SEC).timeout(Duration::MAX).clock(&clock));
         let mut latest = HashMap::new();
         let mut flushes = Vec::new();
 
@@ -335,7 +335,7 @@ fn each_flush_ends_after_all_earlier_changes_were_written_in_order() {
 
 #[test]
 fn concurrent_writers_and_flushes_lose_nothing() {
-    let (queue, table) = &build(builder().batch_size(4).max_attempts(u32::MAX));
+    let (queue, table) = &build(builder().batch_size(4));
     thread::scope(|scope| {
         for key in 0..4 {
             scope.spawn(move || {
@@ -371,7 +371,7 @@ fn builders_are_equal_if_they_share_their_options_and_functions() {
 
 #[test]
 fn debug_output_shows_neither_keys_nor_values() {
-    let options = builder().batch_size(2).capacity(2).max_attempts(1);
+    let options = builder().batch_size(2).capacity(2);
     assert!(format!("{options:?}").contains("batch_size: 2"));
 
     let (queue, table) = build(options);
@@ -385,7 +385,7 @@ fn debug_output_shows_neither_keys_nor_values() {
         (waiting, "pending: 2"),
         (format!("{full:?}"), "capacity: 2"),
         (format!("{error:?}"), "abandoned: 1"),
-        (format!("{:?}", error.writes), "planned"),
+        (format!("{:?}", error.writes), "bad row"),
     ] {
         assert!(text.contains(expected) && !text.contains("77"), "{text}");
     }
@@ -415,7 +415,7 @@ fn a_flushed_queue_reports_no_loss_when_it_is_dropped() {
 
 #[test]
 fn a_flush_counts_the_changes_abandoned_since_the_last_one_and_returns_at_most_the_capacity() {
-    let options = builder().batch_size(2).capacity(2).max_attempts(1);
+    let options = builder().batch_size(2).capacity(2);
     let (queue, table) = build(options.clock(&ManualClock::new()));
     let mut writer = Polled::new(queue.run());
     table.0.lock().bad_key = Some(1);
@@ -447,21 +447,4 @@ fn a_failed_batch_is_retried_in_halves_with_the_latest_values() {
     assert_eq!(sizes, [8, 4, 4]);
     assert_eq!(table.history[&0], [Some(2)]);
     assert_eq!((queue.stats().written, queue.stats().coalesced), (8, 1));
-}
-
-#[test]
-fn a_bad_write_is_abandoned_after_exactly_eight_comparisons() {
-    let (queue, table) = build(builder().clock(&ManualClock::new()));
-    table.0.lock().bad_key = Some(1);
-    queue.put(1, 1).and(queue.put(2, 0)).unwrap();
-
-    for value in 1..=8 {
-        assert_eq!(run(queue.flush()).unwrap_err().pending, 1, "before comparison {value}");
-        queue.put(2, value).unwrap();
-        run(queue.flush()).unwrap_err();
-    }
-    _ = run(queue.flush());
-
-    assert_eq!((queue.stats().abandoned, queue.stats().pending), (1, 0));
-    assert!(table.0.lock().batches.iter().all(|(_, writes)| !writes.is_empty()));
 }

@@ -34,10 +34,12 @@ struct State {
     flakiness: f64,
     /// Whether values are increments.
     adds: bool,
-    /// Whether a batch names its bad rows and writes the others, instead of failing as a whole.
+    /// Whether a batch names its failed rows and writes the others, instead of failing as a whole. A bad row still fails
+    /// the other rows of its shard.
     names_bad_rows: bool,
     /// A row with a good value whose batches fail or hang at these times.
     locks: Vec<(u32, Range<Instant>, Fault)>,
+    partial_outage: Option<PartialOutage>,
     limit: Option<Limit>,
     /// The time from which the token bucket is full.
     refilled: Option<Instant>,
@@ -51,6 +53,43 @@ enum Fault {
     Refuses,
     Hangs,
     LosesAnswers,
+}
+
+/// Some keys fail with a transient error, and the others work.
+#[derive(Clone, Debug)]
+struct PartialOutage {
+    time: Range<Instant>,
+    part: Part,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    OneShardOf(u32),
+    /// The rows below this key.
+    LockedRows(u32),
+}
+
+impl PartialOutage {
+    /// Begins now, and lasts for up to 10 minutes.
+    fn random(random: &mut Random) -> Self {
+        let part = match random.below(2) {
+            0 => Part::OneShardOf([2, 3, 16][random.below(3) as usize]),
+            _ => Part::LockedRows(1 << random.below(9)),
+        };
+        Self::new(part, 600 * SEC / (1 << random.below(6)))
+    }
+
+    fn new(part: Part, length: Duration) -> Self {
+        let now = Instant::now();
+        Self { time: now..now + length, part }
+    }
+
+    fn affects(&self, key: u32) -> bool {
+        match self.part {
+            Part::OneShardOf(shards) => key.is_multiple_of(shards),
+            Part::LockedRows(rows) => key < rows,
+        }
+    }
 }
 
 /// A reason to reject calls that has nothing to do with their rows.
@@ -84,6 +123,16 @@ impl Database {
 }
 
 impl State {
+    fn is_unavailable(&self, key: u32) -> bool {
+        let outage = self.partial_outage.as_ref();
+        outage.is_some_and(|outage| outage.time.contains(&Instant::now()) && outage.affects(key))
+    }
+
+    fn end_of_faults(&self) -> Option<Instant> {
+        let partial = self.partial_outage.as_ref().map(|outage| outage.time.end);
+        self.outages.last().map(|(time, _)| time.end).max(partial)
+    }
+
     fn is_over_limit(&mut self, size: usize) -> bool {
         match self.limit {
             None => false,
@@ -123,15 +172,26 @@ impl State {
 
     fn apply(&mut self, writes: &[Write<u32, u64>]) -> Result<(), BatchError<&'static str>> {
         let is_bad = |write: &Write<u32, u64>| write.value >= Some(BAD);
-        if !self.names_bad_rows && writes.iter().any(is_bad) {
-            return Err("bad row".into());
-        }
+        let spoiled_shards: HashSet<_> =
+            writes.iter().filter(|write| is_bad(write)).map(|write| write.key % 3).collect();
 
         let mut errors = HashMap::new();
         for (index, write) in writes.iter().enumerate() {
+            if self.is_unavailable(write.key) {
+                errors.insert(index, "unavailable");
+            } else if spoiled_shards.contains(&(write.key % 3)) {
+                errors.insert(index, "bad row");
+            }
+        }
+        if !self.names_bad_rows
+            && let Some((_, &first)) = errors.iter().min()
+        {
+            return Err(first.into());
+        }
+
+        for (index, write) in writes.iter().enumerate() {
             match write.value {
-                _ if is_bad(write) => _ = errors.insert(index, "bad row"),
-                _ if !self.applied.insert(write.id) => {}
+                _ if errors.contains_key(&index) || !self.applied.insert(write.id) => {}
                 Some(value) if self.adds => *self.rows.entry(write.key).or_default() += value,
                 Some(value) => _ = self.rows.insert(write.key, value),
                 None => _ = self.rows.remove(&write.key),
@@ -156,6 +216,10 @@ impl Store<u32, u64> for Database {
         // A future that is dropped here has written its batch.
         sleep(MS).await;
         if fault.is_some() { Err("connection lost".into()) } else { result }
+    }
+
+    fn is_permanent(error: &Self::Error) -> bool {
+        *error == "bad row"
     }
 }
 
@@ -209,10 +273,6 @@ async fn bad_rows_take_no_good_ones_with_them_and_do_not_pile_up() {
         let bad = 10_000 / one_in as usize;
         assert_eq!(database.0.lock().rows.len(), 10_000 - bad, "one in {one_in}");
 
-        for key in 10_000..10_600 {
-            queue.put(key, 1).unwrap();
-            sleep(100 * MS).await;
-        }
         let error = queue.flush().await.unwrap_err();
         assert_eq!((error.pending, error.writes.len()), (0, bad), "one in {one_in}");
         assert!(queue.flush().await.is_ok(), "a write is reported once");
@@ -220,72 +280,19 @@ async fn bad_rows_take_no_good_ones_with_them_and_do_not_pile_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_row_is_given_up_once_later_writes_succeed() {
+async fn a_bad_row_is_abandoned_wherever_it_is_in_its_batch() {
     for bad in 0..55 {
         let (queue, database) = start(builder());
         (0..55).for_each(|key| queue.put(key, if key == bad { BAD } else { 1 }).unwrap());
 
-        // So far, an outage may have begun after the last good row.
-        let error = queue.flush().await.unwrap_err();
-        assert_eq!((error.pending, database.0.lock().rows.len()), (1, 54), "{bad}");
-
-        for key in 100..108 {
-            queue.put(key, 1).unwrap();
-            sleep(SEC).await;
-        }
         let error = queue.flush().await.unwrap_err();
         assert_eq!((error.pending, error.abandoned), (0, 1), "{bad}");
+        assert_eq!(database.0.lock().rows.len(), 54, "{bad}");
         let write = &error.writes[0];
         assert_eq!(
             (write.key, write.value, &*write.error.to_string()),
             (bad, Some(BAD), "bad row")
         );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_flush_reports_a_bad_row_that_has_too_few_witnesses() {
-    for bad in 0..2 {
-        let (queue, _) = start(builder());
-        (0..2).for_each(|key| queue.put(key, if key == bad { BAD } else { 1 }).unwrap());
-
-        let error = queue.flush().await.unwrap_err();
-        assert_eq!((error.pending, error.abandoned), (1, 0));
-        assert_eq!(
-            format!("{:#}", anyhow::Error::from(error)),
-            "flush incomplete: 0 changes abandoned, 1 still pending: bad row"
-        );
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_flush_tries_again_a_good_write_that_failed_right_after_a_success() {
-    let (queue, database) = start(builder());
-    queue.put(1, 1).unwrap();
-    queue.flush().await.unwrap();
-
-    database.is_down_for(100 * SEC);
-    queue.put(2, 1).unwrap();
-    assert_eq!(queue.flush_within(100 * SEC).await.unwrap_err().pending, 1);
-    queue.flush().await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_outage_does_not_give_up_a_write_that_failed_briefly_before_it() {
-    for new_writes in 0..2 {
-        let (queue, database) = start(builder());
-        let now = Instant::now();
-        database.0.lock().locks.push((0, now..now + 4 * SEC, Fault::Refuses));
-        for key in 0..20 {
-            queue.put(key, 1).unwrap();
-            sleep(150 * MS).await;
-        }
-
-        database.is_down_for(300 * SEC);
-        write(&queue, 20..20 + new_writes, |_| 1).await;
-
-        queue.flush_within(330 * SEC).await.unwrap();
-        assert_eq!(database.0.lock().rows.len(), 20 + new_writes as usize);
     }
 }
 
@@ -344,7 +351,7 @@ async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
     assert!(queue.put(5000, 1).is_err());
 
     sleep(480 * SEC).await;
-    assert_eq!(queue.stats().pending, 208, "one more key per minute tests the store");
+    assert_eq!(queue.stats().pending, 200);
 
     producer.await.unwrap();
     queue.flush().await.unwrap();
@@ -353,31 +360,16 @@ async fn a_full_queue_makes_writers_wait_and_a_flush_ends_at_its_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn bad_rows_that_fill_the_queue_do_not_block_it() {
-    let large = if is_long() { 65_536 } else { 1024 };
-    for (capacity, bad_minutes) in [(4, 0), (4, 30), (large, 5)] {
-        let (queue, database) = start(builder().batch_size(capacity.min(128)).capacity(capacity));
-        let mut keys = 0..;
-        for _ in 0..=bad_minutes {
-            while queue.put(keys.next().unwrap(), BAD).is_ok() {}
-            sleep(60 * SEC).await;
-        }
-        let bad = queue.stats().accepted;
+    let (queue, database) = start(builder().capacity(1024));
+    (0..1024).for_each(|key| queue.put(key, BAD).unwrap());
+    timeout(SEC, queue.put_async(5000, 1)).await.unwrap();
 
-        let began = Instant::now();
-        let mut refused_until = Duration::ZERO;
-        while queue.stats().abandoned < bad {
-            assert!(began.elapsed() < 300 * SEC + 100 * MS * bad as u32, "{:?}", queue.stats());
-            if queue.put(keys.next().unwrap(), 1).is_err() {
-                refused_until = began.elapsed();
-            }
-            sleep(100 * MS).await;
-        }
-        println!("{bad} bad: refused for {refused_until:?}, gone after {:?}", began.elapsed());
-        assert!(refused_until < 90 * SEC);
-
-        assert_eq!(queue.flush().await.unwrap_err().abandoned, bad);
-        assert_eq!(database.0.lock().rows.len() as u64, queue.stats().accepted - bad);
-    }
+    let error = queue.flush_within(10 * SEC).await.unwrap_err();
+    assert_eq!(
+        format!("{:#}", anyhow::Error::from(error)),
+        "flush incomplete: 1024 changes abandoned, 0 still pending: bad row"
+    );
+    assert_eq!(database.0.lock().rows.len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -414,7 +406,8 @@ async fn reads_merge_pending_increments_into_the_stored_value() {
 async fn a_store_that_fails_every_retry_gets_one_or_two_calls_per_second() {
     let (queue, database) = start(builder());
     database.0.lock().names_bad_rows = true;
-    (0..60).for_each(|key| queue.put(key, if key == 0 { 1 } else { BAD }).unwrap());
+    database.0.lock().partial_outage = Some(PartialOutage::new(Part::LockedRows(59), 600 * SEC));
+    (0..60).for_each(|key| queue.put(key, 1).unwrap());
 
     sleep(30 * SEC).await;
     database.0.lock().calls = 0;
@@ -422,20 +415,6 @@ async fn a_store_that_fails_every_retry_gets_one_or_two_calls_per_second() {
 
     let calls = database.0.lock().calls;
     assert!((29..=61).contains(&calls), "{calls}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn retries_of_bad_rows_do_not_pause_a_store_that_accepts_new_writes() {
-    let (queue, database) = start(builder().interval(Duration::ZERO));
-    database.0.lock().names_bad_rows = true;
-    (0..50).for_each(|key| queue.put(key, BAD).unwrap());
-
-    for key in 50..56 {
-        queue.put(key, 1).unwrap();
-        sleep(20 * MS).await;
-        assert!(database.0.lock().rows.contains_key(&key), "{key}");
-        sleep(480 * MS).await;
-    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -453,54 +432,6 @@ async fn a_key_that_keeps_changing_keeps_its_backoff() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_uses_up_no_attempts() {
-    let (queue, database) = start(builder().max_attempts(1));
-    for key in 0..2 {
-        database.is_down_for(30 * SEC);
-        queue.put(key, 1).unwrap();
-        queue.flush().await.unwrap();
-        sleep(SEC).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn attempts_count_once_the_store_has_accepted_another_write() {
-    for (values, failures) in [([1, BAD], 3), ([BAD, 1], 1 + 3)] {
-        let options = builder().interval(Duration::ZERO).backoff(SEC).max_attempts(3);
-        let (queue, _) = start(options);
-        for (key, value) in (0..).zip(values) {
-            queue.put(key, value).unwrap();
-            sleep(10 * MS).await;
-        }
-
-        let error = timeout(60 * SEC, queue.flush()).await.unwrap().unwrap_err();
-        assert_eq!((error.pending, queue.stats().failures), (1, failures), "{values:?}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn one_good_row_in_their_batch_is_enough_for_a_flush_to_report_the_bad_ones() {
-    for good in [0, 10, 20, 30] {
-        let (queue, _) = start(builder().max_attempts(1));
-        (0..40).for_each(|key| queue.put(key, if key == good { 1 } else { BAD }).unwrap());
-
-        let error = timeout(600 * SEC, queue.flush()).await.unwrap().unwrap_err();
-        assert_eq!((error.pending, error.abandoned), (39, 0), "{good}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_flush_does_not_blame_a_new_value_for_the_failures_of_the_old_one() {
-    let (queue, database) = start(builder());
-    queue.put(0, 1).and(queue.put(1, BAD)).unwrap();
-    assert_eq!(queue.flush().await.unwrap_err().pending, 1);
-
-    database.is_down_for(60 * SEC);
-    queue.put(1, 1).unwrap();
-    queue.flush().await.unwrap();
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_writer_has_at_most_eight_slow_batches() {
     let (queue, database) = start(builder().batch_size(1));
     let now = Instant::now();
@@ -512,7 +443,7 @@ async fn a_writer_has_at_most_eight_slow_batches() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retries_that_hang_leave_a_batch_for_new_writes() {
+async fn retries_that_hang_delay_no_new_write() {
     let (queue, database) = start(builder().batch_size(1));
     let now = Instant::now();
     for key in 0..10 {
@@ -523,22 +454,10 @@ async fn retries_that_hang_leave_a_batch_for_new_writes() {
     }
 
     sleep(20 * SEC).await;
-    queue.put(10, 1).unwrap();
-    sleep(SEC).await;
-    assert!(database.0.lock().rows.contains_key(&10));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_queue_that_is_stuck_for_a_minute_accepts_one_key_and_after_a_success_a_batch() {
-    let (queue, _) = start(builder().batch_size(4).capacity(4));
-    let mut keys = 1..;
-    let mut fill = |value| keys.by_ref().take_while(|&key| queue.put(key, value).is_ok()).count();
-    queue.put(0, BAD).unwrap();
-
-    // The minute begins when the queue is full.
-    for (seconds, value, accepted) in [(50, BAD, 3), (40, 1, 0), (60, 1, 1), (10, 1, 4)] {
-        sleep(seconds * SEC).await;
-        assert_eq!(fill(value), accepted, "after a further {seconds} s");
+    for key in 10..400 {
+        queue.put(key, 1).unwrap();
+        sleep(100 * MS).await;
+        assert!(database.0.lock().rows.contains_key(&key), "{key}");
     }
 }
 
@@ -547,6 +466,7 @@ struct Scene {
     seed: u64,
     random: Random,
     queue: Queue,
+    capacity: usize,
     database: Database,
     expected: HashMap<u32, u64>,
     /// The keys whose latest value is bad.
@@ -573,6 +493,7 @@ impl Scene {
         let mut state =
             State { outages, adds, names_bad_rows: seed.is_multiple_of(4), ..State::default() };
         state.limit = seed.is_multiple_of(3).then(|| Limit::random(&mut random));
+        state.partial_outage = (random.below(2) == 0).then(|| PartialOutage::random(&mut random));
 
         // Rows are locked shortly before an outage.
         for (outage, _) in &state.outages {
@@ -585,7 +506,8 @@ impl Scene {
         let observed = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&observed);
         let batch_size = 1 << random.below(8);
-        let mut builder = builder().batch_size(batch_size).capacity(128 << random.below(3));
+        let capacity = batch_size << random.below(8);
+        let mut builder = builder().batch_size(batch_size).capacity(capacity);
         builder = builder.observer(move |event| {
             if let CacheEvent::WriteAbandoned { key, value, .. } = event {
                 log.lock().push((**key, value.copied()));
@@ -599,6 +521,7 @@ impl Scene {
             seed,
             random,
             queue: builder.build(database.clone()).unwrap(),
+            capacity,
             database,
             expected: HashMap::new(),
             bad: BTreeSet::new(),
@@ -626,6 +549,7 @@ impl Scene {
             Some(value) => timeout(SEC, self.queue.put_async(key, value)).await.is_ok(),
             None => timeout(SEC, self.queue.delete_async(key)).await.is_ok(),
         };
+        assert!(self.queue.stats().pending <= self.capacity, "seed {}", self.seed);
         if !is_accepted {
             return;
         }
@@ -672,18 +596,11 @@ impl Scene {
             }
         }
 
-        // Once the store works, a few good writes per second must be enough to get rid of all bad ones.
-        let end = self.database.0.lock().outages.last().map(|(time, _)| time.end);
+        let end = self.database.0.lock().end_of_faults();
         tokio::time::sleep_until(end.unwrap_or_else(Instant::now)).await;
         self.database.0.lock().limit = None;
-        for _ in 0..1000 {
-            if self.queue.stats().pending == 0 {
-                break;
-            }
-            self.queue.delete_async(u32::MAX).await;
-            sleep(300 * MS).await;
-        }
-        self.flush(SEC).await;
+        // A call that hangs takes the timeout of 30 s, and then its key backs off for up to 10 s.
+        self.flush(45 * SEC).await;
         writer.abort();
 
         self.check_rows();
@@ -708,5 +625,61 @@ impl Scene {
 async fn each_write_is_stored_or_superseded_and_only_bad_rows_are_given_up() {
     for seed in 0..if is_long() { 5000 } else { 100 } {
         Scene::new(seed).play().await;
+    }
+}
+
+/// Writes new keys throughout a partial outage, and returns the longest time until a healthy one was stored.
+async fn longest_delay(
+    queue: &Queue,
+    database: &Database,
+    outage: &PartialOutage,
+    gap: Duration,
+) -> Duration {
+    let mut waiting = Vec::new();
+    let mut longest = Duration::ZERO;
+
+    for key in (0..u32::MAX).take_while(|_| Instant::now() < outage.time.end) {
+        if queue.put(key, 1).is_ok() && !outage.affects(key) {
+            waiting.push((key, Instant::now()));
+        }
+
+        let next = Instant::now() + gap;
+        while Instant::now() < next {
+            sleep(gap.min(50 * MS)).await;
+            longest = waiting.first().map_or(longest, |(_, since)| longest.max(since.elapsed()));
+            waiting.retain(|(key, _)| !database.0.lock().rows.contains_key(key));
+        }
+    }
+    longest
+}
+
+#[tokio::test(start_paused = true)]
+async fn in_a_partial_outage_healthy_keys_are_on_time_and_no_other_is_lost() {
+    for seed in 0..if is_long() { 1000 } else { 40 } {
+        Random::seed_thread(seed);
+        let mut random = Random::seeded(seed);
+        let outage = PartialOutage::random(&mut random);
+        let gap = MS * [10, 50, 300, 3000][random.below(4) as usize];
+        let capacity = [512, 65_536][random.below(2) as usize];
+        let names_bad_rows = random.below(2) == 0;
+        let scene =
+            format!("seed {seed}, {:?}, {gap:?}, names rows: {names_bad_rows}", outage.part);
+
+        let state =
+            State { partial_outage: Some(outage.clone()), names_bad_rows, ..State::default() };
+        let database = Database(Arc::new(Mutex::new(state)));
+        let queue = builder().capacity(capacity).build(database.clone()).unwrap();
+        let writer = tokio::spawn(queue.run());
+
+        // Many locked rows in a row look like an outage unless the store names them. Then up to four probes take turns.
+        let is_like_outage = !names_bad_rows && matches!(outage.part, Part::LockedRows(16..));
+        let allowed = if is_like_outage { 5 * SEC } else { 200 * MS };
+        let delay = longest_delay(&queue, &database, &outage, gap).await;
+        assert!(delay <= allowed, "{scene}: {delay:?}");
+        assert!(queue.stats().pending <= capacity, "{scene}");
+
+        queue.flush_within(60 * SEC).await.expect(&scene);
+        assert_eq!(database.0.lock().rows.len() as u64, queue.stats().accepted, "{scene}");
+        writer.abort();
     }
 }

@@ -181,7 +181,13 @@ async fn a_removed_value_returns_neither_as_a_stale_one_nor_through_a_running_lo
     let Some(server) = Server::start(&[]) else { return };
     let writer = start::<u32>(&server, "a").await;
     let clock = ManualClock::new();
-    let cache = Cache::builder(10).ttl(PATIENCE).keep_stale(DAY).clock(&clock).build().unwrap();
+    let cache = Cache::builder(10)
+        .ttl(PATIENCE)
+        .keep_stale(DAY)
+        .background_timeout(PATIENCE)
+        .clock(&clock)
+        .build()
+        .unwrap();
     let reader = start_without_polls(&server, "b", &cache).await;
 
     let ways: [&dyn Fn(); 3] =

@@ -95,4 +95,8 @@ impl write_behind::Store<Recipient, Seq> for Table {
             |(id, receipts)| async move { store(&self.db, &self.fanout, &id, &receipts).await };
         Ok(stream::iter(conversations).map(Ok).try_for_each_concurrent(8, write).await?)
     }
+
+    fn is_permanent(error: &DbError) -> bool {
+        error.is_bad_row()
+    }
 }

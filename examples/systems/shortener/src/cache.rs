@@ -36,6 +36,9 @@ const KEEP_STALE: Duration = Duration::from_secs(24 * 3600);
 /// How long a visitor waits for the database if there is a stale entry.
 const PATIENCE: Duration = Duration::from_secs(1);
 
+/// A query may wait 10 s for a connection, and then run for 5 s.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// A link, or `None` for an unknown code.
 type Entry = Option<Arc<Link>>;
 
@@ -58,6 +61,7 @@ impl LinkCache {
             .jitter(0.1)
             .ttl_by(|_, entry| entry.is_none().then_some(NEGATIVE_TTL))
             .keep_stale(KEEP_STALE)
+            .background_timeout(LOAD_TIMEOUT)
             .build()?;
 
         // No bound on staleness: while Redis is down, the TTL is enough, and clearing would lose the stale entries.

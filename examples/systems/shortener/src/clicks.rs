@@ -193,4 +193,8 @@ impl Store<(LinkId, Minute), Tally> for Tables {
         db::clicks::insert(&mut tx, details).await?;
         Ok(tx.commit().await?)
     }
+
+    fn is_permanent(error: &DbError) -> bool {
+        error.is_bad_row()
+    }
 }

@@ -40,6 +40,9 @@ const KEEP_STALE: Duration = Duration::from_hours(30 * 24);
 /// How long a viewer waits for the database if there is a stale result. It is well below the length of a segment.
 const PATIENCE: Duration = Duration::from_millis(500);
 
+/// A query may wait 10 s for a connection, and then run for 5 s.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(15);
+
 #[derive(Clone)]
 pub(crate) struct Block {
     pub(crate) bytes: Bytes,
@@ -73,7 +76,11 @@ impl Edge {
         Ok(Self {
             db: db.clone(),
             objects: objects.clone(),
-            published: Cache::builder(100_000).ttl(TTL).keep_stale(KEEP_STALE).build()?,
+            published: Cache::builder(100_000)
+                .ttl(TTL)
+                .keep_stale(KEEP_STALE)
+                .background_timeout(LOAD_TIMEOUT)
+                .build()?,
             blocks,
             reads: Arc::default(),
         })

@@ -34,4 +34,8 @@ impl write_behind::Store<VideoId, ()> for Sums {
         }
         Ok(())
     }
+
+    fn is_permanent(error: &DbError) -> bool {
+        error.is_bad_row()
+    }
 }

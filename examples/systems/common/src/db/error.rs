@@ -55,6 +55,21 @@ impl DbError {
         }
     }
 
+    /// Returns whether the database has rejected a value of the write, so that this write can never succeed.
+    ///
+    /// Other [`Invalid`](Self::Invalid) errors, such as a missing table or a wrong password, end when an operator
+    /// repairs them.
+    pub fn is_bad_row(&self) -> bool {
+        let (Self::Duplicate(cause) | Self::Invalid(cause)) = self else { return false };
+        let Some(sqlx::Error::Database(cause)) = cause.downcast_ref() else { return false };
+
+        let violates_constraint = cause.kind() != sqlx::error::ErrorKind::Other;
+        // PostgreSQL's class of data exceptions. Only its codes have five characters.
+        let is_invalid_value =
+            cause.code().is_some_and(|code| code.len() == 5 && code.starts_with("22"));
+        violates_constraint || is_invalid_value
+    }
+
     /// Counts the error in the metrics.
     pub(super) fn counted(self) -> Self {
         metrics::count_error(match self {

@@ -2,14 +2,15 @@
 
 use std::borrow::Borrow;
 use std::convert::Infallible;
+use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, ThreadId};
 
+use super::lookup::{Joinable, Lookup, RunningLoad};
+use super::table::Access;
 use crate::cache::Cache;
-use crate::error::{Failure, LoadError, LoaderError, SharedResult, downcast};
-use crate::load_table::Access;
-use crate::lookup::{Joinable, Lookup, RunningLoad};
+use crate::error::{Failure, LoadError, SharedResult, downcast};
 
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// Returns the value of `key`, and loads it if it is missing. Concurrent threads share one load (single flight),
@@ -20,6 +21,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// caller, and the next thread runs its loader.
     ///
     /// If the key is written or removed meanwhile, the waiting threads get the loaded value, but it is not stored.
+    /// Threads and tasks do not [share a load](crate#which-calls-share-a-load).
     ///
     /// # Errors
     ///
@@ -27,7 +29,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
     #[doc(alias = "stampede")]
     #[doc(alias = "single flight", alias = "single-flight", alias = "singleflight")]
-    pub fn get_or_load<Q, E, Kind>(
+    pub fn get_or_load<Q, E>(
         &self,
         key: &Q,
         load: impl FnOnce(K) -> Result<V, E>,
@@ -35,7 +37,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     where
         K: Borrow<Q> + From<Q::Owned>,
         Q: Hash + Eq + ToOwned + ?Sized,
-        E: LoaderError<Kind>,
+        E: Debug + Send + Sync + 'static,
     {
         let run = |running: RunningLoad<K, V>| {
             running.finish(load(key.to_owned().into()).map_err(Failure::new))

@@ -10,10 +10,10 @@ use std::sync::{Arc, Weak};
 use hashbrown::HashTable;
 use voussoir_core::Nanos;
 
+use super::blocking::BlockingLoad;
+use super::scoped::ScopedLoad;
+use super::shared::SharedLoad;
 use crate::error::Failure;
-use crate::load_blocking::BlockingLoad;
-use crate::load_scoped::ScopedLoad;
-use crate::shared_load::SharedLoad;
 
 /// A load that outlasts more calls of `retain` is discarded, so that one that hangs cannot collect filters forever.
 const MAX_FILTERS: usize = 4096;
@@ -46,7 +46,7 @@ pub(crate) enum Access<V> {
     Tasks(Arc<SharedLoad<V>>),
     ScopedTasks(Arc<ScopedLoad<V>>),
     Threads(Arc<BlockingLoad<V>>),
-    /// A load for tasks that seems to hang, or whose first caller was canceled. Only its earlier callers wait for it.
+    /// A load for tasks that has timed out, or whose first caller was canceled. Only its earlier callers wait for it.
     Closed(Weak<SharedLoad<V>>),
     /// A refresh, or a load of many keys.
     Private,
@@ -93,24 +93,6 @@ impl<K, V> LoadTable<K, V> {
         K: Borrow<Q>,
     {
         self.loads.iter_hash(spread(hash)).filter(move |load| load.key.borrow() == key)
-    }
-
-    /// Returns the key of a load, unless the load was discarded.
-    pub(crate) fn key(&self, id: LoadId) -> Option<&K> {
-        Some(&self.loads.find(spread(id.hash), |load| load.id == id)?.key)
-    }
-
-    /// Returns the closed loads of `key` that began before the load `id`, and still run.
-    pub(crate) fn closed_before(&self, id: LoadId, key: &K) -> Vec<Arc<SharedLoad<V>>>
-    where
-        K: Eq,
-    {
-        let earlier = self.of_key(id.hash, key).filter(|load| load.id.number < id.number);
-        let closed = earlier.filter_map(|load| match &load.access {
-            Access::Closed(shared) => shared.upgrade(),
-            _ => None,
-        });
-        closed.collect()
     }
 
     pub(crate) fn close(&mut self, id: LoadId) {

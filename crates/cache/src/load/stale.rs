@@ -1,38 +1,19 @@
 //! Stale-if-error: a load whose callers can fall back on an expired value.
 
 use std::borrow::Borrow;
+use std::fmt::Debug;
 use std::hash::Hash;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{Either, select};
 
-use crate::cache::Cache;
-use crate::error::{Failure, LoadError, LoaderError, SharedResult, downcast};
-use crate::load::{OpenLoad, is_second_panic, start_load};
-use crate::lookup::Lookup;
-use crate::runtime::Runtime;
-use crate::shared_load::SharedLoad;
-
-/// A load in the background that takes longer may hang, so the next reader starts another one.
-const SUSPECT_HANG_AFTER: Duration = Duration::from_secs(10);
-
-/// A value that [`Cache::get_or_stale_async`] returns.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct MaybeStale<V> {
-    /// The value.
-    pub value: V,
-    /// Whether the value has expired, and is returned because the load has failed or is slow.
-    pub is_stale: bool,
-}
-
-impl<V> MaybeStale<V> {
-    pub(crate) fn fresh(value: V) -> Self {
-        Self { value, is_stale: false }
-    }
-}
+use super::lookup::Lookup;
+use super::owned::{OpenLoad, is_second_panic, start_load};
+use super::runtime::Runtime;
+use super::shared::SharedLoad;
+use crate::cache::{Cache, MaybeStale};
+use crate::error::{Failure, LoadError, SharedResult, downcast};
 
 impl<K, V> Cache<K, V>
 where
@@ -50,7 +31,12 @@ where
     /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let minute = Duration::from_secs(60);
     /// let clock = ManualClock::new();
-    /// let names = Cache::<u32, &str>::builder(100).ttl(minute).keep_stale(60 * minute).clock(&clock).build()?;
+    /// let names = Cache::<u32, &str>::builder(100)
+    ///     .ttl(minute)
+    ///     .keep_stale(60 * minute)
+    ///     .background_timeout(Duration::from_secs(5))
+    ///     .clock(&clock)
+    ///     .build()?;
     /// names.insert(7, "Ada");
     /// clock.advance(2 * minute);
     ///
@@ -61,12 +47,13 @@ where
     /// ```
     ///
     /// Each error counts as an outage. "There is no such row" is not one: load it as `Ok(None)`, so that it replaces
-    /// the stale value. A `soft_timeout` of 0 gives stale-while-revalidate.
+    /// the stale value. A `soft_timeout` of 0 gives stale-while-revalidate. Callers of this method and of
+    /// `get_or_load_async` share their loads.
     ///
     /// | Situation | Effect |
     /// |---|---|
     /// | the load has run for `soft_timeout` | its callers get the stale value, and later ones get it without waiting; the load continues in a tokio task |
-    /// | the load has run for 10 s | the next caller starts another one; the oldest load of a key continues while the stale value is kept, a second one until it is half as old as that, and others are dropped |
+    /// | the load has run for [`background_timeout`](crate::CacheBuilder::background_timeout) | it takes no new callers; once none waits, it is dropped and counts as failed |
     /// | the load fails | the key backs off for [`error_backoff`](crate::CacheBuilder::error_backoff): this method starts no load, and returns the stale value or else the same error |
     /// | the key has no stale value | callers wait for the load, however long it takes |
     /// | the key is removed, even during the wait | the removed value is not returned, and the key's backoff ends |
@@ -76,7 +63,7 @@ where
     ///
     /// Returns the error of the load if the key has no stale value.
     #[doc(alias = "stale_if_error", alias = "fail_safe")]
-    pub async fn get_or_stale_async<Q, E, Kind, F>(
+    pub async fn get_or_stale_async<Q, E, F>(
         &self,
         key: &Q,
         soft_timeout: Duration,
@@ -85,7 +72,7 @@ where
     where
         K: Borrow<Q> + From<Q::Owned>,
         Q: Hash + Eq + ToOwned + ?Sized,
-        E: LoaderError<Kind>,
+        E: Debug + Send + Sync + 'static,
         F: Future<Output = Result<V, E>> + Send + 'static,
     {
         let load = move || load(key.to_owned().into());
@@ -120,20 +107,29 @@ where
                     }
                 }
                 Lookup::Load(shared, mut running) => {
-                    let open = OpenLoad::new(self, &shared, &running);
                     running.backs_off_after_failure = true;
-                    start_load(&shared, running, load);
+                    let hash = running.id.hash;
+                    let has_stale_value = self.lock(hash).is_kept(hash, key);
 
                     // Unless a task takes the load over, it stays open as long as this caller waits.
-                    let open = self.continue_in_background(key, open);
-                    let soft_timeout = if open.is_none() { soft_timeout } else { Duration::MAX };
+                    let _open;
+                    let soft_timeout = if has_stale_value && let Some(runtime) = Runtime::current()
+                    {
+                        self.load_in_background(runtime, &shared, running, load);
+                        soft_timeout
+                    } else {
+                        _open = OpenLoad::new(self, &shared, &running);
+                        start_load(&shared, running, load);
+                        Duration::MAX
+                    };
+
                     match self.wait(key, &shared, soft_timeout).await {
                         Waited::Stale(stale) => return Ok(stale),
                         Waited::Ended(result) => break result,
                     }
                 }
-                Lookup::Refresh { value, remaining, running } => {
-                    let result = self.refresh(key, value, remaining, running, load).await;
+                Lookup::Refresh { value, running } => {
+                    let result = self.refresh(key, value, running, load).await;
                     if let Some(stale) =
                         result.as_ref().err().and_then(|_| self.read_maybe_stale(key))
                     {
@@ -202,44 +198,6 @@ where
 
         let stale = result.as_ref().err().and_then(|_| self.read_maybe_stale(key));
         stale.map_or(Waited::Ended(result), Waited::Stale)
-    }
-
-    /// Lets a task drive the load of a stale key. Returns the load if there is no stale value, or no runtime.
-    fn continue_in_background<Q>(&self, key: &Q, open: OpenLoad<K, V>) -> Option<OpenLoad<K, V>>
-    where
-        K: Borrow<Q>,
-        Q: Hash + Eq + ?Sized,
-    {
-        let hash = open.id.hash;
-        let is_stale = self.lock(hash).is_kept(hash, key);
-        let Some(runtime) = Runtime::current().filter(|_| is_stale) else { return Some(open) };
-
-        let cache = self.clone();
-        runtime.spawn(async move {
-            let load = Arc::clone(&open.load);
-            let mut result = pin!(load.result());
-            let clock = &cache.0.options.clock;
-            while let Either::Right(_) =
-                select(&mut result, pin!(clock.timer(SUSPECT_HANG_AFTER))).await
-            {
-                let mut shard = cache.lock(hash);
-                shard.loads.close(open.id);
-
-                let key = shard.loads.key(open.id).filter(|key| shard.is_kept::<K>(hash, key));
-                let Some(key) = key else { break };
-                let earlier = shard.loads.closed_before(open.id, key);
-                drop(shard);
-
-                // The oldest load continues, or loads that are merely slow would never replace the value. But it may
-                // hang, so a second one continues too, and each such load gets more time than the one before.
-                match &earlier[..] {
-                    [] => {}
-                    [oldest] if load.age(clock) <= oldest.age(clock) / 2 => {}
-                    _ => break,
-                }
-            }
-        });
-        None
     }
 }
 

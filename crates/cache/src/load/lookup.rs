@@ -3,16 +3,15 @@
 
 use std::borrow::Borrow;
 use std::hash::Hash;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::Duration;
 
 use voussoir_core::Nanos;
 
+use super::table::{Access, Backoff, LoadId, LoadTable};
 use crate::cache::Cache;
-use crate::error::{Failure, LoadError, SharedResult, downcast};
+use crate::error::{BackgroundTimeout, Failure, LoadError, SharedResult, downcast};
 use crate::event::CacheEvent;
-use crate::load_table::{Access, Backoff, LoadId, LoadTable};
 use crate::shard::Shard;
 
 pub(crate) enum Lookup<K: Eq, V, L> {
@@ -21,10 +20,9 @@ pub(crate) enum Lookup<K: Eq, V, L> {
     Join(Joined<L>),
     /// This caller loads the value, and others may join it.
     Load(Arc<L>, RunningLoad<K, V>),
-    /// This caller reloads a value that lives for the time `remaining`.
+    /// This caller reloads a value that is still valid.
     Refresh {
         value: V,
-        remaining: Duration,
         running: RunningLoad<K, V>,
     },
 }
@@ -44,7 +42,7 @@ pub(crate) struct Joined<L> {
 
 impl<L> Joined<L> {
     /// Returns the result for this caller, or `None` if the caller must look the key up again.
-    pub(crate) fn accept<V, E: 'static>(
+    pub(crate) fn accept<V, E: Send + Sync + 'static>(
         &self,
         result: SharedResult<V>,
     ) -> Option<Result<V, LoadError<E>>> {
@@ -86,13 +84,12 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     {
         if let Some(slot) = shard.read(hash, key) {
             let value = shard.value(slot).clone();
-            return match shard.lifetimes.draw_refresh(slot) {
-                Some(remaining) if shard.loads.of_key(hash, key).next().is_none() => {
-                    let running = self.add_load(&mut shard.loads, hash, key, Access::Private);
-                    Lookup::Refresh { value, remaining, running }
-                }
-                _ => Lookup::Hit(value),
-            };
+            if shard.lifetimes.draw_refresh(slot) && shard.loads.of_key(hash, key).next().is_none()
+            {
+                let running = self.add_load(&mut shard.loads, hash, key, Access::Private);
+                return Lookup::Refresh { value, running };
+            }
+            return Lookup::Hit(value);
         }
 
         let joined = shard.loads.of_key(hash, key).find_map(|load| {
@@ -133,6 +130,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
             key: key.to_owned().into(),
             start: (!options.observer.is_empty()).then(|| options.clock.now()),
             result: None,
+            timed_out: None,
             backs_off_after_failure: false,
             // Last, so that a panic above leaves no entry in the table.
             id: loads.add(hash, key.to_owned().into(), access),
@@ -155,6 +153,8 @@ pub(crate) struct RunningLoad<K: Eq, V> {
     start: Option<Nanos>,
     /// `None` until the loader has returned.
     result: Option<SharedResult<()>>,
+    /// Only a background load has this cell. Its task fills it at the timeout.
+    pub(crate) timed_out: Option<Arc<OnceLock<BackgroundTimeout>>>,
     pub(crate) backs_off_after_failure: bool,
 }
 
@@ -204,6 +204,13 @@ impl<K: Eq, V> RunningLoad<K, V> {
 
 impl<K: Eq, V> Drop for RunningLoad<K, V> {
     fn drop(&mut self) {
+        if self.result.is_none()
+            && let Some(&timeout) = self.timed_out.as_deref().and_then(OnceLock::get)
+        {
+            self.cache.lock(self.id.hash).stats.background_timeouts += 1;
+            self.result = Some(Err(Failure::new(timeout)));
+        }
+
         match &self.result {
             Some(Ok(())) => {}
             Some(Err(failure)) => self.remove_failed(Some(failure.clone())),
@@ -216,7 +223,7 @@ impl<K: Eq, V> Drop for RunningLoad<K, V> {
         self.cache.notify(&match &self.result {
             Some(Ok(())) => CacheEvent::Loaded { key, took },
             Some(Err(Failure::Load(error))) => {
-                CacheEvent::LoadFailed { key, took, error: Some(error.for_observer()) }
+                CacheEvent::LoadFailed { key, took, error: Some(&**error) }
             }
             _ => CacheEvent::LoadFailed { key, took, error: None },
         });

@@ -5,18 +5,17 @@
 
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, select};
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use voussoir_core::{Clock, Nanos};
 
+use super::runtime::Runtime;
 use crate::error::{Failure, SharedResult};
-use crate::runtime::Runtime;
 use crate::wakers::Wakers;
 
 /// The caller with this number moves the load into a tokio task, so that only its end wakes all callers.
@@ -95,17 +94,6 @@ impl<V: Clone + Send + Sync + 'static> SharedLoad<V> {
             self.result.get().cloned().map_or(Poll::Pending, Poll::Ready)
         })
         .await
-    }
-
-    /// Lets a tokio task drive the load for at most `time`. Returns `false` outside tokio.
-    pub(crate) fn run_in_background(self: &Arc<Self>, clock: &Clock, time: Duration) -> bool {
-        let Some(runtime) = Runtime::current() else { return false };
-        let load = Arc::clone(self);
-        let clock = clock.clone();
-        runtime.spawn(async move {
-            select(pin!(load.result()), pin!(clock.timer(time))).await;
-        });
-        true
     }
 
     /// Polls the future, unless another caller does.

@@ -1,12 +1,13 @@
 //! One load for many keys. Each key has its own entry in the table of loads, so a write discards only that key.
 
 use std::collections::HashMap;
+use std::fmt::Debug;
 use std::hash::Hash;
 use std::sync::Arc;
 
+use super::table::Access;
 use crate::cache::Cache;
-use crate::error::{Failure, LoadError, LoaderError, SharedError};
-use crate::load_table::Access;
+use crate::error::{Failure, LoadError};
 
 impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
     /// Returns the values of `keys`, and loads all missing ones with one call, such as one database query.
@@ -40,13 +41,13 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
     ///
     /// Returns the error of `load`.
     #[doc(alias = "get_all")]
-    pub async fn get_many_or_load_async<E, Kind, F, I>(
+    pub async fn get_many_or_load_async<E, F, I>(
         &self,
         keys: impl IntoIterator<Item = K>,
         load: impl FnOnce(Vec<K>) -> F,
     ) -> Result<HashMap<K, V>, LoadError<E>>
     where
-        E: LoaderError<Kind>,
+        E: Debug + Send + Sync + 'static,
         F: Future<Output = Result<I, E>>,
         I: IntoIterator<Item = (K, V)>,
     {
@@ -81,8 +82,8 @@ impl<K: Hash + Eq + Clone, V: Clone> Cache<K, V> {
         }
 
         let loaded = load(missing).await.map_err(|error| {
-            let error = SharedError::new(error);
-            let failure = Failure::Load(Arc::new(error.clone()));
+            let error = Arc::new(error);
+            let failure = Failure::Load(error.clone());
             for (_, running) in loads.drain() {
                 drop(running.finish(Err(failure.clone())));
             }

@@ -1,6 +1,8 @@
 //! Single flight for tasks, with a loader that borrows: the first task runs its own future, and the others wait.
 
 use std::borrow::Borrow;
+use std::convert::Infallible;
+use std::fmt::Debug;
 use std::future::poll_fn;
 use std::hash::Hash;
 use std::pin::pin;
@@ -8,11 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
+use super::lookup::{Joinable, Lookup};
+use super::shared::LoaderThread;
+use super::table::Access;
 use crate::cache::Cache;
-use crate::error::{Failure, LoadError, LoaderError, SharedResult, downcast};
-use crate::load_table::Access;
-use crate::lookup::{Joinable, Lookup};
-use crate::shared_load::LoaderThread;
+use crate::error::{Failure, LoadError, SharedResult, UnsharedError, downcast};
 use crate::wakers::Wakers;
 
 /// Orders the waiting tasks by their arrival, across all the loads that each of them joins.
@@ -42,7 +44,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// | the loading caller is canceled, or its loader panics | the waiting caller that arrived last runs its own loader, because it has the most time left |
     /// | the loading caller hangs, or is no longer polled | the others wait, so put a timeout around the call or into the loader |
     /// | the key is written or removed meanwhile | the waiting callers get the loaded value, but it is not stored |
-    /// | another method loads the key | both loads run, and the cache keeps the value of the one that began later |
+    /// | [another kind of call](crate#which-calls-share-a-load) loads the key | both loads run, and the cache keeps the value of the one that began later |
     /// | a [refresh](crate::CacheBuilder::refresh_ahead) is due | the one caller that starts it waits for it |
     ///
     /// # Errors
@@ -50,7 +52,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
     /// type tries again instead. A loader that requests its own key gets [`LoadError::Recursive`].
     #[doc(alias = "try_get_with", alias = "try_get_with_by_ref")]
-    pub async fn get_or_load_scoped_async<Q, E, Kind, F>(
+    pub async fn get_or_load_scoped_async<Q, E, F>(
         &self,
         key: &Q,
         load: impl FnOnce(K) -> F,
@@ -58,10 +60,76 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     where
         K: Borrow<Q> + From<Q::Owned>,
         Q: Hash + Eq + ToOwned + ?Sized,
-        E: LoaderError<Kind>,
+        E: Debug + Send + Sync + 'static,
         F: Future<Output = Result<V, E>>,
     {
         let run = async move { load(key.to_owned().into()).await.map_err(Failure::new) };
+        self.load_scoped(key, run).await
+    }
+
+    /// Like [`get_or_load_scoped_async`](Self::get_or_load_scoped_async), but returns the loader's own error, which can
+    /// have any type.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use std::io;
+    /// use voussoir::cache::Cache;
+    ///
+    /// # async fn query(_: u32) -> io::Result<String> { Ok("Ada".into()) }
+    /// async fn name_of(names: &Cache<u32, String>, id: u32) -> io::Result<String> {
+    ///     names.get_or_insert_async(&id, query).await
+    /// }
+    /// ```
+    ///
+    /// Concurrent callers of both methods share a value (single flight). But only one caller can own an error, so
+    /// **after a failure, the waiters load in turn**. If ten callers wait and each load fails after a second, the last
+    /// one waits for ten seconds. So put a timeout around the call.
+    ///
+    /// If `load` requests its own key, the inner call runs its loader and does not store the result.
+    ///
+    /// # Errors
+    ///
+    /// Returns the error of this caller's `load`. The observer learns that the load has failed, but not why.
+    #[doc(alias = "get_with", alias = "get_or_try_insert_with")]
+    pub async fn get_or_insert_async<Q, E, F>(
+        &self,
+        key: &Q,
+        load: impl FnOnce(K) -> F,
+    ) -> Result<V, E>
+    where
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+        F: Future<Output = Result<V, E>>,
+    {
+        let mut load = pin!(async move { load(key.to_owned().into()).await });
+        let mut own_error = None;
+        let run = async {
+            load.as_mut().await.map_err(|error| {
+                own_error = Some(error);
+                Failure::new(UnsharedError)
+            })
+        };
+
+        // No error has the type `Infallible`, so this caller never accepts that of another one.
+        let result = self.load_scoped::<Q, Infallible>(key, run).await;
+        match (result, own_error) {
+            (Ok(value), _) => Ok(value),
+            (Err(_), Some(error)) => Err(error),
+            (Err(_recursive), None) => load.await,
+        }
+    }
+
+    /// Awaits `run`, unless the cache has the value, or another load ends with the value or an error of type `E`.
+    async fn load_scoped<Q, E>(
+        &self,
+        key: &Q,
+        run: impl Future<Output = SharedResult<V>>,
+    ) -> Result<V, LoadError<E>>
+    where
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+        E: Send + Sync + 'static,
+    {
         let mut arrival = None;
         let mut awaited = None;
 

@@ -1,0 +1,73 @@
+//! Loads that continue without a caller. No caller's timeout cancels them, so they have one of their own.
+
+use std::borrow::Borrow;
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::pin::pin;
+use std::sync::Arc;
+
+use futures_util::future::{Either, select};
+
+use super::lookup::RunningLoad;
+use super::owned::{OpenLoad, start_load};
+use super::runtime::Runtime;
+use super::shared::SharedLoad;
+use crate::cache::Cache;
+use crate::error::{BackgroundTimeout, SharedResult};
+
+impl<K, V> Cache<K, V>
+where
+    K: Hash + Eq + Send + 'static,
+    V: Clone + Send + Sync + 'static,
+{
+    /// Returns `value` and reloads it in the background. Without a runtime, waits for the load instead.
+    pub(super) async fn refresh<Q, E, F>(
+        &self,
+        key: &Q,
+        value: V,
+        running: RunningLoad<K, V>,
+        load: impl FnOnce() -> F,
+    ) -> SharedResult<V>
+    where
+        K: Borrow<Q>,
+        Q: Hash + Eq + ?Sized,
+        E: Debug + Send + Sync + 'static,
+        F: Future<Output = Result<V, E>> + Send + 'static,
+    {
+        let shared = Arc::new(SharedLoad::new());
+        if let Some(runtime) = Runtime::current() {
+            self.load_in_background(runtime, &shared, running, load);
+            return Ok(value);
+        }
+
+        start_load(&shared, running, load);
+        self.or_valid_value(key, shared.result().await)
+    }
+
+    /// Starts a load, and a task that acts as its first caller until the background timeout.
+    pub(super) fn load_in_background<E, F>(
+        &self,
+        runtime: Runtime,
+        shared: &Arc<SharedLoad<V>>,
+        mut running: RunningLoad<K, V>,
+        load: impl FnOnce() -> F,
+    ) where
+        E: Debug + Send + Sync + 'static,
+        F: Future<Output = Result<V, E>> + Send + 'static,
+    {
+        let open = OpenLoad::new(self, shared, &running);
+        let timed_out = Arc::clone(running.timed_out.get_or_insert_default());
+        start_load(shared, running, load);
+
+        let clock = self.0.options.clock.clone();
+        let timeout = self.0.options.background_timeout_or_default();
+        runtime.spawn(async move {
+            if let Either::Right(_) =
+                select(pin!(open.load.result()), pin!(clock.timer(timeout))).await
+            {
+                timed_out.get_or_init(|| BackgroundTimeout(timeout));
+            }
+            drop(open);
+        });
+    }
+}

@@ -1,0 +1,159 @@
+//! Single flight for tasks, with a future that owns its data, so that any of them can drive it.
+
+use std::borrow::Borrow;
+use std::fmt::Debug;
+use std::hash::Hash;
+use std::mem;
+use std::sync::Arc;
+
+use super::lookup::{Joinable, Lookup, RunningLoad};
+use super::shared::SharedLoad;
+use super::table::{Access, LoadId};
+use crate::cache::Cache;
+use crate::error::{Failure, LoadError, SharedResult, downcast};
+
+impl<K, V> Cache<K, V>
+where
+    K: Hash + Eq + Send + 'static,
+    V: Clone + Send + Sync + 'static,
+{
+    /// Returns the value of `key`, and loads it if it is missing. Concurrent tasks share one load (single flight),
+    /// on any runtime, which prevents a cache stampede.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// use voussoir::cache::Cache;
+    ///
+    /// # #[derive(Clone)] struct Database;
+    /// # impl Database { async fn name_of(&self, _: u32) -> std::io::Result<String> { Ok("Ada".into()) } }
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let database = Database;
+    /// let names = Cache::<u32, String>::new(10_000);
+    /// let load = |id| {
+    ///     let database = database.clone(); // only if the name must be loaded
+    ///     async move { database.name_of(id).await }
+    /// };
+    /// assert_eq!(names.get_or_load_async(&7, load).await?, "Ada");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The closure may borrow, but its future must own its data, as for `tokio::spawn`. The future can run in the
+    /// task of any caller, or in a tokio task of its own. So it needs its own span for log entries, and must not rely
+    /// on task-local values. If the first caller uses tokio, its runtime must not pause while others wait. For a
+    /// future that borrows, use [`get_or_load_scoped_async`](Self::get_or_load_scoped_async).
+    ///
+    /// | Situation | Effect |
+    /// |---|---|
+    /// | a caller is canceled, or is no longer polled | the other callers continue the same load |
+    /// | all callers are canceled | the load is dropped |
+    /// | the load hangs | once its first caller is canceled, new callers begin a new load; if that succeeds, the earlier callers also get its value |
+    /// | the key is written or removed meanwhile | the waiting callers get the loaded value, but it is not stored |
+    /// | [another kind of call](crate#which-calls-share-a-load) loads the key, such as [`get_or_load`](Self::get_or_load) | both loads run |
+    /// | two loads of a key succeed | the cache keeps the value of the one that began later |
+    /// | two loads wait for each other | one of them usually gets [`LoadError::Recursive`]; otherwise, only a timeout ends them |
+    ///
+    /// # Errors
+    ///
+    /// All callers of a load get its error, and the cache does not store it. A caller whose loader has another error
+    /// type tries again instead. If a loader panics, its own caller gets [`LoadError::Panicked`], and the others try
+    /// once more.
+    #[doc(alias = "try_get_with", alias = "stampede", alias = "request coalescing")]
+    #[doc(alias = "single flight", alias = "single-flight", alias = "singleflight")]
+    #[doc(alias = "read_through")]
+    pub async fn get_or_load_async<Q, E, F>(
+        &self,
+        key: &Q,
+        load: impl FnOnce(K) -> F,
+    ) -> Result<V, LoadError<E>>
+    where
+        K: Borrow<Q> + From<Q::Owned>,
+        Q: Hash + Eq + ToOwned + ?Sized,
+        E: Debug + Send + Sync + 'static,
+        F: Future<Output = Result<V, E>> + Send + 'static,
+    {
+        let load = move || load(key.to_owned().into());
+        let mut has_seen_panic = false;
+
+        let result = loop {
+            match self.look_up::<Q, SharedLoad<V>>(key) {
+                Lookup::Hit(value) => return Ok(value),
+                Lookup::Join(other) => {
+                    let result = other.load.result().await;
+                    if is_second_panic(&result, &mut has_seen_panic) {
+                        break result;
+                    }
+                    if let Some(result) = other.accept(result) {
+                        return result;
+                    }
+                }
+                Lookup::Load(shared, running) => {
+                    let _open = OpenLoad::new(self, &shared, &running);
+                    start_load(&shared, running, load);
+                    break shared.result().await;
+                }
+                Lookup::Refresh { value, running } => {
+                    break self.refresh(key, value, running, load).await;
+                }
+            }
+        };
+
+        downcast(result).unwrap_or(Err(LoadError::Panicked))
+    }
+}
+
+pub(crate) fn start_load<K, V, E, F>(
+    shared: &SharedLoad<V>,
+    running: RunningLoad<K, V>,
+    load: impl FnOnce() -> F,
+) where
+    K: Eq + Send + 'static,
+    V: Clone + Send + Sync + 'static,
+    E: Debug + Send + Sync + 'static,
+    F: Future<Output = Result<V, E>> + Send + 'static,
+{
+    shared.start(|| {
+        let future = load();
+        async move { running.finish(future.await.map_err(Failure::new)) }
+    });
+}
+
+/// If all loaders panic, callers must not run them one after the other. So each caller waits for at most two.
+pub(crate) fn is_second_panic<V>(result: &SharedResult<V>, has_seen_panic: &mut bool) -> bool {
+    matches!(result, Err(Failure::Panicked)) && mem::replace(has_seen_panic, true)
+}
+
+impl<V> Joinable<V> for SharedLoad<V> {
+    fn open() -> (Arc<Self>, Access<V>) {
+        let load = Arc::new(Self::new());
+        (Arc::clone(&load), Access::Tasks(load))
+    }
+
+    fn join(access: &Access<V>) -> Option<Arc<Self>> {
+        if let Access::Tasks(load) = access { Some(Arc::clone(load)) } else { None }
+    }
+}
+
+/// Closes a load when its first caller is canceled, or its background task ends. Otherwise, new callers would keep a load
+/// that hangs alive forever.
+pub(crate) struct OpenLoad<K, V> {
+    cache: Cache<K, V>,
+    id: LoadId,
+    /// Outlives the reference in the table of loads, so that the loader is never dropped under the lock.
+    pub(crate) load: Arc<SharedLoad<V>>,
+}
+
+impl<K: Eq, V> OpenLoad<K, V> {
+    pub(crate) fn new(
+        cache: &Cache<K, V>,
+        load: &Arc<SharedLoad<V>>,
+        running: &RunningLoad<K, V>,
+    ) -> Self {
+        Self { cache: cache.clone(), id: running.id, load: Arc::clone(load) }
+    }
+}
+
+impl<K, V> Drop for OpenLoad<K, V> {
+    fn drop(&mut self) {
+        self.cache.lock(self.id.hash).loads.close(self.id);
+    }
+}
