@@ -128,7 +128,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     ) -> Result<(), HintStoreFull<T>> {
         let needed = bytes.saturating_add(size_of::<Hint<T>>());
         if self.exceeded_limit(&target, needed).is_some() {
-            self.expire(now);
+            self.expire_oldest(now);
         }
         if let Some((used, max)) = self.exceeded_limit(&target, needed) {
             return Err(HintStoreFull { used, needed, max, hint });
@@ -161,11 +161,24 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     }
 
     /// Removes the hints that are older than the window and returns how many there were.
+    ///
+    /// It visits all hints, because one that was stored while the clock was ahead can precede expired ones.
     pub fn expire(&mut self, now: Nanos) -> usize {
-        let window = self.window;
-        let targets: Vec<_> = self.targets.keys().cloned().collect();
-        let expired = |hint: &Hint<T>| hint.is_expired(now, window);
-        targets.iter().map(|target| self.remove_while(target, expired)).sum()
+        let mut removed = 0;
+        for target in self.targets.values_mut() {
+            target.hints.retain(|hint| {
+                let is_expired = hint.is_expired(now, self.window);
+                if is_expired {
+                    target.bytes -= hint.bytes;
+                    self.bytes -= hint.bytes;
+                    removed += 1;
+                }
+                !is_expired
+            });
+        }
+
+        self.targets.retain(|_, target| !target.hints.is_empty());
+        removed
     }
 
     /// Removes all hints for a node that will not come back, and returns how many there were.
@@ -193,6 +206,15 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         let here = self.targets.get(target).map_or(0, |target| target.bytes);
         let limits = [(self.bytes, self.max_bytes), (here, self.max_bytes_per_target)];
         limits.into_iter().find(|(used, max)| used.saturating_add(needed) > *max)
+    }
+
+    /// Stops at the first valid hint of each target, so that a push into a full store does not visit all hints.
+    fn expire_oldest(&mut self, now: Nanos) {
+        let window = self.window;
+        let targets: Vec<_> = self.targets.keys().cloned().collect();
+        for target in &targets {
+            self.remove_while(target, |hint| hint.is_expired(now, window));
+        }
     }
 
     fn remove_while(&mut self, name: &N, remove: impl Fn(&Hint<T>) -> bool) -> usize {
