@@ -63,6 +63,9 @@ use manual::ManualClock;
 ///
 /// # Limits
 ///
+/// tokio's paused time is for async calls. A blocking call that must wait for it panics, because that time would never
+/// pass. Test blocking calls with a [`ManualClock`].
+///
 /// On Linux, [`Clock::system`] stands still while the machine is suspended. If something must
 /// expire on a laptop that sleeps, use [`Clock::wall`].
 ///
@@ -247,6 +250,15 @@ impl Clock {
 
         let now = self.now().as_nanos();
         system::time_of_day().as_nanos().wrapping_sub(now).cast_signed()
+    }
+
+    /// Returns whether this clock follows tokio's time in a build whose tests can pause it.
+    pub(crate) fn can_pause(&self) -> bool {
+        match self.exact_source() {
+            #[cfg(feature = "tokio")]
+            Source::Tokio => true,
+            _ => false,
+        }
     }
 
     pub(crate) fn as_manual(&self) -> Option<&ManualClock> {
