@@ -88,7 +88,7 @@ impl IntoResponse for Problem {
 
 impl From<Denied> for Problem {
     fn from(denied: Denied) -> Self {
-        too_many("requests", denied.retry_after_secs().unwrap_or(1))
+        over_limit("requests", denied)
     }
 }
 
@@ -137,10 +137,17 @@ pub fn busy(what: &str, error: BulkheadError) -> Problem {
 ///
 /// # Errors
 ///
-/// Returns [`too_many`] if the request is denied.
+/// Returns [`too_many`] if the request is denied, or [`forbidden`] if no wait would help.
 pub fn within_limit(decision: Decision, what: &str) -> Result<(), Problem> {
-    let Err(denied) = decision.into_result() else { return Ok(()) };
-    Err(too_many(what, denied.retry_after_secs().unwrap_or(1)))
+    decision.into_result().map_err(|denied| over_limit(what, denied))
+}
+
+fn over_limit(what: &str, denied: Denied) -> Problem {
+    match denied.retry_after_secs() {
+        Some(seconds) => too_many(what, seconds),
+        // Clients retry after status 429, but this request can never be allowed.
+        None => forbidden(&format!("The limit on {what} is too low for this request.")),
+    }
 }
 
 /// Extracts a JSON body, whatever its content type is, so that `curl -d` works without more options.
