@@ -20,7 +20,7 @@ const MS: Duration = Duration::from_millis(1);
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // 3 requests run concurrently. 2 others may wait for up to 200 ms.
-    let bulkhead = Bulkhead::builder(3).queue(2).max_wait(200 * MS).build();
+    let bulkhead = Bulkhead::builder(3).queue(2, 200 * MS).build();
     let app = Router::new()
         .route("/report", get(|| sleep(100 * MS)))
         .route("/stuck", get(std::future::pending::<()>))

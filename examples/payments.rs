@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::{Router, extract::State, routing::post};
 use redis::aio::ConnectionManager;
 use voussoir::redis::{Redis, SharedIdempotencyTable};
-use voussoir::tower::{IdempotencyLayer, Rerun};
+use voussoir::tower::IdempotencyLayer;
 
 /// A placeholder for a transaction of your database. It commits the payment together with its key.
 const PAY: &str = "
@@ -25,9 +25,9 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     // All processes share the responses. If one dies, the others notice it after 3 seconds.
     let responses = SharedIdempotencyTable::new(&Redis::connect(&url).await?, "payments", 10_000)
         .lease(Duration::from_secs(3))?;
-    // The handler recognizes a key itself, so a payment that was interrupted may run again.
+    // The handler recognizes a key itself, so a payment whose outcome is unknown may run again.
     let once = IdempotencyLayer::by_key(responses, |it| Some(account(&it.headers)?.into()))
-        .rerun(Rerun::Interrupted);
+        .idempotent_handler();
     let app = Router::new().route("/payments", post(pay)).layer(once.required());
 
     let address = env::var("LISTEN").unwrap_or("127.0.0.1:3000".into());

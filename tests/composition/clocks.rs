@@ -1,10 +1,13 @@
 //! Parts that read and wait with the same `Clock` follow tokio's paused time, or a manual clock.
 
+use std::sync::mpsc;
+use std::thread;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use voussoir::breaker::{Backoff, Policy, Retry};
+use voussoir::breaker::{Backoff, Bulkhead, Policy, Retry};
 use voussoir::idgen::{Layout, Snowflake};
+use voussoir::quorum::HintStore;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::time::{Clock, ManualClock, Nanos};
 
@@ -44,4 +47,62 @@ fn ids_pause_until_a_clock_has_caught_up() {
 
     clock.advance(hour);
     assert!(ids.next().unwrap() > last);
+}
+
+#[test]
+fn a_hint_from_a_clock_that_was_ahead_does_not_keep_later_ones_from_expiring() {
+    let day = |days: u64| Nanos::from_secs(days * 86_400);
+    let mut hints = HintStore::new();
+    hints.push(day(400), "b", "wrong clock", 1).unwrap();
+    let bytes = hints.memory_bytes();
+    hints.push(day(1), "b", "old value", 100).unwrap();
+
+    assert_eq!((hints.expire(day(31)), hints.memory_bytes()), (1, bytes));
+}
+
+/// Returns the message of the panic of `call` under paused time, or `None` if it returns.
+fn panic_in_paused_time(call: fn()) -> Option<&'static str> {
+    let (sender, ended) = mpsc::channel();
+    thread::spawn(move || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().start_paused(true).build().unwrap();
+        _ = sender.send(runtime.block_on(runtime.spawn_blocking(call)));
+    });
+
+    let result = ended.recv_timeout(20 * SECOND).expect("the call ends");
+    result.err().map(|error| *error.into_panic().downcast().unwrap())
+}
+
+#[test]
+fn a_blocking_call_that_waits_for_paused_time_panics() {
+    let calls: [fn(); 3] = [
+        || {
+            let limiter = RateLimiter::new(TokenBucket::per_second(50).burst(1));
+            (0..2).for_each(|_| _ = limiter.until_ready_blocking("all", 1, SECOND));
+        },
+        || {
+            let policy = Policy::builder().retry(Retry::new(SECOND / 100).idempotent());
+            _ = policy.build().unwrap().call(|_| Err::<(), _>("down"));
+        },
+        || {
+            let policy = Policy::builder().rate_limit(TokenBucket::per_second(50).burst(1));
+            let policy = policy.rate_limit_max_wait(SECOND).build().unwrap();
+            (0..2).for_each(|_| _ = policy.call(|_| Ok::<_, ()>(())));
+        },
+    ];
+    for call in calls {
+        assert!(panic_in_paused_time(call).unwrap().contains("ManualClock"));
+    }
+}
+
+#[test]
+fn a_blocking_call_that_waits_for_real_time_ends_in_paused_time() {
+    let calls: [fn(); 2] = [
+        || _ = Retry::new(SECOND / 100).call(|| Err::<(), _>("down")),
+        || {
+            let bulkhead = Bulkhead::builder(1).queue(1, SECOND / 100).build();
+            let _permits = [bulkhead.acquire(), bulkhead.acquire()];
+        },
+    ];
+    assert_eq!(calls.map(panic_in_paused_time), [None; 2]);
 }

@@ -86,7 +86,7 @@ impl Service {
             .timeout(10 * SECOND)
             .retry(retry)
             .breaker(CircuitBreaker::builder().open_for(SECOND))
-            .bulkhead(Bulkhead::builder(LIMIT).queue(10_000))
+            .bulkhead(Bulkhead::builder(LIMIT).queue(10_000, Duration::MAX))
             .attempt_timeout(100 * MS)
             .build()
             .expect("valid");

@@ -60,6 +60,28 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 /// # Ok::<(), BulkheadError>(())
 /// ```
 ///
+/// # Choosing the limit
+///
+/// Take **four times the usual number of concurrent calls, plus 8**. That number is the calls per second times their
+/// mean latency, for one process at its daily peak (Little's law). You can also sample `limit() - available()`.
+///
+/// ```
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use std::time::Duration;
+/// use voussoir::breaker::Bulkhead;
+///
+/// // 200 calls per second of 50 ms each are 10 concurrent calls. Clients time out after 2 s.
+/// let requests = Bulkhead::builder(4 * 10 + 8).queue(200, Duration::from_secs(1)).newest_first().build();
+/// ```
+///
+/// * A limit that is too high costs little. One that is too low rejects calls whenever a dependency slows down. If that
+///   happens often, take eight times the usual number.
+/// * Add a [`queue`](BulkheadBuilder::queue) with a `max_wait` of half the clients' timeout, and
+///   [`newest_first`](BulkheadBuilder::newest_first).
+/// * Give long polls and uploads a bulkhead of their own. Give a dependency that may hang its own timeout and bulkhead.
+/// * A bulkhead with [keys](#fairness) directly around a pool is the exception: set its limit close to the size of the
+///   pool. Calls that wait for the pool while they hold a permit are not served fairly, and their keys pay for the wait.
+///
 /// # Fairness
 ///
 /// If several clients share a bulkhead, identify the client of each call with [`for_key`](Self::for_key). Then a noisy
@@ -67,9 +89,10 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use std::time::Duration;
 /// use voussoir::breaker::Bulkhead;
 ///
-/// let uploads = Bulkhead::builder(16).queue(100).build();
+/// let uploads = Bulkhead::builder(16).queue(100, Duration::from_secs(1)).build();
 ///
 /// let greedy: Vec<_> = (0..100).flat_map(|_| uploads.for_key("bob").try_acquire()).collect();
 /// assert_eq!(greedy.len(), 13);
@@ -91,9 +114,6 @@ pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
 /// Fairness cannot help against a client that invents keys, because each key gets a share. So use authenticated
 /// accounts or networks as keys. And limit the time of the work: a few keys that never return their permits can hold
 /// all of them.
-///
-/// Set the limit close to the number of workers or connections that it protects. Calls that wait for those while they
-/// hold a permit are not served fairly, and their keys pay for the wait.
 ///
 /// # Order
 ///
@@ -162,9 +182,10 @@ impl Bulkhead {
     ///
     /// ```
     /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use std::time::Duration;
     /// use voussoir::breaker::Bulkhead;
     ///
-    /// let database = Bulkhead::builder(8).queue(100).build();
+    /// let database = Bulkhead::builder(8).queue(100, Duration::from_secs(1)).build();
     /// let background = database.with_priority(1);
     ///
     /// let permit = background.for_key("ann").acquire()?;
@@ -276,7 +297,7 @@ impl Bulkhead {
 
     async fn wait(&self, time: Duration, timer: &Clock) -> Result<Lease, BulkheadError> {
         let Self { shared, client } = self;
-        let time = time.min(shared.options.max_wait.unwrap_or(Duration::MAX));
+        let time = time.min(shared.options.max_wait);
         let call = shared.change(|state| state.join(*client, time))?;
         let waiter = Waiter { bulkhead: self, call };
 

@@ -188,7 +188,8 @@ impl<E> AttemptError<E> {
 pub struct CallError<E> {
     /// The reason why the last attempt failed. If the policy rejected a retry, it is the error before that retry.
     pub cause: AttemptError<E>,
-    /// The number of attempts, including those that were rejected without a call.
+    /// The number of attempts, including those that were rejected without a call. It is 0 if the deadline had passed
+    /// before the call began.
     pub attempts: u32,
     /// The reason why no other attempt followed.
     pub stop: StopReason,

@@ -58,6 +58,7 @@
 //! | keep one client from taking all permits | [`Bulkhead::for_key`], [`Policy::for_key`] |
 //! | serve urgent calls first | [`Bulkhead::with_priority`], [`Policy::with_priority`] |
 //! | slow callers down instead of rejecting their calls (backpressure) | [`BulkheadBuilder::queue`] |
+//! | choose a concurrency limit | [Choosing the limit](Bulkhead#choosing-the-limit) |
 //! | keep latency low in a long overload | [`BulkheadBuilder::newest_first`] |
 //! | limit work that outlives its caller | move the [`BulkheadPermit`] into the work |
 //! | know what happens when a caller drops a call | [cancellation](Policy#cancellation) |
@@ -67,7 +68,7 @@
 //! | log or count what happens | [`PolicyBuilder::observer`], and the adapters in [`observe`] |
 //! | see which host is down, or give one host its own options | [`PolicyRegistry::iter`], [`PolicyRegistryBuilder`] |
 //! | read the options from a file | the feature `serde`, and [`PolicyBuilder`] |
-//! | test without waiting | tokio's paused time, or [`PolicyBuilder::clock`] with [`ManualClock::auto_advance`] |
+//! | test without waiting | tokio's paused time (only for async calls), or [`PolicyBuilder::clock`] with [`ManualClock::auto_advance`] |
 //!
 //! # What it does not do
 //!
@@ -123,7 +124,8 @@ mod stripes;
 mod tally;
 #[cfg(feature = "ratelimit")]
 mod throttle;
-mod unknown_outcome;
+#[cfg(feature = "serde")]
+mod timeout_text;
 
 pub use self::backoff::Backoff;
 pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPermit};
@@ -146,6 +148,4 @@ pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
 #[cfg(feature = "ratelimit")]
 pub use self::throttle::source::IntoRateLimit;
-#[doc(hidden)]
-pub use unknown_outcome::watch_for_unknown_outcome;
 pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};

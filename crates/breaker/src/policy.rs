@@ -8,8 +8,6 @@ pub(crate) mod caller;
 #[cfg(feature = "ratelimit")]
 mod rate_limit;
 pub(crate) mod retry_loop;
-#[cfg(feature = "serde")]
-mod timeout_text;
 
 use std::cell::RefCell;
 use std::future::ready;
@@ -273,9 +271,10 @@ impl Policy {
     ///
     /// ```
     /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use std::time::Duration;
     /// use voussoir::breaker::{Bulkhead, Policy};
     ///
-    /// let database = Policy::builder().bulkhead(Bulkhead::builder(16).queue(500)).build()?;
+    /// let database = Policy::builder().bulkhead(Bulkhead::builder(16).queue(500, Duration::from_secs(1))).build()?;
     ///
     /// let export = database.for_key("ann").with_priority(1);
     /// assert_eq!(export.call(|_attempt| "42".parse::<u32>()), Ok(42));

@@ -62,8 +62,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 ///
 /// | Event | Effect |
 /// |---|---|
-/// | A process dies | Retries of its running requests wait until the [lease](Self::lease) ends. Then they learn that the outcome is unknown. With `Rerun::Interrupted`, one of them runs instead. |
-/// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `Rerun::Interrupted`, a retry can run concurrently with the first request, and the first response is kept. |
+/// | A process dies | Retries of its running requests wait until the [lease](Self::lease) ends. Then they learn that the outcome is unknown. With `idempotent_handler`, one of them runs instead. |
+/// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `idempotent_handler`, a retry can run concurrently with the first request, and the first response is kept. |
 /// | Redis does not answer | Requests with a key get status 503 (fail closed). Running requests are answered, and their process tries to store the responses for 10 minutes. |
 /// | Redis is full | New keys get status 503. Running requests still store their responses. |
 /// | Redis loses or evicts data | Retries run again. |

@@ -25,9 +25,9 @@ impl Scenario {
     pub(crate) fn new_bulkhead(&self, weight: u32) -> Option<Bulkhead> {
         // The limits of the options keep both products below 2^32.
         let queue = self.queue.map_or(u32::MAX, |places| places as u32 * weight);
-        let options = Bulkhead::builder(self.workers as u32 * weight).queue(queue);
+        let options = Bulkhead::builder(self.workers as u32 * weight).queue(queue, self.timeout);
 
-        self.bulkhead.map(|_| options.max_wait(self.timeout).build())
+        self.bulkhead.map(|_| options.build())
     }
 }
 

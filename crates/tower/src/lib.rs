@@ -160,9 +160,9 @@ pub use self::server::cache::{CacheLayer, CacheLayerStats, CachedBody};
 pub use self::server::client_ip::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::server::headers::HeaderStyle;
 pub use self::server::idempotency::{
-    IdempotencyLayer, body::BufferedBody, rerun::Rerun, stats::IdempotencyStats,
-    table::IdempotencyTable,
+    IdempotencyLayer, body::BufferedBody, stats::IdempotencyStats, table::IdempotencyTable,
 };
+pub use self::server::no_effect::NoEffect;
 pub use self::server::rate_limit::{
     RateLimitLayer, future::RateLimitFuture, head::RequestHead, verdict::RateLimitVerdict,
 };

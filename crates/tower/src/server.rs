@@ -6,6 +6,7 @@ pub(crate) mod cache;
 pub(crate) mod client_ip;
 pub(crate) mod headers;
 pub(crate) mod idempotency;
+pub(crate) mod no_effect;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal;
 pub(crate) mod rules;

@@ -8,24 +8,28 @@ use voussoir_core::Clock;
 use super::Bulkhead;
 use crate::event::{BreakerEvent, Observer};
 
-/// The options of a [`Bulkhead`]. In a configuration file, only `limit` is required.
+/// The options of a [`Bulkhead`].
+///
+/// With the feature `serde`, a builder can be read from a configuration file:
+///
+/// ```toml
+/// limit = 48             # required
+/// queue = 200
+/// max_wait = "1s"        # required with a queue; "none" waits forever
+/// max_per_key = 8
+/// newest_first = true
+/// ```
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[cfg_attr(feature = "serde", serde(try_from = "Unchecked", into = "Unchecked"))]
 #[must_use = "a builder does nothing until you call `build`"]
 pub struct BulkheadBuilder {
     pub(super) limit: u32,
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(super) queue: u32,
-    #[cfg_attr(feature = "serde", serde(default, with = "voussoir_core::duration::optional"))]
-    pub(super) max_wait: Option<Duration>,
-    #[cfg_attr(feature = "serde", serde(default))]
+    pub(super) max_wait: Duration,
     pub(super) max_per_key: Option<u32>,
-    #[cfg_attr(feature = "serde", serde(default))]
     pub(super) newest_first: bool,
-    #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) clock: Clock,
-    #[cfg_attr(feature = "serde", serde(skip))]
     pub(crate) observer: Observer,
 }
 
@@ -34,7 +38,7 @@ impl BulkheadBuilder {
         Self {
             limit,
             queue: 0,
-            max_wait: None,
+            max_wait: Duration::ZERO,
             max_per_key: None,
             newest_first: false,
             clock: Clock::system(),
@@ -42,17 +46,17 @@ impl BulkheadBuilder {
         }
     }
 
-    /// Sets how many calls may wait for a permit. The default is 0.
+    /// Lets up to `calls` calls wait for a permit, each for at most `max_wait`. By default, no call waits.
     ///
     /// Waiting slows the callers down (backpressure). Calls that do not fit into the queue are rejected (load
     /// shedding).
-    pub fn queue(self, queue: u32) -> Self {
-        Self { queue, ..self }
-    }
-
-    /// Limits the time that a call may wait in the queue. By default, only the timeout of a policy limits it.
-    pub fn max_wait(self, max_wait: Duration) -> Self {
-        Self { max_wait: Some(max_wait), ..self }
+    ///
+    /// In a service, choose about half the clients' timeout. With a longer wait, an overloaded service works on calls
+    /// that their clients are about to cancel. A batch job can pass [`Duration::MAX`] to wait forever. The timeout of a
+    /// policy also ends the wait.
+    #[doc(alias = "max_wait")]
+    pub fn queue(self, calls: u32, max_wait: Duration) -> Self {
+        Self { queue: calls, max_wait, ..self }
     }
 
     /// Limits the permits of each [key](crate::Bulkhead::for_key), even if others are free.
@@ -68,8 +72,8 @@ impl BulkheadBuilder {
     /// In a long overload, a first-in, first-out queue makes each call wait for nearly `max_wait`. With this option, as
     /// many calls are served, but most of them quickly. It is off by default, because some callers need the order.
     ///
-    /// The overload begins when the queue is full, or when the oldest call of the key has waited for half of its time
-    /// (at most 1 s without a `max_wait`). A full queue then rejects the oldest call of a key instead of the newest.
+    /// The overload begins when the queue is full, or when the oldest call of the key has waited for half of its time.
+    /// A full queue then rejects the oldest call of a key instead of the newest.
     #[doc(alias = "lifo")]
     pub fn newest_first(self) -> Self {
         Self { newest_first: true, ..self }
@@ -89,5 +93,47 @@ impl BulkheadBuilder {
     /// Creates the bulkhead. All values of the options are valid.
     pub fn build(self) -> Bulkhead {
         Bulkhead::new(self)
+    }
+}
+
+/// A [`BulkheadBuilder`] as it appears in a configuration file.
+#[cfg(feature = "serde")]
+#[derive(serde::Serialize, serde::Deserialize)]
+#[serde(deny_unknown_fields, rename = "BulkheadBuilder")]
+struct Unchecked {
+    limit: u32,
+    #[serde(default)]
+    queue: u32,
+    #[serde(default, with = "crate::timeout_text")]
+    max_wait: Option<Duration>,
+    #[serde(default)]
+    max_per_key: Option<u32>,
+    #[serde(default)]
+    newest_first: bool,
+}
+
+#[cfg(feature = "serde")]
+impl TryFrom<Unchecked> for BulkheadBuilder {
+    type Error = voussoir_core::ConfigError;
+
+    fn try_from(file: Unchecked) -> Result<Self, Self::Error> {
+        let Unchecked { limit, queue, max_wait, max_per_key, newest_first } = file;
+        if queue > 0 && max_wait.is_none() {
+            let expected = r#"a max_wait as well, such as "1s", or "none" to wait forever"#;
+            return Err(Self::Error::new("queue", queue, expected));
+        }
+
+        let max_wait = max_wait.unwrap_or_default();
+        Ok(Self { queue, max_wait, max_per_key, newest_first, ..Self::new(limit) })
+    }
+}
+
+#[cfg(feature = "serde")]
+impl From<BulkheadBuilder> for Unchecked {
+    fn from(builder: BulkheadBuilder) -> Self {
+        let BulkheadBuilder { limit, queue, max_wait, max_per_key, newest_first, .. } = builder;
+        let max_wait = (queue > 0 || !max_wait.is_zero()).then_some(max_wait);
+
+        Self { limit, queue, max_wait, max_per_key, newest_first }
     }
 }

@@ -78,7 +78,10 @@ fn check(roles: &[Role], max_preemptions: usize) {
     model.preemption_bound = Some(max_preemptions);
 
     model.check(move || {
-        let bulkhead = Bulkhead::builder(1).queue(2).clock(&ManualClock::new()).build();
+        let bulkhead = Bulkhead::builder(1)
+            .queue(2, std::time::Duration::MAX)
+            .clock(&ManualClock::new())
+            .build();
         let scene = Arc::new(Scene { bulkhead, data: UnsafeCell::new(()) });
 
         let spawn = |&role: &Role| {

@@ -18,7 +18,7 @@ use super::state::Lease;
 /// # fn render_report() -> String { String::new() }
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let reports = Bulkhead::builder(4).queue(100).build();
+/// let reports = Bulkhead::builder(4).queue(100, Duration::from_secs(1)).build();
 ///
 /// let permit = reports.for_key("ann").acquire_async().await?;
 /// let report = tokio::task::spawn_blocking(move || {

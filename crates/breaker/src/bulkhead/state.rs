@@ -19,9 +19,6 @@ use crate::error::BulkheadError;
 /// How long a free permit is reserved for a call that was woken.
 const RESERVED_FOR: Duration = Duration::from_millis(10);
 
-/// Replaces a missing `max_wait` where `newest_first` needs one.
-const ASSUMED_MAX_WAIT: Duration = Duration::from_secs(2);
-
 #[derive(Debug)]
 pub(super) struct State {
     limit: u32,
@@ -137,14 +134,14 @@ impl State {
     ///
     /// If the queue overflows, this call or another one is rejected.
     pub(super) fn join(&mut self, client: Client, time: Duration) -> Result<u64, BulkheadError> {
-        let BulkheadBuilder { queue, max_wait, max_per_key, newest_first, .. } = self.options;
+        let BulkheadBuilder { queue, max_per_key, newest_first, .. } = self.options;
         let is_hopeless = self.limit == 0 || (client.key.is_some() && max_per_key == Some(0));
         if queue == 0 || is_hopeless {
             return Err(self.explain(client, BulkheadError::Full));
         }
 
         let now = self.options.clock.now();
-        let overdue_at = now.saturating_add(time.min(max_wait.unwrap_or(ASSUMED_MAX_WAIT)) / 2);
+        let overdue_at = now.saturating_add(time / 2);
         let call = self.next_call;
         self.next_call += 1;
         self.calls.insert(call, Waiting { client, waker: None, woken_at: None, overdue_at });

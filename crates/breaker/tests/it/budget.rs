@@ -154,7 +154,7 @@ fn a_call_that_is_canceled_during_its_backoff_costs_nothing() {
 #[test]
 fn a_retry_that_is_canceled_in_the_queue_of_the_bulkhead_costs_nothing() {
     let options = Policy::builder().retry(Retry::new(SECOND).idempotent().max_attempts(2));
-    let (policy, clock) = build(options.bulkhead(Bulkhead::builder(1).queue(1_000)));
+    let (policy, clock) = build(options.bulkhead(Bulkhead::builder(1).queue(1_000, Duration::MAX)));
 
     let fail = |_| Box::pin(policy.call_async(|_| ready(Err::<(), _>(()))));
     let mut calls: Vec<_> = (0..RESERVE).map(fail).collect();

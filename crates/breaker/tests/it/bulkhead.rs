@@ -26,7 +26,7 @@ fn build(builder: BulkheadBuilder) -> Bulkhead {
 }
 
 fn queue(limit: u32, waiting: u32) -> Bulkhead {
-    build(Bulkhead::builder(limit).queue(waiting))
+    build(Bulkhead::builder(limit).queue(waiting, Duration::MAX))
 }
 
 fn is_served<T>(result: &Poll<Result<T, BulkheadError>>) -> bool {
@@ -59,7 +59,7 @@ fn a_limit_of_zero_rejects_all_calls() {
 
 #[test]
 fn a_thread_waits_no_longer_than_it_may() {
-    let pool = build(Bulkhead::builder(1).queue(1).max_wait(15 * MS));
+    let pool = build(Bulkhead::builder(1).queue(1, 15 * MS));
     let running = pool.try_acquire().expect("free");
 
     let start = Instant::now();
@@ -71,7 +71,7 @@ fn a_thread_waits_no_longer_than_it_may() {
 
 #[tokio::test(start_paused = true)]
 async fn a_future_waits_no_longer_than_it_may_and_the_queue_is_bounded() {
-    let pool = Bulkhead::builder(1).queue(1).max_wait(35 * MS).build();
+    let pool = Bulkhead::builder(1).queue(1, 35 * MS).build();
 
     let _running = pool.try_acquire().expect("free");
     let start = tokio::time::Instant::now();
@@ -156,7 +156,7 @@ fn a_future_that_is_dropped_leaves_the_queue() {
 #[test]
 fn a_future_that_is_not_polled_blocks_no_other_call() {
     let clock = ManualClock::new();
-    let pool = Bulkhead::builder(1).queue(4).clock(&clock).build();
+    let pool = Bulkhead::builder(1).queue(4, Duration::MAX).clock(&clock).build();
     let running = pool.try_acquire().expect("free");
 
     let mut unpolled = pin!(pool.acquire_async());
@@ -333,7 +333,7 @@ fn a_flood_of_keys_does_not_reset_the_count_of_a_key() {
 
 #[test]
 fn a_waiting_call_keeps_its_place_among_the_calls_of_its_key() {
-    let ann = build(Bulkhead::builder(100).max_per_key(1).queue(1)).for_key("ann");
+    let ann = build(Bulkhead::builder(100).max_per_key(1).queue(1, Duration::MAX)).for_key("ann");
     let running = ann.try_acquire().unwrap();
     let mut waiting = pin!(ann.acquire_async());
     assert!(poll(waiting.as_mut()).is_pending());
@@ -440,7 +440,7 @@ fn keys_take_turns_and_share_the_queue() {
 fn newest_first_begins_only_in_an_overload() {
     for (waited, expected) in [(49 * MS, "abc"), (50 * MS, "cba")] {
         let clock = ManualClock::new();
-        let options = Bulkhead::builder(1).queue(9).max_wait(100 * MS).newest_first();
+        let options = Bulkhead::builder(1).queue(9, 100 * MS).newest_first();
         let pool = options.clock(&clock).build();
         let running = pool.try_acquire().unwrap();
         let calls = "abc".chars().map(|name| (name, wait(&pool))).collect();
@@ -454,8 +454,11 @@ fn newest_first_begins_only_in_an_overload() {
 #[test]
 fn a_policy_passes_its_key_and_its_priority_to_the_bulkhead() {
     let clock = Clock::new(|| Nanos::ZERO, |_| pending());
-    let policy =
-        Policy::builder().bulkhead(Bulkhead::builder(1).queue(4)).clock(clock).build().unwrap();
+    let policy = Policy::builder()
+        .bulkhead(Bulkhead::builder(1).queue(4, Duration::MAX))
+        .clock(clock)
+        .build()
+        .unwrap();
     let running = policy.bulkhead().unwrap().try_acquire().unwrap();
 
     let served = RefCell::new(String::new());
@@ -509,7 +512,7 @@ fn a_rejection_blames_the_key_only_if_it_holds_too_many_permits() {
 
 #[test]
 fn calls_without_a_key_leave_permits_free_only_while_a_key_waits() {
-    let pool = build(Bulkhead::builder(10).queue(10).max_per_key(1));
+    let pool = build(Bulkhead::builder(10).queue(10, Duration::MAX).max_per_key(1));
     let mut running = take_all(&pool);
     let mut waiting = pin!(pool.acquire_async());
     assert!(poll(waiting.as_mut()).is_pending());
@@ -528,7 +531,7 @@ fn calls_without_a_key_leave_permits_free_only_while_a_key_waits() {
 #[test]
 fn a_free_permit_is_reserved_for_ten_milliseconds_and_then_goes_to_the_next_call() {
     let clock = ManualClock::new();
-    let pool = Bulkhead::builder(1).queue(3).clock(&clock).build();
+    let pool = Bulkhead::builder(1).queue(3, Duration::MAX).clock(&clock).build();
     let running = pool.try_acquire().unwrap();
     let mut calls = [(); 3].map(|()| Box::pin(pool.acquire_async()));
     assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
@@ -576,7 +579,7 @@ fn a_short_call_does_not_hide_a_long_one_of_the_same_key() {
 #[test]
 fn a_key_that_held_a_permit_all_night_loses_many_turns_but_not_for_hours() {
     let clock = ManualClock::new();
-    let pool = Bulkhead::builder(1).queue(2).clock(&clock).build();
+    let pool = Bulkhead::builder(1).queue(2, Duration::MAX).clock(&clock).build();
     let ann = pool.for_key("ann");
     let bob = pool.for_key("bob");
     hold(&bob, &clock, SECOND);
@@ -600,4 +603,21 @@ fn a_key_that_held_a_permit_all_night_loses_many_turns_but_not_for_hours() {
     let lost_turns = lost_turns.count();
     assert!((50..300).contains(&lost_turns), "{lost_turns}");
     assert!(is_served(&poll(waiting)));
+}
+
+#[cfg(feature = "serde")]
+#[test]
+fn a_file_with_a_queue_must_state_the_longest_wait() {
+    let read = toml::from_str::<BulkheadBuilder>;
+    let error = read("limit = 4\nqueue = 9").unwrap_err();
+    assert!(error.to_string().contains("expected a max_wait"), "{error}");
+    assert_eq!(read("limit = 4"), Ok(Bulkhead::builder(4)));
+
+    for (text, max_wait) in [("0s", Duration::ZERO), ("5ms", 5 * MS), ("none", Duration::MAX)] {
+        let builder = Bulkhead::builder(4).queue(9, max_wait);
+        let file = toml::to_string(&builder).unwrap();
+
+        assert!(file.contains(&format!("max_wait = {text:?}")), "{file}");
+        assert_eq!(toml::from_str(&file), Ok(builder));
+    }
 }

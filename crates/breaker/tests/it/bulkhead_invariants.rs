@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
+use std::time::Duration;
 
 use proptest::prelude::*;
 use voussoir_breaker::{Bulkhead, BulkheadError, BulkheadPermit, ManualClock};
@@ -95,7 +96,8 @@ struct World {
 impl World {
     fn new(options: Options) -> Self {
         let clock = ManualClock::new();
-        let mut builder = Bulkhead::builder(options.limit).queue(options.queue).clock(&clock);
+        let mut builder =
+            Bulkhead::builder(options.limit).queue(options.queue, Duration::MAX).clock(&clock);
         if let Some(max_per_key) = options.max_per_key {
             builder = builder.max_per_key(max_per_key);
         }

@@ -284,7 +284,7 @@ async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
 #[tokio::test]
 async fn the_wait_for_a_bulkhead_does_not_advance_an_automatic_clock() {
     let clock = ManualClock::auto_advance();
-    let bulkhead = voussoir_breaker::Bulkhead::builder(1).queue(1).max_wait(SECOND);
+    let bulkhead = voussoir_breaker::Bulkhead::builder(1).queue(1, SECOND);
     let policy = Policy::builder().bulkhead(bulkhead).clock(&clock).build().unwrap();
 
     let call = || {

@@ -15,7 +15,7 @@ use voussoir_core::internal::Random;
 use crate::common::{MS, sized};
 
 fn pool(limit: u32) -> Bulkhead {
-    Bulkhead::builder(limit).queue(1_000).build()
+    Bulkhead::builder(limit).queue(1_000, Duration::MAX).build()
 }
 
 async fn acquire(pool: &Bulkhead) -> BulkheadPermit {
@@ -64,7 +64,7 @@ async fn waiting_calls_cause_little_work() {
     };
 
     let pool = Bulkhead::builder(1)
-        .queue(1_000)
+        .queue(1_000, Duration::MAX)
         .clock(Clock::new(|| Clock::system().now(), counted))
         .build();
     let _running = acquire(&pool).await;
@@ -140,7 +140,8 @@ async fn held_futures_cause_little_work() {
 async fn waiting_calls_notice_that_the_breaker_opened() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
     let policy = Policy::builder().breaker(breaker);
-    let policy = policy.bulkhead(Bulkhead::builder(1).queue(9)).build().expect("valid");
+    let policy =
+        policy.bulkhead(Bulkhead::builder(1).queue(9, Duration::MAX)).build().expect("valid");
 
     let made = AtomicU32::new(0);
     let call = || {
@@ -185,7 +186,7 @@ async fn policies_can_be_dropped_at_any_time() {
         .breaker(CircuitBreaker::builder().failure_rate(1.0))
         .retry(Retry::new(MS).idempotent())
         .hedge(Hedge::new(3 * MS))
-        .bulkhead(Bulkhead::builder(3).queue(1_000))
+        .bulkhead(Bulkhead::builder(3).queue(1_000, Duration::MAX))
         .attempt_timeout(7 * MS)
         .build()
         .expect("valid");

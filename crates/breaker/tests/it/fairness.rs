@@ -145,7 +145,7 @@ async fn call(
 
 /// Returns a scenario with 8 workers, whose usual calls take 10 ms.
 fn database(seconds: u32, groups: &[Group]) -> Scene {
-    let bulkhead = Bulkhead::builder(16).queue(500).max_wait(500 * MS);
+    let bulkhead = Bulkhead::builder(16).queue(500, 500 * MS);
     Scene { bulkhead, workers: 8, seconds: seconds * sized(1, 10) as u32, groups: groups.to_vec() }
 }
 
@@ -194,7 +194,7 @@ fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
 #[test]
 fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
     let scene = Scene {
-        bulkhead: Bulkhead::builder(2).queue(500).max_wait(200 * MS),
+        bulkhead: Bulkhead::builder(2).queue(500, 200 * MS),
         ..database(20, &[Group::new(20, 0.06, 10 * MS), Group::new(u32::MAX, 3.0, 10 * MS)])
     };
     assert_answers(&scene, 0.4);
@@ -204,7 +204,7 @@ fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
 fn newest_first_answers_as_many_calls_in_an_overload_and_most_of_them_quickly() {
     for keys in [0, 20] {
         let in_order = Scene {
-            bulkhead: Bulkhead::builder(2).queue(500).max_wait(500 * MS),
+            bulkhead: Bulkhead::builder(2).queue(500, 500 * MS),
             ..database(5, &[Group::new(keys, 4.0, 10 * MS)])
         };
         let newest_first =
@@ -243,7 +243,7 @@ fn draw_scene(seed: u64) -> Scene {
 
     let good = Group::new(good_keys, fair_share / 2.0, work);
     let bulkhead =
-        Bulkhead::builder(limit).queue(one_of(&[400, 2000])).max_wait(20 * work + 5 * longest_turn);
+        Bulkhead::builder(limit).queue(one_of(&[400, 2000]), 20 * work + 5 * longest_turn);
     Scene { bulkhead, workers: limit as usize, seconds: 5, groups: vec![good, attack] }
 }
 
@@ -270,7 +270,7 @@ fn play_loops(limit: u32, clients: &[Loop], time: Duration) -> Vec<u64> {
     let held: Vec<_> = clients.iter().map(|_| Arc::new(AtomicU64::new(0))).collect();
 
     in_paused_time(async {
-        let bulkhead = Bulkhead::builder(limit).queue(1000).build();
+        let bulkhead = Bulkhead::builder(limit).queue(1000, Duration::MAX).build();
         for (client, held) in clients.iter().zip(&held) {
             let bulkhead = bulkhead.with_priority(client.priority);
             let bulkhead = client.key.map_or(bulkhead.clone(), |key| bulkhead.for_key(&key));

@@ -75,7 +75,7 @@ fn a_thread_is_not_hedged_while_it_waits_for_the_bulkhead() {
     let timers_fire_immediately = Clock::new(|| Nanos::ZERO, |_| ready(()));
     let policy = Policy::builder()
         .hedge(Hedge::new(MS))
-        .bulkhead(Bulkhead::builder(1).queue(2).max_wait(5 * MS))
+        .bulkhead(Bulkhead::builder(1).queue(2, 5 * MS))
         .observer(events.observer());
     let policy = policy.clock(timers_fire_immediately).build().unwrap();
     let _running = policy.bulkhead().unwrap().try_acquire().unwrap();

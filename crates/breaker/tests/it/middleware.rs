@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 use voussoir_breaker::{
     Attempt, AttemptError, BorrowedPermit, Caller, CircuitBreaker, ErrorClass, ManualClock,
-    Outcome, Policy, Retry, StopReason, watch_for_unknown_outcome,
+    Outcome, Policy, Retry, StopReason,
 };
 use voussoir_core::internal::{AttemptFacts, Ending};
 
@@ -96,22 +96,6 @@ async fn the_caller_learns_of_an_attempt_that_is_canceled() {
 
     assert!(policy.call_for(&request, hang).now_or_never().is_none());
     assert_eq!(*request.endings.lock().unwrap(), [Ending::Cancellation]);
-}
-
-#[test]
-fn only_a_timeout_of_work_that_is_not_idempotent_has_an_unknown_outcome() {
-    let clock = ManualClock::new();
-    for (retry, class, expected) in [
-        (Retry::default(), ErrorClass::TimedOut, true),
-        (Retry::default(), ErrorClass::Transient, false),
-        (Retry::default().idempotent(), ErrorClass::TimedOut, false),
-    ] {
-        let policy = Policy::builder().retry(retry).clock(&clock).build().unwrap();
-        let call = || policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {});
-
-        let (_, is_unknown) = watch_for_unknown_outcome(call);
-        assert_eq!(is_unknown, expected, "{class:?}");
-    }
 }
 
 #[test]

@@ -111,14 +111,14 @@ fn a_file_gives_the_same_options_as_the_methods() {
         retry = { backoff = "1s", budget = 0.2 }
         hedge = { delay = "1s" }
         breaker = { open_for = "1s" }
-        bulkhead = { limit = 4, max_wait = "1s" }
+        bulkhead = { limit = 4, queue = 2, max_wait = "1s" }
     "#;
     let options = Policy::builder()
         .timeout(SECOND)
         .retry(Retry::new(SECOND).budget(0.2))
         .hedge(Hedge::new(SECOND))
         .breaker(CircuitBreaker::builder().open_for(SECOND))
-        .bulkhead(Bulkhead::builder(4).max_wait(SECOND));
+        .bulkhead(Bulkhead::builder(4).queue(2, SECOND));
 
     let read = |text: &str| toml::from_str::<voussoir_breaker::PolicyBuilder>(text);
     assert_eq!(options, read(text).unwrap());
@@ -163,4 +163,12 @@ fn debug_output_names_each_handle_and_shows_its_state() {
     ] {
         assert!(text.contains(part), "{text}");
     }
+}
+
+#[test]
+fn a_call_whose_deadline_has_passed_makes_no_attempt() {
+    let deadline = voussoir_breaker::Deadline::within(std::time::Duration::ZERO);
+    let policy = Policy::builder().retry(Retry::default()).build().unwrap().until(&deadline);
+
+    assert_eq!(policy.call(|_| Ok::<_, ()>(())).unwrap_err().attempts, 0);
 }

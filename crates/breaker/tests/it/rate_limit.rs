@@ -472,7 +472,10 @@ async fn a_hedge_counts_its_delay_from_the_start_of_the_attempt_and_needs_a_free
 
 #[tokio::test(start_paused = true)]
 async fn calls_that_wait_for_the_bulkhead_do_not_leave_in_a_burst() {
-    let policy = limited("10/s burst 1").bulkhead(Bulkhead::builder(3).queue(10)).build().unwrap();
+    let policy = limited("10/s burst 1")
+        .bulkhead(Bulkhead::builder(3).queue(10, Duration::MAX))
+        .build()
+        .unwrap();
     let start = Instant::now();
     let blocker =
         || policy.call_async(|_| tokio::time::sleep_until(start + SECOND).map(Ok::<_, ()>));

@@ -116,7 +116,7 @@ fn a_bulkhead_neither_exceeds_its_limit_nor_loses_a_permit() {
     const CALLS: u64 = 20_000;
     let refused = Arc::new(AtomicU64::new(0));
     let counter = Arc::clone(&refused);
-    let options = Bulkhead::builder(2).queue(1).observer(move |_| {
+    let options = Bulkhead::builder(2).queue(1, Duration::MAX).observer(move |_| {
         counter.fetch_add(1, Relaxed);
     });
     let bulkhead = options.clock(Clock::unpausable()).build();

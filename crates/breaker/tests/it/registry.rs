@@ -175,3 +175,15 @@ fn removing_a_name_frees_its_place() {
     drop([hosts.get("b"), hosts.get("c")]);
     assert_eq!(names(&hosts), ["b"]);
 }
+
+#[test]
+fn a_name_that_is_longer_than_any_host_is_stored_only_with_its_own_options() {
+    let registry = PolicyRegistry::new(Policy::builder(), 10).unwrap();
+    registry.insert(&"a".repeat(300), Policy::builder()).unwrap();
+    for length in [260, 261, 300, 60_000] {
+        assert!(registry.get(&"a".repeat(length)).call(|_| Ok::<_, ()>(())).is_ok());
+    }
+
+    let lengths: Vec<_> = registry.iter().map(|(name, _)| name.len()).collect();
+    assert_eq!(lengths, [260, 300]);
+}

@@ -44,7 +44,9 @@ async fn defaults_end_a_hang_and_shorten_no_timeout_that_was_set() {
 async fn the_timeout_counts_if_an_attempt_had_half_of_it() {
     for (waited, failures) in [(1, 1), (400, 1), (401, 0)] {
         let (policy, breaker) = with_breaker(
-            Policy::builder().timeout(800 * MS).bulkhead(Bulkhead::builder(1).queue(1)),
+            Policy::builder()
+                .timeout(800 * MS)
+                .bulkhead(Bulkhead::builder(1).queue(1, Duration::MAX)),
         );
         let blocker = policy.call_async(|_| async {
             sleep(waited * MS).await;
@@ -58,8 +60,9 @@ async fn the_timeout_counts_if_an_attempt_had_half_of_it() {
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_does_not_hide_a_hang() {
-    let (policy, _) =
-        with_breaker(Policy::builder().timeout(SECOND).bulkhead(Bulkhead::builder(5).queue(100)));
+    let (policy, _) = with_breaker(
+        Policy::builder().timeout(SECOND).bulkhead(Bulkhead::builder(5).queue(100, Duration::MAX)),
+    );
     let call = async |number: u32| {
         sleep(number * 10 * MS).await;
         hang(&policy).await
@@ -166,7 +169,9 @@ async fn the_deadline_of_a_caller_excuses_a_hang_however_long_it_is_but_no_error
 #[test]
 fn a_task_waits_for_the_bulkhead_by_the_clock_of_its_policy() {
     let clock = ManualClock::new();
-    let policy = Policy::builder().timeout(60 * SECOND).bulkhead(Bulkhead::builder(1).queue(1));
+    let policy = Policy::builder()
+        .timeout(60 * SECOND)
+        .bulkhead(Bulkhead::builder(1).queue(1, Duration::MAX));
     let policy = policy.clock(&clock).build().unwrap();
     let _running = policy.bulkhead().unwrap().try_acquire().unwrap();
 

@@ -19,6 +19,7 @@ use self::future::{BulkheadFuture, Finish};
 use crate::grpc;
 use crate::request_fn::{KeyFn, RequestFn};
 use crate::response_future::ResponseFuture;
+use crate::server::no_effect;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
@@ -33,12 +34,14 @@ use crate::service::Layered;
 /// use voussoir::tower::BulkheadLayer;
 ///
 /// // 100 concurrent requests. 50 others wait for up to a second.
-/// let bulkhead = Bulkhead::builder(100).queue(50).max_wait(Duration::from_secs(1)).build();
+/// let bulkhead = Bulkhead::builder(100).queue(50, Duration::from_secs(1)).build();
 /// let app: Router = Router::new()
 ///     .route("/report", get(|| async { "expensive" }))
 ///     .layer(BulkheadLayer::new(bulkhead));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// [Choosing the limit](Bulkhead#choosing-the-limit) has a rule of thumb for these numbers.
 ///
 /// With [`new`](Self::new), one client can take all permits. If you know your clients, use [`by_key`](Self::by_key).
 ///
@@ -106,7 +109,7 @@ impl BulkheadLayer {
     ///     request.extensions.get()
     /// }
     ///
-    /// let bulkhead = Bulkhead::builder(100).queue(500).max_wait(Duration::from_secs(1)).build();
+    /// let bulkhead = Bulkhead::builder(100).queue(500, Duration::from_secs(1)).build();
     /// let layer = BulkheadLayer::by_key(bulkhead, |request| Some(account(request)?.name.as_str().into()))
     ///     .priority(|request| if request.uri.path() == "/checkout" { 0 } else { 1 });
     /// ```
@@ -189,7 +192,8 @@ async fn wait_or_refuse<S: Service<Request<A>>, A, B: Default>(
 ) -> Result<Response<B>, S::Error> {
     let Ok(permit) = bulkhead.acquire_async().await else {
         let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
-        return Ok(Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc));
+        let response = Refusal::for_a_moment(RefusalReason::Overloaded).response(is_grpc);
+        return Ok(no_effect::rejected(&request, response));
     };
 
     BulkheadFuture::admitted(service, request, permit, finish).await

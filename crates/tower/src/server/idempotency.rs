@@ -5,7 +5,6 @@ pub(crate) mod body;
 mod fingerprint;
 mod key;
 mod record;
-pub(crate) mod rerun;
 mod run;
 pub(crate) mod stats;
 pub(crate) mod table;
@@ -29,11 +28,11 @@ use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 use self::body::BufferedBody;
 use self::fingerprint::ContentFn;
 use self::key::{IDEMPOTENCY_KEY, Identity};
-use self::rerun::Rerun;
 use self::run::{Keep, Run};
 use self::stats::{Counters, IdempotencyStats};
 use crate::request_fn::KeyFn;
 use crate::response_future::ResponseFuture;
+use crate::server::no_effect::KeyGranted;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
@@ -72,7 +71,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// | a retry while the first one runs | waits for the first one; after [`max_wait`](Self::max_wait), status 409 with `Idempotency-Status: running` and `Retry-After` |
 /// | a later retry | the same status, headers, and body, with `Idempotent-Replayed: true` and without `Set-Cookie` |
 /// | a retry after a response that was a stream or [too large](Self::max_response) | status 409 with `Idempotency-Status: done` |
-/// | a retry after a request that was interrupted | status 409 with `Idempotency-Status: unknown` |
+/// | a retry after a request that has [failed](#when-does-a-retry-run) | status 409 with `Idempotency-Status: unknown` |
 /// | the same key with another [fingerprint](Self::fingerprint) | status 422 |
 /// | a new key if the share of the client is full | status 429, with the time until a key fits in `Retry-After` |
 /// | a new key if the whole store is full, or any key if it is down | status 503 |
@@ -89,19 +88,18 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 ///
 /// # When does a retry run?
 ///
+/// Only with proof that the first request had no effect:
+///
 /// | The first request ends with | Its retries |
 /// |---|---|
-/// | a final response: most statuses from 200 to 499 | get that response |
-/// | a rejection, such as status 307, 401, 415, 429, or 503 | run |
-/// | a failure: another status 5xx, an error, or a panic | run, so the handler must leave no effect behind |
-/// | an interruption: status 504, the [handler timeout](Self::handler_timeout), the death of the process, or any failure after a call has timed out | learn that the outcome is unknown |
+/// | a rejection by a [`BulkheadLayer`](crate::BulkheadLayer) or a [`RateLimitLayer`](crate::RateLimitLayer) between this layer and the handler | run |
+/// | a response that the handler has marked with [`NoEffect`](crate::NoEffect), for example after a rollback | run |
+/// | a status that asks the client to sign in, to correct its headers, to go elsewhere, or to try later: 307, 308, 401, 403, 407, 409, 411, 412, 415, 417, 421, 423, 425, 426, 428, 429, or 431 | run |
+/// | a failure: status 408 or 5xx, an error, a panic, the [handler timeout](Self::handler_timeout), or the death of the process | learn that the outcome is unknown, unless the [handler is idempotent](Self::idempotent_handler) |
+/// | any other status from 200 to 499 | get that response |
 ///
-/// A call that times out may still have its effect. The layer notices that if the call is not idempotent, and goes
-/// through a [`Policy`](voussoir_breaker::Policy) or a [`PolicyLayer`](crate::PolicyLayer) in the task of the handler.
-/// **After any other timeout, answer with status 504.**
-///
-/// [`rerun`](Self::rerun) changes the last two rows. The timeouts of `tower` and `tower-http` report an error or
-/// status 408, which frees the key, so never put them behind this layer.
+/// So **a handler must not answer with a status of the third row after an effect**, for example by passing on the
+/// status 429 of a second call.
 ///
 /// A request also runs again if the store has lost its key: after the retention time, after a restart of a process
 /// with an `IdempotencyTable`, or if Redis loses data. For an effect that happens exactly once in any case, commit the
@@ -116,6 +114,9 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// [`Deadline`](voussoir_breaker::Deadline) of a request with a key is that of the handler timeout. Compression behind
 /// the layer turns responses into streams.
 ///
+/// The handler timeout includes the wait in a bulkhead's queue, so keep that queue's `max_wait` well below it. Put the
+/// load shedding of other libraries in front of this layer, because their status 503 would keep the key.
+///
 /// # What it does not do
 ///
 /// * **gRPC and trailers.** Retries get no trailers, and gRPC errors have status 200.
@@ -129,7 +130,7 @@ pub struct IdempotencyLayer {
     content: Option<Arc<ContentFn>>,
     counters: Arc<Counters>,
     is_required: bool,
-    rerun: Rerun,
+    is_handler_idempotent: bool,
     handler_timeout: Duration,
     max_wait: Duration,
     max_request: usize,
@@ -159,7 +160,7 @@ impl IdempotencyLayer {
             content: None,
             counters: Arc::default(),
             is_required: false,
-            rerun: Rerun::default(),
+            is_handler_idempotent: false,
             handler_timeout: Duration::from_secs(120),
             max_wait: Duration::from_secs(60),
             max_request: 2 << 20,
@@ -173,17 +174,20 @@ impl IdempotencyLayer {
         Self { is_required: true, ..self }
     }
 
-    /// Sets after which outcomes of a request its next retry runs the handler again, [`Rerun::Failed`] by default.
+    /// Declares that the handler recognizes a key itself, so a retry also runs after a request whose outcome is
+    /// [unknown](#when-does-a-retry-run).
+    ///
+    /// Such a handler commits the client and the key together with its effect, and looks for them first. Or it passes
+    /// both on to a service that does so.
     #[must_use]
-    pub fn rerun(self, rerun: Rerun) -> Self {
-        Self { rerun, ..self }
+    pub fn idempotent_handler(self) -> Self {
+        Self { is_handler_idempotent: true, ..self }
     }
 
     /// Sets how long the handler of a request with a key may run, 2 minutes by default.
     ///
-    /// Then the layer cancels the handler, which frees its permits, and answers with status 504. The request counts as
-    /// [interrupted](Rerun), as does one that fails in the last tenth of this time. So choose a time that only a
-    /// handler that hangs can reach.
+    /// Then the layer cancels the handler, which frees its permits, and answers with status 504. The outcome of the
+    /// request is unknown, so choose a time that only a handler that hangs can reach.
     #[must_use]
     pub fn handler_timeout(self, timeout: Duration) -> Self {
         Self { handler_timeout: timeout, ..self }
@@ -277,6 +281,7 @@ impl IdempotencyLayer {
 
         // With the deadline of the client, the handler would cancel work that may still have its effect.
         head.extensions.insert(run.deadline());
+        head.extensions.insert(KeyGranted);
         let work = run.finish(handler(Request::from_parts(head, body)));
 
         // A task continues if the client disconnects, which is when clients retry their requests.
@@ -312,7 +317,7 @@ impl IdempotencyLayer {
         let counters = &self.counters;
         let size = record::max_size(fingerprint, self.max_response);
         let mut request = ClaimRequest::new(client, &key_hash, size);
-        request.takes_over = self.rerun >= Rerun::Interrupted;
+        request.takes_over = self.is_handler_idempotent;
 
         match self.claim_when_idle(request).await {
             Claim::Granted(keep) => Ok(Admission::Run(keep)),

@@ -22,6 +22,7 @@ use crate::grpc;
 use crate::request_fn::{KeyFn, RequestFn, RequestText};
 use crate::server::client_ip::{self, ClientSource, network::Network};
 use crate::server::headers::HeaderStyle;
+use crate::server::no_effect;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::server::rules::{Rules, request::RuleRequest};
 use crate::server::slots::{Checked, SlotLimiter};
@@ -466,7 +467,8 @@ where
     let settled = settle(asked, shadow).await;
     if settled.refusal.is_some() {
         let is_grpc = grpc::is_grpc(request.method(), request.version(), request.headers());
-        return Ok(settled.response(style, is_grpc));
+        let response = settled.response(style, is_grpc);
+        return Ok(no_effect::rejected(&request, response));
     }
 
     // A connection may close during a wait, so `oneshot` checks again whether the service is ready.

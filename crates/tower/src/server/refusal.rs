@@ -63,7 +63,7 @@ pub enum RefusalReason {
     AlreadyDone,
     /// The first request with this `Idempotency-Key` has not ended yet: status 409, with `Retry-After`.
     StillRunning,
-    /// The first request with this `Idempotency-Key` was interrupted, and may or may not have had its effect:
+    /// The first request with this `Idempotency-Key` has failed, and may or may not have had its effect:
     /// status 409.
     OutcomeUnknown,
     /// The client has used its share of the table of idempotency keys: status 429.
@@ -182,7 +182,7 @@ impl fmt::Display for Refusal {
             RefusalReason::AlreadyDone => "already done, but the response was not kept",
             RefusalReason::StillRunning => "the request with this Idempotency-Key is still running",
             RefusalReason::OutcomeUnknown => {
-                "the request with this Idempotency-Key was interrupted, and its outcome is unknown"
+                "the request with this Idempotency-Key has failed, and its outcome is unknown"
             }
             RefusalReason::TooManyKeys => "too many idempotency keys",
             RefusalReason::BodyTooLarge => "body too large",

@@ -43,7 +43,7 @@ struct Service {
 
 impl Service {
     fn new() -> Self {
-        let bulkhead = Bulkhead::builder(PERMITS).queue(1_000).build();
+        let bulkhead = Bulkhead::builder(PERMITS).queue(1_000, Duration::MAX).build();
         let limiter = RateLimiter::new(TokenBucket::per_day(1).burst(LIMIT));
         let prices = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&prices);

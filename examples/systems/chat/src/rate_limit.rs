@@ -42,7 +42,7 @@ impl RateLimits {
     pub(crate) fn new(messages: &[Limit]) -> Result<Self, Error> {
         let (first, others) = messages.split_first().ok_or("--limit is missing")?;
         let messages = others.iter().copied().fold(Plan::new("messages", *first), Plan::and);
-        let writers = Bulkhead::builder(u32::MAX).max_per_key(2).queue(10_000);
+        let writers = Bulkhead::builder(u32::MAX).max_per_key(2);
 
         Ok(Self {
             messages: RateLimiter::builder(messages).build()?,
@@ -55,7 +55,7 @@ impl RateLimits {
             // An app with 200 conversations has 400 channels. It can reconnect 20 times in a row, and then each second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
             rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
-            writers: writers.max_wait(Duration::from_secs(10)).build(),
+            writers: writers.queue(10_000, Duration::from_secs(10)).build(),
         })
     }
 

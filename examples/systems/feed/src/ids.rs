@@ -47,7 +47,7 @@ pub(crate) struct IdQueue(Bulkhead);
 impl IdQueue {
     pub(crate) fn new() -> Self {
         // Two, so that one transaction can prepare while another one waits for the row.
-        Self(Bulkhead::builder(2).queue(4096).max_wait(Duration::from_secs(10)).build())
+        Self(Bulkhead::builder(2).queue(4096, Duration::from_secs(10)).build())
     }
 
     /// Waits for the current client's turn. Call it before the transaction begins.

@@ -55,7 +55,7 @@ pub(crate) enum Fault {
 impl Ranking {
     pub(crate) fn new(timeout: Duration, registry: &mut Registry) -> Result<Self, Error> {
         // SQLite has four connections for reading, so plain feeds always find one.
-        let bulkhead = Bulkhead::builder(2).queue(64).max_wait(timeout).build();
+        let bulkhead = Bulkhead::builder(2).queue(64, timeout).build();
         let policy = Policy::builder().timeout(timeout).build()?;
 
         let fallbacks = Counter::default();

@@ -44,5 +44,5 @@ pub(crate) fn hold_until_sent(response: Response, permit: BulkheadPermit) -> Res
 }
 
 fn queued(per_key: u32, limit: u32) -> Bulkhead {
-    Bulkhead::builder(limit).max_per_key(per_key).queue(256).max_wait(MAX_WAIT).build()
+    Bulkhead::builder(limit).max_per_key(per_key).queue(256, MAX_WAIT).build()
 }

@@ -39,7 +39,7 @@ pub(crate) struct Pipelines(Option<Bulkhead>);
 impl Pipelines {
     pub(crate) fn new(backend: &Backend) -> Self {
         // The number of connections bounds the queue.
-        let bulkhead = Bulkhead::builder(MAX_IN_FLIGHT).queue(u32::MAX).max_wait(MAX_WAIT);
+        let bulkhead = Bulkhead::builder(MAX_IN_FLIGHT).queue(u32::MAX, MAX_WAIT);
         Self(matches!(backend, Backend::Redis { .. }).then(|| bulkhead.build()))
     }
 

@@ -103,7 +103,7 @@ impl Provider {
             .no_timeout()
             .breaker(config.breaker)
             // The number of workers bounds the queue.
-            .bulkhead(Bulkhead::builder(concurrency.into()).queue(u32::MAX).max_wait(MAX_WAIT))
+            .bulkhead(Bulkhead::builder(concurrency.into()).queue(u32::MAX, MAX_WAIT))
             .rate_limit(rate_limit)
             .rate_limit_max_wait(max_wait_for_token(rate_limit))
             .observer(observe::tracing(config.name.as_str()))

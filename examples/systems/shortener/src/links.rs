@@ -10,12 +10,21 @@ use common::{Problem, jobs};
 use crate::cache::LinkCache;
 use crate::codes::Codes;
 use crate::db;
-use crate::error::Result;
+use crate::error::{Result, WriteError};
 use crate::link::{self, Link, LinkId, LinkName};
 use crate::retention::DeleteClicks;
 
 /// The number of collisions after which a node gives up.
 const ATTEMPTS: usize = 100;
+
+/// How a new link is committed.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Commit {
+    /// With its statement if possible, which saves two round trips. After most errors, the link may exist.
+    Implicit,
+    /// In a step of its own, so an error before that step proves that the link does not exist.
+    Explicit,
+}
 
 pub(crate) struct Links {
     db: Db,
@@ -31,32 +40,56 @@ impl Links {
     /// Gives a link its id, and stores it. Unless it has an alias, it also gets a code of `length` characters.
     ///
     /// Returns `None` if the alias is taken.
-    pub(crate) async fn create(&self, link: Link, length: u32) -> Result<Option<Link>> {
+    pub(crate) async fn create(
+        &self,
+        link: Link,
+        length: u32,
+        commit: Commit,
+    ) -> Result<Option<Link>, WriteError> {
         let created_at = common::time::now();
         let id = LinkId::generate(created_at).map_err(Problem::unavailable)?;
         let link = Link { id, created_at, ..link };
 
         if link.code.is_empty() {
-            self.create_with_code(link, length).await.map(Some)
+            self.create_with_code(link, length, commit).await.map(Some)
         } else {
             self.create_with_alias(link).await
         }
     }
 
     /// Needs no invalidation: nobody knows the code yet, and a guess of it is cached only for a second.
-    async fn create_with_code(&self, mut link: Link, length: u32) -> Result<Link> {
+    async fn create_with_code(
+        &self,
+        mut link: Link,
+        length: u32,
+        commit: Commit,
+    ) -> Result<Link, WriteError> {
         for _ in 0..ATTEMPTS {
             link.code = self.codes.next(length).await.map_err(Problem::unavailable)?;
 
             // A code can happen to be a path of the service, or an alias that a client has chosen.
-            if link::is_code(&link.code) && db::links::create(&self.db, &link).await? {
+            if link::is_code(&link.code) && self.insert(&link, commit).await? {
                 return Ok(link);
             }
         }
-        Err(Problem::unavailable(format!("found no free code of {length} characters")))
+        Err(Problem::unavailable(format!("found no free code of {length} characters")).into())
     }
 
-    async fn create_with_alias(&self, link: Link) -> Result<Option<Link>> {
+    /// Returns `false` if the name of the link is taken.
+    async fn insert(&self, link: &Link, commit: Commit) -> Result<bool, WriteError> {
+        if commit == Commit::Implicit && link.tags.is_empty() {
+            return db::links::insert_without_tags(&self.db, link)
+                .await
+                .map_err(WriteError::of_commit);
+        }
+
+        let mut tx = self.db.begin().await?;
+        let is_created = db::links::insert(&mut tx, link).await?;
+        tx.commit().await.map_err(WriteError::of_commit)?;
+        Ok(is_created)
+    }
+
+    async fn create_with_alias(&self, link: Link) -> Result<Option<Link>, WriteError> {
         // The database's clock, so that a node whose clock is ahead cannot give away a link that still works.
         let now = self.db.now().await?;
 
@@ -75,7 +108,7 @@ impl Links {
         &self,
         name: &LinkName,
         change: impl FnOnce(Option<Link>) -> Option<Link>,
-    ) -> Result<bool> {
+    ) -> Result<bool, WriteError> {
         let mut tx = self.db.begin().await?;
         let old = db::links::lock(&mut tx, name).await?;
         let new = change(old.clone());
@@ -101,7 +134,7 @@ impl Links {
         // A commit that reports an error may still have happened.
         let committed = tx.commit().await;
         self.cache.invalidate(name);
-        committed?;
+        committed.map_err(WriteError::of_commit)?;
         Ok(true)
     }
 }

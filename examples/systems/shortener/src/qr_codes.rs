@@ -22,7 +22,7 @@ pub(crate) struct QrCodes {
 
 impl QrCodes {
     pub(crate) fn new() -> Self {
-        let threads = Bulkhead::builder(THREADS).max_per_key(1).queue(256).max_wait(MAX_WAIT);
+        let threads = Bulkhead::builder(THREADS).max_per_key(1).queue(256, MAX_WAIT);
         Self { threads: threads.build() }
     }
 

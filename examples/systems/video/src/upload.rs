@@ -64,7 +64,7 @@ pub(crate) struct Uploads {
 impl Uploads {
     pub(crate) fn new(db: &Db, objects: &Objects, quota: Quota) -> Self {
         let bulkhead = |permits, per_key| {
-            Bulkhead::builder(permits).max_per_key(per_key).queue(4096).max_wait(MAX_WAIT).build()
+            Bulkhead::builder(permits).max_per_key(per_key).queue(4096, MAX_WAIT).build()
         };
         Self {
             db: db.clone(),

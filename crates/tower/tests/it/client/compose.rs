@@ -86,7 +86,7 @@ const LIMIT: usize = 2;
 
 impl Limits {
     fn new() -> Self {
-        let bulkhead = Bulkhead::builder(LIMIT as u32).queue(10).build();
+        let bulkhead = Bulkhead::builder(LIMIT as u32).queue(10, Duration::MAX).build();
         Self { semaphore: Arc::new(Semaphore::new(LIMIT)), bulkhead }
     }
 
@@ -147,7 +147,7 @@ fn clients(limits: &Limits) -> Vec<(&'static str, [Client; 3])> {
         let policy = retry(3).hedge(hedge());
         policy
             .breaker(breaker())
-            .bulkhead(Bulkhead::builder(LIMIT as u32).queue(10))
+            .bulkhead(Bulkhead::builder(LIMIT as u32).queue(10, Duration::MAX))
             .build()
             .unwrap()
     };

@@ -26,7 +26,7 @@ type Shared = Bulkhead;
 
 fn bulkhead(limit: u32, queue: u32) -> Shared {
     let max_wait = Duration::from_secs(1);
-    let bulkhead = Bulkhead::builder(limit).queue(queue).max_wait(max_wait);
+    let bulkhead = Bulkhead::builder(limit).queue(queue, max_wait);
     bulkhead.build()
 }
 

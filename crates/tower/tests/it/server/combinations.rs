@@ -90,7 +90,7 @@ impl Part {
                 BoxCloneService::new(crate::support::limit_all(limiter).layer(inner))
             }
             Self::Bulkhead => {
-                let bulkhead = Bulkhead::builder(2).queue(1_000).build();
+                let bulkhead = Bulkhead::builder(2).queue(1_000, Duration::MAX).build();
                 BoxCloneService::new(BulkheadLayer::new(bulkhead).layer(inner))
             }
             Self::Timeout => BoxCloneService::new(TimeoutLayer::new(minute).layer(inner)),

@@ -1,6 +1,7 @@
 //! Requests with an `Idempotency-Key`, and the table of one process.
 
 mod fingerprints;
+mod payments;
 mod table;
 mod timeouts;
 
@@ -25,7 +26,7 @@ use tower::{Layer, ServiceExt, service_fn};
 use tower_http::catch_panic::CatchPanicLayer;
 use voussoir_breaker::{Policy, Retry};
 use voussoir_core::ManualClock;
-use voussoir_tower::{IdempotencyLayer, IdempotencyTable, PolicyLayer, Rerun, TimeoutLayer};
+use voussoir_tower::{IdempotencyLayer, IdempotencyTable, PolicyLayer, TimeoutLayer};
 
 use crate::support::{drop_after, header};
 
@@ -100,27 +101,24 @@ async fn repeats_wait_and_get_the_same_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_status_and_the_level_decide_whether_a_repeat_runs() {
-    let groups: [(&[u16], Option<Rerun>); 4] = [
-        (&[200, 202, 301, 303, 400, 402, 404, 422, 499], None),
-        (&[307, 308, 401, 403, 408, 409, 412, 415, 425, 428, 429, 503], Some(Rerun::Rejected)),
-        (&[500, 501, 502, 507], Some(Rerun::Failed)),
-        (&[504], Some(Rerun::Interrupted)),
-    ];
-    for level in [Rerun::Rejected, Rerun::Failed, Rerun::Interrupted] {
-        for (statuses, lowest) in groups {
-            for status in statuses {
-                let app = app(layer().rerun(level));
-                let path = format!("/{status}");
-                let answers = join_all([0, 1].map(|_| send(&app, post(&path, "k", "")))).await;
+async fn the_status_decides_whether_a_repeat_runs() {
+    let rejections =
+        [307, 308, 401, 403, 407, 409, 411, 412, 415, 417, 421, 423, 425, 426, 428, 429, 431];
+    for is_idempotent in [false, true] {
+        for status in 200..600 {
+            let app = app(if is_idempotent { layer().idempotent_handler() } else { layer() });
+            let path = format!("/{status}");
+            let answers = join_all([0, 1].map(|_| send(&app, post(&path, "k", "")))).await;
 
-                let repeat = match lowest {
-                    None => format!("{status} run 1"),
-                    Some(lowest) if lowest <= level => format!("{status} run 2"),
-                    Some(_) => "409 unknown".to_owned(),
-                };
-                assert_eq!(answers, [format!("{status} run 1"), repeat], "{level:?}");
-            }
+            let is_failure = status == 408 || status >= 500;
+            let repeat = if is_failure && !is_idempotent {
+                "409 unknown".to_owned()
+            } else if is_failure || rejections.contains(&status) {
+                format!("{status} run 2")
+            } else {
+                format!("{status} run 1")
+            };
+            assert_eq!(answers, [format!("{status} run 1"), repeat]);
         }
     }
 }
@@ -223,15 +221,15 @@ async fn a_request_runs_once_whenever_its_client_disconnects() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_reaches_the_server_and_frees_the_key() {
-    let app = app(layer()).layer(CatchPanicLayer::new());
+async fn a_panic_frees_the_key_of_an_idempotent_handler() {
+    let app = app(layer().idempotent_handler()).layer(CatchPanicLayer::new());
     assert_eq!(send(&app, post("/0", "k", "")).await, "500 Service panicked");
     assert_eq!(send(&app, post("/200", "k", "")).await, "200 run 2");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_keeps_the_key_if_only_rejected_requests_run_again() {
-    let app = app(layer().rerun(Rerun::Rejected)).layer(CatchPanicLayer::new());
+async fn a_panic_reaches_the_server_and_keeps_the_key() {
+    let app = app(layer()).layer(CatchPanicLayer::new());
     assert_eq!(send(&app, post("/0", "k", "")).await, "500 Service panicked");
     assert_eq!(send(&app, post("/0", "k", "")).await, "409 unknown");
 }

@@ -129,7 +129,7 @@ impl Passwords {
         getrandom::fill(&mut secret)?;
 
         Ok(Self {
-            threads: Bulkhead::builder(2).max_per_key(1).queue(128).max_wait(MAX_WAIT).build(),
+            threads: Bulkhead::builder(2).max_per_key(1).queue(128, MAX_WAIT).build(),
             guesses: Guesses::new(),
             matches: Cache::builder(10_000).ttl(CACHED_FOR).build()?,
             secret,

@@ -85,7 +85,7 @@ impl Finished {
 
 /// Creates the queue for a number of connections.
 pub(super) fn turns(connections: u32) -> Bulkhead {
-    Bulkhead::builder(connections).queue(4096).max_wait(MAX_WAIT).build()
+    Bulkhead::builder(connections).queue(4096, MAX_WAIT).build()
 }
 
 /// Waits for the turn of the current client.

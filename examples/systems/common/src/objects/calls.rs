@@ -64,7 +64,7 @@ impl Calls {
 
         Ok(Self {
             system,
-            turns: turns.queue(QUEUE).max_wait(timeout).build(),
+            turns: turns.queue(QUEUE, timeout).build(),
             policy,
             timeout,
             is_up: AtomicBool::new(true),

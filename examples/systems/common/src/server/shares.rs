@@ -48,7 +48,7 @@ impl Shares {
         let running = u32::from(options.client_requests);
         let queued = |share: u32, clients: u32| {
             let builder = Bulkhead::builder(share * clients).max_per_key(share);
-            builder.queue(QUEUE).max_wait(MAX_WAIT).build()
+            builder.queue(QUEUE, MAX_WAIT).build()
         };
         // Streams leave a fifth of the connections to requests.
         let streams = Bulkhead::builder(max_connections() / 5 * 4);

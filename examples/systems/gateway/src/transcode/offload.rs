@@ -19,7 +19,7 @@ pub(super) const SMALL: usize = 8 << 10;
 static THREADS: LazyLock<Bulkhead> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
     let bulkhead = Bulkhead::builder(cores.max(2)).max_per_key(1);
-    bulkhead.queue(10_000).max_wait(Duration::from_secs(20)).build()
+    bulkhead.queue(10_000, Duration::from_secs(20)).build()
 });
 
 /// Runs `translate` for a message of `size` bytes.

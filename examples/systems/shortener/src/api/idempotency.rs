@@ -1,11 +1,15 @@
 //! Requests with an `Idempotency-Key`: a client that retries its request gets the same link.
 
+use axum::Extension;
 use axum::response::{IntoResponse, Response};
 use common::Problem;
-use voussoir::tower::{IdempotencyLayer, IdempotencyTable, Refusal};
+use http::HeaderMap;
+use voussoir::tower::{IdempotencyLayer, IdempotencyTable, NoEffect, Refusal};
 
 use super::shorten::owner;
 use crate::app::App;
+use crate::error::WriteError;
+use crate::links::Commit;
 
 /// Enough for any new link. An error can echo its request, so a client could otherwise store 64 KiB with each key.
 const MAX_RESPONSE: usize = 2 << 10;
@@ -23,6 +27,20 @@ pub(super) fn layer(app: &App) -> IdempotencyLayer {
 
     IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 8 << 20), owner)
         .max_response(MAX_RESPONSE)
+}
+
+/// Without proof that its link was not stored, a request that fails in an outage would block its key for a day.
+pub(super) fn commit_for(request: &HeaderMap) -> Commit {
+    if request.contains_key("idempotency-key") { Commit::Explicit } else { Commit::Implicit }
+}
+
+impl IntoResponse for WriteError {
+    fn into_response(self) -> Response {
+        match self {
+            Self::NotStored(problem) => (Extension(NoEffect), problem).into_response(),
+            Self::MaybeStored(problem) => problem.into_response(),
+        }
+    }
 }
 
 /// Adds the reason to a rejection by the middleware.

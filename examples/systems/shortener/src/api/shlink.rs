@@ -51,7 +51,7 @@ pub(super) fn routes(app: &Arc<App>) -> Routes<Arc<App>> {
 
 fn team_routes() -> Routes<Arc<App>> {
     // A search can scan a whole table. Half of SQLite's connections for reading stay free for redirects.
-    let reports = Bulkhead::builder(2).queue(64).max_wait(Duration::from_secs(10)).build();
+    let reports = Bulkhead::builder(2).queue(64, Duration::from_secs(10)).build();
     let report = |route: Route<_>| {
         route.cost(REPORT).layer(from_fn_with_state(reports.clone(), with_permit))
     };

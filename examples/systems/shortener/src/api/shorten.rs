@@ -10,9 +10,9 @@ use axum::middleware::{map_request_with_state, map_response};
 use axum::response::IntoResponse;
 use common::routes::{Routes, post};
 use common::{Error, JsonBody, Problem, guard, time};
-use http::StatusCode;
 use http::header::LOCATION;
 use http::request::Parts;
+use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 use voussoir::ratelimit::{Limit, Plan, RateLimiter};
@@ -22,7 +22,7 @@ use super::caller::Caller;
 use super::{WRITE, idempotency, validate};
 use crate::app::App;
 use crate::codes;
-use crate::error::Result;
+use crate::error::{Result, WriteError};
 use crate::link::Link;
 
 /// Enough for the longest URL, even if JSON escapes each of its characters.
@@ -53,7 +53,11 @@ pub(super) fn routes(app: &Arc<App>) -> Result<Routes<Arc<App>>, Error> {
     Ok(guard::same_origin(Routes::new().route("/shorten", route)))
 }
 
-async fn shorten(caller: Caller, JsonBody(new): JsonBody<NewLink>) -> Result<impl IntoResponse> {
+async fn shorten(
+    caller: Caller,
+    headers: HeaderMap,
+    JsonBody(new): JsonBody<NewLink>,
+) -> Result<impl IntoResponse, WriteError> {
     let app = &caller.app;
     let link = Link {
         url: caller.target(&new.url)?,
@@ -69,9 +73,10 @@ async fn shorten(caller: Caller, JsonBody(new): JsonBody<NewLink>) -> Result<imp
         app.retention.admit_public_link()?;
     }
 
-    let Some(link) = app.links.create(link, codes::LENGTH).await? else {
+    let commit = idempotency::commit_for(&headers);
+    let Some(link) = app.links.create(link, codes::LENGTH, commit).await? else {
         let detail = "This alias is taken.";
-        return Err(Problem::new(StatusCode::CONFLICT, "shortener:alias-taken", detail));
+        return Err(Problem::new(StatusCode::CONFLICT, "shortener:alias-taken", detail).into());
     };
 
     if !caller.is_team {

@@ -56,20 +56,12 @@ fn select_by_name(name: &LinkName) -> Sql {
     query
 }
 
-/// Adds a link. Returns `false` if its name is taken.
-pub(crate) async fn create(db: &Db, link: &Link) -> Result<bool> {
-    // Most links need only one statement, and so only one round trip.
-    if link.tags.is_empty() {
-        return Ok(db.execute(insert_row(link)).await? > 0);
-    }
-
-    let mut tx = db.begin().await?;
-    let is_created = insert(&mut tx, link).await?;
-    tx.commit().await?;
-    Ok(is_created)
+/// Adds a link that has no tags, in one round trip. Returns `false` if its name is taken.
+pub(crate) async fn insert_without_tags(db: &Db, link: &Link) -> Result<bool> {
+    Ok(db.execute(insert_row(link)).await? > 0)
 }
 
-/// Like [`create`], as a step of a transaction.
+/// Adds a link. Returns `false` if its name is taken.
 pub(crate) async fn insert(tx: &mut Tx, link: &Link) -> Result<bool> {
     if tx.execute(insert_row(link)).await? == 0 {
         return Ok(false);

@@ -1,9 +1,11 @@
 //! Requests with an `Idempotency-Key`.
 
+use common::db::sql;
 use futures_util::future::join_all;
+use serde_json::{Value, json};
 use testing::{Data, Program};
 
-use crate::{client, example, start};
+use crate::{client, database, example, start};
 
 #[tokio::test]
 async fn a_retried_request_gets_the_same_link() {
@@ -34,4 +36,53 @@ async fn a_retried_request_gets_the_same_link() {
     let of_team = send(&nodes[0], "10.0.0.1", "secret", "a").await;
     assert_ne!(of_team, links[0]);
     assert_eq!(send(&nodes[0], "10.0.0.3", "secret", "a").await, of_team);
+}
+
+/// Asks for a link with a code and for one with an alias, always with the same two keys. Returns the statuses.
+async fn shorten_both(node: &Program) -> [u16; 2] {
+    let send = async |key: &str, link: Value| {
+        let request = client().post(node.url("/shorten")).header("idempotency-key", key);
+        request.json(&link).send().await.unwrap().status().as_u16()
+    };
+
+    let alias = json!({ "url": "https://example.com/", "alias": "sale" });
+    [send("code", example("a")).await, send("alias", alias).await]
+}
+
+#[tokio::test]
+async fn a_failure_before_the_commit_frees_the_key() {
+    let data = Data::new();
+    let node = start(&data, &[]);
+    let db = database(&data).await;
+
+    db.execute(sql!("alter table urls rename to lost")).await.unwrap();
+    assert_eq!(shorten_both(&node).await, [503; 2]);
+
+    db.execute(sql!("alter table lost rename to urls")).await.unwrap();
+    for _ in 0..2 {
+        assert_eq!(shorten_both(&node).await, [201; 2]);
+    }
+    assert_eq!(db.one::<i64>(sql!("select count(*) from urls")).await.unwrap(), 2);
+}
+
+#[tokio::test]
+async fn a_failed_commit_keeps_the_key() {
+    let data = Data::local();
+    let node = start(&data, &[]);
+    let db = database(&data).await;
+
+    // SQLite checks a deferred constraint at the commit.
+    for statement in [
+        sql!(
+            "create table trap(id integer primary key, parent references trap deferrable initially deferred)"
+        ),
+        sql!(
+            "create trigger fail after insert on urls begin insert into trap(parent) values (-1); end"
+        ),
+    ] {
+        db.execute(statement).await.unwrap();
+    }
+
+    assert_eq!(shorten_both(&node).await, [503; 2]);
+    assert_eq!(shorten_both(&node).await, [409; 2]);
 }

@@ -19,6 +19,7 @@ use crate::db::{self, Page, Scope};
 use crate::domains::Redirects;
 use crate::error::{Result, invalid};
 use crate::link::Link;
+use crate::links::Commit;
 
 /// The maximum number of tags of a link.
 const MAX_TAGS: usize = 50;
@@ -130,7 +131,7 @@ pub(super) async fn create(caller: Caller, Json(new): Json<NewLink>) -> Answer {
         app.domains.save(&link.domain, Redirects::new()).await?;
     }
 
-    let Some(link) = app.links.create(link, length).await? else {
+    let Some(link) = app.links.create(link, length, Commit::Implicit).await? else {
         return Err(problem(StatusCode::BAD_REQUEST, "non-unique-slug", "This alias is taken."));
     };
     Ok(Json(describe(&caller, &CountedLink { link, clicks: 0 })))

@@ -10,7 +10,7 @@ use voussoir_core::duration;
 const NONE: &str = "none";
 
 #[expect(clippy::ref_option, reason = "serde passes a reference")]
-pub(super) fn serialize<S: Serializer>(
+pub(crate) fn serialize<S: Serializer>(
     timeout: &Option<Duration>,
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
@@ -20,7 +20,7 @@ pub(super) fn serialize<S: Serializer>(
     }
 }
 
-pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Duration>, D::Error> {
     deserializer.deserialize_option(Timeout)

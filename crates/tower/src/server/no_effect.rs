@@ -1,0 +1,50 @@
+//! The proof that a request had no effect, so that its retry may run.
+
+use http::{Request, Response};
+
+/// A response extension by which a handler tells an [`IdempotencyLayer`](crate::IdempotencyLayer) that the request had no
+/// effect. The layer then frees the key, whatever the status is, so a retry runs.
+///
+/// ```
+/// use axum::response::{IntoResponse, Response};
+/// use axum::{Extension, http::StatusCode};
+/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// use voussoir::tower::NoEffect;
+///
+/// # struct Transaction;
+/// # impl Transaction { async fn commit(self) -> std::io::Result<()> { Ok(()) } }
+/// # async fn begin_and_insert_payment() -> std::io::Result<Transaction> { Ok(Transaction) }
+/// async fn pay() -> Response {
+///     // A transaction that fails before its commit has changed nothing.
+///     let Ok(transaction) = begin_and_insert_payment().await else {
+///         return (StatusCode::SERVICE_UNAVAILABLE, Extension(NoEffect)).into_response();
+///     };
+///
+///     match transaction.commit().await {
+///         Ok(()) => StatusCode::CREATED.into_response(),
+///         // Perhaps only the reply was lost, so the key must stay used.
+///         Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+///     }
+/// }
+/// ```
+///
+/// Without axum, call `response.extensions_mut().insert(NoEffect)`.
+///
+/// Add it only with proof, such as a rollback, or a connection that was never opened. A timeout, a reset connection, and
+/// status 5xx of another service prove nothing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct NoEffect;
+
+/// Marks a request whose idempotency key was granted.
+///
+/// A `Refusal` alone is no proof: after its effect, a handler may call another service and return that one's refusal.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyGranted;
+
+/// Adds [`NoEffect`] to the response of a layer that has not passed `request` on, if the request holds a key.
+pub(crate) fn rejected<A, B>(request: &Request<A>, mut response: Response<B>) -> Response<B> {
+    if request.extensions().get::<KeyGranted>().is_some() {
+        response.extensions_mut().insert(NoEffect);
+    }
+    response
+}
