@@ -59,6 +59,8 @@ pub struct HintStoreFull<T> {
 struct Target<T> {
     hints: VecDeque<Hint<T>>,
     bytes: usize,
+    /// `false` after the clock was set back, when a valid hint can precede expired ones.
+    is_in_order: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -138,9 +140,10 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         self.next_id += 1;
         self.bytes += needed;
 
-        let empty = || Target { hints: VecDeque::new(), bytes: 0 };
+        let empty = || Target { hints: VecDeque::new(), bytes: 0, is_in_order: true };
         let target = self.targets.entry(target).or_insert_with(empty);
         target.bytes += needed;
+        target.is_in_order &= target.hints.back().is_none_or(|last| last.since <= now);
         target.hints.push_back(hint);
         Ok(())
     }
@@ -161,11 +164,9 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     }
 
     /// Removes the hints that are older than the window and returns how many there were.
-    ///
-    /// It visits all hints, because one that was stored while the clock was ahead can precede expired ones.
     pub fn expire(&mut self, now: Nanos) -> usize {
-        let mut removed = 0;
-        for target in self.targets.values_mut() {
+        let mut removed = self.expire_oldest(now);
+        for target in self.targets.values_mut().filter(|target| !target.is_in_order) {
             target.hints.retain(|hint| {
                 let is_expired = hint.is_expired(now, self.window);
                 if is_expired {
@@ -176,8 +177,6 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
                 !is_expired
             });
         }
-
-        self.targets.retain(|_, target| !target.hints.is_empty());
         removed
     }
 
@@ -209,12 +208,11 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     }
 
     /// Stops at the first valid hint of each target, so that a push into a full store does not visit all hints.
-    fn expire_oldest(&mut self, now: Nanos) {
+    fn expire_oldest(&mut self, now: Nanos) -> usize {
         let window = self.window;
         let targets: Vec<_> = self.targets.keys().cloned().collect();
-        for target in &targets {
-            self.remove_while(target, |hint| hint.is_expired(now, window));
-        }
+        let expired = |hint: &Hint<T>| hint.is_expired(now, window);
+        targets.iter().map(|target| self.remove_while(target, expired)).sum()
     }
 
     fn remove_while(&mut self, name: &N, remove: impl Fn(&Hint<T>) -> bool) -> usize {
