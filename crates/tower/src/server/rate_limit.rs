@@ -25,7 +25,7 @@ use crate::server::headers::HeaderStyle;
 use crate::server::no_effect;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::server::rules::{Rules, request::RuleRequest};
-use crate::server::slots::{Checked, SlotLimiter};
+use crate::server::slots::{Asked, Checked, SlotLimiter};
 use crate::service::Layered;
 
 /// Middleware for rate limiting: limits how often clients may send requests, and rejects the excess with status 429 and
@@ -89,9 +89,6 @@ enum Limits {
     Key(SlotLimiter, Arc<KeyFn>),
     Rules(Rules),
 }
-
-/// The answer of the limiters, which is `None` if no limit applies, or the reason why none was asked.
-type Asked = Result<Answer<Option<Checked>>, RefusalReason>;
 
 /// What happens to a request after all waits.
 #[derive(Default)]
@@ -295,8 +292,11 @@ impl RateLimitLayer {
         let options = &*self.options;
         let RequestHead { parts, path, is_valid } = head.into();
 
-        let asked =
-            if is_valid { options.ask(&parts, &path) } else { Err(RefusalReason::HeadInvalid) };
+        let asked = if is_valid {
+            options.ask(&parts, &path)
+        } else {
+            Asked::refused(RefusalReason::HeadInvalid)
+        };
         let settled = settle(asked, options.shadow).await;
 
         let (response, ()) = settled.response(options.headers, false).into_parts();
@@ -311,7 +311,11 @@ impl RateLimitLayer {
 impl Options {
     #[inline]
     fn ask(&self, request: &Parts, path: &str) -> Asked {
-        self.ask_limiters(request, path).inspect_err(|reason| self.log(*reason))
+        let asked = self.ask_limiters(request, path);
+        if let Some(reason) = asked.refusal {
+            self.log(reason);
+        }
+        asked
     }
 
     #[inline]
@@ -320,11 +324,15 @@ impl Options {
 
         let answer = match &self.limits {
             Limits::Address(limiter) => {
-                let client = self.client(request).ok_or(RefusalReason::AddressMissing)?;
+                let Some(client) = self.client(request) else {
+                    return Asked::refused(RefusalReason::AddressMissing);
+                };
                 client.with_text(|id| limiter.check(&self.key(id, request), cost))
             }
             Limits::Key(limiter, key) => {
-                let id = key(request).ok_or(RefusalReason::KeyMissing)?;
+                let Some(id) = key(request) else {
+                    return Asked::refused(RefusalReason::KeyMissing);
+                };
                 limiter.check(&self.key(&id, request), cost)
             }
             Limits::Rules(rules) => {
@@ -334,10 +342,11 @@ impl Options {
             }
         };
 
-        Ok(match answer {
+        let answer = match answer {
             Answer::Now(checked) => Answer::Now(Some(checked)),
             later => Answer::later(async { Some(later.await) }),
-        })
+        };
+        Asked { answer, refusal: None }
     }
 
     /// Returns the key `id` with the limit or the plan of the request.
@@ -405,9 +414,10 @@ where
 
         match asked {
             // Most requests need neither a wait nor a clone of the service.
-            Ok(Answer::Now(Some(Checked { decision, plan, slots })))
-                if decision.is_allowed() && slots.is_empty() && !shadow =>
-            {
+            Asked {
+                answer: Answer::Now(Some(Checked { decision, plan, slots })),
+                refusal: None,
+            } if decision.is_allowed() && slots.is_empty() && !shadow => {
                 RateLimitFuture::allowed(self.inner.call(request), style, decision, plan)
             }
             asked => {
@@ -420,12 +430,8 @@ where
 
 /// Waits for the answer of the limiters, and for the delay of a leaky bucket.
 async fn settle(asked: Asked, shadow: bool) -> Settled {
-    let answer = match asked {
-        Ok(answer) => answer,
-        Err(_) if shadow => return Settled::default(),
-        Err(reason) => return Settled { refusal: Some(Refusal::new(reason, None)), limit: None },
-    };
-    let Some(mut checked) = answer.await else { return Settled::default() };
+    let refusal = asked.refusal.filter(|_| !shadow).map(|reason| Refusal::new(reason, None));
+    let Some(mut checked) = asked.answer.await else { return Settled { refusal, limit: None } };
 
     if shadow {
         checked.use_slots();
@@ -437,7 +443,8 @@ async fn settle(asked: Asked, shadow: bool) -> Settled {
     let denied = checked.decision.into_result().err();
     Settled {
         refusal: denied
-            .map(|denied| Refusal::new(RefusalReason::RateLimited, denied.retry_after())),
+            .map(|denied| Refusal::new(RefusalReason::RateLimited, denied.retry_after()))
+            .or(refusal),
         limit: Some((checked.decision, checked.plan)),
     }
 }

@@ -47,7 +47,7 @@ pub enum RefusalReason {
     KeyMissing,
     /// The server did not pass the address of the client to the rate limit: status 500, or `INTERNAL`.
     AddressMissing,
-    /// Servers could read the path in [too many ways](crate::PathPattern#spellings) to count it: status 400.
+    /// Servers could read the path in [too many ways](crate::PathPattern#spellings) to find its key: status 400.
     PathAmbiguous,
     /// A [`RequestHead`](crate::RequestHead) has an invalid method or target, or too many headers: status 400.
     HeadInvalid,

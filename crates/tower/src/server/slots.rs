@@ -15,6 +15,8 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use voussoir_ratelimit::{Answer, Decision, Key, Plan, RateLimit};
 
+use crate::server::refusal::RefusalReason;
+
 /// Bounds the memory of one limiter. Further slots stay unused.
 const MAX_ABANDONED: usize = 10_000;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,6 +26,21 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct SlotLimiter {
     pub(crate) limiter: Arc<dyn RateLimit>,
     abandoned: Arc<AbandonedSlots>,
+}
+
+/// A request about which the limiters have been asked.
+pub(crate) struct Asked {
+    /// `None` if no limit applies.
+    pub(crate) answer: Answer<Option<Checked>>,
+    /// Why the request is refused even if the limits allow it.
+    pub(crate) refusal: Option<RefusalReason>,
+}
+
+impl Asked {
+    /// Refuses a request that no limiter can count.
+    pub(crate) fn refused(reason: RefusalReason) -> Self {
+        Self { answer: Answer::Now(None), refusal: Some(reason) }
+    }
 }
 
 /// The decision on a request, and the slots that it must wait for.

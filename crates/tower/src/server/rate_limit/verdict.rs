@@ -44,8 +44,8 @@ impl RateLimitVerdict {
 
     /// Returns the decision of the strictest limit. Its delay has already passed.
     ///
-    /// Returns `None` if no limit has decided: no rule applies, the limits are shadows, or the request is refused for
-    /// another reason, such as a missing key.
+    /// Returns `None` if no limit has decided: no rule applies, the limits are shadows, or the request cannot be
+    /// counted, for example because it lacks its key.
     pub fn decision(&self) -> Option<Decision> {
         self.decision
     }

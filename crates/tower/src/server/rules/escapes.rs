@@ -1,26 +1,31 @@
 //! The kinds of percent-decoding that servers use.
 
-use percent_encoding::{percent_decode_str, percent_encode_byte};
+use percent_encoding::percent_encode_byte;
 
 /// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete it.
 pub(super) fn decode(text: &str) -> String {
-    escape_invalid_utf8(&percent_decode_str(text).collect::<Vec<_>>())
+    into_text(decode_bytes(text, None))
+}
+
+/// Like [`decode`], but returns `None` if [`decode_lossy`] or [`decode_legacy`] may have another result.
+pub(super) fn decode_well_formed(text: &str) -> Option<String> {
+    let decoded = String::from_utf8(decode_bytes(text, None)).ok()?;
+    (!decoded.contains("%u") && !decoded.contains("%U")).then_some(decoded)
 }
 
 /// Decodes each segment, so `%2F` does not separate segments.
 pub(super) fn decode_except_slashes(path: &str) -> String {
-    let segments = path.split('/').map(|segment| decode(segment).replace('/', "%2F"));
-    segments.collect::<Vec<_>>().join("/")
+    into_text(decode_bytes(path, Some(b'/')))
 }
 
 /// Decodes all escapes, and replaces invalid UTF-8 with U+FFFD.
 pub(super) fn decode_lossy(text: &str) -> String {
-    String::from_utf8_lossy(&percent_decode_str(text).collect::<Vec<_>>()).into_owned()
+    String::from_utf8_lossy(&decode_bytes(text, None)).into_owned()
 }
 
 /// Also decodes `%u002F`, and overlong UTF-8 such as `%C0%AF`, like old versions of IIS and Java.
 pub(super) fn decode_legacy(text: &str) -> String {
-    let bytes: Vec<_> = percent_decode_str(text).collect();
+    let bytes = decode_bytes(text, None);
     let mut decoded = Vec::new();
 
     let mut rest = &bytes[..];
@@ -36,6 +41,11 @@ pub(super) fn decode_legacy(text: &str) -> String {
     escape_invalid_utf8(&decoded)
 }
 
+/// Like [`escape_invalid_utf8`], but does not copy valid UTF-8.
+pub(super) fn into_text(bytes: Vec<u8>) -> String {
+    String::from_utf8(bytes).unwrap_or_else(|error| escape_invalid_utf8(error.as_bytes()))
+}
+
 /// Converts bytes into a string without losing any.
 pub(crate) fn escape_invalid_utf8(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
@@ -44,6 +54,37 @@ pub(crate) fn escape_invalid_utf8(bytes: &[u8]) -> String {
         text.extend(chunk.invalid().iter().copied().map(percent_encode_byte));
     }
     text
+}
+
+/// Decodes all escapes but those of the byte `except`.
+fn decode_bytes(text: &str, except: Option<u8>) -> Vec<u8> {
+    let mut decoded = Vec::with_capacity(text.len());
+    let mut rest = text.as_bytes();
+
+    while let Some(at) = rest.iter().position(|&byte| byte == b'%') {
+        decoded.extend(&rest[..at]);
+        rest = &rest[at + 1..];
+
+        let Some(byte) = hex_byte(rest) else {
+            decoded.push(b'%');
+            continue;
+        };
+        if Some(byte) == except {
+            decoded.extend(percent_encode_byte(byte).as_bytes());
+        } else {
+            decoded.push(byte);
+        }
+        rest = &rest[2..];
+    }
+
+    decoded.extend(rest);
+    decoded
+}
+
+/// Returns the value of the two hexadecimal digits with which `bytes` start.
+fn hex_byte(bytes: &[u8]) -> Option<u8> {
+    let [high, low] = bytes.first_chunk()?.map(|digit| char::from(digit).to_digit(16));
+    Some((high? << 4 | low?) as u8)
 }
 
 /// Returns the character and the length of the `%uXXXX` with which `bytes` start.

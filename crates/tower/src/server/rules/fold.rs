@@ -5,6 +5,7 @@ use std::cell::OnceCell;
 
 use unicode_normalization::UnicodeNormalization;
 
+use super::budget::{Budget, Work};
 use super::escapes::decode_lossy;
 use super::readings::trim;
 
@@ -17,15 +18,19 @@ pub(super) struct FoldedPath<'a> {
 pub(super) struct Segment<'a> {
     pub(super) text: &'a str,
     folded: OnceCell<Cow<'a, str>>,
+    budget: &'a Budget,
 }
 
 impl<'a> FoldedPath<'a> {
-    pub(super) fn new(reading: &'a str) -> Self {
+    /// Keeps only the first `depth` segments.
+    pub(super) fn new(reading: &'a str, depth: usize, budget: &'a Budget) -> Self {
         let relative = reading.strip_prefix('/').unwrap_or(reading);
-        let segments = relative.split_terminator('/');
+        let segments = relative.split_terminator('/').take(depth);
 
         Self {
-            segments: segments.map(|text| Segment { text, folded: OnceCell::new() }).collect(),
+            segments: segments
+                .map(|text| Segment { text, folded: OnceCell::new(), budget })
+                .collect(),
             has_trailing_slash: relative.ends_with('/'),
         }
     }
@@ -33,20 +38,35 @@ impl<'a> FoldedPath<'a> {
 
 impl Segment<'_> {
     pub(super) fn folded(&self) -> &str {
-        self.folded.get_or_init(|| fold(self.text))
+        self.folded.get_or_init(|| fold(self.text, self.budget))
+    }
+
+    pub(super) fn folds_to(&self, folded: &str) -> bool {
+        // Folding keeps the letters at the start, so most segments need not be folded.
+        let letters = self.text.bytes().take_while(u8::is_ascii_alphabetic);
+        letters.zip(folded.bytes()).all(|(one, other)| one.eq_ignore_ascii_case(&other))
+            && self.folded() == folded
     }
 }
 
 /// Returns the same string for all spellings of a segment that some router treats as equal.
-pub(super) fn fold(segment: &str) -> Cow<'_, str> {
+///
+/// The result means nothing if the budget is used up afterwards.
+pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     let is_folded = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
     if segment.bytes().all(is_folded) {
         return without_leading_zeros(segment).into();
     }
 
+    let segment = budget.spend(Work::Rewrite, segment).unwrap_or_default();
     // Some servers decode a path like a form.
     let decoded = decode_lossy(segment).replace('+', " ");
-    let folded: String = decoded.nfkd().flat_map(fold_case).map(to_ascii_digit).collect();
+    let folded: String = if decoded.is_ascii() {
+        decoded.to_ascii_lowercase()
+    } else {
+        let decomposed = budget.spend(Work::Normalize, &decoded).unwrap_or_default().nfkd();
+        budget.meter(Work::Fold, decomposed).flat_map(fold_case).map(to_ascii_digit).collect()
+    };
 
     let trimmed = trim(&folded);
     // Windows ignores dots and spaces at the end of a file name.
@@ -69,7 +89,8 @@ fn to_ascii_digit(digit: char) -> char {
     if digit.is_ascii() || !digit.is_numeric() {
         return digit;
     }
-    let value = ('\0'..digit).rev().take_while(|char| char.is_numeric()).count() % 10;
+    // At most two sets of digits are adjacent. Longer rows hold other numerals.
+    let value = ('\0'..digit).rev().take(19).take_while(|char| char.is_numeric()).count() % 10;
     char::from(b'0' + value as u8)
 }
 

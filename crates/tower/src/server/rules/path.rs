@@ -6,6 +6,7 @@ use std::str::FromStr;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use voussoir_core::ConfigError;
 
+use super::budget::Budget;
 use super::escapes::decode;
 use super::fold::{FoldedPath, Segment, fold};
 use super::segments::{is_dots, is_same, split};
@@ -61,7 +62,9 @@ use super::segments::{is_dots, is_same, split};
 ///   `/users/007`. If your handler equates further values, limit by an [attribute](crate::RuleKey::attribute).
 /// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb` counts for `a/b` and
 ///   also for `a`, because servers that decode first see the latter. An attribute avoids this, too.
-/// * A path with more than 64 readings, or with more than 8 keys in one rule, gets status 400.
+/// * **No path is expensive.** A path whose readings are [too costly to find](crate::path_readings), or that has more
+///   than 8 keys in one rule, counts as a possible match of every pattern. If one of those rules needs a segment as its
+///   key, the request then gets status 400, or 429 once it exceeds a limit.
 ///
 /// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need
 /// their own rules.
@@ -170,7 +173,7 @@ impl PathPattern {
     }
 
     /// Returns the number of segments.
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.segments.len()
     }
 
@@ -197,7 +200,7 @@ impl PathPattern {
 impl PatternSegment {
     fn compare(&self, segment: &Segment<'_>) -> Match {
         match self {
-            Self::Literal(literal) if literal.folded != segment.folded() => Match::Never,
+            Self::Literal(literal) if !segment.folds_to(&literal.folded) => Match::Never,
             Self::Literal(literal) if literal.is_written_as(segment.text) => Match::Certain,
             Self::Named(_) if !segment.text.is_empty() => Match::Certain,
             _ => Match::Possible,
@@ -210,7 +213,12 @@ impl Literal {
         let decoded = decode(text);
         let encoded = utf8_percent_encode(&decoded, ESCAPED).collect();
 
-        Self { text: text.to_owned(), decoded, encoded, folded: fold(text).into_owned() }
+        Self {
+            text: text.to_owned(),
+            decoded,
+            encoded,
+            folded: fold(text, &Budget::unlimited()).into_owned(),
+        }
     }
 
     fn is_written_as(&self, segment: &str) -> bool {

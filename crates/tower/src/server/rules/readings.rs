@@ -2,42 +2,19 @@
 //!
 //! Servers and proxies decode and normalize a path in a few steps, but they disagree about which steps to take, and in
 //! which order. A chain of proxies also repeats steps. So this file describes no particular server: it lists the steps,
-//! and applies them in every order until no new path appears.
+//! and applies them in every order until no new path appears. It skips the steps that cannot change a path.
 
 use std::borrow::Cow;
 use std::iter;
 
-use unicode_normalization::UnicodeNormalization;
+use unicode_normalization::{IsNormalized, UnicodeNormalization, is_nfkc_quick};
 
+use super::budget::Budget;
+use super::budget::Work::{Normalize, Rewrite, Scan};
 use super::escapes;
 
 /// A URL with a query, escaped inside a path, has about 20 readings.
 const MAX_READINGS: usize = 64;
-/// Bounds the work for one request: this is the size of all readings together, without the path itself.
-const MAX_BYTES: usize = 64 * 1024;
-
-const STEPS: [fn(&str) -> String; 15] = [
-    // WSGI, nginx, and Go decode the whole path, and others decode each segment.
-    escapes::decode,
-    escapes::decode_except_slashes,
-    escapes::decode_lossy,
-    escapes::decode_legacy,
-    // The fullwidth `／` becomes `/`, for example.
-    |path| path.nfkc().collect(),
-    |path| map_segments(path, trim),
-    // IIS, and the URL parsers of Node.js.
-    |path| path.replace('\\', "/"),
-    // Tomcat drops the parameters of each segment, and some routers read them as the query.
-    |path| map_segments(path, |segment| before(segment, ';')),
-    |path| before(path, ';'),
-    // A proxy has decoded these characters, and the next server parses the path again.
-    |path| before(path, '?'),
-    |path| before(path, '#'),
-    |path| before(path, '\0'),
-    remove_host,
-    merge_slashes,
-    remove_dot_segments,
-];
 
 /// Returns the paths that servers may see in `path`, starting with `path` itself.
 ///
@@ -45,8 +22,8 @@ const STEPS: [fn(&str) -> String; 15] = [
 /// requests for another server. `path` must not include the query. [`PathPattern`](crate::PathPattern) lists what
 /// servers do to a path.
 ///
-/// Returns `None` if there are more than 64 other readings, or if they have more than 64 KiB together. Refuse such a
-/// request.
+/// Returns `None` if there are more than 64 other readings, or if it is too costly to find them. The path could then
+/// mean anything, so refuse the request. An ordinary path of 2 KB is within these bounds, even with an escaped URL.
 ///
 /// ```
 /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
@@ -56,7 +33,14 @@ const STEPS: [fn(&str) -> String; 15] = [
 /// assert!(path_readings("/public/..%2Fadmin").unwrap().any(|path| path == "/admin"));
 /// ```
 pub fn path_readings(path: &str) -> Option<impl Iterator<Item = Cow<'_, str>>> {
-    let others = if is_plain(path) { Vec::new() } else { other_readings(path)? };
+    readings_within(path, &Budget::new())
+}
+
+pub(super) fn readings_within<'a>(
+    path: &'a str,
+    budget: &Budget,
+) -> Option<impl Iterator<Item = Cow<'a, str>> + use<'a>> {
+    let others = if is_plain(path) { Vec::new() } else { other_readings(path, budget)? };
 
     Some(iter::once(path.into()).chain(others.into_iter().map(Cow::Owned)))
 }
@@ -74,23 +58,21 @@ fn is_plain(path: &str) -> bool {
     })
 }
 
-fn other_readings(path: &str) -> Option<Vec<String>> {
+fn other_readings(path: &str, budget: &Budget) -> Option<Vec<String>> {
     let mut readings = vec![path.to_owned()];
-    let mut bytes = 0;
 
     let mut next = 0;
-    while next < readings.len() {
-        for step in STEPS {
-            let reading = step(&readings[next]);
-            if readings.contains(&reading) {
-                continue;
-            }
+    while let Some(path) = readings.get(next) {
+        let path = budget.spend(Scan, path)?;
+        let steps = [decodings(path, budget)?, normalizations(path, budget)?];
 
-            bytes += reading.len();
-            if readings.len() > MAX_READINGS || bytes > MAX_BYTES {
-                return None;
+        for reading in steps.into_iter().flatten() {
+            if !readings.contains(&reading) {
+                readings.push(reading);
             }
-            readings.push(reading);
+        }
+        if readings.len() > 1 + MAX_READINGS || budget.is_used_up() {
+            return None;
         }
         next += 1;
     }
@@ -99,24 +81,110 @@ fn other_readings(path: &str) -> Option<Vec<String>> {
     Some(readings)
 }
 
+/// Returns what one round of percent-decoding can make of a path.
+fn decodings(path: &str, budget: &Budget) -> Option<Vec<String>> {
+    let mut found = Vec::new();
+    if !path.contains('%') {
+        return Some(found);
+    }
+
+    // WSGI, nginx, and Go decode the whole path, and others decode each segment.
+    if let Some(decoded) = escapes::decode_well_formed(budget.spend(Scan, path)?) {
+        found.push(decoded);
+    } else {
+        for decode in [escapes::decode, escapes::decode_lossy, escapes::decode_legacy] {
+            found.push(decode(budget.spend(Rewrite, path)?));
+        }
+    }
+    if path.contains("%2F") || path.contains("%2f") {
+        found.push(escapes::decode_except_slashes(budget.spend(Scan, path)?));
+    }
+    Some(found)
+}
+
+/// Returns what each of the other steps can make of a path.
+fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
+    let mut found = Vec::new();
+
+    // The fullwidth `／` becomes `/`, for example.
+    if !path.is_ascii() {
+        found.push(normalize_unicode(path, budget)?);
+    }
+    if can_trim(path) {
+        found.push(trim_segments(budget.spend(Rewrite, path)?));
+    }
+    // IIS, and the URL parsers of Node.js.
+    if path.contains('\\') {
+        found.push(budget.spend(Scan, path)?.replace('\\', "/"));
+    }
+    if path.contains(';') {
+        found.push(remove_parameters(budget.spend(Scan, path)?));
+    }
+    // Some routers read parameters as the query. Or a proxy has decoded the path, and the next server parses it again.
+    for end in [';', '?', '#', '\0'] {
+        found.extend(path.split_once(end).map(|(start, _)| start.to_owned()));
+    }
+
+    if path.starts_with("//") {
+        found.push(remove_host(path));
+    }
+    if path.contains("//") {
+        found.push(merge_slashes(budget.spend(Scan, path)?));
+    }
+    if path.contains("./") || path.ends_with('.') {
+        found.push(remove_dot_segments(budget.spend(Rewrite, path)?));
+    }
+    Some(found)
+}
+
+fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
+    if is_nfkc_quick(budget.meter(Normalize, path.chars())) == IsNormalized::Yes {
+        return Some(path.to_owned());
+    }
+    Some(budget.meter(Normalize, budget.spend(Rewrite, path)?.nfkc()).collect())
+}
+
 /// Removes the characters that URL parsers and lenient servers ignore.
 pub(super) fn trim(segment: &str) -> String {
-    let is_ignored = |char: char| char.is_control() || matches!(char, '\u{FEFF}' | '\u{FFFD}');
     segment.replace(is_ignored, "").trim().to_owned()
 }
 
-fn map_segments(path: &str, change: fn(&str) -> String) -> String {
-    path.split('/').map(change).collect::<Vec<_>>().join("/")
+fn is_ignored(char: char) -> bool {
+    char.is_control() || matches!(char, '\u{FEFF}' | '\u{FFFD}')
 }
 
-fn before(text: &str, end: char) -> String {
-    text.split_once(end).map_or(text, |(start, _)| start).to_owned()
+/// Returns `false` only if [`trim`] changes no segment.
+fn can_trim(path: &str) -> bool {
+    let has_outer_space =
+        path.contains("/ ") || path.contains(" /") || path.trim().len() < path.len();
+    let has_control = path.bytes().min() < Some(b' ') || path.contains('\x7F');
+    let is_invisible = |char: char| !char.is_ascii() && (is_ignored(char) || char.is_whitespace());
+
+    has_outer_space || has_control || (!path.is_ascii() && path.contains(is_invisible))
+}
+
+fn trim_segments(path: &str) -> String {
+    path.replace(is_ignored, "").split('/').map(str::trim).collect::<Vec<_>>().join("/")
+}
+
+/// Drops the parameters of each segment, as Tomcat does.
+fn remove_parameters(path: &str) -> String {
+    let mut is_parameter = false;
+    retain_bytes(path, |byte| {
+        is_parameter = byte == b';' || (is_parameter && byte != b'/');
+        !is_parameter
+    })
 }
 
 fn merge_slashes(path: &str) -> String {
-    let mut chars: Vec<_> = path.chars().collect();
-    chars.dedup_by(|one, other| (*one, *other) == ('/', '/'));
-    chars.into_iter().collect()
+    let mut previous = 0;
+    retain_bytes(path, |byte| std::mem::replace(&mut previous, byte) != b'/' || byte != b'/')
+}
+
+fn retain_bytes(path: &str, mut keep: impl FnMut(u8) -> bool) -> String {
+    let mut bytes = path.as_bytes().to_vec();
+    bytes.retain(|&byte| keep(byte));
+    escapes::into_text(bytes)
 }
 
 /// Resolves `.` and `..` as RFC 3986 §5.2.4 does: `/a//../b` is `/a/b`.
@@ -140,9 +208,6 @@ fn remove_dot_segments(path: &str) -> String {
 
 /// Reads `//host/login` as `/login`, like a server that resolves the path against its own URL.
 fn remove_host(path: &str) -> String {
-    if !path.starts_with("//") {
-        return path.to_owned();
-    }
     let host_and_path = path.trim_start_matches('/');
     host_and_path.find('/').map_or("/", |start| &host_and_path[start..]).to_owned()
 }

@@ -171,12 +171,17 @@ impl Rule {
         self.shadow
     }
 
-    pub(super) fn has_path(&self) -> bool {
-        self.path.is_some()
+    /// Returns the number of segments of the pattern, if the rule has one.
+    pub(super) fn depth(&self) -> Option<usize> {
+        self.path.as_ref().map(PathPattern::len)
     }
 
-    /// Returns whether the rule applies to a request with this reading of its path. Without a reading, only rules for
-    /// all paths apply.
+    pub(super) fn has_segment_key(&self) -> bool {
+        self.key.segments().next().is_some()
+    }
+
+    /// Returns whether the rule applies to a request with this reading of its path. Without a reading, any pattern may
+    /// match.
     pub(super) fn compare(
         &self,
         request: &RuleRequest<'_>,
@@ -184,7 +189,7 @@ impl Rule {
     ) -> Match {
         let by_path = match (&self.path, path) {
             (Some(pattern), Some(path)) => pattern.compare(path),
-            (Some(_), None) => Match::Never,
+            (Some(_), None) => Match::Possible,
             (None, _) => Match::Certain,
         };
 
@@ -204,13 +209,17 @@ impl Rule {
             && self.attributes.iter().all(|(name, value)| request.attribute(name) == Some(value))
     }
 
-    /// Returns the key of a request, or `None` if the rule skips the request.
+    /// Returns the key of a request, or `None` if the rule skips the request. Without a reading of the path, the segments
+    /// in the key are empty.
     pub(super) fn key_of(
         &self,
         request: &RuleRequest<'_>,
         path: Option<&FoldedPath<'_>>,
     ) -> Result<Option<String>, RefusalReason> {
-        let segment = |name: &str| self.path.as_ref()?.named_segment(path?, name);
+        let segment = |name: &str| match path {
+            Some(path) => self.path.as_ref()?.named_segment(path, name),
+            None => Some(""),
+        };
         match (self.key.text(request, segment), self.missing) {
             (Some(key), _) => Ok(Some(key)),
             _ if self.key.has_client() && request.client.is_none() => {
@@ -251,7 +260,7 @@ impl Rule {
     /// Returns whether the keys of this rule and of `other` have the same meaning, so that `other`
     /// can take over the states.
     pub(super) fn has_same_keys(&self, other: &Self) -> bool {
-        let uses_path = self.key.segments().next().is_some();
+        let uses_path = self.has_segment_key();
         self.name == other.name && self.key == other.key && (!uses_path || self.path == other.path)
     }
 

@@ -1,8 +1,9 @@
 use voussoir_core::ConfigError;
 
+use super::budget::Budget;
 use super::fold::FoldedPath;
 use super::path::Match;
-use super::readings::path_readings;
+use super::readings::readings_within;
 use super::request::RuleRequest;
 use super::rule::Rule;
 use crate::server::refusal::RefusalReason;
@@ -12,6 +13,15 @@ const MAX_KEYS_PER_RULE: usize = 8;
 
 /// The position of a rule, and a key by which it counts a request.
 pub(super) type RuleAndKey = (usize, String);
+
+/// How the rules count a request.
+#[derive(Default)]
+pub(super) struct Matches {
+    /// Each rule and key once, in the order of the rules.
+    pub(super) keys: Vec<RuleAndKey>,
+    /// Why the request is refused even if the limits allow it.
+    pub(super) refusal: Option<RefusalReason>,
+}
 
 /// A validated list of rules, for use in [`Rules`](crate::Rules).
 ///
@@ -61,9 +71,7 @@ pub(super) type RuleAndKey = (usize, String);
 /// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a request in
 ///   [several ways](crate::PathPattern#spellings), it must pass the rules of each reading. This includes a repeated
 ///   header, of which some servers read the first line and some the last.
-/// * Rules find the readings of a path before they count the request, which is costly for a crafted path. No rule counts
-///   a request that gets status 400 for too many readings. To limit this work, put a
-///   [`RateLimitLayer::new`](crate::RateLimitLayer::new) in front of the rules.
+/// * The work for a path is bounded, and a request that is refused because of its path still counts against the limits.
 /// * Rules trust what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
 /// * If your server lets a header or a form field override the method, write its rules without methods.
@@ -132,31 +140,47 @@ impl RuleSet {
         self.rules.iter().position(|rule| rule.name() == name)
     }
 
-    /// Returns the rules and keys that count a request in any of its readings, each once, in the order of the rules.
-    pub(super) fn keys(&self, request: RuleRequest<'_>) -> Result<Vec<RuleAndKey>, RefusalReason> {
-        let mut rules_with_path = self.rules.iter().filter(|rule| rule.has_path()).peekable();
-        let readings = rules_with_path.peek().and_then(|_| path_readings(request.path));
+    /// Returns the rules and keys that count a request.
+    pub(super) fn matches(&self, request: RuleRequest<'_>) -> Matches {
+        let mut matches = match self.match_each_reading(request) {
+            Some(Matches { refusal: Some(RefusalReason::PathAmbiguous), .. }) | None => {
+                self.match_any_path(request)
+            }
+            // A request that only lacks a key takes no tokens.
+            Some(Matches { refusal: refusal @ Some(_), .. }) => {
+                Matches { keys: Vec::new(), refusal }
+            }
+            Some(matches) => matches,
+        };
 
-        let mut keys = Vec::new();
-        match readings {
-            Some(readings) => {
-                for reading in readings {
-                    let path = FoldedPath::new(&reading);
-                    for request in request.header_readings() {
-                        self.add_keys(&request, Some(&path), &mut keys)?;
-                    }
-                }
+        matches.keys.sort_by_key(|(index, _)| *index);
+        matches
+    }
+
+    /// Returns `None` if that is too costly.
+    fn match_each_reading(&self, request: RuleRequest<'_>) -> Option<Matches> {
+        let Some(depth) = self.rules.iter().filter_map(Rule::depth).max() else {
+            return Some(self.match_any_path(request));
+        };
+
+        let budget = Budget::new();
+        let mut matches = Matches::default();
+        for reading in readings_within(request.path, &budget)? {
+            // One more segment shows that the path is longer than all patterns.
+            let path = FoldedPath::new(&reading, depth + 1, &budget);
+            for request in request.header_readings() {
+                self.add_keys(&request, Some(&path), &mut matches);
             }
-            None if rules_with_path.all(Rule::is_shadow) => {
-                for request in request.header_readings() {
-                    self.add_keys(&request, None, &mut keys)?;
-                }
-            }
-            None => return Err(RefusalReason::PathAmbiguous),
         }
+        (!budget.is_used_up()).then_some(matches)
+    }
 
-        keys.sort_by_key(|(index, _)| *index);
-        Ok(keys)
+    fn match_any_path(&self, request: RuleRequest<'_>) -> Matches {
+        let mut matches = Matches::default();
+        for request in request.header_readings() {
+            self.add_keys(&request, None, &mut matches);
+        }
+        matches
     }
 
     /// Adds the rules and keys that count one reading of a request.
@@ -164,8 +188,8 @@ impl RuleSet {
         &self,
         request: &RuleRequest<'_>,
         path: Option<&FoldedPath<'_>>,
-        keys: &mut Vec<RuleAndKey>,
-    ) -> Result<(), RefusalReason> {
+        matches: &mut Matches,
+    ) {
         for (index, rule) in self.rules.iter().enumerate() {
             let matched = rule.compare(request, path);
             if matched == Match::Never {
@@ -173,21 +197,25 @@ impl RuleSet {
             }
 
             let added = match rule.key_of(request, path) {
-                Ok(Some(key)) => add_key(keys, (index, key)),
+                Ok(Some(key)) => add_key(&mut matches.keys, (index, key)),
                 Ok(None) => continue,
                 Err(reason) => Err(reason),
             };
             if rule.is_shadow() {
                 continue;
             }
-            added?;
+
+            matches.refusal = matches.refusal.or(added.err());
+            // The request has not paid for the real value of the segment, so it would evade that value's limit.
+            if path.is_none() && rule.has_segment_key() {
+                matches.refusal = Some(RefusalReason::PathAmbiguous);
+            }
 
             // After a match that is only possible, a strict server routes the request like a later rule.
             if self.order == RuleOrder::FirstMatch && matched == Match::Certain {
                 break;
             }
         }
-        Ok(())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::prelude::*;
 use voussoir_ratelimit::{ManualClock, RateLimiter};
 use voussoir_tower::{
@@ -142,7 +143,7 @@ fn a_request_counts_once_however_many_readings_it_has() {
 }
 
 #[test]
-fn a_path_with_too_many_readings_or_keys_is_refused_unless_no_rule_needs_it() {
+fn a_path_with_too_many_readings_or_keys_is_counted_and_refused_if_a_rule_needs_its_key() {
     let many_readings = format!("/%{}6Cogin", "25".repeat(100));
     let long_readings = format!("/{}/..%252F;a", "a".repeat(30_000));
     let many_keys = format!("/%{}61", "25".repeat(20));
@@ -153,11 +154,95 @@ fn a_path_with_too_many_readings_or_keys_is_refused_unless_no_rule_needs_it() {
         let verdict = now(limits.check(RequestHead::new("GET", &path)));
         assert_eq!(verdict.status(), 400);
         assert_eq!(verdict.refusal().unwrap().reason(), RefusalReason::PathAmbiguous);
+        assert_eq!(now(limits.check(RequestHead::new("GET", &path))).status(), 429);
 
         let all = Rule::new("all", "1/h".parse().unwrap(), "all".parse().unwrap());
         let rules = first_match([enforced().shadow(true), all]);
         assert_eq!([status(&rules, &path), status(&rules, &path)], [200, 429]);
     }
+}
+
+#[test]
+fn a_costly_path_counts_under_each_rule_and_reaches_no_exemption() {
+    let costly = [
+        format!("/%2541/%5Cb;c/%3Fd/%23e/{}%20", "a/".repeat(1000)),
+        format!("/{}%2541;c/%3Fd%20", "한".repeat(1000)),
+        format!("/{}%2541;c/%3Fd%20", "%EF%B7%BA".repeat(100)),
+        format!("/a{}", "\u{301}\u{316}".repeat(10_000)),
+        // These have few readings, but are costly to fold.
+        format!("/{}", "한".repeat(1500)),
+        format!("/{}", "+".repeat(30_000)),
+    ];
+    for (index, path) in costly.iter().enumerate() {
+        let rules = first_match([
+            rule("/health", "unlimited", "all"),
+            rule("/upload", "blocked", "all").method("POST"),
+            rule("/login", "1/h", "all"),
+            rule("/*", "1/h", "all"),
+        ]);
+        assert_eq!(
+            [path, "/login", "/x"].map(|path| status(&rules, path)),
+            [200, 429, 429],
+            "{index}"
+        );
+    }
+}
+
+#[test]
+fn ordinary_paths_of_2_kb_count_only_under_their_own_rules() {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    fn escape(text: &str) -> String {
+        utf8_percent_encode(text, RESERVED).collect()
+    }
+
+    let forms: [fn(&str, usize) -> String; 7] = [
+        |name, times| format!("/{}", escape(name).repeat(times)),
+        |name, times| format!("/{}", escape(name)).repeat(times),
+        |name, times| format!("/{}", name.replace(' ', "%20")).repeat(times),
+        |name, times| format!("/projects/7/files/{}", escape(&format!("{name}/")).repeat(times)),
+        |name, times| {
+            format!(
+                "/{}",
+                escape(&format!("https://a.example/{}?w=1&h=2", escape(name).repeat(times)))
+            )
+        },
+        |name, times| {
+            let query = format!("key={}&", escape(name)).repeat(times);
+            format!("/fetch/{}", escape(&format!("https://a.example/?{query}#top")))
+        },
+        |name, times| {
+            let next = escape(&format!("https://b.example/?q={}", escape(name).repeat(times)));
+            format!("/fetch/{}", escape(&format!("https://a.example/login?next={next}")))
+        },
+    ];
+    let names = [
+        "images",
+        "Annual Report",
+        "Привет мир",
+        "한글",
+        "資料（最終）",
+        "Résumé",
+        "Re\u{301}sume\u{301}",
+        "ملف",
+        "🙂",
+    ];
+    let rules = first_match([
+        rule("/login", "blocked", "all"),
+        rule("/admin/*", "blocked", "all"),
+        rule("/projects/{id}/*", "1000/h", "segment:id"),
+    ]);
+
+    let mut refused = Vec::new();
+    for (index, form) in forms.into_iter().enumerate() {
+        for name in names {
+            let paths = (1..2048).map(|times| form(name, times));
+            let path = paths.take_while(|path| path.len() <= 2048).last().unwrap();
+            if status(&rules, &path) != 200 {
+                refused.push((index, name));
+            }
+        }
+    }
+    assert_eq!(refused, []);
 }
 
 #[test]
@@ -180,6 +265,18 @@ fn a_repeated_header_neither_evades_a_rule_nor_gets_a_new_key() {
 }
 
 proptest! {
+    /// The budget can end at any step of the search, or while a segment is folded.
+    #[test]
+    fn no_padding_evades_a_rule(
+        padding in r"(%20|%2520|%09|%C2%A0|%EF%BB%BF|\+|\.|．){1,3}",
+        doublings in 0..12,
+        end in r"(|;a|%3Fa|/|/x/\.\.)",
+    ) {
+        let rules = first_match([rule("/login", "blocked", "all")]);
+        let path = format!("/LOGIN{}{end}", padding.repeat(1 << doublings));
+        prop_assert_eq!(status(&rules, &path), 429);
+    }
+
     /// So a chain of proxies finds no path that the rules have not seen.
     #[test]
     fn the_readings_of_a_reading_are_readings(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
