@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 use voussoir_breaker::{
-    Attempt, AttemptError, BorrowedPermit, Caller, CircuitBreaker, ErrorClass, ManualClock,
-    Outcome, Policy, Retry, StopReason,
+    Attempt, AttemptError, BorrowedPermit, Caller, CircuitBreaker, ErrorClass, Outcome, Policy,
+    Retry, StopReason,
 };
 use voussoir_core::internal::{AttemptFacts, Ending};
 

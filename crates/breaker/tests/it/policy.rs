@@ -168,7 +168,7 @@ fn debug_output_names_each_handle_and_shows_its_state() {
 #[test]
 fn a_call_whose_deadline_has_passed_makes_no_attempt() {
     let deadline = voussoir_breaker::Deadline::within(std::time::Duration::ZERO);
-    let policy = Policy::builder().retry(Retry::default()).build().unwrap().until(&deadline);
+    let policy = Policy::builder().retry(Retry::default()).build().unwrap().until(deadline);
 
     assert_eq!(policy.call(|_| Ok::<_, ()>(())).unwrap_err().attempts, 0);
 }

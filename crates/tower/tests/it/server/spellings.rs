@@ -273,7 +273,7 @@ proptest! {
         end in r"(|;a|%3Fa|/|/x/\.\.)",
     ) {
         let rules = first_match([rule("/login", "blocked", "all")]);
-        let path = format!("/LOGIN{}{end}", padding.repeat(1 << doublings));
+        let path = format!("/LOGIN{}{end}", padding.repeat(1_usize << doublings));
         prop_assert_eq!(status(&rules, &path), 429);
     }
 
