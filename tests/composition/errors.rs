@@ -27,7 +27,7 @@ use voussoir::quorum::{
 };
 use voussoir::ratelimit::{RateLimiter, StoreError, TokenBucket};
 use voussoir::redis::{RedisError, WorkerError};
-use voussoir::time::Nanos;
+use voussoir::time::{ManualClock, Nanos};
 use voussoir::tower::PolicyLayer;
 use voussoir::trie::{BuildError, OpenError, SwapError};
 use voussoir_sim::{CheckError, ServerError};
@@ -106,7 +106,11 @@ async fn the_chain_of_each_public_error_names_each_cause_once() {
 
 fn check_policies(checked: &mut Checked) {
     let plain = Policy::builder().build().unwrap();
-    let retrying = Policy::builder().retry(Retry::new(MS).idempotent()).build().unwrap();
+    let retrying = Policy::builder()
+        .retry(Retry::new(MS).idempotent())
+        .clock(&ManualClock::new())
+        .build()
+        .unwrap();
     for policy in [plain, retrying] {
         let error = policy.call(|_| Err::<(), _>(query_error())).unwrap_err();
         checked.wrapper(&error, &CAUSES);
@@ -133,7 +137,11 @@ async fn check_caches(checked: &mut Checked) {
     checked.wrapper(&cache.get_or_load(&1, |_| Err(query_error())).unwrap_err(), &CAUSES[..1]);
 
     // A cache in front of a policy, as in the README.
-    let policy = Policy::builder().retry(Retry::new(MS).idempotent()).build().unwrap();
+    let policy = Policy::builder()
+        .retry(Retry::new(MS).idempotent())
+        .clock(&ManualClock::new())
+        .build()
+        .unwrap();
     let load = |_| policy.call(|_| Err(query_error()));
     checked.wrapper(cache.get_or_load(&2, load).unwrap_err().loader_error().unwrap(), &CAUSES);
 

@@ -26,8 +26,11 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn the_chain_of_each_error_names_each_cause_once() {
     let plain = Policy::builder().build().unwrap();
-    let retrying =
-        Policy::builder().retry(Retry::new(SECOND / 1_000).idempotent()).build().unwrap();
+    let retrying = Policy::builder()
+        .retry(Retry::new(SECOND / 1_000).idempotent())
+        .clock(&voussoir_breaker::ManualClock::new())
+        .build()
+        .unwrap();
     let full = Policy::builder().bulkhead(Bulkhead::builder(0)).build().unwrap();
     let open = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
     open.breaker().unwrap().isolate();

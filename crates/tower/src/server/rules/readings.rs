@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::iter;
 
+use unicode_normalization::char::canonical_combining_class;
 use unicode_normalization::{IsNormalized, UnicodeNormalization, is_nfkc_quick};
 
 use super::budget::Budget;
@@ -137,11 +138,30 @@ fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
     Some(found)
 }
 
+/// Applies NFKC. No ASCII character combines with an earlier one, so only the runs between them need it.
 fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
-    if is_nfkc_quick(budget.meter(Normalize, path.chars())) == IsNormalized::Yes {
+    let is_stable = |char: char| {
+        char.is_ascii()
+            || (canonical_combining_class(char) == 0
+                && is_nfkc_quick(iter::once(char)) == IsNormalized::Yes)
+    };
+    if budget.meter(Normalize, path.chars()).all(is_stable) {
         return Some(path.to_owned());
     }
-    Some(budget.meter(Normalize, budget.spend(Rewrite, path)?.nfkc()).collect())
+
+    let mut normalized = String::new();
+    let mut rest = path;
+    while let Some(first) = rest.bytes().position(|byte| !byte.is_ascii()) {
+        // The run includes the letter before it, which may get an accent.
+        let start = first.saturating_sub(1);
+        let end = first + rest[first..].bytes().take_while(|byte| !byte.is_ascii()).count();
+        let run = budget.spend(Rewrite, &rest[start..end])?;
+
+        normalized.push_str(&rest[..start]);
+        normalized.extend(budget.meter(Normalize, run.nfkc()));
+        rest = &rest[end..];
+    }
+    Some(normalized + rest)
 }
 
 /// Removes the characters that URL parsers and lenient servers ignore.

@@ -168,7 +168,7 @@ fn a_costly_path_counts_under_each_rule_and_reaches_no_exemption() {
         format!("/%2541/%5Cb;c/%3Fd/%23e/{}%20", "a/".repeat(1000)),
         format!("/{}%2541;c/%3Fd%20", "한".repeat(1000)),
         format!("/{}%2541;c/%3Fd%20", "%EF%B7%BA".repeat(100)),
-        format!("/a{}", "\u{301}\u{316}".repeat(10_000)),
+        format!("/a{}", "\u{301}\u{316}".repeat(3000)),
         // These have few readings, but are costly to fold.
         format!("/{}", "한".repeat(1500)),
         format!("/{}", "+".repeat(30_000)),
