@@ -57,7 +57,7 @@ impl<E> LoadError<E> {
     /// ```
     ///
     /// Callers share the error, so it must implement `Clone`. For `anyhow::Error` and boxed errors, use `?` instead.
-    /// [`get_or_insert_async`](crate::Cache::get_or_insert_async) returns any error by value.
+    /// [`get_or_insert_async`](crate::Cache::get_or_insert_async) returns any error by value, with its causes.
     #[doc(alias = "flatten", alias = "into_inner")]
     pub fn into_loader_error(self, otherwise: impl FnOnce(Self) -> E) -> E
     where

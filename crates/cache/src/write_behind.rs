@@ -56,19 +56,26 @@
 //!
 //! # Outages and bad writes
 //!
-//! A write is abandoned only if it fails alone, with an error that the store calls [permanent](Store::is_permanent). All
-//! other writes stay pending, however long they fail. If they fill the queue, it applies backpressure to all new keys.
+//! A write is abandoned only if it fails in a batch of its own, with an error that the store calls
+//! [permanent](Store::is_permanent). All other writes stay pending, however long they fail. If they fill the queue, it
+//! applies backpressure to all new keys.
 //!
 //! | The store | The queue |
 //! |---|---|
-//! | fails a whole batch | splits it into halves, and those again, until the good writes are through |
-//! | fails one write with a transient error | retries it alone, with a [backoff](WriteBehindBuilder::backoff); such retries wait for each other, but no other write waits for them |
-//! | fails everything | after 16 failures in a row, only probes the store, with a backoff of up to 1 s |
-//! | hangs on a batch | sends other batches meanwhile, and treats the [timeout](WriteBehindBuilder::timeout) as a transient error |
+//! | names the failed writes ([`BatchError::Some`]) | retries them after a [backoff](WriteBehindBuilder::backoff), while it keeps sending new writes |
+//! | fails a whole batch ([`BatchError::All`]) | splits it into halves, and those again, until the good writes are through; then retries the others one by one |
+//! | fails 16 whole batches or retries in a row | sends further ones only as probes, with a backoff of up to 1 s |
+//! | hangs on a batch | sends other batches meanwhile, and treats the [timeout](WriteBehindBuilder::timeout) as a transient error of the whole batch |
 //!
-//! **A store with shards should name the failed writes** with [`BatchError::Some`], and give each shard a short timeout.
-//! Otherwise, one shard that is down fails nearly every batch, and the queue needs up to two calls for each write to get
-//! the others through.
+//! # Shards and locked rows
+//!
+//! Healthy keys stay on time if the store **fails fast, and names the failed writes**.
+//!
+//! * Without names, the queue must search. If a shard is down, that takes up to two calls for each write.
+//! * Each step of the search lasts as long as a failure. A row that hangs delays the others of a batch of 128 by up to
+//!   seven timeouts, and a shard that hangs delays nearly all writes. So set a lock timeout in the database.
+//! * If each batch waits 500 ms for a shard that is down, the queue sends only two batches per second. Give each shard
+//!   a circuit breaker or its own queue, or spawn [`run`](WriteBehind::run) several times.
 //!
 //! # Counters
 //!

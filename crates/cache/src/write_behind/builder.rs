@@ -63,7 +63,7 @@ impl<K, V> WriteBehindBuilder<K, V> {
         self
     }
 
-    /// Sets how long a key waits after it has failed alone. The wait doubles with each further failure, and half of it
+    /// Sets how long a key waits before a retry. The wait doubles with each further failure, and half of it
     /// is jitter. The default is 50 ms, because most failures are short.
     pub fn backoff(mut self, wait: Duration) -> Self {
         self.options.backoff = wait;
@@ -80,7 +80,7 @@ impl<K, V> WriteBehindBuilder<K, V> {
     /// default is 30 s, so that a lost connection cannot stop the queue.
     ///
     /// After a thirtieth of this time, the next batch is sent concurrently, so that a locked row does not stop
-    /// the others.
+    /// other batches. It does [delay the keys of its own batch](super#shards-and-locked-rows).
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.options.timeout = timeout;
         self

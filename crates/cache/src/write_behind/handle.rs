@@ -24,7 +24,7 @@ use crate::wakers::{Waiter, Wakers};
 /// The maximum number of batches in flight per writer. The last slot is reserved for keys that have not failed yet.
 const MAX_BATCHES: usize = 8;
 
-/// How many of these may be retries of single keys, which the writer never waits for. With one, a row that hangs would
+/// How many of these may be retries after a backoff, which the writer never waits for. With one, a row that hangs would
 /// stop all other retries.
 const MAX_RETRIES: usize = 2;
 
@@ -118,7 +118,7 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
 
     /// Returns a future that writes each batch when it is due. The future never completes.
     ///
-    /// Each such future writes one batch at a time, and meanwhile retries up to two failed writes. If batches are
+    /// Each such future writes one batch at a time, and meanwhile up to two batches of retries. If batches are
     /// [slow](WriteBehindBuilder::timeout), it has up to 8 calls in flight. If you drop it while the store writes, its
     /// batches are written again later. If you keep it without polling it, a flush waits for them.
     pub fn run(&self) -> impl Future<Output = ()> + use<K, V> {

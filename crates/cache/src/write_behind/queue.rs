@@ -15,7 +15,7 @@ use voussoir_core::internal::Random;
 use super::builder::Options;
 use super::error::{AbandonedWrite, FlushError, QueueFull};
 use super::pending::{Change, Merge, Pending, Position};
-use super::schedule::{Origin, Schedule};
+use super::schedule::{Origin, Retry, Schedule};
 use super::store::{BatchError, StoreError, Write};
 use crate::error::DynError;
 use crate::steady_time::SteadyTime;
@@ -200,21 +200,22 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         }
 
         // An error that names its writes says nothing about the next fresh keys, which may belong to another shard.
-        let concerns_others = origin != Origin::Fresh || matches!(result, Err(BatchError::All(_)));
+        let is_named = matches!(result, Err(BatchError::Some(_)));
+        let concerns_others = origin != Origin::Fresh || !is_named;
         if failed.len() < size || failed.iter().any(|(_, error)| error.is_permanent) {
             self.schedule.note_answer();
         } else if concerns_others {
             self.schedule.note_failure(origin);
         }
 
-        if size > 1 && failed.len() == size {
+        if failed.len() > 1 && !is_named {
             self.split(failed.into_iter().map(|(write, _)| write.key).collect());
             return None;
         }
 
         for (write, error) in failed {
             if !error.is_permanent {
-                self.retry_later(write.key);
+                self.retry_later(Retry { key: write.key, may_share_batch: is_named });
             } else if size == 1 && !self.is_replaced(&write) {
                 return Some(self.abandon(write, error));
             } else {
@@ -229,6 +230,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
     pub(super) fn cancel(&mut self, batch: Batch<K, V>) {
         let now = self.now();
         let mut half = Vec::new();
+        let may_share_batch = batch.writes.len() > 1;
 
         for Write { key, .. } in batch.writes {
             let Some(pending) = self.keys.get_mut(&key) else { continue };
@@ -238,7 +240,7 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
                     _ = self.schedule.add_fresh(pending.first().position, key);
                 }
                 Origin::Half => half.push(key),
-                Origin::Retry => self.schedule.add_retry(key, 0, now),
+                Origin::Retry => self.schedule.add_retry(Retry { key, may_share_batch }, 0, now),
             }
         }
 
@@ -269,12 +271,12 @@ impl<K: Hash + Eq + Clone, V: Clone> Queue<K, V> {
         self.schedule.add_half(second);
     }
 
-    fn retry_later(&mut self, key: K) {
+    fn retry_later(&mut self, retry: Retry<K>) {
         let now = self.now();
-        let Some(pending) = self.keys.get_mut(&key) else { return };
+        let Some(pending) = self.keys.get_mut(&retry.key) else { return };
 
         pending.failures = pending.failures.saturating_add(1);
-        self.schedule.add_retry(key, pending.failures, now);
+        self.schedule.add_retry(retry, pending.failures, now);
     }
 
     /// Returns whether a later change has taken the place of a failed write.

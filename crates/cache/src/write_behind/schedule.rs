@@ -6,6 +6,8 @@
 //!                                  └ fails┘                            └fails┘
 //! ```
 //!
+//! If the store names the writes that have failed, they need no search, and become retries immediately.
+//!
 //! The three kinds take turns. A kind that has failed many times in a row only probes the store, until the store
 //! answers again. Each kind has its own count, so keys that keep failing do not pause the others.
 
@@ -54,13 +56,20 @@ pub(super) enum Origin {
     Retry,
 }
 
+/// A key that waits for the end of its backoff.
+pub(super) struct Retry<K> {
+    pub(super) key: K,
+    /// Whether the store has named this write as failed. Such a write does not fail the others of its batch.
+    pub(super) may_share_batch: bool,
+}
+
 pub(super) struct Schedule<K> {
     options: Options,
     fresh: BTreeMap<Position, K>,
     /// By size and ticket.
     halves: BTreeMap<(usize, u64), Vec<K>>,
     /// By the end of the backoff and ticket.
-    retries: BTreeMap<(Nanos, u64), K>,
+    retries: BTreeMap<(Nanos, u64), Retry<K>>,
     tickets: u64,
     turn: usize,
     /// The failed batches of each origin since the store's last answer.
@@ -98,10 +107,10 @@ impl<K> Schedule<K> {
         self.halves.insert((keys.len(), ticket), keys);
     }
 
-    pub(super) fn add_retry(&mut self, key: K, failures: u32, now: Nanos) {
+    pub(super) fn add_retry(&mut self, retry: Retry<K>, failures: u32, now: Nanos) {
         let due = now.saturating_add(self.backoff(failures, self.options.max_backoff));
         let ticket = self.next_ticket();
-        self.retries.insert((due, ticket), key);
+        self.retries.insert((due, ticket), retry);
     }
 
     /// Takes the keys of the next batch from one of `origins`. `flush` is that of [`Self::due`].
@@ -134,7 +143,7 @@ impl<K> Schedule<K> {
             }
             Turn::SmallestHalf => self.halves.pop_first()?.1,
             Turn::LargestHalf => self.halves.pop_last()?.1,
-            Turn::Retry => vec![self.retries.pop_first()?.1],
+            Turn::Retry => self.take_retries(now)?,
         };
         Some((keys, turn.origin()))
     }
@@ -166,6 +175,18 @@ impl<K> Schedule<K> {
     pub(super) fn note_failure(&mut self, origin: Origin) {
         let failures = &mut self.failures[origin as usize];
         *failures = failures.saturating_add(1);
+    }
+
+    fn take_retries(&mut self, now: Nanos) -> Option<Vec<K>> {
+        let (_, first) = self.retries.pop_first()?;
+        let size = if first.may_share_batch { self.options.batch_size } else { 1 };
+
+        let others = iter::from_fn(|| {
+            let next = self.retries.first_entry()?;
+            let &(due, _) = next.key();
+            (due <= now && next.get().may_share_batch).then(|| next.remove().key)
+        });
+        Some(iter::once(first.key).chain(others).take(size).collect())
     }
 
     fn is_probing(&self, origin: Origin) -> bool {

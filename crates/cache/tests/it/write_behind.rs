@@ -435,7 +435,7 @@ fn a_flush_counts_the_changes_abandoned_since_the_last_one_and_returns_at_most_t
 #[test]
 fn a_failed_batch_is_retried_in_halves_with_the_latest_values() {
     let (queue, table) = build(builder().clock(&ManualClock::new()));
-    table.0.lock().failures = 8;
+    table.0.lock().panics = true;
     (0..8).for_each(|key| queue.put(key, 1).unwrap());
 
     let flush = started(queue.flush());

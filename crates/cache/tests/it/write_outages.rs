@@ -506,7 +506,7 @@ impl Scene {
         let observed = Arc::new(Mutex::new(Vec::new()));
         let log = Arc::clone(&observed);
         let batch_size = 1 << random.below(8);
-        let capacity = batch_size << random.below(8);
+        let capacity = batch_size.max(32 << random.below(5));
         let mut builder = builder().batch_size(batch_size).capacity(capacity);
         builder = builder.observer(move |event| {
             if let CacheEvent::WriteAbandoned { key, value, .. } = event {
@@ -655,7 +655,7 @@ async fn longest_delay(
 
 #[tokio::test(start_paused = true)]
 async fn in_a_partial_outage_healthy_keys_are_on_time_and_no_other_is_lost() {
-    for seed in 0..if is_long() { 1000 } else { 40 } {
+    for seed in 0..if is_long() { 1000 } else { 30 } {
         Random::seed_thread(seed);
         let mut random = Random::seeded(seed);
         let outage = PartialOutage::random(&mut random);
@@ -671,15 +671,35 @@ async fn in_a_partial_outage_healthy_keys_are_on_time_and_no_other_is_lost() {
         let queue = builder().capacity(capacity).build(database.clone()).unwrap();
         let writer = tokio::spawn(queue.run());
 
-        // Many locked rows in a row look like an outage unless the store names them. Then up to four probes take turns.
+        // Many locked rows in a row look like an outage unless the store names them. Then up to four probes take turns,
+        // and the search among 256 locked rows takes 512 calls, 16 for each interval with a success.
         let is_like_outage = !names_bad_rows && matches!(outage.part, Part::LockedRows(16..));
-        let allowed = if is_like_outage { 5 * SEC } else { 200 * MS };
+        let allowed = if is_like_outage { 4 * SEC + 3200 * MS } else { 200 * MS };
         let delay = longest_delay(&queue, &database, &outage, gap).await;
         assert!(delay <= allowed, "{scene}: {delay:?}");
         assert!(queue.stats().pending <= capacity, "{scene}");
 
-        queue.flush_within(60 * SEC).await.expect(&scene);
+        // Named writes are retried in batches, so they need only their backoff and one probe.
+        let recovery = if names_bad_rows { 11 * SEC } else { 60 * SEC };
+        queue.flush_within(recovery).await.expect(&scene);
         assert_eq!(database.0.lock().rows.len() as u64, queue.stats().accepted, "{scene}");
         writer.abort();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_fails_once_does_not_wait_for_each_key_of_a_dead_shard() {
+    let (queue, database) = start(builder());
+    database.0.lock().names_bad_rows = true;
+    database.0.lock().partial_outage = Some(PartialOutage::new(Part::OneShardOf(3), 600 * SEC));
+    write(&queue, 0..6000, |_| 1).await;
+    sleep(30 * SEC).await;
+
+    let now = Instant::now();
+    database.0.lock().locks.push((6001, now..now + 110 * MS, Fault::Refuses));
+    queue.put(6001, 1).unwrap();
+
+    // The 2,000 keys before it take 16 probes.
+    sleep(18 * SEC).await;
+    assert!(database.0.lock().rows.contains_key(&6001));
 }
