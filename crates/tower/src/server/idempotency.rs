@@ -114,7 +114,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// [`Deadline`](voussoir_breaker::Deadline) of a request with a key is that of the handler timeout. Compression behind
 /// the layer turns responses into streams.
 ///
-/// The handler timeout includes the wait in a bulkhead's queue, so keep that queue's `max_wait` well below it. Put the
+/// The handler timeout includes the wait in a bulkhead's queue, so keep that queue's `max_wait` well below it.
+/// Otherwise, a request can time out in the queue, and its key stays used although the handler never began. Put the
 /// load shedding of other libraries in front of this layer, because their status 503 would keep the key.
 ///
 /// # What it does not do

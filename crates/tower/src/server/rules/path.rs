@@ -63,8 +63,8 @@ use super::segments::{is_dots, is_same, split};
 /// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb` counts for `a/b` and
 ///   also for `a`, because servers that decode first see the latter. An attribute avoids this, too.
 /// * **No path is expensive.** A path whose readings are [too costly to find](crate::path_readings), or that has more
-///   than 8 keys in one rule, counts as a possible match of every pattern. If one of those rules needs a segment as its
-///   key, the request then gets status 400, or 429 once it exceeds a limit.
+///   than 8 keys in one rule, counts as a possible match of every pattern, so any of those rules can refuse it. If one
+///   of them needs a segment as its key, the request gets status 400, or 429 once it exceeds a limit.
 ///
 /// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need
 /// their own rules.

@@ -24,7 +24,8 @@ const MAX_READINGS: usize = 64;
 /// servers do to a path.
 ///
 /// Returns `None` if there are more than 64 other readings, or if it is too costly to find them. The path could then
-/// mean anything, so refuse the request. An ordinary path of 2 KB is within these bounds, even with an escaped URL.
+/// mean anything, so refuse the request. An ordinary path of 2 KB is within these bounds, including an escaped URL or
+/// names outside ASCII. A long URL with several levels of escapes and with characters that NFKC changes may not be.
 ///
 /// ```
 /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
@@ -132,7 +133,7 @@ fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
     if path.contains("//") {
         found.push(merge_slashes(budget.spend(Scan, path)?));
     }
-    if path.contains("./") || path.ends_with('.') {
+    if path.contains("/.") {
         found.push(remove_dot_segments(budget.spend(Rewrite, path)?));
     }
     Some(found)
@@ -175,12 +176,14 @@ fn is_ignored(char: char) -> bool {
 
 /// Returns `false` only if [`trim`] changes no segment.
 fn can_trim(path: &str) -> bool {
-    let has_outer_space =
-        path.contains("/ ") || path.contains(" /") || path.trim().len() < path.len();
-    let has_control = path.bytes().min() < Some(b' ') || path.contains('\x7F');
-    let is_invisible = |char: char| !char.is_ascii() && (is_ignored(char) || char.is_whitespace());
+    let is_trimmed = |(at, char): (usize, char)| {
+        let is_outer =
+            || path[..at].ends_with('/') || path[at + char.len_utf8()..].starts_with('/');
+        is_ignored(char) || (char.is_whitespace() && is_outer())
+    };
+    let is_graphic = path.bytes().min() > Some(b' ') && path.bytes().max() <= Some(b'~');
 
-    has_outer_space || has_control || (!path.is_ascii() && path.contains(is_invisible))
+    !is_graphic && (path.trim().len() < path.len() || path.char_indices().any(is_trimmed))
 }
 
 fn trim_segments(path: &str) -> String {

@@ -71,7 +71,7 @@ pub(super) struct Matches {
 /// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a request in
 ///   [several ways](crate::PathPattern#spellings), it must pass the rules of each reading. This includes a repeated
 ///   header, of which some servers read the first line and some the last.
-/// * The work for a path is bounded, and a request that is refused because of its path still counts against the limits.
+/// * The work for a path is bounded, and a request that gets status 400 for its path still counts against the limits.
 /// * Rules trust what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
 /// * If your server lets a header or a form field override the method, write its rules without methods.

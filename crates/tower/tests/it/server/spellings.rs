@@ -165,13 +165,13 @@ fn a_path_with_too_many_readings_or_keys_is_counted_and_refused_if_a_rule_needs_
 #[test]
 fn a_costly_path_counts_under_each_rule_and_reaches_no_exemption() {
     let costly = [
-        format!("/%2541/%5Cb;c/%3Fd/%23e/{}%20", "a/".repeat(1000)),
+        format!("/%2541/%5Cb;c/%3Fd/%23e/{}%20", "a/".repeat(1500)),
         format!("/{}%2541;c/%3Fd%20", "한".repeat(1000)),
-        format!("/{}%2541;c/%3Fd%20", "%EF%B7%BA".repeat(100)),
+        format!("/{}%2541;c/%3Fd%20", "%EF%B7%BA".repeat(200)),
         format!("/a{}", "\u{301}\u{316}".repeat(3000)),
         // These have few readings, but are costly to fold.
         format!("/{}", "한".repeat(1500)),
-        format!("/{}", "+".repeat(30_000)),
+        format!("/{}", "+".repeat(40_000)),
     ];
     for (index, path) in costly.iter().enumerate() {
         let rules = first_match([

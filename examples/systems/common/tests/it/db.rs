@@ -37,3 +37,19 @@ fn insert(id: i64) -> Sql {
 async fn ids(db: &Db) -> Vec<i64> {
     db.all(sql!("select id from notes order by id")).await.unwrap()
 }
+
+#[tokio::test]
+async fn only_an_error_about_a_value_means_a_bad_row() {
+    let data = Data::new();
+    let db = open(&data).await;
+    db.execute(insert(1)).await.unwrap();
+
+    for (statement, is_bad_row) in [
+        (insert(1), true),
+        (sql!("insert into notes(id, text) values (2, null)"), true),
+        (sql!("insert into missing(id) values (2)"), false),
+    ] {
+        let error = db.execute(statement).await.unwrap_err();
+        assert_eq!(error.is_bad_row(), is_bad_row, "{error}");
+    }
+}

@@ -513,3 +513,12 @@ async fn only_a_trusted_proxy_keeps_an_idle_connection_for_minutes() {
     other.read_u8().await.unwrap_err();
     ask(&mut proxy).await;
 }
+
+#[test]
+fn a_request_that_can_never_be_allowed_is_not_told_to_retry() {
+    let limiter =
+        voussoir::ratelimit::RateLimiter::new(voussoir::ratelimit::TokenBucket::per_hour(5));
+    let problem = common::problem::within_limit(limiter.check_n("ada", 6), "tests").unwrap_err();
+
+    assert_eq!((problem.status, problem.headers), (StatusCode::FORBIDDEN, Vec::new()));
+}

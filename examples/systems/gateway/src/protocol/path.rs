@@ -20,9 +20,13 @@ pub(crate) fn normalize(uri: &mut Uri) -> Result<(), Problem> {
 
     let path = decode_unreserved(uri.path());
     let path = path.ok_or(Problem::BadRequest("The path contains an invalid escape."))?;
-    let has_parent = |path: Cow<'_, str>| path.split('/').any(|segment| segment == "..");
+    let has_parent = |path: Cow<'_, str>| path.contains("/../") || path.ends_with("/..");
     if path.contains('\\') || readings(&path)?.any(has_parent) {
         return Err(Problem::BadRequest("The path contains `..` or a backslash."));
+    }
+
+    if !path.contains("//") && !path.contains("/.") {
+        return replace(uri, path);
     }
 
     let is_empty = |segment: &&str| matches!(*segment, "" | ".");
