@@ -203,7 +203,7 @@ impl<K: Hash + Eq + Clone, V: Clone> WriteBehind<K, V> {
             match next {
                 Next::Flushed if in_flight.is_empty() => return,
                 Next::Flushed | Next::Wait(None) => {
-                    while_polling(&mut in_flight, next_poll()).await
+                    while_polling(&mut in_flight, next_poll()).await;
                 }
                 Next::Wait(Some(time)) => {
                     let timer = pin!(clock.timer(time));
@@ -288,7 +288,7 @@ impl<K: Hash + Eq + Clone, V: Clone> RunningBatch<'_, K, V> {
 
         if let Some((error, changes)) = failure {
             observer.notify(|observe| {
-                observe(&CacheEvent::BatchFailed { changes, error: &*error.cause })
+                observe(&CacheEvent::BatchFailed { changes, error: &*error.cause });
             });
         }
         if let Some(write) = &abandoned {
