@@ -11,7 +11,7 @@ fn invalid_options_are_refused_by_name() {
         (builder().jitter(1.5), "jitter"),
         (builder().jitter(f64::NAN), "jitter"),
         (builder().ttl(SEC).keep_stale(SEC), "keep_stale"),
-        (builder().background_timeout(0 * SEC), "background_timeout"),
+        (builder().background_timeout(std::time::Duration::ZERO), "background_timeout"),
         (builder().refresh_ahead(SEC), "refresh_ahead"),
         (builder().ttl(SEC).refresh_ahead(SEC), "refresh_ahead"),
     ] {

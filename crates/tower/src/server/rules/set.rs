@@ -191,8 +191,8 @@ impl RuleSet {
         matches: &mut Matches,
     ) {
         for (index, rule) in self.rules.iter().enumerate() {
-            let matched = rule.compare(request, path);
-            if matched == Match::Never {
+            let certainty = rule.compare(request, path);
+            if certainty == Match::Never {
                 continue;
             }
 
@@ -212,7 +212,7 @@ impl RuleSet {
             }
 
             // After a match that is only possible, a strict server routes the request like a later rule.
-            if self.order == RuleOrder::FirstMatch && matched == Match::Certain {
+            if self.order == RuleOrder::FirstMatch && certainty == Match::Certain {
                 break;
             }
         }
