@@ -16,13 +16,13 @@ pub enum RedisError {
         /// What is wrong, and what was expected.
         reason: String,
     },
-    /// There is no working connection, so Redis has not run the call.
+    /// There is no working connection, or Redis is too slow, so the call was not sent.
     #[non_exhaustive]
     Unavailable {
         /// The address of the server, and why it cannot be used.
         reason: String,
     },
-    /// Redis did not answer in time. It may still run the call.
+    /// Redis was [too silent or too slow](crate#when-is-redis-down) for this timeout. It may still run the call.
     TimedOut(Duration),
     /// The connection was lost before the reply arrived. Redis may have run the call.
     Disconnected,

@@ -58,6 +58,10 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// Limit the whole table with `maxmemory`, and set `maxmemory-policy` to `noeviction`. Redis gets hashes of clients
 /// and keys, but the responses as they are.
 ///
+/// **With Sentinel, set `min-replicas-to-write 1`.** Otherwise, even a planned failover leaves
+/// [two live primaries](crate#two-live-primaries) for a moment, and retries of requests in that time run again. The price: with
+/// one replica, writes stop while either server is down. Asynchronous replication can still lose the last keys.
+///
 /// # Failures
 ///
 /// | Event | Effect |
@@ -66,6 +70,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// | A process is stopped or cut off for longer than the lease | The same, until the process is back. With `idempotent_handler`, a retry can run concurrently with the first request, and the first response is kept. |
 /// | Redis does not answer | Requests with a key get status 503 (fail closed). Running requests are answered, and their process tries to store the responses for 10 minutes. |
 /// | Redis is full | New keys get status 503. Running requests still store their responses. |
+/// | A cluster migrates the slot of a client | All requests of that client with a key get status 503 after 1 s, until the migration ends. Clients with many keys wait longest. Running requests store their responses afterwards. |
 /// | Redis loses or evicts data | Retries run again. |
 #[derive(Clone, Debug)]
 pub struct SharedIdempotencyTable {

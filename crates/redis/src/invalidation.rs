@@ -69,7 +69,7 @@ const TARGET: &str = "voussoir::redis";
 /// # Guarantees
 ///
 /// With the default options, and a Redis in the same data center, a removed value is gone on all nodes within 250 ms,
-/// or within 250 ms after an outage ends. It does not return: a node also drops its stale value, and does not store the
+/// or within 1.5 s after an outage ends. It does not return: a node also drops its stale value, and does not store the
 /// result of a load that was running. That requires loads to see the change, which a lagging read replica may not.
 ///
 /// A node that cannot know what it has missed clears its cache. It never skips a removal silently.
@@ -96,8 +96,8 @@ const TARGET: &str = "voussoir::redis";
 /// of short keys, and expires if no node has read it for a week. The outbox holds 256 KiB of distinct keys. Removing a
 /// key of more than 8 KiB clears the other nodes, so bound the keys that clients choose.
 ///
-/// To find the end of an outage in time, an invalidator makes its [`Redis`] connection retry every 40 ms. Behind a proxy
-/// that accepts TLS connections but never answers them, that can still take 1 s.
+/// Removals wait until the connection [has recovered](crate#when-is-redis-down). That can take 7 s behind a proxy that
+/// accepts connections but never answers them, and 10 s if a connection is dropped silently soon after another silence.
 ///
 /// # Metrics and logs
 ///

@@ -66,6 +66,7 @@
 //! | `sentinel_username`, `sentinel_password` | the login to the sentinels. The one before the `@` is that of the primary. |
 //! | `ca_file` | a PEM file with the certificate authorities to trust instead of those of the system |
 //! | `cert_file`, `key_file` | PEM files with the client's certificate and key, for mutual TLS |
+//! | `server_name` | the name that the certificates of all servers and sentinels must have, instead of the host of each |
 //!
 //! **Sentinel.** The connection follows the primary that a majority of the sentinels in the URL names, within about a
 //! second. Without such a majority, it keeps its primary as long as that works.
@@ -73,6 +74,30 @@
 //! **Cluster.** A node that fails affects only its own keys. All limits of a key are on one node, and so are all
 //! idempotency keys of a client. Set `cluster-require-full-coverage no`, or Redis itself refuses all keys once a node
 //! without a replica has failed.
+//!
+//! **While a slot migrates** to another node, its locks cannot be taken, and requests with its idempotency keys get status
+//! 503, each after 1 s. Nothing is lost or runs twice.
+//!
+//! ## Hosted Redis
+//!
+//! * **Tokens that rotate**, as those of AWS IAM and Microsoft Entra ID do: put the first one into the URL, and pass
+//!   each later one to [`Redis::set_password`].
+//! * **Nodes that announce IP addresses**, in a cluster or through Sentinel, often have certificates with only a DNS
+//!   name. State that name: `rediss+cluster://cache.example.com?server_name=cache.example.com`.
+//! * **Renewed certificates** need no restart, because each new connection reads the files of the URL again. If they are
+//!   invalid, it logs a warning and uses the previous ones.
+//!
+//! All of this is tested with local servers. **No cloud service was tested.**
+//!
+//! ## Two live primaries
+//!
+//! In a planned Sentinel failover, or in a partition, the old primary still accepts writes for a while (split brain), and
+//! all of them are lost. So **set `min-replicas-to-write 1` on each server** if you use locks, ids, or idempotency keys
+//! with Sentinel. The old primary then refuses writes once it has no replica.
+//!
+//! The price: with one replica, writes stop while either server is down, and after a failover until the old primary has
+//! become a replica. With more replicas, require so many that they and the primary are a majority of the servers.
+//! Replication stays asynchronous, so a failover can still lose the last keys.
 //!
 //! # Permissions
 //!
@@ -96,17 +121,42 @@
 //!
 //! | Failure | Limits |
 //! |---|---|
-//! | Redis does not answer | Requests wait until it has been silent for [50 ms](Redis::with_timeout). After 100 ms, they no longer wait. [`WhenDown`] decides. |
+//! | Redis does not answer | The first requests wait for [50 ms](Redis::with_timeout), and later ones do not wait. [`WhenDown`] decides. |
+//! | It is too slow for the traffic | Requests wait for up to about 200 ms. [`WhenDown`] decides on those that Redis cannot handle. |
 //! | It refuses the call (out of memory, no permission, a key of another type) | [`WhenDown`] decides, without waiting. |
 //! | It closes an idle connection, or forgets its scripts | Nothing changes. |
 //! | It restarts | With `appendonly yes` and `appendfsync always`, nothing is lost. With `everysec`, the last second or two are lost if the machine crashes. Without `appendonly`, everything since the last snapshot is lost. |
 //! | It fails over to a replica | Replication is asynchronous, so what the replica had not received yet is lost. |
 //! | Its clock is set back | Limited clients wait for at most the time in which a used-up limit recovers. |
-//! | This process gets more requests than it can check | They wait in a [fair queue](Redis#overload), and are denied after 2 s (load shedding). |
+//! | This process gets more requests for one key than it can check | They wait in a [fair queue](Redis#overload), and are denied after 2 s (load shedding). |
 //!
 //! What is lost or evicted is as if it had never happened: a client gets its tokens again, a lock or a scheduled job is
 //! free for a second holder, and a retried request runs again. Only ids stay unique, and caches are cleared. The pages
 //! of the other types list their failures, too.
+//!
+//! ## When is Redis down?
+//!
+//! 1. Redis is down if it is silent for the [timeout](Redis::with_timeout) (50 ms) while a call waits, or if a call has
+//!    waited for four timeouts (200 ms) in all.
+//! 2. [`WhenDown`] then decides all waiting and new checks immediately, until Redis has caught up or a new connection is
+//!    open.
+//! 3. Waiting behind 64 calls of the same key, and stalls of this process, do not count as slow, but such calls are
+//!    denied after [40 timeouts](Redis::with_queue_timeout) (2 s).
+//! 4. A connection is replaced if it is closed, or after 750 ms of silence, but for silence at most once in 5 to 10 s.
+//! 5. There is one connection attempt at a time (1 s for TCP, 6 s in all), with a jittered backoff from 20 to 500 ms.
+//!
+//! The last two rules prevent a reconnect storm, in which the TLS handshakes of a large fleet keep Redis down. The rules
+//! have these prices:
+//!
+//! | Situation | Effect |
+//! |---|---|
+//! | **One hot key on a slow Redis**, such as a global limit | It looks like a flood, so the checks that Redis cannot handle are denied after 2 s, even with [`WhenDown::Allow`]. That begins at about 125 checks per process in each turn of Redis's event loop: 5,000 per second behind commands of 25 ms. Count such a key in memory. |
+//! | A burst of very many keys, such as 10,000 | If the backlog exceeds 200 ms, [`WhenDown`] decides, even if this process is the bottleneck. Give a batch job a longer timeout. |
+//! | A connection is dropped silently | Checks fall back for 0.8 s. Locks and idempotency keys wait that long, and an id lease with a ttl of 1 s can fail. |
+//! | The same, soon after another silence of 750 ms | It lasts for up to 10 s, which can cost a lock with the default ttl. |
+//! | Redis is back after a restart | Calls can fail for about 0.5 s more, even rare ones. Behind a proxy that has accepted a connection and never answers it, that takes up to 6 s. |
+//! | Callers cancel before a long timeout | They fail fast only once that timeout has passed. |
+//! | A request has several rules | It waits once if Redis is down, but a slow Redis can take 200 ms for each rule. |
 //!
 //! # Metrics and logs
 //!
@@ -128,8 +178,8 @@
 //! # What it does not do
 //!
 //! * **Limits with a queue** delay requests, but callers in different processes do not wait in line.
-//! * **Passwords that rotate**, such as the tokens of AWS IAM or Microsoft Entra ID.
-//! * **Cached values in Redis.** Each node loads its own, and only their removals are shared.
+//! * **Cached values in Redis.** Each node loads its own, and only their removals are shared. The guide's chapter
+//!   "Cache a database" has a recipe for a two-level cache.
 //! * **Other databases.** Implement [`RateLimit`](voussoir_ratelimit::RateLimit) for yours.
 
 #![cfg_attr(not(feature = "cache"), doc = "\n[`CacheInvalidator`]: crate")]

@@ -82,9 +82,9 @@ struct Target<'a> {
 
 type Observer = voussoir_core::internal::Observer<dyn Fn(&LimiterEvent<'_>) + Send + Sync>;
 
-/// The behavior of a [`SharedLimiter`] while Redis does not answer: fail open, fail closed, or fall back to local counts.
+/// The behavior of a [`SharedLimiter`] while Redis is down or slow: fail open, fail closed, or fall back to local counts.
 ///
-/// It does not apply if this process is [overloaded](Redis::with_queue_timeout). [`Redis::stats`] counts its decisions.
+/// It does not apply to a [flood for one key](Redis#overload). [`Redis::stats`] counts its decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]

@@ -46,8 +46,15 @@ const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
 /// **Locks need `maxmemory-policy noeviction`.** They have an expiry, so all other policies can evict them.
 ///
 /// **Two processes can still work concurrently** for up to a third of the ttl if Redis loses the lock in a restart or a
-/// failover. The same can happen if a process is stopped, or blocks the thread of the work, for longer than the ttl. If
-/// that does harm, store the fencing token with the data that the work changes, and refuse changes with a lower one.
+/// failover. The same can happen if a process is stopped, or if the work blocks its thread: the lock is renewed in the
+/// task of the work, so blocking steps of a third of the ttl can lose it. If that does harm,
+/// store the fencing token with the data that the work changes, and refuse changes with a lower one.
+///
+/// **With Sentinel, set `min-replicas-to-write 1`.** Otherwise, even a planned failover leaves
+/// [two live primaries](crate#two-live-primaries) for a moment, and both grant the same lock. The price: with
+/// one replica, writes stop while either server is down. Asynchronous replication can still lose a lock.
+///
+/// **While a cluster migrates the slot of a lock**, taking the lock fails after 1 s. A holder keeps it.
 ///
 /// Each holder of a lock has a higher fencing token than the holders before. If Redis loses its data, that still holds
 /// unless the clock of the new server is behind the last token, which is a time in microseconds. The last tokens take

@@ -58,9 +58,11 @@ use crate::workers::Workers;
 ///
 /// If Redis loses its data *and* its clock is set back by more than the ttl, ids may repeat.
 ///
-/// **With replicas, set `min-replicas-to-write 1`**, and a `min-replicas-max-lag` below the time until a failover.
-/// Otherwise, a primary that the network has cut off still renews leases while the new primary gives the same
-/// workers to other processes, and ids repeat. With several replicas, require a majority of all servers.
+/// **With Sentinel or other failovers, set `min-replicas-to-write 1`**, and a `min-replicas-max-lag` below the time
+/// until a failover. Otherwise, a primary that the network has cut off still renews leases while the new primary gives
+/// the same workers to other processes, and ids repeat. With several replicas, require a majority of all servers.
+/// The [price](crate#two-live-primaries): with one replica, writes stop while either server is down. Asynchronous
+/// replication can still lose a lease, which is why new generators wait for one ttl after a failover.
 #[derive(Clone)]
 pub struct LeasedSnowflake(Arc<Shared>);
 

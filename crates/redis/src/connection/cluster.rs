@@ -39,12 +39,11 @@ impl Slots {
 }
 
 pub(super) async fn follow(discovery: &Discovery) {
-    let seeds = discovery.start_directories();
     let mut current = Ranges::new();
 
     for round in 0_usize.. {
         // The nodes of the URL may have left the cluster, so the primaries are also asked, in turn.
-        let mut nodes = seeds.clone();
+        let mut nodes = discovery.directories.clone();
         let primaries = discovery.primaries();
         nodes.extend(round.checked_rem(primaries.len()).map(|index| primaries[index].clone()));
         drop(primaries);

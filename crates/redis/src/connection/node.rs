@@ -4,6 +4,7 @@
 //! the connection recovers without any traffic.
 
 mod connector;
+mod down;
 mod outage;
 mod task;
 

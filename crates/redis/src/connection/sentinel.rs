@@ -1,7 +1,7 @@
 //! Follows the primary that the sentinels name.
 //!
 //! They are polled even while the primary is healthy. After a planned failover, the old primary accepts writes for
-//! several more seconds, and all of them are lost.
+//! several more seconds, and all of them are lost, unless `min-replicas-to-write` stops them.
 
 use std::time::Duration;
 
@@ -16,11 +16,10 @@ use super::topology::{Discovery, Routes};
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn follow(discovery: &Discovery, name: &str) {
-    let sentinels = discovery.start_directories();
     let mut current = None;
 
     loop {
-        match elect(discovery, &sentinels, name, current.as_ref()).await {
+        match elect(discovery, name, current.as_ref()).await {
             Ok(primary) => {
                 discovery.publish(Routes::Server(discovery.node_at(&primary)));
                 discovery.retain([&primary]);
@@ -36,10 +35,10 @@ pub(super) async fn follow(discovery: &Discovery, name: &str) {
 /// a primary that works stays.
 async fn elect(
     discovery: &Discovery,
-    sentinels: &[Node],
     name: &str,
     current: Option<&ConnectionAddr>,
 ) -> Result<ConnectionAddr, Vec<ConnectError>> {
+    let sentinels = &discovery.directories;
     let mut answers: FuturesUnordered<_> =
         sentinels.iter().map(|sentinel| ask(discovery, sentinel, name)).collect();
     let mut votes = Vec::new();

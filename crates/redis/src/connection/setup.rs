@@ -72,7 +72,9 @@ async fn warn_of_risks(node: &Node) {
     if info.contains_key(&"slave0") && !info.contains_key(&"min_slaves_good_slaves") {
         tracing::warn!(
             target: TARGET,
-            "Redis has replicas, but min-replicas-to-write is 0: a failover can repeat ids and locks"
+            "Redis has replicas, but min-replicas-to-write is 0: a failover can repeat ids, locks, and requests with \
+             idempotency keys. Set it to 1, especially with Sentinel. With one replica, writes then stop while either \
+             server is down. Asynchronous replication can still lose the last keys"
         );
     }
 

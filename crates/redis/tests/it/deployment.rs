@@ -118,8 +118,15 @@ fn wait_for_link(replica: &Server) {
 pub(crate) struct Certificates(TempDir);
 
 impl Certificates {
+    pub(crate) const ELLIPTIC: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
+
     /// Returns `None` and says why if TLS cannot be tested.
     pub(crate) fn new() -> Option<Self> {
+        Self::with(Self::ELLIPTIC, "IP:127.0.0.1")
+    }
+
+    /// Like `new`, with the kind of the keys and the name in the certificate, both in the notation of openssl.
+    pub(crate) fn with(key: &str, name: &str) -> Option<Self> {
         if !cfg!(feature = "tls") || Command::new("openssl").arg("version").output().is_err() {
             assert!(std::env::var_os("CI").is_none(), "openssl or the feature `tls` is missing");
             test_support::report_skipped_test("openssl or the feature `tls` is missing");
@@ -127,13 +134,15 @@ impl Certificates {
         }
 
         let directory = TempDir::new().unwrap();
-        let create = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+        let create = format!("req -x509 -newkey {key} -nodes");
         let authority = "-subj /CN=ca -keyout ca.key -out ca.pem";
-        let leaf = "-subj /CN=leaf -keyout leaf.key -out leaf.pem -CA ca.pem -CAkey ca.key \
-                    -addext basicConstraints=CA:FALSE -addext subjectAltName=IP:127.0.0.1";
-        for options in [authority, leaf] {
+        let leaf = format!(
+            "-subj /CN=leaf -keyout leaf.key -out leaf.pem -CA ca.pem -CAkey ca.key \
+             -addext basicConstraints=CA:FALSE -addext subjectAltName={name}"
+        );
+        for options in [authority, &leaf] {
             let mut openssl = Command::new("openssl");
-            openssl.current_dir(&directory).args(words(create)).args(words(options));
+            openssl.current_dir(&directory).args(words(&create)).args(words(options));
             let output = openssl.output().unwrap();
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         }

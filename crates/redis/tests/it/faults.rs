@@ -76,8 +76,8 @@ async fn few_callers_wait_for_a_server_that_hangs() {
     let seen = watch(&limiter, Duration::from_secs(2)).await;
     server.signal("-CONT");
     assert!(seen.shared <= 1 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
-    // Two wait for Redis. A busy machine delays a few others.
-    assert!(seen.waited <= 2 + 5, "{seen:?}");
+    // One waits for Redis. A busy machine delays a few others.
+    assert!(seen.waited <= 1 + 5, "{seen:?}");
 
     let seen = watch(&limiter, Duration::from_secs(3)).await;
     assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
@@ -226,7 +226,7 @@ async fn an_outage_under_load_causes_few_new_connections() {
 #[tokio::test]
 async fn callers_that_cancel_early_also_notice_a_server_that_hangs() {
     let Some(server) = Server::start(&[]) else { return };
-    let limiter = limiter(&crate::connect(&server).await);
+    let limiter = limiter(&crate::connect(&server).await.with_timeout(Duration::from_secs(1)));
     assert!(limiter.check("ada").await.is_allowed());
 
     server.signal("-STOP");

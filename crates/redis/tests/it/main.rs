@@ -5,6 +5,7 @@ mod cluster;
 mod custom;
 mod deployment;
 mod faults;
+mod hosted;
 mod idempotency;
 #[cfg(feature = "cache")]
 mod invalidation;
@@ -63,6 +64,11 @@ async fn try_connect(url: &str) -> Result<Redis, RedisError> {
         }
     }
     Redis::connect(url).await
+}
+
+/// Returns whether this is the long run.
+fn is_long() -> bool {
+    std::env::var_os("VOUSSOIR_LONG").is_some()
 }
 
 /// Waits for a condition that tasks of this runtime bring about.

@@ -4,7 +4,10 @@
 //!
 //! 1. No call waits beyond its deadline.
 //! 2. Nothing is counted or run twice, and nothing that was confirmed is lost.
-//! 3. Of the calls that start 2 s or more after the fault, at most one fails.
+//! 3. Of the calls that start 2 s or more after the fault, at most one fails. After a restart, that time is 1 s, and
+//!    after a silent drop, it is 1.5 s from the first call.
+//!
+//! `load` and `switchover` have the rows that need their own traffic and their own requirements.
 //!
 //! Add a type in `clients`, and a fault in `faults`. Run the matrix with
 //! `cargo test -p voussoir-redis --all-features --test it -- --ignored --test-threads 1 --nocapture`.
@@ -13,9 +16,11 @@
 
 pub(crate) mod clients;
 mod faults;
+mod load;
 #[cfg(feature = "cache")]
 mod processes;
 mod stalls;
+mod switchover;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,11 +31,11 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use voussoir_redis::Redis;
 
-use clients::{Client, KINDS, Kind};
+use clients::{Client, KINDS, Kind, STARTING_IDS};
 use faults::{FAULTS, Fault, Site};
 use stalls::Stalls;
 
-/// Calls are judged from this time after the end of the fault.
+/// Calls are judged from this time after the end of the fault, unless the fault has a shorter one.
 const RECOVERY: Duration = Duration::from_secs(2);
 
 /// Calls go on for this long after the fault, which is longer than any lease. So a lease must have been renewed.
@@ -83,8 +88,7 @@ struct Verdict {
 /// Returns the pause of rare traffic. It is longer than all timeouts of a call. That of the long run is also longer than
 /// the interval at which the slots of a cluster are read.
 fn pause() -> Duration {
-    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
-    Duration::from_millis(if is_long { 11_000 } else { 3_200 })
+    Duration::from_millis(if crate::is_long() { 11_000 } else { 3_200 })
 }
 
 #[ignore = "takes more than a minute; `.ci/run` runs it"]
@@ -222,11 +226,15 @@ impl Scene {
 
         let failures: Vec<_> = records.iter().filter(|record| record.result.is_err()).collect();
         let judged_from = if self.fault.is_silent {
-            // Nothing shows this fault before a call times out.
-            let ends = failures.iter().map(|failure| failure.end);
-            ends.filter(|end| *end > fault_end).min().unwrap_or(fault_end)
-        } else {
+            // Nothing shows this fault before a call meets it.
+            let starts = records.iter().map(|record| record.start);
+            starts.filter(|start| *start > fault_end).min().unwrap_or(fault_end)
+                + self.fault.recovery
+        } else if cell.kind.name == STARTING_IDS {
+            // They also wait for one ttl.
             fault_end + RECOVERY
+        } else {
+            fault_end + self.fault.recovery
         };
         let judged: Vec<_> = records.iter().filter(|it| it.start >= judged_from).collect();
         let failed: Vec<_> = judged.iter().filter(|it| it.result.is_err()).collect();

@@ -1,4 +1,4 @@
-//! A flood of calls is not an outage of Redis.
+//! A flood of calls for one key is not an outage of Redis, but a server that is too slow for many keys is.
 //!
 //! A proxy with latency makes the queue take longer than the timeout, however fast the machine is.
 
@@ -93,6 +93,40 @@ async fn a_flood_beyond_the_queue_timeout_is_denied_but_other_keys_are_not() {
         assert!(admitted < FLOOD, "{name}: the queue timeout has not expired");
         assert_eq!(admitted as u64 + stats.overloaded_calls, FLOOD as u64, "{name}");
         assert_eq!((stats.outages, stats.fallback_decisions), (0, 0), "{name}");
+    }
+}
+
+/// The server is never silent for the timeout, but needs 4.8 s for all calls. With these timeouts, a fixed queue timeout of
+/// 2 s would expire before the server counts as slow.
+#[tokio::test]
+async fn a_slow_server_is_an_outage_in_which_when_down_decides() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::from_millis(300)).await;
+    let redis =
+        crate::try_connect(&proxy.url()).await.unwrap().with_timeout(Duration::from_millis(700));
+    let limiter = options("10/day").when_down(WhenDown::Allow).build(&redis).unwrap();
+
+    assert_eq!(admitted(&limiter, (0..FLOOD).map(|key| key.to_string())).await, FLOOD);
+    let stats = redis.stats();
+    assert_eq!((stats.outages, stats.overloaded_calls), (1, 0));
+
+    crate::eventually("Redis has caught up", async || redis.stats().is_available).await;
+}
+
+#[tokio::test]
+async fn extreme_timeouts_cause_no_panic() {
+    let Some(server) = Server::start(&[]) else { return };
+    for timeout in [Duration::ZERO, Duration::MAX] {
+        let redis = crate::try_connect(&server.url()).await.unwrap().with_timeout(timeout);
+        let with_queue_timeout = |time| redis.clone().with_queue_timeout(time);
+
+        for redis in
+            [redis.clone(), with_queue_timeout(Duration::ZERO), with_queue_timeout(Duration::MAX)]
+        {
+            let _ = options("100/day").build(&redis).unwrap().check("ada").await;
+            let patient = options("100/day").build(&crate::patient(redis)).unwrap();
+            assert!(patient.check("ada").await.is_allowed());
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the connection retries, and what it does not. `matrix` plays the same faults with time and traffic.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::runtime::Builder;
 use voussoir_ratelimit::Decision;
@@ -62,15 +62,40 @@ async fn a_lock_is_taken_although_its_connection_fails() {
 }
 
 #[tokio::test]
-async fn a_silent_connection_costs_one_check() {
+async fn a_silent_connection_is_replaced_but_not_twice_in_a_row() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), Duration::ZERO).await;
     let redis = connect_through(&proxy, Duration::from_millis(500)).await;
     let limiter = options("10/day").build(&redis).unwrap();
 
+    let start = Instant::now();
     proxy.drop_silently();
     assert!(!limiter.check("ada").await.is_allowed());
+    eventually("the connection is replaced", async || redis.stats().connections == 2).await;
     assert_eq!(limiter.check("ada").await.remaining(), 9);
+
+    proxy.drop_silently();
+    assert!(!limiter.check("ada").await.is_allowed());
+    eventually("it is replaced again", async || redis.stats().connections == 3).await;
+    assert!(start.elapsed() > Duration::from_secs(5), "{:?}", start.elapsed());
+}
+
+#[tokio::test]
+async fn a_short_stall_causes_no_connection_attempt() {
+    let Some(server) = Server::start(&[]) else { return };
+    // The patient clone makes the silence that replaces the connection much longer than this stall.
+    let redis = connect(&server).await.with_timeout(Duration::from_millis(50));
+    let limiter = options("1000000/day").build(&redis).unwrap();
+    let connections = || server.info::<u32>("total_connections_received").unwrap();
+    let before = connections();
+
+    server.signal("-STOP");
+    assert!(!limiter.check("ada").await.is_allowed());
+    tokio::time::sleep(Duration::from_millis(250)).await;
+    server.signal("-CONT");
+
+    eventually("Redis is back", async || limiter.check("ada").await.is_allowed()).await;
+    assert_eq!(connections(), before + 1, "only the test has connected again");
 }
 
 #[tokio::test]
@@ -94,20 +119,20 @@ async fn no_call_fails_if_the_server_has_become_a_replica() {
 }
 
 #[tokio::test]
-async fn a_rare_call_never_gets_the_error_of_an_earlier_attempt() {
+async fn a_call_with_enough_time_waits_for_the_next_connection_attempt() {
     let Some(mut server) = Server::start(&[]) else { return };
     let lock = SharedLock::new(&connect(&server).await);
     server.kill();
     let error = lock.try_run("job", async |_| ()).await.unwrap_err();
     assert!(matches!(error, RedisError::Unavailable { .. }), "{error}");
 
-    // Long enough for frequent calls to fail fast.
+    // Long enough for the longest backoff.
     tokio::time::sleep(Duration::from_millis(1_100)).await;
     server.restart();
     assert!(lock.try_run("job", async |_| ()).await.unwrap().is_some());
 }
 
-/// Each attempt is overdue, as after a restart at which all clients begin their handshakes together.
+/// The login takes longer than a TCP handshake may, as after a restart at which all clients begin their handshakes together.
 #[tokio::test]
 async fn a_slow_handshake_is_finished() {
     let Some(server) = Server::start(&[]) else { return };

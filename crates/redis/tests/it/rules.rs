@@ -96,7 +96,7 @@ async fn observers_see_one_decision_per_rule_and_request() {
 }
 
 #[tokio::test]
-async fn the_rules_of_a_request_share_one_timeout() {
+async fn the_rules_of_a_request_wait_once_for_a_server_that_hangs() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
     let timeout = Duration::from_secs(1);
@@ -110,4 +110,21 @@ async fn the_rules_of_a_request_share_one_timeout() {
     // Two checks and a refund.
     assert_eq!(send(&rules, "ada").await.status(), 429);
     assert!((timeout..2 * timeout).contains(&start.elapsed()), "{:?}", start.elapsed());
+}
+
+/// The checks wait for connection attempts, each of which is refused.
+#[cfg(unix)]
+#[tokio::test(start_paused = true)]
+async fn the_rules_of_a_request_wait_for_one_timeout_at_most_if_the_server_is_dead() {
+    let timeout = Duration::from_millis(50);
+    let redis =
+        voussoir_redis::Redis::connect_lazy("unix:///nonexistent").unwrap().with_timeout(timeout);
+    let rule = |number: u32| Rule::new(number.to_string(), "9/h".parse().unwrap(), RuleKey::all());
+    let set = RuleSet::new(RuleOrder::AllMatch, (0..10).map(rule)).unwrap();
+    let rules =
+        Rules::new(set, move |rule| SharedLimiter::builder("api", rule.plan()).build(&redis));
+
+    let start = tokio::time::Instant::now();
+    assert_eq!(send(&rules.unwrap(), "ada").await.status(), 200);
+    assert!(start.elapsed() <= timeout, "{:?}", start.elapsed());
 }

@@ -9,7 +9,7 @@ use crate::matrix::clients::KINDS;
 use crate::server::{Server, free_port};
 use crate::{options, skip_first_wait};
 
-async fn assert_invalid(url: &str, expected: &str) {
+pub(crate) async fn assert_invalid(url: &str, expected: &str) {
     let error = crate::try_connect(url).await.expect_err(expected);
     let text = format!("{error} {error:?}");
     assert!(matches!(error, RedisError::InvalidSetup { .. }), "{url}: {text}");

@@ -13,10 +13,10 @@ use crate::{eventually, options};
 
 /// What this thread has logged.
 #[derive(Default)]
-struct Log(Mutex<Vec<u8>>);
+pub(crate) struct Log(Mutex<Vec<u8>>);
 
 impl Log {
-    fn start() -> (Arc<Self>, DefaultGuard) {
+    pub(crate) fn start() -> (Arc<Self>, DefaultGuard) {
         // With only one dispatcher, `tracing` turns a line off for good if another thread reaches it first.
         static SECOND: OnceLock<Dispatch> = OnceLock::new();
         SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
@@ -27,7 +27,7 @@ impl Log {
         (log, tracing::subscriber::set_default(subscriber))
     }
 
-    fn take_lines(&self) -> Vec<String> {
+    pub(crate) fn take_lines(&self) -> Vec<String> {
         let bytes = std::mem::take(&mut *self.0.lock().unwrap());
         String::from_utf8(bytes).unwrap().lines().map(str::to_owned).collect()
     }

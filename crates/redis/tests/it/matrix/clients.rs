@@ -44,7 +44,7 @@ pub(crate) struct Kind {
 }
 
 const CHECK: Duration = Duration::from_millis(50);
-/// The timeout of 1 s. A call that is repeated on a new connection has waited for a quarter of it before.
+/// The timeout of 1 s. It starts again if the call is repeated on a new connection, which then answers soon.
 const LEASE_CALL: Duration = Duration::from_millis(1_250);
 const SHORT_TTL: Duration = Duration::from_secs(1);
 const LONG_TTL: Duration = Duration::from_secs(10);
@@ -52,13 +52,15 @@ const LONG_TTL: Duration = Duration::from_secs(10);
 /// A call that begins something in Redis, and one that ends it.
 const TWO_CALLS: Duration = LEASE_CALL.saturating_mul(2);
 
+pub(super) const STARTING_IDS: &str = "starting ids";
+
 pub(crate) const KINDS: &[Kind] = &[
     Kind { name: "limiter", deadline: CHECK, busy_rate: 500, start: Checks::start },
     Kind { name: "lock", deadline: TWO_CALLS, busy_rate: 40, start: Jobs::start },
     Kind { name: "held lock", deadline: Duration::ZERO, busy_rate: 40, start: HeldLock::start },
     Kind { name: "running ids", deadline: Duration::ZERO, busy_rate: 40, start: Ids::running },
     Kind {
-        name: "starting ids",
+        name: STARTING_IDS,
         deadline: TWO_CALLS.saturating_add(SHORT_TTL),
         busy_rate: 40,
         start: Ids::starting,
@@ -259,7 +261,7 @@ impl Client for Ids {
 }
 
 /// Sends a payment with a new idempotency key in each call.
-struct Payments {
+pub(super) struct Payments {
     name: String,
     redis: Redis,
     charges: Arc<Mutex<HashMap<u32, u32>>>,
@@ -267,7 +269,15 @@ struct Payments {
 
 impl Payments {
     fn start(redis: Redis, name: String) -> BoxFuture<'static, Arc<dyn Client>> {
-        started(Self { name, redis, charges: Arc::default() })
+        started(Self::new(redis, name))
+    }
+
+    pub(super) fn new(redis: Redis, name: String) -> Self {
+        Self { name, redis, charges: Arc::default() }
+    }
+
+    pub(super) fn charged_twice(&self) -> usize {
+        self.charges.lock().unwrap().values().filter(|charges| **charges > 1).count()
     }
 
     async fn pay(&self, redis: &Redis, number: u32) -> StatusCode {

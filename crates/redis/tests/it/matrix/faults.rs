@@ -15,6 +15,11 @@ pub(super) struct Fault {
     layout: Layout,
     /// Whether the fault lasts until the client notices it.
     pub(super) is_silent: bool,
+    /// How soon after the fault calls must succeed.
+    pub(super) recovery: Duration,
+    /// How soon after the fault a removal must have reached all caches.
+    #[cfg_attr(not(feature = "cache"), expect(dead_code))]
+    pub(super) removal_delay: Duration,
     /// Returns when the fault has ended.
     pub(super) inject: fn(&mut Site),
 }
@@ -36,19 +41,24 @@ pub(super) const FAULTS: &[Fault] = &[
     Fault::new("idle connection closed", Layout::Server, |site| {
         site.servers[0].run("CONFIG SET timeout 1");
         site.servers[0].run("CLIENT KILL TYPE normal");
-    }),
+    })
+    .without_outage(),
     Fault {
         is_silent: true,
+        recovery: Duration::from_millis(1_500),
         ..Fault::new("connection silently dropped", Layout::BehindProxy, |site| {
             site.proxy().drop_silently();
         })
     },
     Fault::new("reply lost", Layout::BehindProxy, |site| site.proxy().lose_next_replies()),
-    Fault::new("restart of 1 s", Layout::DurableServer, |site| {
-        site.servers[0].kill();
-        sleep(Duration::from_secs(1));
-        site.servers[0].restart();
-    }),
+    Fault {
+        recovery: Duration::from_secs(1),
+        ..Fault::new("restart of 1 s", Layout::DurableServer, |site| {
+            site.servers[0].kill();
+            sleep(Duration::from_secs(1));
+            site.servers[0].restart();
+        })
+    },
     Fault::new("freeze", Layout::Server, |site| freeze(&site.servers[0])),
     Fault::new("failover with READONLY", Layout::Pair, |site| {
         let [old, new] = &site.servers[..] else { unreachable!() };
@@ -61,12 +71,14 @@ pub(super) const FAULTS: &[Fault] = &[
         sleep(Duration::from_millis(500));
         site.proxy().set_target(client_port(new));
     }),
-    Fault::new("SCRIPT FLUSH", Layout::Server, |site| site.servers[0].run("SCRIPT FLUSH")),
+    Fault::new("SCRIPT FLUSH", Layout::Server, |site| site.servers[0].run("SCRIPT FLUSH"))
+        .without_outage(),
     Fault::new("memory full", Layout::Server, |site| {
         site.servers[0].run("CONFIG SET maxmemory 1");
         sleep(OUTAGE);
         site.servers[0].run("CONFIG SET maxmemory 0");
-    }),
+    })
+    .without_outage(),
     Fault::new("failover by Sentinel", Layout::Sentinel, |site| {
         let [old, new, sentinel] = &mut site.servers[..] else { unreachable!() };
         sentinel.run("SENTINEL SET main down-after-milliseconds 1000");
@@ -101,24 +113,40 @@ pub(super) const FAULTS: &[Fault] = &[
 /// partition immediately.
 #[cfg(feature = "cache")]
 pub(super) const INVALIDATION_FAULTS: &[Fault] = &[
-    Fault::new("no fault", Layout::Server, |_| {}),
-    Fault::new("FLUSHALL", Layout::Server, |site| site.servers[0].run("FLUSHALL")),
+    Fault::new("no fault", Layout::Server, |_| {}).without_outage(),
+    Fault::new("FLUSHALL", Layout::Server, |site| site.servers[0].run("FLUSHALL")).without_outage(),
     Fault::new("restart without data", Layout::Server, |site| {
         site.servers[0].kill();
         sleep(OUTAGE);
         site.servers[0].restart();
     }),
-    Fault::new("partition", Layout::BehindProxy, |site| {
-        site.proxy().set_target(Proxy::NOWHERE);
-        site.proxy().drop_silently();
-        sleep(OUTAGE);
-        site.proxy().set_target(site.servers[0].port());
-    }),
+    // The proxy accepts a connection attempt and never answers it.
+    Fault {
+        removal_delay: Duration::from_secs(7),
+        ..Fault::new("partition", Layout::BehindProxy, |site| {
+            site.proxy().set_target(Proxy::NOWHERE);
+            site.proxy().drop_silently();
+            sleep(OUTAGE);
+            site.proxy().set_target(site.servers[0].port());
+        })
+    },
 ];
 
 impl Fault {
     const fn new(name: &'static str, layout: Layout, inject: fn(&mut Site)) -> Self {
-        Self { name, layout, is_silent: false, inject }
+        Self {
+            name,
+            layout,
+            is_silent: false,
+            recovery: super::RECOVERY,
+            removal_delay: Duration::from_millis(1_500),
+            inject,
+        }
+    }
+
+    /// Declares that Redis answers throughout, so that removals arrive as fast as ever.
+    const fn without_outage(self) -> Self {
+        Self { removal_delay: Duration::from_millis(250), ..self }
     }
 
     pub(super) fn has_one_address(&self) -> bool {

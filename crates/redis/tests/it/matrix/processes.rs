@@ -1,5 +1,5 @@
 //! Cache invalidation between three processes, in each fault: a removed value is gone everywhere within 250 ms, or within
-//! 250 ms after the fault has ended.
+//! 1.5 s after an outage has ended, or 7 s behind a silent proxy.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -15,7 +15,6 @@ use voussoir_redis::{CacheInvalidator, Redis};
 use super::faults::{FAULTS, Fault, INVALIDATION_FAULTS, Site};
 use crate::server::wait_until;
 
-const BOUND: Duration = Duration::from_millis(250);
 const NODES: usize = 3;
 const CONCURRENT_FAULTS: usize = 5;
 
@@ -24,11 +23,11 @@ const KEYS: u32 = 2_000;
 
 /// If this variable has a URL, the test is one of its own nodes.
 const NODE_URL: &str = "VOUSSOIR_NODE_URL";
-const TEST: &str = "matrix::processes::a_removed_value_is_gone_in_three_processes_within_250_ms";
+const TEST: &str = "matrix::processes::a_removed_value_is_gone_in_three_processes_in_time";
 
 #[ignore = "measures time, so it must run alone; `.ci/run` runs it"]
 #[test]
-fn a_removed_value_is_gone_in_three_processes_within_250_ms() {
+fn a_removed_value_is_gone_in_three_processes_in_time() {
     if let Ok(url) = std::env::var(NODE_URL) {
         return serve(&url);
     }
@@ -42,7 +41,7 @@ fn a_removed_value_is_gone_in_three_processes_within_250_ms() {
         for _ in 0..CONCURRENT_FAULTS {
             scope.spawn(|| {
                 for fault in std::iter::from_fn(|| faults.lock().unwrap().pop()) {
-                    if play(fault) > BOUND {
+                    if play(fault) > fault.removal_delay {
                         late.lock().unwrap().push(fault);
                     }
                 }
@@ -52,7 +51,11 @@ fn a_removed_value_is_gone_in_three_processes_within_250_ms() {
 
     // A busy machine can delay any process. A value that stays has already failed the test.
     for fault in late.into_inner().unwrap() {
-        assert!((0..3).any(|_| play(fault) <= BOUND), "{}: late three times alone", fault.name);
+        assert!(
+            (0..3).any(|_| play(fault) <= fault.removal_delay),
+            "{}: late three times alone",
+            fault.name
+        );
     }
 }
 

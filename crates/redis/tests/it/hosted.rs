@@ -1,0 +1,219 @@
+//! What hosted services need: passwords that rotate, a server name, and renewed certificates.
+
+use std::fs;
+use std::time::Duration;
+
+use voussoir_redis::{Redis, RedisError};
+
+use crate::deployment::{self, Certificates, LOGIN, cluster_url, replica_of, tls_port, words};
+use crate::proxy::{self, Proxy};
+use crate::server::{Server, free_port};
+use crate::setup::{assert_invalid, assert_works};
+use crate::visibility::Log;
+use crate::{eventually, options, patient, try_connect};
+
+fn url(port: u16) -> String {
+    format!("redis://{LOGIN}127.0.0.1:{port}")
+}
+
+async fn connect(url: &str) -> Redis {
+    patient(try_connect(url).await.unwrap())
+}
+
+/// Returns whether Redis decides on a check.
+async fn works(redis: &Redis) -> bool {
+    options("1000000/day").build(redis).unwrap().check("ada").await.is_allowed()
+}
+
+#[cfg(feature = "cache")]
+#[tokio::test]
+async fn rotation_causes_no_fallback_and_new_connections_have_the_new_password() {
+    use tokio::time::{Instant, sleep};
+    use voussoir_cache::Cache;
+    use voussoir_redis::CacheInvalidator;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    let Some(server) = deployment::server(&[]) else { return };
+    let redis = connect(&url(server.port())).await;
+    let control = connect(&url(server.port())).await;
+    let [invalidator, control_invalidator] = [&redis, &control]
+        .map(|redis| CacheInvalidator::start(redis, "names", &Cache::<u32, ()>::new(10)));
+
+    let rotation = async {
+        for (old, new) in [("secret", "one"), ("one", "t/w%2Fo&"), ("t/w%2Fo&", "three")] {
+            sleep(2 * SECOND).await;
+            server.run(&format!("ACL SETUSER app >{new}"));
+            redis.clone().set_password(new).await.unwrap();
+            server.run(&format!("ACL SETUSER app <{old}"));
+        }
+    };
+    let traffic = async {
+        while works(&redis).await {
+            sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::select! {
+        () = rotation => {}
+        () = traffic => panic!("a check fell back"),
+    }
+    assert_eq!((redis.stats().failed_calls, redis.stats().connections), (0, 1));
+
+    server.run("CLIENT KILL USER app");
+    let killed_at = Instant::now();
+    invalidator.remove(&7);
+    eventually("the limiter uses Redis", async || works(&redis).await).await;
+    invalidator.flush(SECOND).await.unwrap();
+    assert!(killed_at.elapsed() < SECOND, "{:?}", killed_at.elapsed());
+
+    assert!(control_invalidator.flush(SECOND).await.is_err());
+    assert!(!works(&control).await);
+}
+
+#[tokio::test]
+async fn each_open_connection_of_each_deployment_logs_in_again() {
+    let Some(cluster) = deployment::cluster(2, 0, Vec::new) else { return };
+    let single = [deployment::server(&[]).unwrap()];
+    let port = single[0].port();
+    let sentinel = Server::start(&["--sentinel"]).unwrap();
+    sentinel.run(&format!("SENTINEL MONITOR main 127.0.0.1 {port} 1"));
+
+    // A node of a cluster that the URL names has a second connection, which asks for the slots.
+    let deployments = [
+        (url(port), &single[..], 1),
+        (format!("{}/3?protocol=resp3", url(port)), &single[..], 1),
+        (format!("redis+sentinel://{LOGIN}127.0.0.1:{}/main", sentinel.port()), &single[..], 1),
+        (cluster_url(&cluster), &cluster[..], 2),
+    ];
+    for (url, servers, connections) in deployments {
+        let redis = connect(&url).await;
+        // This waits until all connections are open, so that their first logins are not counted.
+        redis.set_password("secret").await.unwrap();
+        for server in servers {
+            server.run("ACL SETUSER app >new");
+            server.run("CONFIG RESETSTAT");
+        }
+
+        redis.set_password("new").await.unwrap();
+        for server in servers {
+            let stats: String = server.query("INFO commandstats");
+            assert!(
+                stats.contains(&format!("cmdstat_auth:calls={connections},")),
+                "{url}: {stats}"
+            );
+        }
+        assert!(works(&redis).await, "{url}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_subscription_has_the_new_password() {
+    let Some(server) = deployment::server(&[]) else { return };
+    let redis = connect(&url(server.port())).await;
+    server.run("ACL SETUSER app >new <secret &news +subscribe");
+    assert!(redis.subscribe("news").await.is_err());
+
+    redis.set_password("new").await.unwrap();
+    assert!(redis.subscribe("news").await.is_ok());
+}
+
+#[tokio::test]
+async fn a_password_can_be_set_while_the_server_is_down() {
+    let Some(mut server) = deployment::server(&[]) else { return };
+    server.kill();
+    let redis = Redis::connect_lazy(&url(server.port()).replace("secret", "expired")).unwrap();
+    redis.set_password("secret").await.unwrap();
+
+    server.restart();
+    eventually("the limiter uses Redis", async || works(&redis).await).await;
+}
+
+#[tokio::test]
+async fn the_refusal_of_the_old_password_is_not_blamed_on_the_new_one() {
+    let Some(server) = deployment::server(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::from_millis(200)).await;
+    let redis =
+        patient(Redis::connect_lazy(&url(proxy.port()).replace("secret", "expired")).unwrap());
+    let has_refused = async || server.info::<String>("errorstat_WRONGPASS").is_some();
+    eventually("the refusal is on its way", has_refused).await;
+
+    redis.set_password("secret").await.unwrap();
+    assert!(works(&redis).await);
+}
+
+#[tokio::test]
+async fn a_refused_password_is_reported_but_never_shown() {
+    let Some(server) = deployment::server(&[]) else { return };
+    let (log, _guard) = Log::start();
+    // The error for an unknown command quotes its arguments.
+    let quoting = proxy::rewriting(&server, |words| {
+        if words[0] == b"AUTH" {
+            words[0] = b"UNKNOWN".to_vec();
+        }
+    });
+
+    let assert_refused = async |redis: &Redis| {
+        let error = redis.set_password("hunter").await.unwrap_err();
+        let text = format!("{error} {error:?} {redis:?} {:?}", log.take_lines());
+        assert!(matches!(error, RedisError::InvalidSetup { .. }), "{text}");
+        assert!(!text.contains("hunter") && !text.contains("secret"), "{text}");
+    };
+    for url in [url(server.port()), format!("{}?protocol=resp3", url(server.port())), quoting] {
+        let open = connect(&url).await;
+        assert_refused(&open).await;
+        assert!(works(&open).await, "{url}");
+
+        assert_refused(&patient(Redis::connect_lazy(&url).unwrap())).await;
+    }
+}
+
+#[tokio::test]
+async fn nodes_that_announce_addresses_need_the_server_name() {
+    let Some(certificates) = Certificates::with(Certificates::ELLIPTIC, "DNS:localhost") else {
+        return;
+    };
+    let with_tls = |port| {
+        [certificates.server_options(port), words("--tls-cluster yes --tls-replication yes")]
+            .concat()
+    };
+    let Some(cluster) = deployment::cluster(2, 0, || with_tls(free_port())) else { return };
+    let primary = deployment::server(&with_tls(free_port())).unwrap();
+    let _replica = replica_of(&primary, &with_tls(free_port()));
+    let sentinel_port = free_port();
+    let _sentinel = deployment::sentinel(&primary, &with_tls(sentinel_port));
+
+    for url in [
+        format!("rediss+cluster://{LOGIN}localhost:{}", tls_port(&cluster[0]).unwrap()),
+        format!("rediss+sentinel://{LOGIN}localhost:{sentinel_port}/main"),
+    ] {
+        let url = format!("{url}?{}", certificates.query());
+        assert_works(&format!("{url}&server_name=localhost")).await;
+
+        assert_invalid(&url, "not valid for name").await;
+        assert_invalid(&format!("{url}&server_name=other"), "not valid for name").await;
+        assert_invalid(&format!("{url}&server_name="), "invalid server_name").await;
+    }
+}
+
+#[tokio::test]
+async fn new_connections_use_renewed_certificates_once_they_are_complete() {
+    let Some(files) = Certificates::new() else { return };
+    let port = free_port();
+    let Some(mut server) = deployment::server(&files.server_options(port)) else { return };
+    let redis = connect(&format!("rediss://{LOGIN}127.0.0.1:{port}?{}", files.query())).await;
+    let renewed = Certificates::new().unwrap();
+    let renew = |name| fs::copy(renewed.path(name), files.path(name)).unwrap();
+    let (log, _guard) = Log::start();
+
+    renew("leaf.pem");
+    server.run("CLIENT KILL USER app");
+    assert!(works(&redis).await);
+    assert!(log.take_lines().concat().contains("the previous certificates"));
+
+    // Each side now refuses the old certificate of the other.
+    renew("leaf.key");
+    renew("ca.pem");
+    server.kill();
+    server.restart();
+    assert!(works(&redis).await);
+}

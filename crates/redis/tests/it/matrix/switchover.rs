@@ -1,0 +1,62 @@
+//! A planned Sentinel failover, in which two primaries are alive for several seconds.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::clients::{Client, Payments};
+use crate::deployment::{self, LOGIN, replica_of, words};
+use crate::server::wait_until;
+use crate::{eventually, try_connect};
+
+#[ignore = "waits for Sentinel; `.ci/run` runs it"]
+#[tokio::test]
+async fn no_payment_runs_twice_in_a_planned_failover_with_min_replicas_to_write() {
+    let Some(twice) = charged_twice(1).await else { return };
+    assert_eq!(twice, 0);
+
+    // With luck, the connection learns of the new primary before the next payment.
+    for _ in 0..5 {
+        if charged_twice(0).await > Some(0) {
+            return;
+        }
+    }
+    panic!("the control without the option has repeated no payment");
+}
+
+/// Sends payments during a failover, and each of them once more afterwards.
+async fn charged_twice(min_replicas: u32) -> Option<usize> {
+    let options = words(&format!("--min-replicas-to-write {min_replicas}"));
+    let old = deployment::server(&options)?;
+    let new = replica_of(&old, &options);
+    let sentinel = deployment::sentinel(&old, &[]);
+    let url = format!("redis+sentinel://{LOGIN}127.0.0.1:{}/main", sentinel.port());
+    let payments = Payments::new(try_connect(&url).await.unwrap(), "payments".into());
+
+    eventually("a payment succeeds", async || payments.call(0).await.is_ok()).await;
+    wait_until("the replica has its key", || new.query::<u32>("DBSIZE") > 0);
+
+    // No payment meets the promotion itself, because no option saves a write that is on its way to the replica.
+    sentinel.run("SENTINEL FAILOVER main");
+    wait_until("the replica has left", || old.info("connected_slaves") == Some(0));
+
+    let start = Instant::now();
+    let mut sent = 0;
+    let mut refused = 0;
+    // The last of these successes come long after the connection has moved to the new primary.
+    while sent - refused < 60 {
+        assert!(start.elapsed() < Duration::from_secs(60), "writes have not resumed");
+        sent += 1;
+        refused += u32::from(payments.call(sent).await.is_err());
+        sleep(Duration::from_millis(50)).await;
+    }
+
+    for number in 0..=sent {
+        eventually("the repeat is answered", async || payments.call(number).await.is_ok()).await;
+    }
+    let twice = payments.charged_twice();
+    println!(
+        "min-replicas-to-write {min_replicas} | {sent} payments | {refused} refused | {twice} twice"
+    );
+    Some(twice)
+}

@@ -1,0 +1,62 @@
+//! A two-level cache: values in Redis behind the cache of each process, with invalidation. Needs a running Redis server.
+//!
+//! ```sh
+//! cargo run --features cache,redis --example two_level_cache
+//! ```
+
+use std::time::Duration;
+
+use redis::AsyncTypedCommands;
+use redis::aio::{ConnectionManager, ConnectionManagerConfig};
+use voussoir::cache::Cache;
+use voussoir::redis::{CacheInvalidator, Redis};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
+
+pub(crate) struct Names {
+    pub(crate) local: CacheInvalidator<u32, String>,
+    shared: ConnectionManager,
+}
+
+impl Names {
+    pub(crate) async fn connect(url: &str) -> Result<Self> {
+        let cache = Cache::builder(10_000).ttl(Duration::from_secs(30)).build()?;
+        let local = CacheInvalidator::start(&Redis::connect(url).await?, "names", &cache);
+        let fail_fast = ConnectionManagerConfig::new().set_number_of_retries(0);
+        let client = redis::Client::open(url)?;
+        Ok(Self { local, shared: client.get_connection_manager_with_config(fail_fast).await? })
+    }
+
+    /// Asks this process, then Redis, and then the database. An error of Redis is a miss.
+    pub(crate) async fn get(
+        &self,
+        id: u32,
+        query: impl Future<Output = Result<String>>,
+    ) -> Result<String> {
+        let load = async |id| -> Result<String> {
+            let key = format!("name:{id}");
+            if let Ok(Some(name)) = self.shared.clone().get(&key).await {
+                return Ok(name);
+            }
+            let name = query.await?;
+            let _ = self.shared.clone().set_ex(&key, &name, 300).await;
+            Ok(name)
+        };
+        Ok(self.local.cache().get_or_load_scoped_async(&id, load).await?)
+    }
+
+    /// Call it after the commit. Redis comes first, or a node would load the old value from there again.
+    pub(crate) async fn invalidate(&self, id: u32) -> Result<()> {
+        let deleted = self.shared.clone().del(format!("name:{id}")).await;
+        self.local.remove(&id);
+        Ok(deleted.map(drop)?)
+    }
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let names = Names::connect("redis://127.0.0.1").await?;
+    println!("{}", names.get(7, async { Ok("Ada".into()) }).await?);
+    names.invalidate(7).await?;
+    Ok(names.local.flush(Duration::from_secs(5)).await?)
+}
