@@ -47,8 +47,8 @@ const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
 ///
 /// **Two processes can still work concurrently** for up to a third of the ttl if Redis loses the lock in a restart or a
 /// failover. The same can happen if a process is stopped, or if the work blocks its thread: the lock is renewed in the
-/// task of the work, so blocking steps of a third of the ttl can lose it. If that does harm,
-/// store the fencing token with the data that the work changes, and refuse changes with a lower one.
+/// task of the work, so blocking steps of a third of the ttl can lose it. If that does harm, store the fencing token
+/// with the data that the work changes, and refuse changes with a lower one.
 ///
 /// **With Sentinel, set `min-replicas-to-write 1`.** Otherwise, even a planned failover leaves
 /// [two live primaries](crate#two-live-primaries) for a moment, and both grant the same lock. The price: with

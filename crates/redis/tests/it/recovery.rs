@@ -80,6 +80,27 @@ async fn a_silent_connection_is_replaced_but_not_twice_in_a_row() {
     assert!(start.elapsed() > Duration::from_secs(5), "{:?}", start.elapsed());
 }
 
+/// The polls of the invalidator keep missing their timeout, and some of them are always in flight.
+#[cfg(feature = "cache")]
+#[tokio::test]
+async fn locks_recover_on_a_server_that_stays_too_slow_for_other_calls() {
+    let Some(server) = Server::start(&[]) else { return };
+    let proxy = Proxy::start(server.port(), Duration::from_millis(400)).await;
+    let redis = connect_through(&proxy, Duration::from_millis(20)).await;
+    let cache = voussoir_cache::Cache::<u32, ()>::new(1);
+    let _invalidator = voussoir_redis::CacheInvalidator::start(&redis, "names", &cache);
+    let lock = SharedLock::new(&redis);
+    let is_answered = async || lock.try_run("job", async |_| ()).await.is_ok();
+
+    // The second stall comes too soon for a new connection.
+    for _ in 0..2 {
+        server.signal("-STOP");
+        assert!(!is_answered().await);
+        server.signal("-CONT");
+        eventually("locks work again", is_answered).await;
+    }
+}
+
 #[tokio::test]
 async fn a_short_stall_causes_no_connection_attempt() {
     let Some(server) = Server::start(&[]) else { return };

@@ -10,7 +10,7 @@ pub(super) struct Down {
     pub(super) error: ConnectError,
     /// Calls with a longer timeout still try: a server that is too slow for checks may be fast enough for locks.
     pub(super) missed_timeout: Duration,
-    /// The calls that were in flight at the last failure, and still are.
+    /// The calls that were in flight when that timeout was last missed, and still are.
     pub(super) owed_replies: usize,
 }
 
