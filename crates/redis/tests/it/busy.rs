@@ -1,9 +1,9 @@
-//! A process that is busy must not conclude that Redis is down.
+//! A process that is busy must not conclude that Redis is down, but must still notice a backlog.
 
 use std::time::{Duration, Instant};
 
-use tokio::task::yield_now;
-use voussoir_redis::{Redis, SharedLock};
+use tokio::task::{JoinSet, yield_now};
+use voussoir_redis::{Redis, SharedLock, WhenDown};
 
 use crate::server::Server;
 use crate::{options, skip_first_wait, snowflake};
@@ -35,4 +35,28 @@ async fn a_busy_process_keeps_its_limits_locks_and_ids() {
         }
     };
     tokio::spawn(async move { lock.run("job", work).await }).await.unwrap().unwrap();
+}
+
+/// Each turn completes 256 checks, so the last ones would wait for 5 s.
+#[tokio::test]
+async fn stalls_do_not_hide_a_backlog_of_many_keys() {
+    let Some(server) = Server::start(&[]) else { return };
+    let redis = crate::try_connect(&server.url()).await.unwrap();
+    let redis = redis.with_queue_timeout(Duration::from_secs(60));
+    let limiter = options("10/day").when_down(WhenDown::Allow).build(&redis).unwrap();
+    tokio::spawn(async {
+        loop {
+            std::thread::sleep(Duration::from_millis(150));
+            yield_now().await;
+        }
+    });
+
+    let mut checks = JoinSet::new();
+    for key in 0..8_192 {
+        let limiter = limiter.clone();
+        checks.spawn(async move { limiter.check(&key.to_string()).await });
+    }
+    tokio::task::unconstrained(checks.join_all()).await;
+
+    assert!(redis.stats().fallback_decisions > 4_096, "{:?}", redis.stats());
 }
