@@ -182,7 +182,7 @@
 //!   "Cache a database" has a recipe for a two-level cache.
 //! * **Other databases.** Implement [`RateLimit`](voussoir_ratelimit::RateLimit) for yours.
 
-#![cfg_attr(not(feature = "cache"), doc = "\n[`CacheInvalidator`]: crate")]
+#![cfg_attr(not(feature = "cache"), doc = "\n\n[`CacheInvalidator`]: crate")]
 // As a module of `voussoir`, this page would have a dead link "All Items".
 #![doc = "\n<style>#all-types { display: none }</style>"]
 #![forbid(unsafe_code)]
