@@ -62,7 +62,8 @@ impl Stack {
             balanced = route_by_hash(balanced, cluster.clone());
         }
 
-        let mut layer = PolicyLayer::new(self.policy(cluster, breaker));
+        let mut layer = PolicyLayer::new(self.policy(cluster, breaker))
+            .key(|request| request.extensions.get::<Call>().map(|call| call.account()));
         if cluster.is_grpc() {
             // Each call of gRPC is a POST, so only the name of its method tells whether it is idempotent.
             layer = layer.idempotent(|request| {
@@ -89,7 +90,10 @@ impl Stack {
             policy = policy.breaker(breaker);
         }
         if let Some(limit) = cluster.rate_limit() {
-            policy = policy.rate_limit(TokenBucket::per_second(limit));
+            // As the guide advises for a service: a short wait, but at least the time of two tokens.
+            let max_wait = Duration::from_millis(250).max(Duration::from_secs(2) / limit);
+            policy =
+                policy.rate_limit(TokenBucket::per_second(limit)).rate_limit_max_wait(max_wait);
         }
 
         policy.build().expect("the options are valid")

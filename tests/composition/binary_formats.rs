@@ -44,6 +44,7 @@ fn policies_survive() {
         Policy::builder().breaker(CircuitBreaker::builder()).bulkhead(Bulkhead::builder(10)),
         Policy::builder().rate_limit(limit("50/s")).rate_limit_max_wait(SECOND),
         Policy::builder().rate_limit(two_limits()).rate_limit_key("api"),
+        Policy::batch(SECOND).cost_limit(two_limits()),
     ];
 
     for policy in policies {

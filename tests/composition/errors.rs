@@ -118,7 +118,7 @@ fn check_policies(checked: &mut Checked) {
         checked.leaf(&error.stop);
     }
 
-    let limited = Policy::builder().rate_limit(TokenBucket::per_minute(1)).build().unwrap();
+    let limited = Policy::batch(MS).cost_limit(TokenBucket::per_minute(1)).build().unwrap();
     let error = limited.with_cost(2).call(|_| Ok::<_, QueryError>(())).unwrap_err();
     let AttemptError::RateLimited(cause) = error.cause else { panic!("{error}") };
     checked.wrapper(&error, &[&cause.to_string()]);
@@ -128,7 +128,7 @@ fn check_policies(checked: &mut Checked) {
     breaker.isolate();
     checked.leaf(&breaker.try_acquire().unwrap_err());
     checked.leaf(&BulkheadError::Full);
-    checked.leaf(&DeadlineExceeded);
+    checked.leaf(&DeadlineExceeded::default());
 }
 
 async fn check_caches(checked: &mut Checked) {

@@ -1,9 +1,10 @@
 //! The time after which nobody waits for a response.
 
+use std::fmt;
 use std::time::Duration;
 
 use thiserror::Error;
-use voussoir_core::{Clock, Nanos};
+use voussoir_core::{Clock, Nanos, duration};
 
 /// The time after which nobody waits for a response.
 ///
@@ -33,11 +34,6 @@ pub struct Deadline {
     pub(crate) clock: Clock,
 }
 
-/// The deadline passed before there was a response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("deadline exceeded")]
-pub struct DeadlineExceeded;
-
 impl Deadline {
     /// Creates a deadline that is `time` from now on [`Clock::system`].
     pub fn within(time: Duration) -> Self {
@@ -61,11 +57,50 @@ impl Deadline {
     ///
     /// Returns [`DeadlineExceeded`] at the deadline and later.
     pub fn check(&self) -> Result<Duration, DeadlineExceeded> {
-        Some(self.remaining()).filter(|left| !left.is_zero()).ok_or(DeadlineExceeded)
+        Some(self.remaining()).filter(|left| !left.is_zero()).ok_or(DeadlineExceeded::default())
     }
 
     /// Returns the time that `clock` will show at the deadline.
     pub(crate) fn into_time_of(self, clock: &Clock) -> Nanos {
         if self.clock == *clock { self.end } else { clock.now().saturating_add(self.remaining()) }
+    }
+}
+
+/// The deadline passed before there was a response.
+///
+/// If an option of a policy has set the deadline, the message names it: `deadline exceeded: attempt_timeout of 10s`. The
+/// default value stands for the [`Deadline`] of a caller, and names none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Error)]
+pub struct DeadlineExceeded(Origin);
+
+/// What has set a deadline.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Origin {
+    #[default]
+    Caller,
+    Timeout(Duration),
+    AttemptTimeout(Duration),
+}
+
+impl DeadlineExceeded {
+    pub(crate) const fn timeout(time: Duration) -> Self {
+        Self(Origin::Timeout(time))
+    }
+
+    pub(crate) const fn attempt_timeout(time: Duration) -> Self {
+        Self(Origin::AttemptTimeout(time))
+    }
+}
+
+impl fmt::Display for DeadlineExceeded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("deadline exceeded")?;
+        match self.0 {
+            Origin::Caller => Ok(()),
+            Origin::Timeout(time) => write!(f, ": timeout of {}", duration::text(time)),
+            Origin::AttemptTimeout(time) => {
+                write!(f, ": attempt_timeout of {}", duration::text(time))
+            }
+        }
     }
 }

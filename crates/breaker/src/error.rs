@@ -33,14 +33,14 @@ pub enum ErrorClass {
     TimedOut,
     /// The server refused the call and did not do the work. Always retried.
     ///
-    /// A wait means that the client has exceeded its quota, so a policy with a rate limit pauses all of its calls.
+    /// A wait delays the retry of this call. A policy with `pause_on_refusal` also pauses all its other calls.
     Refused {
         /// How long to wait, if the server said so.
         retry_after: Option<Duration>,
     },
     /// The server is overloaded (load shedding) or in maintenance, and did not do the work. Always retried.
     ///
-    /// Unlike with [`Refused`](Self::Refused), the wait delays only this call.
+    /// Unlike with [`Refused`](Self::Refused), the wait never pauses other calls.
     ///
     /// Status 503 alone does not prove that the work was not done, because a proxy also sends it for a server that
     /// did not answer. Behind a proxy, classify it as [`Transient`](Self::Transient) if the call is not idempotent.
@@ -118,6 +118,13 @@ pub enum StopReason {
     /// The retry budget is used up.
     #[error("out of retry budget")]
     Budget,
+    /// The retry budget is used up, and the server has [refused](ErrorClass::Refused) the call. The calls probably exceed
+    /// its quota, so the message says how to wait for it. Logs and metrics count this reason as `budget`.
+    #[error(
+        "out of retry budget; to wait for a quota, use `Policy::batch` or `pause_on_refusal`, \
+         or `rate_limit` if the server names no wait"
+    )]
+    BudgetAfterRefusal,
     /// The rate limit of the policy allowed no attempt in time.
     #[error("rate limited")]
     RateLimited,
@@ -135,7 +142,7 @@ impl StopReason {
             Self::NotIdempotent => "not_idempotent",
             Self::MaxAttempts => "max_attempts",
             Self::Deadline => "deadline",
-            Self::Budget => "budget",
+            Self::Budget | Self::BudgetAfterRefusal => "budget",
             Self::RateLimited => "rate_limited",
         }
     }

@@ -60,7 +60,7 @@ pub enum BreakerEvent {
     BulkheadRejected(BulkheadError),
     /// The rate limit of a policy did not allow an attempt in time.
     RateLimited(RateLimited),
-    /// The server asked for a wait, and a policy with a rate limit holds back all its calls.
+    /// The server asked for a wait, and a policy with `pause_on_refusal` holds back all its calls.
     #[non_exhaustive]
     Paused {
         /// The length of the pause.

@@ -39,7 +39,8 @@
 //! | retry failed calls, with exponential backoff and jitter | [`Retry`] with a [`Backoff`] | nothing is done twice unless you allow it, and a budget stops retry storms |
 //! | fail fast while a service is down | [`CircuitBreaker`] | it stays closed while calls succeed regularly |
 //! | limit concurrency, with load shedding or backpressure | [`Bulkhead`], a fair semaphore | never more than the limit, and a fair share for each client |
-//! | stay within the rate limit of an API (client-side throttling) | `PolicyBuilder::rate_limit`, with the feature `ratelimit` | retries count, and a wait is never a failure of the server |
+//! | stay within the rate limit of an API (client-side throttling) | `PolicyBuilder::rate_limit` and `cost_limit`, with the feature `ratelimit` | retries count, and a wait is never a failure of the server |
+//! | run a batch or a crawler against an API with a quota | `Policy::batch`, with the feature `ratelimit` | a `Retry-After` pauses all calls, which resume at the rate that the server granted |
 //! | cut tail latency with hedged requests | [`Hedge`] | about 1.1 times the calls at most, by default |
 //! | have a separate policy for each host or tenant | [`PolicyRegistry`] | the failures of one name do not affect another |
 //!
@@ -87,10 +88,12 @@
 //!
 //! | Option | Default | Why |
 //! |---|---|---|
-//! | [`attempt_timeout`](PolicyBuilder::attempt_timeout) | 10 s | without a timeout, a server that hangs is never noticed |
+//! | [`attempt_timeout`](PolicyBuilder::attempt_timeout) | 10 s, or the `timeout` if you set one | without a timeout, a server that hangs is never noticed |
 //! | [`timeout`](PolicyBuilder::timeout) | 30 s | enough for three attempts |
 //! | [`max_attempts`](Retry::max_attempts) | 3 | further attempts rarely help, and multiply the load |
 //! | [`budget`](Retry::budget) | 0.1 failed retries per success, and a reserve of 100 | without a budget, retries can keep a service overloaded after the cause has ended |
+//! | `pause_on_refusal` | off | a refusal may concern only one recipient or resource |
+//! | `rate_limit_max_wait` | none: a limit or a pause requires it | a service must give up before its callers do, and a batch must not |
 //! | [`min_calls`](CircuitBreakerBuilder::min_calls) | 20 without a success, over at least 1 s | fewer calls are weak evidence, and a shorter burst can have a single cause |
 //! | [`failure_rate`](CircuitBreakerBuilder::failure_rate), [`consecutive_failures`](CircuitBreakerBuilder::consecutive_failures) | off | [one client or one closed connection](CircuitBreaker#why-the-default-differs-from-that-of-resilience4j) would open the breaker for everyone |
 //! | [`window`](CircuitBreakerBuilder::window) | 10 s | as in Hystrix; only the failure rate and the statistics use it |

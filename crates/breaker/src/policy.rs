@@ -8,6 +8,7 @@ pub(crate) mod caller;
 #[cfg(feature = "ratelimit")]
 mod rate_limit;
 pub(crate) mod retry_loop;
+mod timeouts;
 
 use std::cell::RefCell;
 use std::future::ready;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
+use crate::bulkhead::permit::BulkheadPermit;
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, ErrorClass};
 use crate::permit::BorrowedPermit;
@@ -79,6 +80,16 @@ pub trait Caller<E> {
     fn since_upload(&self) -> Option<Duration> {
         None
     }
+
+    /// Returns the time within which the work ends each attempt itself. No default of the policy is shorter.
+    #[inline]
+    fn own_timeout(&self) -> Option<Duration> {
+        None
+    }
+
+    /// Receives the bulkhead's permit of the attempt that has succeeded, in case its work goes on.
+    #[inline]
+    fn keep_permit(&self, _: Option<BulkheadPermit>) {}
 
     /// Adds what only the caller knows to the facts, and reports their outcome to the `permit` of the circuit breaker.
     ///

@@ -113,7 +113,7 @@ impl<E> RetryLoop<E> {
         let result = if round.is_sent.load(Relaxed) {
             // The future of this attempt was dropped while its work ran.
             Err(Box::new(Failure {
-                cause: DeadlineExceeded.into(),
+                cause: DeadlineExceeded::default().into(),
                 class: ErrorClass::TimedOut,
                 is_real: true,
             }))

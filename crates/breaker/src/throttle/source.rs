@@ -32,7 +32,7 @@ impl<L: RateLimit> IntoRateLimit<RateLimiter> for L {
     }
 }
 
-/// The option `rate_limit`. Not part of the public API.
+/// The option `rate_limit` or `cost_limit`. Not part of the public API.
 #[derive(Clone)]
 pub enum Source {
     /// Each policy counts for itself. The plan has the default name, because a file has only its limits.
@@ -94,7 +94,7 @@ mod text {
             // Leaving it out would silently remove the limit.
             let Self::Limits(plan) = self else {
                 return Err(ser::Error::custom(
-                    "cannot write rate_limit: expected limits, got a limiter",
+                    "cannot write rate_limit or cost_limit: expected limits, got a limiter",
                 ));
             };
 

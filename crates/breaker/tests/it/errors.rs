@@ -56,8 +56,8 @@ async fn the_chain_of_each_error_names_each_cause_once() {
         (fail(&open).into(), &["circuit breaker isolated"]),
         (fail(&open).cause.into(), &["circuit breaker isolated"]),
         (open.breaker().unwrap().try_acquire().unwrap_err().into(), &["circuit breaker isolated"]),
-        (hang().await.into(), &["deadline exceeded"]),
-        (hang().await.flatten().into(), &["deadline exceeded"]),
+        (hang().await.into(), &["deadline exceeded: attempt_timeout of 10s"]),
+        (hang().await.flatten().into(), &["deadline exceeded: attempt_timeout of 10s"]),
         (Deadline::within(Duration::ZERO).check().unwrap_err().into(), &["deadline exceeded"]),
         (
             Policy::builder().timeout(Duration::ZERO).build().unwrap_err().into(),
@@ -74,7 +74,8 @@ async fn the_chain_of_each_error_names_each_cause_once() {
 #[test]
 fn the_chain_of_a_rate_limited_call_has_one_error() {
     let limit = voussoir_ratelimit::TokenBucket::per_minute(1);
-    let policy = Policy::builder().rate_limit(limit).retry(Retry::default());
+    let policy =
+        Policy::builder().cost_limit(limit).rate_limit_max_wait(SECOND).retry(Retry::default());
     let policy = policy.clock(&ManualClock::new()).build().unwrap();
     let fail = |cost| policy.with_cost(cost).call(|_| query()).unwrap_err();
 

@@ -12,14 +12,14 @@ use futures_util::{FutureExt, StreamExt, stream};
 use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_breaker::{
-    Attempt, AttemptError, BreakerEvent, BreakerState, Bulkhead, CallError, Caller, CircuitBreaker,
+    AttemptError, BreakerEvent, BreakerState, Bulkhead, CallError, Caller, CircuitBreaker,
     ConfigError, Deadline, ErrorClass, Hedge, ManualClock, Policy, PolicyBuilder, PolicyRegistry,
     Retry, StopReason,
 };
 use voussoir_core::internal::Random;
 use voussoir_ratelimit::{
-    Answer, Decision, Denied, Key, Limit, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
-    RestartedLimit, StoreError,
+    Answer, Decision, Key, Limit, Plan, RateLimit, RateLimiter, RateLimiterBuilder, RestartedLimit,
+    StoreError,
 };
 
 use crate::common::{Events, MS, SECOND, poll};
@@ -30,8 +30,20 @@ fn limit(text: &str) -> Limit {
     text.parse().unwrap()
 }
 
+fn patient() -> PolicyBuilder {
+    Policy::builder().rate_limit_max_wait(Duration::MAX)
+}
+
+fn by_cost(text: &str) -> PolicyBuilder {
+    patient().cost_limit(limit(text))
+}
+
+fn pausing(text: &str) -> PolicyBuilder {
+    limited(text).pause_on_refusal()
+}
+
 fn limited(text: &str) -> PolicyBuilder {
-    Policy::builder().rate_limit(limit(text))
+    patient().rate_limit(limit(text))
 }
 
 /// Makes a call that succeeds, and returns the milliseconds from `start` to its attempt.
@@ -61,7 +73,7 @@ struct Batch {
 /// Sends 1,000 concurrent calls to a server that rejects excess calls with `Retry-After: 1`.
 async fn batch(client_limit: &str, server_limit: &str, latency: Duration) -> Batch {
     let events = Events::default();
-    let policy = limited(client_limit)
+    let policy = pausing(client_limit)
         .timeout(120 * SECOND)
         .retry(Retry::default())
         .breaker(CircuitBreaker::builder())
@@ -107,26 +119,11 @@ async fn a_thousand_calls_succeed_against_a_server_that_grants_half_of_the_limit
             println!("{server}, {latency:?}, seed {seed}: {batch:?}");
 
             assert_eq!((batch.failed, batch.breaker_changes), (0, 0), "{server}: {batch:?}");
-            assert!(batch.refusals <= 50 && batch.took < 75 * SECOND, "{server}: {batch:?}");
+            // Without a burst, the server grants one call before the first pause, so the rate starts at one per second.
+            let longest = if server == "25/s burst 1" { 110 * SECOND } else { 75 * SECOND };
+            assert!(batch.refusals <= 50 && batch.took < longest, "{server}: {batch:?}");
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn calls_that_were_refused_twice_leave_with_twice_the_spacing() {
-    let policy = limited("10/s burst 2").retry(Retry::new(Duration::ZERO)).build().unwrap();
-    let start = Instant::now();
-
-    let request = |attempt: Attempt| async move {
-        let sent = start.elapsed().as_millis();
-        sleep(500 * MS).await;
-        if attempt.number < 3 { Err(()) } else { Ok(sent) }
-    };
-    let call = || policy.call_async_with(request, |()| ASKS_FOR_A_SECOND, |_, _| {});
-    let (first, second) = tokio::join!(call(), call());
-
-    // Nothing has succeeded between the pauses, so the rate has not fallen.
-    assert_eq!(first.unwrap().abs_diff(second.unwrap()), 200);
 }
 
 #[tokio::test(start_paused = true)]
@@ -139,14 +136,14 @@ async fn a_burst_of_refusals_does_not_use_up_the_retry_budget() {
 async fn the_limit_delivers_its_full_rate_and_no_more() {
     for per_second in [3, 50, 800, 1_500, 5_000] {
         let text = format!("{per_second}/s burst 1");
-        let own = limited(&text);
-        let given = Policy::builder().rate_limit(RateLimiter::new(limit(&text)));
+        let own = pausing(&text);
+        let given = patient().rate_limit(RateLimiter::new(limit(&text)));
 
         for (options, is_after_pause) in [(own.clone(), false), (given, false), (own, true)] {
             let policy = options.build().unwrap();
             if is_after_pause {
                 refused(&policy, SECOND).await;
-                sleep(SECOND).await;
+                sleep(61 * SECOND).await;
             }
 
             // The calls of half a second, and the one that needs no wait.
@@ -166,7 +163,7 @@ async fn the_limit_delivers_its_full_rate_and_no_more() {
 fn threads_wait_and_pause_like_tasks() {
     let clock = ManualClock::new();
     let policy =
-        limited("10/s burst 1").retry(Retry::new(Duration::ZERO)).clock(&clock).build().unwrap();
+        pausing("10/s burst 1").retry(Retry::new(Duration::ZERO)).clock(&clock).build().unwrap();
 
     let mut times = Vec::new();
     for is_refused in [false, true, false] {
@@ -177,7 +174,7 @@ fn threads_wait_and_pause_like_tasks() {
         assert_eq!(policy.call_with(work, |()| ASKS_FOR_A_SECOND, |_, _| {}), Ok(()));
     }
 
-    assert_eq!(times, [0, 100, 1_100, 1_200]);
+    assert_eq!(times, [0, 100, 1_100, 2_100]);
 }
 
 #[test]
@@ -209,7 +206,7 @@ async fn waits_advance_an_automatic_clock() {
 #[tokio::test(start_paused = true)]
 async fn retries_and_costs_take_tokens() {
     let policy =
-        limited("10/s burst 5").retry(Retry::new(Duration::ZERO).idempotent()).build().unwrap();
+        by_cost("10/s burst 5").retry(Retry::new(Duration::ZERO).idempotent()).build().unwrap();
     let start = Instant::now();
     let times = RefCell::new(Vec::new());
 
@@ -223,7 +220,7 @@ async fn retries_and_costs_take_tokens() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_without_a_chance_fails_immediately_even_behind_others() {
-    let policy = limited("1/s burst 2").retry(Retry::default()).build().unwrap();
+    let policy = by_cost("1/s burst 2").retry(Retry::default()).build().unwrap();
     let start = Instant::now();
 
     let hopeless = async {
@@ -238,7 +235,7 @@ async fn a_call_without_a_chance_fails_immediately_even_behind_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_without_a_chance_delays_no_other_after_a_pause() {
-    let policy = limited("10/s").build().unwrap();
+    let policy = by_cost("10/s").pause_on_refusal().build().unwrap();
     let start = Instant::now();
     refused(&policy, SECOND).await;
     sleep(SECOND).await;
@@ -317,7 +314,7 @@ async fn a_waiting_call_holds_no_probe_and_an_open_breaker_rejects_before_the_wa
 #[tokio::test(start_paused = true)]
 async fn one_refusal_holds_back_all_calls_which_then_leave_without_a_burst() {
     let events = Events::default();
-    let policy = limited("10/s").observer(events.observer()).build().unwrap();
+    let policy = pausing("10/s").observer(events.observer()).build().unwrap();
     let start = Instant::now();
     refused(&policy, 5 * SECOND).await;
     assert!(matches!(events.take()[0], BreakerEvent::Paused { time, .. } if time == 5 * SECOND));
@@ -327,15 +324,15 @@ async fn one_refusal_holds_back_all_calls_which_then_leave_without_a_burst() {
     assert_eq!(error.retry_after(), Some(5 * SECOND));
 
     let times = join_all((0..3).map(|_| sent_at(&policy, start))).await;
-    assert_eq!(times, [Ok(5_000), Ok(5_100), Ok(5_200)]);
+    assert_eq!(times, [Ok(5_000), Ok(10_000), Ok(13_536)]);
 
-    sleep(10 * SECOND).await;
-    assert_eq!(join_all((0..3).map(|_| sent_at(&policy, start))).await, [Ok(15_200); 3]);
+    tokio::time::sleep_until(start + 65 * SECOND).await;
+    assert_eq!(join_all((0..3).map(|_| sent_at(&policy, start))).await, [Ok(65_000); 3]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_pause_ends_the_waiting_calls_that_cannot_outlast_it() {
-    let policy = limited("1/s").timeout(20 * SECOND).build().unwrap();
+    let policy = pausing("1/s").timeout(20 * SECOND).build().unwrap();
     let start = Instant::now();
 
     let class = ErrorClass::Refused { retry_after: Some(30 * SECOND) };
@@ -348,8 +345,10 @@ async fn a_pause_ends_the_waiting_calls_that_cannot_outlast_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_needs_a_rate_limit_and_lasts_at_most_a_minute() {
-    for (options, millis) in [(Policy::builder(), 0), (limited("unlimited"), 60_000)] {
+async fn a_pause_needs_its_option_and_lasts_at_most_a_minute() {
+    for (options, millis) in
+        [(Policy::builder(), 0), (limited("10/s"), 0), (patient().pause_on_refusal(), 60_000)]
+    {
         let policy = options.no_timeout().build().unwrap();
         let start = Instant::now();
         refused(&policy, Duration::MAX).await;
@@ -358,10 +357,9 @@ async fn a_pause_needs_a_rate_limit_and_lasts_at_most_a_minute() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_full_rate_returns_soon_after_the_last_refusal() {
-    // Whether some calls succeed between the refusals, and the time until the full rate.
-    for (has_successes, recovery) in [(false, 1), (true, 31)] {
-        let policy = limited("100/s").build().unwrap();
+async fn the_full_rate_returns_a_minute_after_the_last_refusal() {
+    for has_successes in [false, true] {
+        let policy = pausing("100/s").build().unwrap();
         for _ in 0..20 {
             if has_successes {
                 sent_at(&policy, Instant::now()).await.unwrap();
@@ -369,7 +367,7 @@ async fn the_full_rate_returns_soon_after_the_last_refusal() {
             refused(&policy, SECOND).await;
         }
 
-        sleep(recovery * SECOND).await;
+        sleep(61 * SECOND).await;
         let start = Instant::now();
         join_all((0..=100).map(|_| sent_at(&policy, start))).await;
         assert!(start.elapsed() <= SECOND, "{has_successes}: {:?}", start.elapsed());
@@ -377,28 +375,25 @@ async fn the_full_rate_returns_soon_after_the_last_refusal() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_rate_halves_with_each_pause_down_to_an_eighth_and_doubles_every_ten_seconds() {
-    let policy = limited("10/s").build().unwrap();
-    let assert_gap = async |expected: u128| {
+async fn calls_resume_at_the_granted_rate_which_doubles_every_ten_seconds() {
+    for granted in [10, 50] {
+        let policy = Policy::batch(SECOND).build().unwrap();
         let start = Instant::now();
-        let times = join_all((0..2).map(|_| sent_at(&policy, start))).await;
-        let gap = times[1].unwrap() - times[0].unwrap();
-        assert!(gap.abs_diff(expected) <= expected / 8, "{gap} ms instead of {expected} ms");
-    };
-
-    for millis in [100, 200, 400, 800, 800] {
+        join_all((0..granted).map(|_| sent_at(&policy, start))).await;
         refused(&policy, SECOND).await;
-        assert_gap(millis).await;
-    }
-    for millis in [400, 200] {
-        sleep(9_400 * MS).await;
-        assert_gap(millis).await;
+
+        for doublings in 0..3 {
+            let times = join_all((0..3).map(|_| sent_at(&policy, start))).await;
+            let gap = times[2].unwrap() - times[1].unwrap();
+            assert!(gap.abs_diff((1_000 / granted) >> doublings) <= 2, "{granted}: {times:?}");
+            sleep(10 * SECOND).await;
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_pause_immediately_ends_a_hurried_call_that_waits_behind_a_patient_one() {
-    let policy = limited("1/10s").no_timeout().build().unwrap();
+async fn a_pause_does_not_hold_a_queued_call_beyond_its_deadline() {
+    let policy = pausing("1/10s").no_timeout().build().unwrap();
     let start = Instant::now();
     let spawn = |policy: Policy| tokio::spawn(async move { sent_at(&policy, start).await });
     let patient = spawn(policy.clone());
@@ -409,14 +404,14 @@ async fn a_pause_immediately_ends_a_hurried_call_that_waits_behind_a_patient_one
     assert!(refusal.await.is_err());
 
     assert!(is_rate_limited(&hurried.await.unwrap().unwrap_err()));
-    assert_eq!(start.elapsed(), 700 * MS);
+    assert!(start.elapsed() < 25 * SECOND);
     assert!(patient.await.unwrap().is_ok());
 }
 
 #[test]
 fn a_clock_that_is_set_back_does_not_prolong_a_pause() {
     let clock = ManualClock::new();
-    let policy = limited("unlimited").clock(&clock).build().unwrap();
+    let policy = pausing("unlimited").clock(&clock).build().unwrap();
     let start = clock.now();
 
     clock.advance(3_600 * SECOND);
@@ -442,7 +437,7 @@ impl Caller<()> for Balanced {
 #[tokio::test(start_paused = true)]
 async fn a_refusal_pauses_only_if_no_other_server_is_left() {
     for (has_untried_server, millis) in [(true, 0), (false, 1_000)] {
-        let policy = limited("10/s").build().unwrap();
+        let policy = pausing("10/s").build().unwrap();
         let start = Instant::now();
         let caller = Balanced(has_untried_server);
 
@@ -487,20 +482,20 @@ async fn calls_that_wait_for_the_bulkhead_do_not_leave_in_a_burst() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_urgent_call_passes_all_but_the_first_waiting_call() {
+async fn an_urgent_call_passes_all_waiting_calls() {
     let policy = limited("1/s").build().unwrap();
     let normal = policy.with_priority(1);
     let start = Instant::now();
 
     let backlog = join_all((0..10).map(|_| sent_at(&normal, start)));
     let (_, urgent) = tokio::join!(biased; backlog, sent_at(&policy, start));
-    assert_eq!(urgent, Ok(2_000));
+    assert_eq!(urgent, Ok(1_000));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_one_key_delays_another_key_by_a_few_calls() {
     for (flood, cost) in [(10, 1), (1_000, 1), (100, 10)] {
-        let policy = limited("10/s").no_timeout().build().unwrap();
+        let policy = by_cost("10/s").no_timeout().build().unwrap();
         let noisy = policy.for_key("noisy").with_cost(cost);
         let start = Instant::now();
         for _ in 0..flood {
@@ -563,7 +558,7 @@ async fn the_calls_behind_a_held_future_keep_their_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_passes_all_but_the_first_waiting_call() {
+async fn a_retry_is_a_new_arrival() {
     let policy = limited("1/s").retry(Retry::new(100 * MS).idempotent()).build().unwrap();
     let start = Instant::now();
 
@@ -572,7 +567,7 @@ async fn a_retry_passes_all_but_the_first_waiting_call() {
     });
     let backlog = join_all((0..5).map(|_| sent_at(&policy, start)));
     let (retried, _) = tokio::join!(biased; retried, backlog);
-    assert_eq!(retried, Ok(2_000));
+    assert_eq!(retried, Ok(6_000));
 }
 
 #[tokio::test(start_paused = true)]
@@ -583,13 +578,13 @@ async fn keys_with_equal_turns_wait_in_the_order_of_arrival_and_behind_an_urgent
 
     let backlog = join_all(clients.iter().map(|client| sent_at(client, start)));
     let times = tokio::join!(biased; backlog, sent_at(&policy, start));
-    assert_eq!(times, (vec![Ok(0), Ok(1_000), Ok(3_000), Ok(4_000)], Ok(2_000)));
+    assert_eq!(times, (vec![Ok(0), Ok(2_000), Ok(3_000), Ok(4_000)], Ok(1_000)));
 }
 
 #[tokio::test(start_paused = true)]
 async fn two_busy_keys_get_the_same_tokens_whatever_their_costs_and_whoever_came_first() {
     for cost in [1, 3] {
-        let policy = limited("10/s burst 3").build().unwrap();
+        let policy = by_cost("10/s burst 3").build().unwrap();
         let early = policy.for_key("early").with_cost(cost);
         let late = policy.for_key("late");
         let start = Instant::now();
@@ -660,25 +655,16 @@ impl RateLimit for Remote {
         self.ask(move |limiter| RateLimit::peek(&limiter, &Key::new("all"), n))
     }
 
-    fn until_ready_within(
-        &self,
-        _: &Key<'_>,
-        n: u32,
-        time: Duration,
-    ) -> Answer<Result<(), Denied>> {
-        self.ask(move |limiter| RateLimit::until_ready_within(&limiter, &Key::new("all"), n, time))
-    }
-
-    fn until_ready_blocking(&self, _: &Key<'_>, n: u32, time: Duration) -> Result<(), Denied> {
-        RateLimit::until_ready_blocking(&self.limiter, &Key::new("all"), n, time)
+    fn take(&self, _: &Key<'_>, n: u32, has_waited: bool) -> Answer<Decision> {
+        self.ask(move |limiter| limiter.take(&Key::new("all"), n, has_waited))
     }
 
     fn check(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
         unreachable!("a check would pass those who wait")
     }
 
-    fn refund(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
-        unreachable!()
+    fn refund(&self, _: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
+        self.ask(move |limiter| RateLimit::refund(&limiter, &Key::new("all"), n))
     }
 
     fn force_consume(&self, _: &Key<'_>, _: u32) -> Answer<Result<(), StoreError>> {
@@ -698,11 +684,11 @@ fn remote(text: &str, round_trip: Duration) -> (Policy, Arc<AtomicU32>) {
     let requests = Arc::new(AtomicU32::new(0));
     let limiter = RateLimiter::new(limit(text));
     let remote = Remote { limiter, round_trip, requests: Arc::clone(&requests) };
-    (Policy::builder().rate_limit(remote).build().unwrap(), requests)
+    (patient().rate_limit(remote).pause_on_refusal().build().unwrap(), requests)
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_long_queue_costs_few_polls_and_one_request_per_call() {
+async fn a_long_queue_costs_few_polls_and_three_requests_per_call() {
     let (policy, requests) = remote("50/s burst 1", MS);
     let start = Instant::now();
     let polls = Arc::new(AtomicU32::new(0));
@@ -722,7 +708,7 @@ async fn a_long_queue_costs_few_polls_and_one_request_per_call() {
     let results = join_all((0..1_000).map(spawn).collect::<Vec<_>>()).await;
 
     assert!(results.into_iter().all(|result| result.unwrap().is_ok()));
-    assert!(requests.load(Relaxed) <= 1_003, "{requests:?}");
+    assert!(requests.load(Relaxed) <= 3_003, "{requests:?}");
     assert!(polls.load(Relaxed) <= 15_000, "{polls:?}");
 }
 
@@ -745,16 +731,79 @@ async fn a_limiter_that_hangs_does_not_outlast_the_timeout() {
     assert_eq!(start.elapsed(), 30 * SECOND);
 }
 
-/// The futures of the limiter never end, because the thread blocks their runtime.
 #[tokio::test(start_paused = true)]
-async fn a_thread_awaits_no_future_of_the_limiter() {
-    let (policy, _) = remote("1/s", MS);
-    assert_eq!(policy.call(|_| Ok::<_, ()>(())), Ok(()));
+async fn calls_that_ask_a_remote_limiter_concurrently_keep_the_spacing_after_a_pause() {
+    let (policy, _) = remote("100/s", 5 * MS);
+    refused(&policy, SECOND).await;
+    sleep(SECOND).await;
+
+    let start = Instant::now();
+    let times = join_all((0..3).map(|_| sent_at(&policy, start))).await;
+    assert!(times.is_sorted_by(|one, next| one.unwrap() + 900 < next.unwrap()), "{times:?}");
+}
+
+#[test]
+fn each_option_that_makes_calls_wait_requires_the_longest_wait() {
+    for options in [
+        Policy::builder().rate_limit(limit("1/s")),
+        Policy::builder().cost_limit(limit("1/s")),
+        Policy::builder().pause_on_refusal(),
+    ] {
+        assert_eq!(options.clone().build().unwrap_err().option(), "rate_limit_max_wait");
+        assert!(PolicyRegistry::new(options.clone(), 1).is_err());
+        assert!(options.rate_limit_max_wait(Duration::ZERO).build().is_ok());
+    }
+}
+
+#[test]
+fn an_attempt_takes_from_both_limits_or_from_neither() {
+    let [requests, tokens] = ["2/day", "100/day"].map(|text| RateLimiter::new(limit(text)));
+    let policy = patient().rate_limit(requests.clone()).cost_limit(tokens.clone()).build().unwrap();
+
+    for (cost, is_sent, left) in
+        [(60, true, [1, 40]), (60, false, [1, 40]), (0, true, [0, 40]), (10, false, [0, 40])]
+    {
+        assert_eq!(policy.with_cost(cost).call(|_| Ok::<_, ()>(())).is_ok(), is_sent);
+        assert_eq!([&requests, &tokens].map(|it| it.check_n("policy", 0).remaining()), left);
+    }
+
+    let hopeless = policy.with_cost(101).call(|_| Ok::<_, ()>(())).unwrap_err();
+    assert_eq!(hopeless.retry_after(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_retries_of_a_flood_delay_no_other_key() {
+    let policy = limited("50/s").retry(Retry::default().idempotent()).build().unwrap();
+    for number in 0..1_000 {
+        let noisy = policy.for_key("noisy");
+        tokio::spawn(async move {
+            sleep(number * 10 * MS).await;
+            noisy.call_async(|_| ready(Err::<(), _>(()))).await
+        });
+    }
+
+    for key in 0..100 {
+        sleep(100 * MS).await;
+        let waited = sent_at(&policy.for_key(&key), Instant::now()).await.unwrap();
+        assert!(waited <= 60, "{key}: {waited} ms");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_a_refusal_and_the_budget_have_ended_says_what_to_use() {
+    for (class, has_hint) in [(ASKS_FOR_A_SECOND, true), (ErrorClass::Unsent, false)] {
+        let policy = Policy::builder().retry(Retry::default()).build().unwrap();
+        let call = |_| policy.call_async_with(|_| ready(Err::<(), _>("no")), |_| class, |_, _| {});
+
+        let error = join_all((0..200).map(call)).await.pop().unwrap().unwrap_err().to_string();
+        assert!(error.contains("out of retry budget"), "{error}");
+        assert_eq!(error.contains("`Policy::batch` or `pause_on_refusal`"), has_hint, "{error}");
+    }
 }
 
 #[test]
 fn options_differ_if_their_limits_or_limiters_do() {
-    let with_limiter = || Policy::builder().rate_limit(RateLimiter::new(limit("1/s")));
+    let with_limiter = || patient().rate_limit(RateLimiter::new(limit("1/s")));
 
     assert_ne!(limited("1/s"), limited("2/s"));
     assert_ne!(limited("1/s"), with_limiter());
@@ -779,7 +828,7 @@ fn a_limit_of_the_wrong_type_is_reported_with_an_example() {
 #[test]
 fn the_key_decides_who_shares_a_quota() {
     let passes = |policy: Policy| policy.call(|_| Ok::<_, ()>(())).is_ok();
-    let shared = Policy::builder().rate_limit(RateLimiter::new(limit("1/day")));
+    let shared = patient().rate_limit(RateLimiter::new(limit("1/day")));
     let own_key = shared.clone().rate_limit_key("other");
 
     let policies = [limited("1/day"), limited("1/day"), shared.clone(), shared.clone(), own_key];
@@ -804,22 +853,23 @@ fn a_file_has_one_limit_or_several() {
     let plan = Plan::new("any name", limit("50/s")).and(limit("fixed 9/day"));
 
     for (text, options) in [
-        ("rate_limit = \"50/s\"\n", limited("50/s")),
-        ("rate_limit = [\"50/s\", \"fixed 9/day\"]\n", Policy::builder().rate_limit(plan)),
+        ("rate_limit = '50/s'", Policy::builder().rate_limit(limit("50/s"))),
+        ("cost_limit = ['50/s', 'fixed 9/day']", Policy::builder().cost_limit(plan)),
+        ("pause_on_refusal = true\nrate_limit_max_wait = 'none'", patient().pause_on_refusal()),
         (
-            "rate_limit = \"1/s\"\nrate_limit_key = \"a\"\nrate_limit_max_wait = \"1s\"\n",
+            "rate_limit = '1/s'\nrate_limit_key = 'a'\nrate_limit_max_wait = '1s'",
             limited("1/s").rate_limit_key("a").rate_limit_max_wait(SECOND),
         ),
     ] {
         assert_eq!(read(text).unwrap(), options);
-        assert_eq!(toml::to_string(&options).unwrap(), text);
+        assert_eq!(toml::to_string(&options).unwrap().trim_end(), text.replace('\'', "\""));
         assert_eq!(options, serde_json::from_value(serde_json::json!(options)).unwrap());
     }
     for text in ["rate_limit = 50", "rate_limit = []", "rate_limit = '50'", "rate_limit = ['a']"] {
         assert!(read(text).is_err(), "{text}");
     }
 
-    let with_limiter = Policy::builder().rate_limit(RateLimiter::new(limit("1/s")));
+    let with_limiter = patient().rate_limit(RateLimiter::new(limit("1/s")));
     assert_eq!(with_limiter.clone(), with_limiter);
     assert!(toml::to_string(&with_limiter).is_err());
 }
@@ -849,8 +899,8 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Returns the index and the time of each call that was sent, in the order of sending.
 #[tokio::main(flavor = "current_thread", start_paused = true)]
-async fn play(limit: &str, steps: &[Step]) -> Vec<(usize, Duration)> {
-    let policy = limited(limit).timeout(3_600 * SECOND).build().unwrap();
+async fn play(options: PolicyBuilder, steps: &[Step]) -> Vec<(usize, Duration)> {
+    let policy = options.pause_on_refusal().timeout(3_600 * SECOND).build().unwrap();
     let start = Instant::now();
     let sent = RefCell::new(Vec::new());
 
@@ -875,9 +925,11 @@ proptest! {
     #[test]
     fn calls_leave_in_order_within_the_limit_and_never_during_a_pause(
         per_second in prop::sample::select(vec![5_u32, 50, 400]),
+        calls_per_second in prop::sample::select(vec![3_u32, 30, 300, 1_000_000]),
         steps in prop::collection::vec(step(), 1..60),
     ) {
-        let sent = play(&format!("{per_second}/s burst 3"), &steps);
+        let by_count = limit(&format!("{calls_per_second}/s burst 2"));
+        let sent = play(by_cost(&format!("{per_second}/s burst 3")).rate_limit(by_count), &steps);
         prop_assert!(sent.is_sorted(), "{sent:?}");
 
         for (index, step) in steps.iter().enumerate() {
@@ -887,11 +939,12 @@ proptest! {
             let pause = steps[first].refusal.unwrap_or(0) * MS;
             let mut tokens = steps[first].cost;
 
-            for &(index, at) in &sent[position + 1..] {
+            for (calls, &(index, at)) in (2_u32..).zip(&sent[position + 1..]) {
                 tokens += steps[index].cost;
                 // The limiter makes up for a timer that is up to a tick late.
                 let time = at.saturating_sub(since) + MS;
                 prop_assert!(f64::from(tokens) <= 3.001 + f64::from(per_second) * time.as_secs_f64());
+                prop_assert!(f64::from(calls) <= 2.001 + f64::from(calls_per_second) * time.as_secs_f64());
                 prop_assert!(at >= since + pause);
             }
         }

@@ -84,7 +84,10 @@ async fn a_task_can_log_each_error_with_its_delay() {
         call.await.map(|()| log)
     });
 
-    assert_eq!(task.await.unwrap().unwrap(), ["reset 1ms", "deadline exceeded 2ms"]);
+    assert_eq!(
+        task.await.unwrap().unwrap(),
+        ["reset 1ms", "deadline exceeded: attempt_timeout of 10s 2ms"]
+    );
 }
 
 /// The servers behind a balancer, which share a rate limit.

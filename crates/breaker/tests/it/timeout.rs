@@ -32,11 +32,29 @@ async fn defaults_end_a_hang_and_shorten_no_timeout_that_was_set() {
         (Policy::builder().retry(endless.clone()), 30),
         (Policy::builder().retry(endless).timeout(45 * SECOND), 45),
         (Policy::builder().timeout(100 * SECOND), 100),
+        (Policy::builder().timeout(100 * SECOND).retry(Retry::default()), 100),
         (Policy::builder().attempt_timeout(100 * SECOND), 100),
     ] {
         let start = Instant::now();
         assert!(matches!(hang(&options.build().unwrap()).await, AttemptError::TimedOut(_)));
         assert_eq!(start.elapsed(), seconds * SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_error_names_the_timeout_that_has_ended_the_call() {
+    let options = || Policy::builder().timeout(5 * SECOND);
+    let retry = Retry::new(Duration::ZERO).idempotent();
+
+    for (options, patience, expected) in [
+        (options(), 9, ": timeout of 5s"),
+        (options().attempt_timeout(2 * SECOND), 9, ": attempt_timeout of 2s"),
+        (options().attempt_timeout(2 * SECOND).retry(retry), 9, ": timeout of 5s"),
+        (options(), 1, ""),
+    ] {
+        let policy = options.build().unwrap().until(Deadline::within(patience * SECOND));
+        let AttemptError::TimedOut(error) = hang(&policy).await else { panic!("{expected}") };
+        assert_eq!(error.to_string(), format!("deadline exceeded{expected}"));
     }
 }
 

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use voussoir_ratelimit::{
-    Answer, ConfigError, Decision, Denied, Key, Limit, ManualClock, Plan, RateLimit, RateLimiter,
-    RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
+    Answer, Key, Limit, ManualClock, RateLimit, RateLimiter, RateLimiterBuilder, TokenBucket,
 };
 
 use crate::{manual, plan};
@@ -29,8 +28,7 @@ async fn every_method_uses_the_plan_of_its_key_and_no_other() {
         assert_eq!(limiter.check(key, 60).await.1.name(), name);
         limiter.refund(key, 50).await.unwrap();
         limiter.force_consume(key, 7).await.unwrap();
-        limiter.until_ready_within(key, 2, HOUR).await.unwrap();
-        limiter.until_ready_blocking(key, 1, HOUR).unwrap();
+        assert!(limiter.take(key, 3, false).await.is_allowed());
         assert!(!limiter.peek(key, 81).await.0.is_allowed());
 
         for (index, key) in keys.iter().enumerate() {
@@ -45,10 +43,14 @@ async fn every_method_uses_the_plan_of_its_key_and_no_other() {
 }
 
 #[tokio::test]
-async fn a_wait_that_is_never_polled_takes_nothing() {
-    let (limiter, [key, ..]) = limiter_and_keys();
-    drop(limiter.until_ready_within(&key, 5, HOUR));
-    assert_eq!(limiter.peek(&key, 0).await.0.remaining(), 100);
+async fn take_denies_a_request_that_a_check_would_delay() {
+    let (limiter, _) = manual("leaky 1/h queue 5");
+    let key = Key::new("ada");
+    assert!(limiter.take(&key, 1, false).await.is_allowed());
+
+    let denied = limiter.take(&key, 1, false).await.into_result().unwrap_err();
+    assert_eq!(denied.retry_after(), Some(HOUR));
+    assert_eq!(limiter.check(&key).delay(), HOUR);
 }
 
 #[test]
@@ -163,52 +165,4 @@ fn debug_output_shows_the_plan_but_never_the_key() {
     for text in [format!("{key:?}"), format!("{answer:?}"), format!("{limiter:?}")] {
         assert!(text.contains("\"pro\"") && !text.contains("secret"), "{text}");
     }
-}
-
-/// A limiter that implements only the required methods.
-struct Minimal(RateLimiter);
-
-impl RateLimit for Minimal {
-    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
-        RateLimit::check(&self.0, key, n)
-    }
-
-    fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
-        RateLimit::peek(&self.0, key, n)
-    }
-
-    fn until_ready_within(
-        &self,
-        key: &Key<'_>,
-        n: u32,
-        max_wait: Duration,
-    ) -> Answer<Result<(), Denied>> {
-        RateLimit::until_ready_within(&self.0, key, n, max_wait)
-    }
-
-    fn refund(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
-        RateLimit::refund(&self.0, key, n)
-    }
-
-    fn force_consume(&self, key: &Key<'_>, n: u32) -> Answer<Result<(), StoreError>> {
-        RateLimit::force_consume(&self.0, key, n)
-    }
-
-    fn remove(&self, key: &Key<'_>) -> Answer<Result<bool, StoreError>> {
-        RateLimit::remove(&self.0, key)
-    }
-
-    fn reconfigure(&self, options: RateLimiterBuilder) -> Result<Vec<RestartedLimit>, ConfigError> {
-        self.0.reconfigure(options)
-    }
-}
-
-#[test]
-fn your_own_limiter_can_block_a_thread_without_implementing_it() {
-    let limiter = Minimal(manual("2/h").0);
-    let key = Key::new("ada");
-    limiter.until_ready_blocking(&key, 2, Duration::ZERO).unwrap();
-
-    let denied = limiter.until_ready_blocking(&key, 1, Duration::ZERO).unwrap_err();
-    assert_eq!(denied.retry_after(), Some(HOUR / 2));
 }

@@ -77,6 +77,23 @@ async fn the_tasks_and_threads_of_two_nodes_share_a_rate_with_few_calls_to_redis
     assert!(scripts_run(&server) <= 8 * 201, "{}", scripts_run(&server));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_thread_without_a_runtime_can_poll_the_answers_that_a_policy_needs() {
+    use voussoir_core::internal::block_on;
+    use voussoir_ratelimit::RateLimit;
+
+    let Some(server) = Server::start(&[]) else { return };
+    let limiter = options("10/day").build(&connect(&server).await).unwrap();
+
+    let remaining = async move {
+        let key = Key::new("all");
+        assert!(limiter.take(&key, 5, false).await.is_allowed());
+        RateLimit::refund(&limiter, &key, 2).await.unwrap();
+        RateLimit::peek(&limiter, &key, 0).await.0.remaining()
+    };
+    assert_eq!(std::thread::spawn(|| block_on(remaining)).join().unwrap(), 7);
+}
+
 #[tokio::test]
 async fn other_nodes_notice_returned_tokens_within_a_second_and_this_one_immediately() {
     let Some(server) = Server::start(&[]) else { return };

@@ -12,8 +12,7 @@ use voussoir_core::internal::{AttemptFacts, Ending};
 
 use crate::client::progress::AttemptProgress;
 
-/// The prefixes of the content types of streams that may be silent for any time.
-const STREAMS: [&str; 2] = ["text/event-stream", "application/grpc"];
+const DEFAULT_LIMIT: Duration = Duration::from_secs(30);
 
 /// If this process was stopped or busy, the task of the connection gets this time to deliver what has arrived meanwhile.
 const GRACE: Duration = Duration::from_millis(20);
@@ -35,19 +34,6 @@ enum Phase {
     /// The timer has fired much too late, and now runs for [`GRACE`].
     Grace,
     Expired,
-}
-
-/// Returns whether the response is an event stream, a gRPC stream, or an upgrade.
-pub(crate) fn is_exempt<B>(method: &Method, response: &Response<B>) -> bool {
-    let content_type = response.headers().get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
-    let is_stream = STREAMS.iter().any(|stream| {
-        let beginning = content_type.get(..stream.len());
-        beginning.is_some_and(|beginning| beginning.eq_ignore_ascii_case(stream.as_bytes()))
-    });
-
-    is_stream
-        || response.status() == StatusCode::SWITCHING_PROTOCOLS
-        || (method == Method::CONNECT && response.status().is_success())
 }
 
 impl BodyTimeout {
@@ -98,5 +84,40 @@ impl BodyTimeout {
         self.attempt.timed_out.get_or_init(|| self.attempt.complete(facts));
         self.phase = Phase::Expired;
         Poll::Ready(())
+    }
+}
+
+/// The options that decide which bodies have a timeout.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct BodyTimeoutOptions {
+    /// The time that the user has set. `Duration::MAX` turns the timeout off.
+    pub(crate) stated: Option<Duration>,
+    pub(crate) exempts_event_streams: bool,
+}
+
+impl BodyTimeoutOptions {
+    /// Returns the idle timeout of a response, if it has one. The default is at least the `own_timeout` of the request.
+    pub(crate) fn limit<B>(
+        self,
+        method: &Method,
+        own_timeout: Option<Duration>,
+        response: &Response<B>,
+    ) -> Option<Duration> {
+        let content_type =
+            response.headers().get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+        let has_type = |prefix: &str| {
+            let beginning = content_type.get(..prefix.len());
+            beginning.is_some_and(|beginning| beginning.eq_ignore_ascii_case(prefix.as_bytes()))
+        };
+        let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS
+            || (method == Method::CONNECT && response.status().is_success());
+
+        if is_upgrade || has_type("application/grpc") || self.stated == Some(Duration::MAX) {
+            None
+        } else if has_type("text/event-stream") {
+            self.stated.filter(|_| !self.exempts_event_streams)
+        } else {
+            self.stated.or(own_timeout.max(Some(DEFAULT_LIMIT)))
+        }
     }
 }

@@ -77,8 +77,9 @@ pub trait Classify: Send + Sync + 'static {
     /// | `Retry-After` | seconds such as `2` or `2.5`, a duration such as `1m30s`, or a date |
     /// | `RateLimit` of the IETF draft | the reset of the quotas that are used up |
     /// | `RateLimit-Reset`, otherwise `X-RateLimit-Reset-After`, `X-RateLimit-Reset`, or `X-Rate-Limit-Reset` | like `Retry-After`, or a Unix time in seconds or milliseconds |
+    /// | `X-RateLimit-Reset-Requests`, `X-RateLimit-Reset-Tokens` | the same; if neither quota is used up, status 429 waits for the tokens, because a request needs many |
     ///
-    /// The last two rows apply to status 429 unless the headers say that requests remain, and to status 403 if they say
+    /// The last three rows apply to status 429 unless the headers say that requests remain, and to status 403 if they say
     /// that none remain. Times are compared with the `Date` of the response, because clocks differ. A malformed value
     /// counts as 1 s, and one that is too large as forever. A negative or malformed `grpc-retry-pushback-ms` forbids a
     /// retry.
@@ -103,7 +104,7 @@ pub trait Classify: Send + Sync + 'static {
 /// | no connection for another reason, such as DNS, TLS, or a connect timeout | [`Unsent`](ErrorClass::Unsent) | of the client |
 /// | a pooled connection closed before the request was written | [`Unsent`](ErrorClass::Unsent) | of the client |
 /// | HTTP/2: `REFUSED_STREAM`, or a stream above the last stream id of `GOAWAY` | [`Refused`](ErrorClass::Refused) | of the client |
-/// | a rejection by another layer of this crate, or by tower's `LoadShed` | [`Refused`](ErrorClass::Refused) | |
+/// | a rejection by another layer of this crate, or by tower's `LoadShed` | [`Unavailable`](ErrorClass::Unavailable) if it has a wait, so that it causes no pause; otherwise [`Refused`](ErrorClass::Refused) | |
 /// | a timeout of the operating system, of tower, or of the client | [`TimedOut`](ErrorClass::TimedOut) | of the client, for its own |
 /// | a request that the client cannot send, endless redirects, an error of a later reqwest middleware | [`Permanent`](ErrorClass::Permanent) | of the client |
 /// | everything else, such as a connection that closed after the request was written | [`Transient`](ErrorClass::Transient) | |

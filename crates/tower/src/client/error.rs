@@ -205,28 +205,41 @@ impl fmt::Display for DiscardedResponse {
 /// Its [`source`](Error::source) is the error of the client. After a [timeout](crate::PolicyLayer::body_timeout), it is
 /// an [`io::Error`] of the kind `TimedOut`, so that `reqwest::Error::is_timeout` recognizes it.
 #[derive(Debug, Error)]
-#[error("failed to read the response body")]
 pub struct BodyError {
     source: BoxError,
-    is_timeout: bool,
+    /// The `body_timeout`, if it has ended the body.
+    timeout: Option<Duration>,
 }
 
 impl BodyError {
     pub(crate) fn timed_out(limit: Duration) -> Self {
         let message = format!("no data for {}", duration::text(limit));
-        Self { source: io::Error::new(io::ErrorKind::TimedOut, message).into(), is_timeout: true }
+        Self {
+            source: io::Error::new(io::ErrorKind::TimedOut, message).into(),
+            timeout: Some(limit),
+        }
     }
 
     /// Converts the error of an inner body. An error of another client layer stays as it is.
     pub(crate) fn from_inner(error: impl Into<BoxError>) -> Self {
         match error.into().downcast::<Self>() {
             Ok(error) => *error,
-            Err(source) => Self { source, is_timeout: false },
+            Err(source) => Self { source, timeout: None },
         }
     }
 
     /// Returns whether the [`body_timeout`](crate::PolicyLayer::body_timeout) has ended the body.
     pub const fn is_timeout(&self) -> bool {
-        self.is_timeout
+        self.timeout.is_some()
+    }
+}
+
+impl fmt::Display for BodyError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("failed to read the response body")?;
+        match self.timeout {
+            Some(limit) => write!(f, ": body_timeout of {}", duration::text(limit)),
+            None => Ok(()),
+        }
     }
 }

@@ -22,6 +22,7 @@ use tower::{BoxError, Layer, Service};
 use voussoir_breaker::{Policy, PolicyRegistry};
 
 use self::call::{Options, PolicyCall, has_idempotency_key};
+use crate::client::body_timeout::BodyTimeoutOptions;
 use crate::client::classify::{Classify, DefaultClassifier};
 use crate::client::error::RequestError;
 use crate::client::replay_body::ReplayBody;
@@ -95,6 +96,10 @@ use crate::service::Layered;
 /// A retry waits for as long as the server [asks](Classify::retry_after), plus the backoff. If that would pass the
 /// `timeout` of the policy, the response is the result.
 ///
+/// Such a wait delays only its own request, and the retry needs the retry budget. So **a batch that exceeds a quota gets
+/// status 429 for most of its requests**, unless you use [`Policy::batch`] or
+/// [`pause_on_refusal`](voussoir_breaker::PolicyBuilder::pause_on_refusal).
+///
 /// A request with an `Idempotency-Key` is also retried after status 409, if that means "still running": the response says
 /// so in `Idempotency-Status`, or it asks for a wait, or an earlier attempt may have reached the server. The wait is 500 ms
 /// unless the server specifies one.
@@ -130,6 +135,9 @@ use crate::service::Layered;
 ///   the `attempt_timeout` while it is sent, so send large uploads as streams.
 /// * The errors of reqwest and of other middleware are returned as they are. A timeout or a rejection by the policy is an
 ///   `Error::Middleware`, which you can downcast to a [`RequestError`].
+/// * The `timeout` of a request applies to each attempt. No default of the policy or the layer cuts it short, but a
+///   timeout that you have set there does. reqwest does not reveal the timeout of a `Client`, so repeat that as the
+///   `attempt_timeout`.
 /// * To pass a [`Deadline`](voussoir_breaker::Deadline), use `with_extension`.
 ///
 /// For a tower stack, such as one with `Balanced`, use `ReqwestService` (feature `reqwest`).
@@ -191,7 +199,8 @@ use crate::service::Layered;
 ///
 /// The service is always ready, so it passes on no backpressure, and tower's `LoadShed` has no effect outside it. To
 /// shed load, set a bulkhead in the policy instead. A slow upload holds its permit until the `timeout`, so give uploads
-/// a policy of their own.
+/// a policy of their own. A permit ends with the response headers, unless you set
+/// [`hold_through_body`](Self::hold_through_body).
 #[derive(Clone)]
 #[doc(
     alias = "circuit breaker",
@@ -215,6 +224,7 @@ impl PolicyLayer {
     /// The name of a policy is the host in lower case, with its port if the request names one. A
     /// [registry](PolicyRegistry::builder) can have other options for some hosts, lists the hosts, and reports their
     /// events by name. With a [rate limit](voussoir_breaker::PolicyBuilder::rate_limit), each host has its own quota.
+    /// With [`Policy::batch`], each has its own pause, as a crawler needs.
     pub fn by_host(policies: PolicyRegistry) -> Self {
         Self::with(Arc::new(move |request| policies.get(&host(request))))
     }
@@ -224,7 +234,8 @@ impl PolicyLayer {
             classifier: Arc::new(DefaultClassifier),
             idempotent: Arc::new(is_idempotent),
             hedge_if: Arc::new(|request| request.method.is_safe()),
-            body_timeout: Some(Duration::from_secs(30)),
+            body_timeout: BodyTimeoutOptions::default(),
+            hold_through_body: false,
             replay_up_to: 64 * 1024,
             timeout_header: None,
         };
@@ -266,18 +277,38 @@ impl PolicyLayer {
     /// returns a [`BodyError`](crate::BodyError), which counts as a timeout for the circuit breaker and the balancer. The
     /// request is not retried, because you already have its response.
     ///
-    /// Event streams (`text/event-stream`), gRPC responses, and upgrades have no timeout, because they may be silent for
-    /// any time. Give a gRPC call a deadline instead.
+    /// Event streams (`text/event-stream`) may be silent for any time, so the default does not apply to them. **A time
+    /// that you set does**, so set one for the streams of an LLM provider. gRPC responses and upgrades never have this
+    /// timeout. Give a gRPC call a deadline instead.
     #[doc(alias("read_timeout", "idle_timeout"))]
     #[must_use]
     pub fn body_timeout(self, timeout: Duration) -> Self {
-        self.set(|options| options.body_timeout = Some(timeout))
+        self.set(|options| options.body_timeout.stated = Some(timeout))
     }
 
     /// Turns off the [`body_timeout`](Self::body_timeout), for streams of other types, such as Kubernetes watches.
     #[must_use]
     pub fn no_body_timeout(self) -> Self {
-        self.set(|options| options.body_timeout = None)
+        self.body_timeout(Duration::MAX)
+    }
+
+    /// Exempts event streams even from a [`body_timeout`](Self::body_timeout) that you have set. A proxy needs this,
+    /// because it cannot know how long the streams of its servers are silent.
+    #[must_use]
+    pub fn no_event_stream_timeout(self) -> Self {
+        self.set(|options| options.body_timeout.exempts_event_streams = true)
+    }
+
+    /// Keeps the permit of the policy's bulkhead until the response body has been read to its end, fails, times out, or
+    /// is dropped. The bulkhead then limits the concurrent streams and downloads.
+    ///
+    /// By default, the permit ends with the response headers, because a caller that collects all its responses before
+    /// it reads any would wait for itself. A response that is a [failure](Self::classify) never keeps its permit.
+    ///
+    /// For event streams, also set a [`body_timeout`](Self::body_timeout), or one that stalls keeps its permit forever.
+    #[must_use]
+    pub fn hold_through_body(self) -> Self {
+        self.set(|options| options.hold_through_body = true)
     }
 
     /// Sets how many bytes of memory a request may use to keep its body for other attempts, 64 KiB by default.
@@ -289,7 +320,8 @@ impl PolicyLayer {
     }
 
     /// Sets how many tokens each attempt of a request takes from the
-    /// [rate limit](voussoir_breaker::PolicyBuilder::rate_limit) of its policy, 1 by default.
+    /// [`cost_limit`](voussoir_breaker::PolicyBuilder::cost_limit) of its policy, 1 by default. Without that limit, the
+    /// cost has no effect.
     ///
     /// `cost` can read a header, or an extension that you have added to the request.
     #[must_use]
@@ -319,12 +351,13 @@ impl PolicyLayer {
         self.set(|options| options.timeout_header = Some(name))
     }
 
-    /// Sends a request to `service` with its policy.
+    /// Sends a request to `service` with its policy. `own_timeout` is the timeout that the client applies to it.
     fn send<S, A, B>(
         &self,
         service: S,
         parts: Parts,
         body: A,
+        own_timeout: Option<Duration>,
     ) -> impl Future<Output = Result<Response<TrackedBody<B>>, RequestError>> + use<S, A, B>
     where
         S: Service<Request<ReplayBody<A>>, Response = Response<B>> + Clone,
@@ -332,7 +365,7 @@ impl PolicyLayer {
         A: Body<Data = Bytes, Error: Into<BoxError>>,
     {
         let policy = (self.policy_for)(&parts);
-        let call = PolicyCall::new(service, parts, body, Arc::clone(&self.options));
+        let call = PolicyCall::new(service, parts, body, own_timeout, Arc::clone(&self.options));
         async move { call.run(policy).await }
     }
 }
@@ -368,8 +401,13 @@ where
     }
 
     fn call(&mut self, request: Request<A>) -> Self::Future {
+        #[cfg(feature = "reqwest")]
+        let own_timeout = crate::client::reqwest_service::timeout_of(&request);
+        #[cfg(not(feature = "reqwest"))]
+        let own_timeout = None;
+
         let (parts, body) = request.into_parts();
-        ResponseFuture::new(self.layer.send(self.inner.clone(), parts, body))
+        ResponseFuture::new(self.layer.send(self.inner.clone(), parts, body, own_timeout))
     }
 }
 

@@ -1,7 +1,9 @@
 //! A reqwest client as a tower service.
 
+use std::any::Any;
 use std::mem;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -82,6 +84,19 @@ where
             client.execute(request).await.map(into_http)
         })
     }
+}
+
+/// Returns the timeout of an `http::Request` that comes from reqwest's request builder.
+pub(super) fn timeout_of(request: &dyn Any) -> Option<Duration> {
+    let extensions = request.downcast_ref::<Request<reqwest::Body>>()?.extensions();
+    if extensions.is_empty() {
+        return None;
+    }
+
+    // The extension has a private type, so only a request of reqwest can read it.
+    let mut reader = Request::get("http://localhost/").body("").ok()?;
+    reader.extensions_mut().clone_from(extensions);
+    reqwest::Request::try_from(reader).ok()?.timeout().copied()
 }
 
 /// Converts a response, and keeps its URL in an extension, where `reqwest::Response::from` finds it again.

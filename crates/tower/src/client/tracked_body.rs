@@ -7,6 +7,7 @@ use std::task::{Context, Poll, ready};
 use http_body::{Body, Frame, SizeHint};
 use pin_project_lite::pin_project;
 use tower::BoxError;
+use voussoir_breaker::BulkheadPermit;
 use voussoir_core::internal::Ending;
 
 use crate::client::body_timeout::BodyTimeout;
@@ -32,25 +33,37 @@ pin_project! {
         body: B,
         report: Option<Box<Report>>,
         timeout: Option<BodyTimeout>,
+        // Boxed, because most bodies have none.
+        permit: Option<Box<BulkheadPermit>>,
     }
 }
 
 impl<B> TrackedBody<B> {
     pub(crate) fn new(body: B, report: Option<Box<Report>>, timeout: Option<BodyTimeout>) -> Self {
-        Self { body, report, timeout }
+        Self { body, report, timeout, permit: None }
     }
 
-    /// Returns the body of the client. It no longer times out, and its end no longer matters.
+    /// Keeps `permit` until the body ends.
+    pub(crate) fn with_permit(self, permit: Option<BulkheadPermit>) -> Self {
+        Self { permit: permit.map(Box::new), ..self }
+    }
+
+    /// Returns the body of the client. It no longer times out or holds a permit, and its end no longer matters.
     pub fn into_inner(self) -> B {
         self.body
     }
 }
 
 impl<B: Body> TrackedBody<B> {
-    /// Polls the body, and tells the report what has happened.
+    /// Polls the body, releases the permit at its end, and tells the report what has happened.
     fn poll_and_report(self: Pin<&mut Self>, context: &mut Context<'_>) -> PolledFrame<B> {
         let mut this = self.project();
         let polled = this.body.as_mut().poll_frame(context);
+        this.permit.take_if(|_| match &polled {
+            Poll::Ready(Some(Ok(frame))) => frame.is_trailers() || this.body.is_end_stream(),
+            other => other.is_ready(),
+        });
+
         let Some(report) = this.report else { return polled };
 
         match &polled {
@@ -97,6 +110,7 @@ impl<B: Body<Error: Into<BoxError>>> Body for TrackedBody<B> {
 
         ready!(timeout.poll_expired(context));
         let error = BodyError::timed_out(timeout.limit());
+        *self.as_mut().project().permit = None;
         // With one more poll, our report and that of a balancer's body within this one learn of the timeout.
         let _ = self.poll_and_report(context);
         Poll::Ready(Some(Err(error)))

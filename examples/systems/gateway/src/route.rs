@@ -120,7 +120,8 @@ impl Route {
             // The layer would also trust `Idempotency-Key`, but a client's header does not prove that the server knows it.
             .idempotent(|request| request.method.is_idempotent())
             .key(|request| RequestContext::of(request).map(|context| context.client.clone()))
-            .body_timeout(config.timeouts.response_body);
+            .body_timeout(config.timeouts.response_body)
+            .no_event_stream_timeout();
 
         Ok(Self {
             stack: stack(

@@ -17,7 +17,6 @@ pub(crate) struct DeliveryMetrics {
     latency: ByProvider<Histogram>,
     in_flight: ByProvider<Gauge>,
     breaker_open: ByProvider<Gauge>,
-    pauses: ByProvider<Counter>,
 }
 
 /// The series of one provider.
@@ -27,7 +26,6 @@ pub(crate) struct ProviderMetrics {
     pub(crate) latency: Histogram,
     pub(crate) in_flight: Gauge,
     pub(crate) breaker_open: Gauge,
-    pub(crate) pauses: Counter,
 }
 
 impl DeliveryMetrics {
@@ -44,7 +42,6 @@ impl DeliveryMetrics {
             calls: register(all, "provider_calls", "Calls to a provider by outcome"),
             in_flight: register(all, "provider_in_flight", "Calls that wait for their answer"),
             breaker_open: register(all, "provider_breaker_open", "1 while open or half-open"),
-            pauses: register(all, "provider_pauses", "Pauses of all calls due to Retry-After"),
             latency,
         }
     }
@@ -62,7 +59,6 @@ impl DeliveryMetrics {
             latency: self.latency.get_or_create(&labels).clone(),
             in_flight: self.in_flight.get_or_create(&labels).clone(),
             breaker_open: self.breaker_open.get_or_create(&labels).clone(),
-            pauses: self.pauses.get_or_create(&labels).clone(),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | circuit breaker | skips a provider that is down |
 //! | bulkhead | bounds the concurrent calls; recipients get fair shares, and urgent messages go first |
-//! | rate limit | respects the provider's quota, in the same order, and pauses after `Retry-After` |
+//! | rate limit | respects the provider's quota, in the same order |
 //!
 //! A policy relies on its caller to classify errors. `blame` makes sure that the errors of one recipient do not
 //! look like an outage. That includes timeouts, so they belong to the transports, `webhook` and `smtp`.
@@ -262,19 +262,15 @@ fn observer(
     blame: Arc<Blame>,
     metrics: Arc<ProviderMetrics>,
 ) -> impl Fn(&BreakerEvent) + Send + Sync {
-    move |event| match event {
-        BreakerEvent::StateChanged { to, .. } => {
+    move |event| {
+        if let BreakerEvent::StateChanged { to, .. } = event {
             blame.start_over();
             metrics.breaker_open.set(i64::from(*to != BreakerState::Closed));
         }
-        BreakerEvent::Paused { .. } => {
-            metrics.pauses.inc();
-        }
-        _ => {}
     }
 }
 
-/// An urgent message overtakes all waiting messages but the first, so it must be able to wait for two tokens.
+/// A message must be able to wait for two tokens, so that it can queue behind another one.
 fn max_wait_for_token(limit: Limit) -> Duration {
     let (count, period) = limit.rate();
     let interval = period.checked_div(count).unwrap_or_default();

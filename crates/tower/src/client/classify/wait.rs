@@ -25,6 +25,11 @@ const RESET_HEADERS: [(&str, &str); 4] = [
     ("x-rate-limit-reset", "x-rate-limit-remaining"),
 ];
 
+/// The same for the two quotas of LLM providers, which apply together.
+const REQUEST_HEADERS: (&str, &str) =
+    ("x-ratelimit-reset-requests", "x-ratelimit-remaining-requests");
+const TOKEN_HEADERS: (&str, &str) = ("x-ratelimit-reset-tokens", "x-ratelimit-remaining-tokens");
+
 /// Returns the wait that a response asks for.
 pub(super) fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     // Servers that send an exact wait also send `Retry-After`, rounded up to seconds, for other clients.
@@ -51,12 +56,16 @@ fn quota_reset(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
         _ => status == StatusCode::TOO_MANY_REQUESTS,
     };
 
-    ietf_reset(headers, is_used_up).or_else(|| {
-        RESET_HEADERS
-            .iter()
-            .filter(|(_, remaining)| is_used_up(values(headers, remaining).next()))
-            .find_map(|(reset, _)| longest(headers, reset, |text| reset_time(text, headers)))
-    })
+    let read_reset = |name| longest(headers, name, |text| reset_time(text, headers));
+    let reset_if_used_up = |(reset, remaining)| {
+        read_reset(reset).filter(|_| is_used_up(values(headers, remaining).next()))
+    };
+
+    ietf_reset(headers, is_used_up)
+        .or_else(|| RESET_HEADERS.into_iter().find_map(reset_if_used_up))
+        .or_else(|| reset_if_used_up(REQUEST_HEADERS).max(reset_if_used_up(TOKEN_HEADERS)))
+        // A request needs many tokens, so it is usually refused while some remain.
+        .or_else(|| read_reset(TOKEN_HEADERS.0).filter(|_| status == StatusCode::TOO_MANY_REQUESTS))
 }
 
 /// Reads the `RateLimit` header of the IETF draft: `"day";r=0;t=30, …`, or `limit=9, remaining=0, reset=30` up to

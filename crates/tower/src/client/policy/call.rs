@@ -12,13 +12,14 @@ use parking_lot::Mutex;
 use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_breaker::{
-    Attempt, AttemptError, BorrowedPermit, CallError, Caller, Deadline, ErrorClass, Permit, Policy,
+    Attempt, AttemptError, BorrowedPermit, BulkheadPermit, CallError, Caller, Deadline, ErrorClass,
+    Permit, Policy,
 };
 use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
 use super::permit::follow_body;
 use super::redirect;
-use crate::client::body_timeout::{self, BodyTimeout};
+use crate::client::body_timeout::{BodyTimeout, BodyTimeoutOptions};
 use crate::client::classify::Classify;
 use crate::client::error::{DiscardedResponse, FailureCause, RequestError};
 use crate::client::failure::{self, Failure};
@@ -34,13 +35,18 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// taken long, so the usual backoff would use up all attempts before it ends.
 const WAIT_FOR_RUNNING: Duration = Duration::from_millis(500);
 
+/// The timer of a request's own timeout starts after ours. With this lead, it still fires first, so that the caller gets
+/// the error of its client.
+const CLIENT_LEAD: Duration = Duration::from_millis(100);
+
 /// The options of a [`PolicyLayer`](crate::PolicyLayer), except for the policy.
 #[derive(Clone)]
 pub(super) struct Options {
     pub(super) classifier: Arc<dyn Classify>,
     pub(super) idempotent: RequestFn<bool>,
     pub(super) hedge_if: RequestFn<bool>,
-    pub(super) body_timeout: Option<Duration>,
+    pub(super) body_timeout: BodyTimeoutOptions,
+    pub(super) hold_through_body: bool,
     pub(super) replay_up_to: usize,
     pub(super) timeout_header: Option<HeaderName>,
 }
@@ -55,6 +61,8 @@ pub(super) struct PolicyCall<S, A> {
     body: Recorder<A>,
     is_grpc: bool,
     is_idempotent: bool,
+    /// The time within which the client ends each attempt, including its response body.
+    own_timeout: Option<Duration>,
     progress: Arc<RequestProgress>,
     options: Arc<Options>,
     /// Only one task uses it, but hedged attempts share it in a future that must be `Send`.
@@ -67,6 +75,8 @@ struct State<S> {
     attempts: [Option<Arc<AttemptProgress>>; 2],
     /// The attempt that has succeeded, and its permit from the circuit breaker. The response body takes them over.
     success: Option<(Arc<AttemptProgress>, Option<Permit>)>,
+    /// The bulkhead's permit of that attempt, if the response body keeps it.
+    bulkhead_permit: Option<BulkheadPermit>,
     /// Whether any attempt so far may have run on a server.
     may_have_run: bool,
 }
@@ -77,7 +87,13 @@ where
     S::Error: Into<BoxError>,
     A: Body<Data = Bytes, Error: Into<BoxError>>,
 {
-    pub(super) fn new(service: S, parts: Parts, body: A, options: Arc<Options>) -> Self {
+    pub(super) fn new(
+        service: S,
+        parts: Parts,
+        body: A,
+        own_timeout: Option<Duration>,
+        options: Arc<Options>,
+    ) -> Self {
         let is_grpc = grpc::is_grpc(&parts.method, parts.version, &parts.headers);
         let in_header =
             is_grpc.then(|| grpc::timeout(&parts.headers)).flatten().map(Deadline::within);
@@ -89,6 +105,7 @@ where
             body: Recorder::new(body, options.replay_up_to, &progress),
             is_grpc,
             is_idempotent: (options.idempotent)(&parts),
+            own_timeout: own_timeout.map(|time| time.saturating_add(CLIENT_LEAD)),
             parts,
             progress,
             options,
@@ -96,6 +113,7 @@ where
                 service,
                 attempts: [None, None],
                 success: None,
+                bulkhead_permit: None,
                 may_have_run: false,
             }),
         }
@@ -133,22 +151,26 @@ where
         Err(RequestError { attempts, stop, retry_after, ..error }.for_client(self.is_grpc))
     }
 
-    /// Gives the response body its timeout, and the permit of the circuit breaker.
+    /// Gives the response body its timeout, and the permits of the circuit breaker and the bulkhead.
     fn track_body(&self, response: Response<B>) -> Response<TrackedBody<B>> {
-        let success = self.state.lock().success.take();
+        let mut state = self.state.lock();
+        let success = state.success.take();
+        let bulkhead_permit = state.bulkhead_permit.take();
+        drop(state);
+
         // A failed response has been reported, but its body can stall, too.
         let (attempt, permit) = success
             .unwrap_or_else(|| (AttemptProgress::start(Arc::clone(&self.progress), false), None));
 
-        let is_exempt = body_timeout::is_exempt(&self.parts.method, &response);
-        let limit = self.options.body_timeout.filter(|_| !is_exempt);
+        let limit =
+            self.options.body_timeout.limit(&self.parts.method, self.own_timeout, &response);
         let report = permit.map(|permit| {
             let classifier = Arc::clone(&self.options.classifier);
             follow_body(permit, limit.is_some(), Arc::clone(&attempt), classifier)
         });
         let timeout = limit.map(|limit| BodyTimeout::new(limit, attempt));
 
-        response.map(|body| TrackedBody::new(body, report, timeout))
+        response.map(|body| TrackedBody::new(body, report, timeout).with_permit(bulkhead_permit))
     }
 
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
@@ -322,6 +344,16 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
 
     fn since_upload(&self) -> Option<Duration> {
         Some(self.progress.upload().last_part?.elapsed())
+    }
+
+    fn own_timeout(&self) -> Option<Duration> {
+        self.own_timeout
+    }
+
+    fn keep_permit(&self, permit: Option<BulkheadPermit>) {
+        if self.options.hold_through_body {
+            self.state.lock().bulkhead_permit = permit;
+        }
     }
 
     fn end_attempt(

@@ -40,11 +40,12 @@ impl Middleware for PolicyLayer {
         parts.headers = mem::take(request.headers_mut());
         parts.extensions = extensions.clone();
 
+        let own_timeout = request.timeout().copied();
         let chain =
             Chain { template: request, is_stream, next, extensions: Mutex::new(extensions) };
         let service = service_fn(|request| chain.send(request));
 
-        match self.send(service, parts, body).await {
+        match self.send(service, parts, body, own_timeout).await {
             Ok(response) => Ok(response.into()),
             Err(error) => Err(into_middleware_error(error)),
         }

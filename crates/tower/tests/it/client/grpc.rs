@@ -155,7 +155,8 @@ async fn a_rejection_is_unavailable_and_a_timeout_is_deadline_exceeded() {
 
     let isolated = retry(3).breaker(CircuitBreaker::builder()).build().unwrap();
     isolated.breaker().unwrap().isolate();
-    let limited = retry(3).rate_limit(TokenBucket::per_second(1)).build().unwrap().with_cost(2);
+    let limited = retry(3).cost_limit(TokenBucket::per_second(1));
+    let limited = limited.rate_limit_max_wait(Duration::ZERO).build().unwrap().with_cost(2);
     let full = retry(3).bulkhead(Bulkhead::builder(0)).build().unwrap();
     let plain = || retry(3).build().unwrap();
     // The breaker opens while the retry waits, and the response is gone by then.

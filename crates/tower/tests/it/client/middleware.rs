@@ -9,7 +9,7 @@ use futures_util::stream;
 use http::Extensions;
 use reqwest::{Body, Client, Request, Response};
 use reqwest_middleware::{ClientBuilder, Error, Middleware, Next};
-use voussoir_breaker::{CircuitBreaker, Deadline, StopReason};
+use voussoir_breaker::{CircuitBreaker, Deadline, Policy, StopReason};
 use voussoir_tower::{FailureCause, PolicyLayer, RequestError};
 
 use super::clients::{hedge, retry};
@@ -152,4 +152,17 @@ async fn a_body_that_stalls_is_a_timeout_for_reqwest() {
     let error = client.get(server.url()).send().await.unwrap().text().await.unwrap_err();
 
     assert!(error.is_timeout(), "{error:?}");
+}
+
+#[tokio::test]
+async fn a_long_timeout_of_a_request_ends_it_with_the_error_of_reqwest() {
+    const LONG: Duration = Duration::from_secs(180);
+    let server = TestServer::start([Reply::Hang]).await;
+    let client = builder(PolicyLayer::new(Policy::builder().build().unwrap())).build();
+
+    tokio::time::pause();
+    let start = tokio::time::Instant::now();
+    let error = client.get(server.url()).timeout(LONG).send().await.unwrap_err();
+
+    assert!(error.is_timeout() && start.elapsed() >= LONG, "{error} after {:?}", start.elapsed());
 }

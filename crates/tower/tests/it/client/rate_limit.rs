@@ -8,6 +8,7 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::future::join_all;
+use futures_util::{StreamExt, stream};
 use http::{Method, StatusCode};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -40,7 +41,10 @@ fn server(per_second: u32) -> (Router, Arc<AtomicU32>) {
 }
 
 fn limited(per_second: u32) -> PolicyBuilder {
-    Policy::builder().rate_limit(TokenBucket::per_second(per_second).burst(1))
+    Policy::builder()
+        .rate_limit(TokenBucket::per_second(per_second).burst(1))
+        .rate_limit_max_wait(Duration::MAX)
+        .pause_on_refusal()
 }
 
 /// Returns the layer for a batch, and the number of changes of its breaker.
@@ -128,7 +132,10 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
     #[derive(Clone)]
     struct Tokens(u32);
 
-    let policy = Policy::builder().rate_limit(TokenBucket::per_minute(60)).retry(Retry::default());
+    let policy = Policy::builder()
+        .cost_limit(TokenBucket::per_minute(60))
+        .rate_limit_max_wait(SECOND)
+        .retry(Retry::default());
     let layer = PolicyLayer::new(policy.build().unwrap())
         .cost(|request| request.extensions.get().map_or(1, |&Tokens(tokens)| tokens));
     let client = layer.layer(server(100).0);
@@ -141,4 +148,34 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
     let error = send(45).await.map(drop).unwrap_err();
     assert!(matches!(error.cause, FailureCause::RateLimited(_)));
     assert_eq!((error.stop, error.retry_after()), (StopReason::RateLimited, Some(45 * SECOND)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_finds_an_unknown_quota_while_another_host_refuses_everything() {
+    for workers in [32, 256] {
+        let layer = PolicyLayer::by_host(PolicyRegistry::new(Policy::batch(SECOND), 10).unwrap());
+        tokio::spawn(layer.layer(server(0).0).oneshot(get("http://other/")));
+
+        let (server, refusals) = server(20);
+        let client = layer.layer(server);
+        let start = Instant::now();
+        let calls = stream::iter(0..1_000).map(|_| client.clone().oneshot(get("http://api/")));
+        let responses: Vec<_> = calls.buffer_unordered(workers).collect().await;
+
+        assert!(responses.into_iter().all(|it| it.unwrap().status() == StatusCode::OK));
+        assert!(refusals.load(Relaxed) <= 300, "{refusals:?}");
+        assert!(start.elapsed() <= 60 * SECOND, "{:?}", start.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejection_by_an_inner_layer_causes_no_pause() {
+    let host = Policy::builder().rate_limit(TokenBucket::per_minute(1));
+    let hosts = PolicyRegistry::new(host.rate_limit_max_wait(Duration::ZERO), 10).unwrap();
+    let inner = PolicyLayer::by_host(hosts).layer(server(100).0);
+    let client = PolicyLayer::new(limited(100).build().unwrap()).layer(inner);
+
+    for (url, is_sent) in [("http://a/", true), ("http://a/", false), ("http://b/", true)] {
+        assert_eq!(client.clone().oneshot(get(url)).await.is_ok(), is_sent, "{url}");
+    }
 }

@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
 use tower::{Layer, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer, EjectionOptions};
-use voussoir_breaker::{BreakerState, CircuitBreaker, Policy};
+use voussoir_breaker::{BreakerState, Bulkhead, CircuitBreaker, Policy};
 use voussoir_tower::{Balanced, PolicyLayer};
 
 use super::clients::{get, request};
@@ -60,8 +60,6 @@ async fn a_body_times_out_unless_it_is_exempt() {
         (Method::GET, 404, "text/html", true),
         (Method::GET, 500, "text/html", true),
         (Method::CONNECT, 403, "text/html", true),
-        (Method::GET, 200, "text/event-stream", false),
-        (Method::POST, 200, "Text/Event-Stream; charset=utf-8", false),
         (Method::POST, 200, "application/grpc", false),
         (Method::POST, 200, "application/grpc-web+proto", false),
         (Method::GET, 101, "", false),
@@ -80,6 +78,62 @@ async fn a_body_times_out_unless_it_is_exempt() {
             assert_eq!(time, limit.filter(|_| times_out), "{method} {status} {content_type}");
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_stream_has_only_a_timeout_that_was_set() {
+    for content_type in ["text/event-stream", "Text/Event-Stream; charset=utf-8"] {
+        for (layer, limit) in [
+            (layer(), None),
+            (layer().body_timeout(30 * SECOND), Some(30 * SECOND)),
+            (layer().body_timeout(SECOND).no_body_timeout(), None),
+            (layer().no_event_stream_timeout().body_timeout(SECOND), None),
+        ] {
+            assert_eq!(time_of_timeout(layer, Method::POST, 200, content_type).await, limit);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_holds_the_permit_until_it_ends_in_any_way() {
+    let broken = || Body::from_stream(stream::iter([Err::<&str, _>(io::Error::other("reset"))]));
+    let bodies: [fn() -> Body; 4] = [|| paced(vec![1, 1]), || "all".into(), broken, endless];
+
+    for (body, holds) in bodies.into_iter().flat_map(|body| [(body, true), (body, false)]) {
+        let layer =
+            PolicyLayer::new(Policy::builder().bulkhead(Bulkhead::builder(1)).build().unwrap());
+        let layer = if holds { layer.hold_through_body() } else { layer };
+        let client = layer.layer(service_fn(move |_| ready(io::Result::Ok(Response::new(body())))));
+        let send = || client.clone().oneshot(get("/"));
+
+        drop(send().await.unwrap());
+        let mut response = send().await.unwrap();
+        assert_eq!(send().await.is_err(), holds);
+
+        let _ = response.body_mut().collect().await;
+        assert!(send().await.is_ok());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_stated_timeout_cuts_short_that_of_a_reqwest_request() {
+    let server = service_fn(async |_| {
+        sleep(170 * SECOND).await;
+        io::Result::Ok(Response::new(paced(vec![40])))
+    });
+    let send = |layer: PolicyLayer| {
+        let mut request = reqwest::Request::new(Method::POST, "http://api/".parse().unwrap());
+        *request.timeout_mut() = Some(300 * SECOND);
+        layer.layer(server).oneshot(Request::<reqwest::Body>::try_from(request).unwrap())
+    };
+    assert!(send(layer()).await.unwrap().collect().await.is_ok());
+
+    let error = send(layer().body_timeout(SECOND)).await.unwrap().collect().await.unwrap_err();
+    assert_eq!(error.to_string(), "failed to read the response body: body_timeout of 1s");
+
+    let policy = Policy::builder().timeout(20 * SECOND).build().unwrap();
+    let error = send(PolicyLayer::new(policy)).await.unwrap_err();
+    assert_eq!(error.to_string(), "deadline exceeded: timeout of 20s");
 }
 
 proptest! {

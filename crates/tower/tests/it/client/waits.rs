@@ -84,6 +84,26 @@ async fn each_form_of_a_wait_is_obeyed_with_each_failure() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn of_requests_and_tokens_the_quota_that_has_refused_decides() {
+    // What remains of the requests and of the tokens, and the reset of the tokens.
+    for (status, requests, tokens, reset, expected) in [
+        (429, 0, 900, "6m0s", Some(2_500)),
+        (429, 7, 0, "120ms", Some(120)),
+        (429, 0, 0, "120ms", Some(2_500)),
+        (429, 0, 0, "6s", Some(6_000)),
+        (429, 7, 900, "6s", Some(6_000)),
+        (403, 7, 900, "6s", None),
+        (500, 0, 0, "6s", Some(0)),
+    ] {
+        let headers = format!(
+            "x-ratelimit-remaining-requests: {requests}\nx-ratelimit-reset-requests: 2.5s\n\
+             x-ratelimit-remaining-tokens: {tokens}\nx-ratelimit-reset-tokens: {reset}"
+        );
+        assert_eq!(wait_after(status, &headers).await, expected, "{status} {headers:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_reset_of_a_quota_counts_only_if_the_quota_is_used_up() {
     // The Unix time 1,700,000,000.
     const DATE: &str = "date: Tue, 14 Nov 2023 22:13:20 GMT";

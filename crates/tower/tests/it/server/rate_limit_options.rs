@@ -8,8 +8,8 @@ use futures_util::future::join_all;
 use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, sleep};
 use voussoir_ratelimit::{
-    Answer, ConfigError, Decision, Denied, Key, LeakyBucket, ManualClock, Plan, RateLimit,
-    RateLimiter, RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
+    Answer, ConfigError, Decision, Key, LeakyBucket, ManualClock, Plan, RateLimit, RateLimiter,
+    RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
 };
 use voussoir_tower::{HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
 
@@ -196,7 +196,7 @@ impl RateLimit for Remote {
         unreachable!()
     }
 
-    fn until_ready_within(&self, _: &Key<'_>, _: u32, _: Duration) -> Answer<Result<(), Denied>> {
+    fn take(&self, _: &Key<'_>, _: u32, _: bool) -> Answer<Decision> {
         unreachable!()
     }
 

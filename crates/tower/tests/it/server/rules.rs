@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use voussoir_core::{ManualClock, Nanos};
 use voussoir_ratelimit::{
-    Answer, ConfigError, Decision, Denied, Key, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
+    Answer, ConfigError, Decision, Key, Plan, RateLimit, RateLimiter, RateLimiterBuilder,
     RestartedLimit, StoreError,
 };
 use voussoir_tower::{PathPattern, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
@@ -431,7 +431,7 @@ impl RateLimit for Recording {
         RateLimit::peek(&self.0, key, n)
     }
 
-    fn until_ready_within(&self, _: &Key<'_>, _: u32, _: Duration) -> Answer<Result<(), Denied>> {
+    fn take(&self, _: &Key<'_>, _: u32, _: bool) -> Answer<Decision> {
         unreachable!()
     }
 

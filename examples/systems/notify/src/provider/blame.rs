@@ -5,7 +5,7 @@
 //!
 //! * Only the first failure of each recipient counts for the circuit breaker, until five recipients have failed without a
 //!   success between them. Then all failures count.
-//! * `Retry-After` pauses its recipient. It pauses the whole provider if a second recipient gets it before any success.
+//! * `Retry-After` pauses only its recipient.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -40,8 +40,6 @@ struct Evidence {
     last_success: Instant,
     /// The first recipients that have failed after the last success.
     failed_since_success: HashSet<UserName>,
-    /// The first recipient that got `Retry-After` after the last success.
-    throttled: Option<UserName>,
 }
 
 impl Blame {
@@ -50,7 +48,6 @@ impl Blame {
             counted: HashMap::new(),
             last_success: Instant::now(),
             failed_since_success: HashSet::new(),
-            throttled: None,
         };
         Self { evidence: Mutex::new(evidence), paused_until: Cache::new(CAPACITY as u64) }
     }
@@ -62,10 +59,7 @@ impl Blame {
             CallError::Deferred(_) => ErrorClass::Refused { retry_after: None },
             CallError::Throttled(time) => {
                 self.paused_until.insert(user.clone(), Instant::now() + *time);
-
-                let mut evidence = self.evidence.lock();
-                let is_second = evidence.throttled.get_or_insert_with(|| user.clone()) != user;
-                ErrorClass::Refused { retry_after: is_second.then_some(*time) }
+                ErrorClass::Refused { retry_after: Some(*time) }
             }
             CallError::TimedOut(_) | CallError::Failed(_) => {
                 let counts = self.evidence.lock().note_failure(user, Instant::now());
@@ -76,7 +70,6 @@ impl Blame {
 
     pub(super) fn note_success(&self) {
         let mut evidence = self.evidence.lock();
-        evidence.throttled = None;
         evidence.failed_since_success.clear();
         evidence.last_success = Instant::now();
     }

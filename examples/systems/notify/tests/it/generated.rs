@@ -135,7 +135,6 @@ async fn play(cases: &[Case]) {
         testing::skip("the time limit needs VOUSSOIR_LONG=1");
     }
     assert_eq!(system.metric("notify_provider_breaker_open").await, 0);
-    assert_eq!(system.metric("notify_provider_pauses_total").await, 0);
 
     for receiver in cases.iter().flat_map(|case| &case.receivers) {
         receiver.log().exceptions.clear();

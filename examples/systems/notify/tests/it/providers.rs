@@ -78,8 +78,8 @@ async fn the_timeouts_of_one_recipient_leave_the_breaker_closed() {
 }
 
 #[tokio::test]
-async fn retry_after_pauses_its_recipient_and_then_the_provider() {
-    for (count, calls, pauses) in [(1, 1, 0), (10, 2, 1)] {
+async fn retry_after_pauses_only_its_recipient() {
+    for (count, calls) in [(1, 1), (10, 10)] {
         let only = Receiver::start(Behavior::RetryAfter(429, 3600)).await;
         let providers = format!("attempts = 1\n{}", only.provider("sms", "concurrency = 1"));
         let system = System::start_one(Data::new(), &providers, &[]).await;
@@ -92,7 +92,6 @@ async fn retry_after_pauses_its_recipient_and_then_the_provider() {
         eventually("all are postponed", async || system.metric(postponed).await >= 20).await;
         assert_eq!(only.log().calls.len(), calls);
         assert_eq!(system.calls("throttled").await, calls);
-        assert_eq!(system.metric("notify_provider_pauses_total").await, pauses);
     }
 }
 
