@@ -43,16 +43,6 @@ const CHECKED_SEEDS: Range<u64> = 0..300;
 /// The checked seeds that violate a property, each with the reason.
 const KNOWN_SEEDS: &[(u64, &str)] = &[
     (
-        44,
-        "A spike and a noisy neighbor together exceed the rate limit for minutes, and good callers cancel after 800 ms. \
-         The client waits for tokens, while the baseline is refused immediately. Keys for the callers hardly help.",
-    ),
-    (
-        88,
-        "Half of the servers answer 429 with `Retry-After`, and a noisy neighbor sends eight times the rate limit. Good \
-         callers cancel after 800 ms, and all of them fail until 20 s after the trouble. Keys for the callers hardly help.",
-    ),
-    (
         136,
         "One of five servers keeps going down at 86% utilization. Failover overloads the other four, which finish \
          canceled calls. Their backlog outlasts the fault, because random picks do not see it.",
@@ -61,6 +51,11 @@ const KNOWN_SEEDS: &[(u64, &str)] = &[
         198,
         "Three of five local servers hang. Until the first timeout after 10 s, nothing shows that, and the local zone \
          gets all calls. The baseline sends half of them to the other zone.",
+    ),
+    (
+        212,
+        "All servers hang, and the callers are a pool of workers. The open breaker fails their jobs fast, while the \
+         workers of the baseline wait for timeouts, and leave most jobs until after the fault.",
     ),
 ];
 

@@ -66,8 +66,12 @@ struct Column {
 
 impl Column {
     fn measure(play: Play, seeds: Range<u64>) -> Result<Self, ConfigError> {
-        // The other clients have no rate limit of their own.
-        let simulation = Simulation::new().all_ingredients().ingredient(Ingredient::RateLimit, 0.0);
+        // These ingredients are about quotas and batches, and the other clients have no rate limit of their own.
+        let simulation = Simulation::new()
+            .all_ingredients()
+            .ingredient(Ingredient::RateLimit, 0.0)
+            .ingredient(Ingredient::WorkerPool, 0.0)
+            .ingredient(Ingredient::LimitedResource, 0.0);
         let mut column = Self::default();
         for seed in seeds {
             column.add(&play(&simulation.scenario(seed)?)?);

@@ -67,6 +67,9 @@ pub enum CallKind {
     StalledUpload,
     /// A read that adds load: it occupies a worker for the service time times the [`cost`](crate::Neighbor::cost).
     Heavy,
+    /// A read of a resource that has used up a rate limit of its own, such as one recipient. Every server answers with
+    /// status 429 and `Retry-After: 1`.
+    LimitedResource,
 }
 
 impl CallKind {
@@ -88,6 +91,7 @@ impl fmt::Display for CallKind {
             Self::Impatient => "impatient",
             Self::StalledUpload => "stalled upload",
             Self::Heavy => "heavy",
+            Self::LimitedResource => "limited resource",
         })
     }
 }

@@ -56,6 +56,15 @@ pub enum Ingredient {
     /// No bulkhead can take a worker back. So unless you state the service time, a heavy call takes at most a tenth of
     /// the time that good callers have, on average.
     HeavyNeighbor,
+    /// Good callers are a [pool of workers](Scenario::worker_pool) that wait for their own calls. It has 2 to 20 times
+    /// the workers that the usual traffic needs.
+    ///
+    /// While servers hang, the workers of the baseline wait, and leave the other jobs for later. So a client that fails
+    /// fast can violate `NoHarm`.
+    WorkerPool,
+    /// The noisy neighbor calls a [single resource that answers with status 429](CallKind::LimitedResource), up to 5
+    /// times per second. Needs a seed with a neighbor that is not heavy.
+    LimitedResource,
 }
 
 impl Ingredient {
@@ -70,6 +79,8 @@ impl Ingredient {
         Self::ShortPatience,
         Self::RateLimit,
         Self::HeavyNeighbor,
+        Self::WorkerPool,
+        Self::LimitedResource,
     ];
 
     fn name(self) -> &'static str {
@@ -83,6 +94,8 @@ impl Ingredient {
             Self::ShortPatience => "short_patience",
             Self::RateLimit => "rate_limit",
             Self::HeavyNeighbor => "heavy_neighbor",
+            Self::WorkerPool => "worker_pool",
+            Self::LimitedResource => "limited_resource",
         }
     }
 
@@ -98,6 +111,8 @@ impl Ingredient {
             Self::ShortPatience => add_patience(scenario, random),
             Self::RateLimit => add_rate_limit(scenario, random),
             Self::HeavyNeighbor => add_heavy_neighbor(scenario, facts, random),
+            Self::WorkerPool => add_worker_pool(scenario, random),
+            Self::LimitedResource => add_limited_resource(scenario, random),
         }
     }
 
@@ -124,6 +139,10 @@ impl Ingredient {
             Self::HeavyNeighbor => {
                 scenario.neighbor.take_if(|neighbor| neighbor.kind == CallKind::Heavy);
                 scenario.bulkhead = None;
+            }
+            Self::WorkerPool => scenario.worker_pool = None,
+            Self::LimitedResource => {
+                scenario.neighbor.take_if(|neighbor| neighbor.kind == CallKind::LimitedResource);
             }
         }
 
@@ -308,6 +327,21 @@ fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut 
     scenario.queue = Some((10 * scenario.workers + 50).min(*limits::QUEUE.end()));
     // As `BulkheadLayer` does.
     scenario.retry_after = true;
+}
+
+fn add_worker_pool(scenario: &mut Scenario, random: &mut Random) {
+    let usually_busy = (scenario.rate * scenario.service_time.as_secs_f64()).max(1.0);
+    let workers = round_up(usually_busy * random.log_uniform(2.0, 20.0));
+    scenario.worker_pool = Some(workers.min(*limits::WORKERS.end()));
+}
+
+fn add_limited_resource(scenario: &mut Scenario, random: &mut Random) {
+    let neighbor = scenario.neighbor.as_mut().filter(|it| it.kind != CallKind::Heavy);
+    let Some(neighbor) = neighbor else { return };
+
+    neighbor.kind = CallKind::LimitedResource;
+    neighbor.burst = 1;
+    neighbor.rate = random.log_uniform(0.1, 5.0);
 }
 
 /// Limits the service time, and removes workers so that the servers are about as busy as before.

@@ -177,7 +177,8 @@
 //! * **The network.** There are no sockets, connection pools, DNS, TLS, or lost packets. A server answers or it does not.
 //! * **Threads.** A run has one thread, and your client takes no CPU time. It finds no data races.
 //! * **Other clients.** Your client is the only one, so there is no thundering herd of clients that retry in step.
-//! * **Callers that react.** Calls arrive at the same rate during an outage, and nobody retries above your client.
+//! * **Callers that react.** Calls arrive at the same rate during an outage, unless they come from a
+//!   [worker pool](Scenario::worker_pool). Nobody retries above your client.
 //! * **Servers that degrade.** A long queue does not make a server slower or crash it, and an error costs it no work.
 //! * **Health checks and data.** No call depends on another one, and bodies have no meaning.
 //!
@@ -189,7 +190,7 @@
 //! | Option | Range |
 //! |---|---|
 //! | `servers`, including those that join; `weights` | 1 to 1,000 |
-//! | `workers`; `queue` | 1 to 100,000; 0 to 1,000,000 |
+//! | `workers`, `worker_pool`; `queue` | 1 to 100,000; 0 to 1,000,000 |
 //! | `rate` | 0.001 to 100,000 per second, and at most 1,000,000 calls in a scenario |
 //! | `rate_limit` | 1 or more per second |
 //! | `utilization` | 0.01 to 1 |
@@ -197,7 +198,7 @@
 //! | `service_time`, `patience` | 1 ms to 10 minutes. The `service_time` of a [`Simulation`] must be below its `timeout` |
 //! | other times | up to 24 hours |
 //!
-//! Time moves in steps of 1 ms. A call counts as never ending 10 minutes after the last arrival, or 60T if that is longer.
+//! Time moves in steps of 1 ms. A call counts as never ending 10 minutes after the last call began, or 60T if that is longer.
 //! Servers ignore a call after its 1,000th attempt.
 //!
 //! A seed has about 5,000 calls. With optimization, it takes about 0.15 s of CPU time. Set `opt-level = 1` in

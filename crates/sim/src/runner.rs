@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use tokio::runtime::Builder;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::{JoinError, JoinHandle, LocalSet, spawn_local};
 use tokio::time::{sleep, timeout};
 use voussoir_core::Clock;
@@ -23,7 +24,7 @@ use crate::scenario::Scenario;
 use crate::time::{TICK, nearest_tick};
 use crate::world::World;
 
-/// After the last arrival, calls have this long to end, or as long as `PATIENT_TIMEOUTS` timeouts if that is longer.
+/// After the start of the last call, calls have this long to end, or as long as `PATIENT_TIMEOUTS` timeouts if that is longer.
 const LAST_WAIT: Duration = Duration::from_secs(600);
 const PATIENT_TIMEOUTS: u32 = 60;
 
@@ -78,6 +79,9 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
         client: new_client(cluster.clone()),
         answers: RefCell::new(vec![None; arrivals.len()]),
         waiting: Cell::new(0),
+        pool: scenario.worker_pool.map(Semaphore::new),
+        starts: arrivals.iter().map(|arrival| Cell::new(arrival.at)).collect(),
+        last_start: Cell::default(),
         world,
         arrivals,
     });
@@ -154,6 +158,11 @@ struct Callers {
     /// For each arrival: whether the client has claimed a success, and when.
     answers: RefCell<Vec<Option<(bool, Duration)>>>,
     waiting: Cell<usize>,
+    /// The free workers, if good callers have a pool.
+    pool: Option<Semaphore>,
+    /// For each arrival: when the client got the call.
+    starts: Vec<Cell<Duration>>,
+    last_start: Cell<Duration>,
 }
 
 impl Callers {
@@ -173,6 +182,7 @@ impl Callers {
             kind => scenario.patience.filter(|_| kind.is_good()),
         };
 
+        let _worker = self.take_worker(index).await;
         let result = (self.client)(call);
         let claims_success = match patience {
             Some(patience) => timeout(nearest_tick(patience), result).await == Ok(true),
@@ -183,10 +193,21 @@ impl Callers {
         self.waiting.set(self.waiting.get() - 1);
     }
 
+    /// Waits for a worker of the pool, if the call needs one.
+    async fn take_worker(&self, index: usize) -> Option<SemaphorePermit<'_>> {
+        let pool = self.pool.as_ref().filter(|_| self.arrivals[index].call.kind.is_good())?;
+        let worker = pool.acquire().await.ok();
+
+        let now = self.world.now();
+        self.starts[index].set(now);
+        self.last_start.set(now);
+        worker
+    }
+
     async fn wait_for_answers(&self) {
         let longest = LAST_WAIT.max(PATIENT_TIMEOUTS * self.world.scenario.timeout);
-        let deadline = self.world.now() + longest;
-        while self.waiting.get() > 0 && self.world.now() < deadline {
+        self.last_start.set(self.world.now());
+        while self.waiting.get() > 0 && self.world.now() < self.last_start.get() + longest {
             sleep(Duration::from_secs(1)).await;
         }
     }
@@ -196,18 +217,19 @@ impl Callers {
         let answers = self.answers.borrow();
         let has_cache = self.world.scenario.cache;
 
-        let records =
-            self.arrivals.iter().zip(&*answers).map(|(&Arrival { at, call }, &answer)| {
-                let attempts = *self.world.ledger[call.id].lock();
-                let ended_at = answer.map_or(now, |(_, at)| at);
-                let answer = match answer {
-                    Some((true, _)) if attempts.has_succeeded || has_cache => Answer::Success,
-                    Some((true, _)) => Answer::UnfoundedSuccess,
-                    Some((false, _)) => Answer::Failure,
-                    None => Answer::Missing,
-                };
-                Record { call, at, answer, latency: ended_at.saturating_sub(at), attempts }
-            });
+        let records = self.arrivals.iter().enumerate().map(|(index, &Arrival { call, .. })| {
+            let at = self.starts[index].get();
+            let answer = answers[index];
+            let attempts = *self.world.ledger[call.id].lock();
+            let ended_at = answer.map_or(now, |(_, at)| at);
+            let answer = match answer {
+                Some((true, _)) if attempts.has_succeeded || has_cache => Answer::Success,
+                Some((true, _)) => Answer::UnfoundedSuccess,
+                Some((false, _)) => Answer::Failure,
+                None => Answer::Missing,
+            };
+            Record { call, at, answer, latency: ended_at.saturating_sub(at), attempts }
+        });
         Run(records.collect())
     }
 }

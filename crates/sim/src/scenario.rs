@@ -75,6 +75,7 @@ pub struct Scenario {
     pub(crate) announce_every: Option<Duration>,
 
     pub(crate) rate: f64,
+    pub(crate) worker_pool: Option<usize>,
     pub(crate) calls: Vec<CallKind>,
     pub(crate) grpc: bool,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
@@ -124,6 +125,7 @@ impl Default for Scenario {
             changes: Vec::new(),
             announce_every: None,
             rate: 100.0,
+            worker_pool: None,
             calls: vec![CallKind::Get],
             grpc: false,
             timeout: Duration::from_secs(1),
@@ -208,6 +210,14 @@ impl Scenario {
     /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier calls (open loop).
     pub fn rate(self, per_second: f64) -> Self {
         Self { rate: per_second, ..self }
+    }
+
+    /// Sends the calls of good callers from a pool of workers, each of which waits for its own call (closed loop).
+    ///
+    /// The [`rate`](Self::rate) then fills a queue of jobs, and a [spike](crate::FaultKind::Spike) makes a batch. A client
+    /// that fails fast gets the next job sooner. The time and the latency of a call count from when a worker takes it.
+    pub fn worker_pool(self, workers: usize) -> Self {
+        Self { worker_pool: Some(workers), ..self }
     }
 
     /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more frequent.

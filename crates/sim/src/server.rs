@@ -207,6 +207,9 @@ impl Server {
         if call.kind == CallKind::ErrorPage {
             return Err(status(500, false).await);
         }
+        if call.kind == CallKind::LimitedResource {
+            return Err(status(429, true).await);
+        }
         if !call.kind.is_good() && call.kind != CallKind::Heavy {
             sleep(nearest_tick(3 * scenario.timeout)).await;
             return Err(status(504, false).await);

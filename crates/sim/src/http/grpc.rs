@@ -35,6 +35,7 @@ pub(super) fn convert_request(request: &mut Request<SimBody>, kind: CallKind) {
         CallKind::Bidi => "/sim.Store/Chat",
         CallKind::ErrorPage => "/sim.Store/GetBroken",
         CallKind::SlowPage | CallKind::Impatient => "/sim.Store/GetSlow",
+        CallKind::LimitedResource => "/sim.Store/GetLimited",
         CallKind::Heavy => "/sim.Store/GetReport",
         CallKind::StalledUpload => "/sim.Store/Put",
     });

@@ -91,6 +91,9 @@ impl Scenario {
         if let Some(patience) = self.patience {
             facts.push(format!("patience {}", milliseconds(patience)));
         }
+        if let Some(workers) = self.worker_pool {
+            facts.push(format!("worker pool of {workers}"));
+        }
         if self.cache {
             facts.push("with a cache".to_owned());
         }

@@ -17,6 +17,7 @@ impl Scenario {
         self.validate_changes()?;
 
         within("rate", self.rate, limits::RATE)?;
+        within("worker_pool", self.worker_pool.unwrap_or(1), limits::WORKERS)?;
         limits::check_mix(&self.calls)?;
         within("timeout", self.timeout, limits::TIMEOUT)?;
         within("patience", self.patience.unwrap_or(self.timeout), limits::SHORT_TIME)?;
@@ -151,7 +152,7 @@ impl Scenario {
 
 fn validate_neighbor(neighbor: Neighbor) -> Result<(), ConfigError> {
     if neighbor.kind.is_good() {
-        let expected = "ErrorPage, SlowPage, Impatient, StalledUpload, or Heavy";
+        let expected = "ErrorPage, SlowPage, Impatient, StalledUpload, Heavy, or LimitedResource";
         return Err(ConfigError::new("neighbor", format_args!("{:?}", neighbor.kind), expected));
     }
     part_within("neighbor", "burst", neighbor.burst, 1..=limits::EVENTS)?;

@@ -8,7 +8,8 @@ use tower::Layer;
 use voussoir_breaker::{CircuitBreaker, Policy, PolicyBuilder, Retry};
 use voussoir_ratelimit::TokenBucket;
 use voussoir_sim::{
-    Call, Cluster, Fault, FaultKind, Ingredient, Property, Scenario, ServerChange, Simulation,
+    Call, Cluster, Fault, FaultKind, Ingredient, Property, Report, Scenario, ServerChange,
+    Simulation,
 };
 use voussoir_tower::PolicyLayer;
 
@@ -160,7 +161,10 @@ fn a_batch_loses_no_call_to_a_rate_limit_only_if_the_policy_knows_it() {
             let policy = Policy::builder().timeout(secs(120)).retry(Retry::default());
             let mut policy = policy.breaker(CircuitBreaker::builder());
             if let Some(limit) = cluster.rate_limit().filter(|_| knows_limit) {
-                policy = policy.rate_limit(TokenBucket::per_second(limit).burst(1));
+                policy = policy
+                    .rate_limit(TokenBucket::per_second(limit).burst(1))
+                    .rate_limit_max_wait(Duration::MAX)
+                    .pause_on_refusal();
             }
             let service = PolicyLayer::new(policy.build().unwrap()).layer(cluster);
             async move |call: Call| call.send(service.clone()).await
@@ -192,10 +196,58 @@ fn a_rate_limit_far_above_the_traffic_does_not_turn_load_shedding_into_an_outage
         let scenario = scenario.queue(5).retry_after(true).fault(fault);
 
         let unlimited = failed(&scenario, Policy::builder());
-        let limited =
-            failed(&scenario, Policy::builder().rate_limit(TokenBucket::per_second(10_000)));
+        let policy = Policy::builder().rate_limit(TokenBucket::per_second(10_000));
+        let limited = failed(&scenario, policy.rate_limit_max_wait(secs(30)).pause_on_refusal());
         assert!(unlimited > 0, "{scenario}");
         assert!(limited <= unlimited + unlimited / 20, "{limited} and {unlimited}: {scenario}");
+    }
+}
+
+fn run_layer(scenario: &Scenario, policy: &PolicyBuilder) -> Report {
+    let client = |cluster: Cluster| {
+        let service = PolicyLayer::new(policy.clone().build().unwrap()).layer(cluster);
+        async move |call: Call| call.send(service.clone()).await
+    };
+    scenario.run(client).unwrap()
+}
+
+#[test]
+fn workers_wait_for_their_own_calls_however_long_the_backlog_is() {
+    // The server needs over 20 minutes for these calls.
+    let scenario = Scenario::new().workers(1).service_time(millis(400));
+    assert!(scenario.run(one_attempt).unwrap().client().failed > 3_000);
+
+    let totals = scenario.worker_pool(1).run(one_attempt).unwrap().client();
+    assert_eq!(totals.failed, 0);
+    assert!(totals.waited < millis(500 * totals.calls), "{totals:?}");
+}
+
+#[test]
+fn a_worker_pool_loses_no_call_to_an_unknown_quota_only_as_a_batch() {
+    let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
+    let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(20, 20).worker_pool(32);
+    let failed = |policy| run_layer(&scenario, &policy).client().failed;
+
+    assert_eq!(failed(Policy::batch(secs(1))), 0);
+    assert!(failed(Policy::builder().retry(Retry::default())) > 700);
+}
+
+#[test]
+fn a_limited_resource_harms_other_callers_only_if_a_refusal_pauses_all_calls() {
+    let simulation = Simulation::new().servers(1).rate(20.0).utilization(0.3);
+    let simulation = simulation.ingredient(Ingredient::LimitedResource, 1.0);
+    let scenarios = (0..30).map(|seed| simulation.scenario(seed).unwrap());
+    let scenarios: Vec<_> = scenarios
+        .filter(|it| it.to_string().contains("trouble: noisy neighbor (limited resource"))
+        .collect();
+    assert_ne!(scenarios, []);
+
+    let policy = Policy::builder().retry(Retry::default()).rate_limit(TokenBucket::per_second(50));
+    let policy = policy.rate_limit_max_wait(millis(250));
+    let pausing = policy.clone().pause_on_refusal();
+    for scenario in scenarios {
+        assert_holds(&run_layer(&scenario, &policy), Property::Isolation);
+        assert_violates(&run_layer(&scenario, &pausing), Property::Isolation);
     }
 }
 
@@ -210,6 +262,7 @@ fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
         (Ingredient::StartInOutage, "client starts"),
         (Ingredient::ShortPatience, "patience"),
         (Ingredient::RateLimit, "rate limit"),
+        (Ingredient::WorkerPool, "worker pool"),
     ];
     let plain = Simulation::new().servers(3);
     let text = |simulation: &Simulation, seed| simulation.scenario(seed).unwrap().to_string();
