@@ -14,6 +14,9 @@ pub mod rate_limits_in_other_frameworks {}
 #[doc = include_str!("guide/service.md")]
 pub mod call_an_unreliable_service {}
 #[doc = include_str!("rustdoc-links.txt")]
+#[doc = include_str!("guide/quota.md")]
+pub mod call_an_api_with_a_quota {}
+#[doc = include_str!("rustdoc-links.txt")]
 #[doc = include_str!("guide/simulation.md")]
 pub mod test_your_configuration_against_outages {}
 #[doc = include_str!("rustdoc-links.txt")]
