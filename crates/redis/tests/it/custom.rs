@@ -109,7 +109,7 @@ async fn every_method_has_the_effect_that_it_has_in_memory() {
                     0 => drop(limiter.remove(&key).await.unwrap()),
                     1..5 => limiter.refund(&key, cost).await.unwrap(),
                     5..10 => limiter.force_consume(&key, cost * 3).await.unwrap(),
-                    10..15 => drop(limiter.until_ready_within(&key, cost, Duration::ZERO).await),
+                    10..15 => drop(limiter.take(&key, cost, false).await),
                     15..20 => decisions.push(limiter.peek(&key, cost).await.0),
                     _ => decisions.push(limiter.check(&key, cost).await.0),
                 }
