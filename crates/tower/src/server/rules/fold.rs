@@ -89,8 +89,8 @@ fn to_ascii_digit(digit: char) -> char {
     if digit.is_ascii() || !digit.is_numeric() {
         return digit;
     }
-    // At most two sets of digits are adjacent. Longer rows hold other numerals.
-    let value = ('\0'..digit).rev().take(19).take_while(|char| char.is_numeric()).count() % 10;
+    // The longest row that ends with digits is that of Brahmi, with 30 numerals. Other rows have over 100.
+    let value = ('\0'..digit).rev().take(29).take_while(|char| char.is_numeric()).count() % 10;
     char::from(b'0' + value as u8)
 }
 
