@@ -13,6 +13,7 @@ use super::state::Lease;
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use std::time::Duration;
 /// use voussoir::breaker::Bulkhead;
 ///
 /// # fn render_report() -> String { String::new() }
