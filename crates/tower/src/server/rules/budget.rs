@@ -13,9 +13,9 @@ pub(super) enum Work {
     /// Taking a path apart and joining it again, for each byte.
     Rewrite = 8,
     /// Normalizing a character with the tables of Unicode.
-    Normalize = 32,
-    /// Also folding its case and its digits.
-    Fold = 48,
+    Normalize = 48,
+    /// Folding the case and the digits of a string outside ASCII, for each byte.
+    Fold = 32,
 }
 
 /// The work that a path may still cause.
@@ -36,15 +36,11 @@ impl Budget {
         self.take(text.len().saturating_mul(work as usize)).then_some(text)
     }
 
-    /// Charges for `work` on each character outside ASCII as it appears, because normalization can turn one into 18.
+    /// Charges for normalizing each character outside ASCII as it appears, because normalization can turn one into 18.
     /// Ends early if the budget is used up.
-    pub(super) fn meter(
-        &self,
-        work: Work,
-        chars: impl Iterator<Item = char>,
-    ) -> impl Iterator<Item = char> {
-        chars.take_while(move |char| {
-            self.take(if char.is_ascii() { Work::Scan } else { work } as usize)
+    pub(super) fn meter(&self, chars: impl Iterator<Item = char>) -> impl Iterator<Item = char> {
+        chars.take_while(|char| {
+            self.take(if char.is_ascii() { Work::Scan } else { Work::Normalize } as usize)
         })
     }
 

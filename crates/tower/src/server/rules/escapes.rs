@@ -42,7 +42,7 @@ pub(super) fn decode_legacy(text: &str) -> String {
 }
 
 /// Like [`escape_invalid_utf8`], but does not copy valid UTF-8.
-pub(super) fn into_text(bytes: Vec<u8>) -> String {
+fn into_text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap_or_else(|error| escape_invalid_utf8(error.as_bytes()))
 }
 
@@ -61,7 +61,7 @@ fn decode_bytes(text: &str, except: Option<u8>) -> Vec<u8> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
 
-    while let Some(at) = rest.iter().position(|&byte| byte == b'%') {
+    while let Some(at) = next_percent(rest) {
         decoded.extend(&rest[..at]);
         rest = &rest[at + 1..];
 
@@ -79,6 +79,11 @@ fn decode_bytes(text: &str, except: Option<u8>) -> Vec<u8> {
 
     decoded.extend(rest);
     decoded
+}
+
+fn next_percent(bytes: &[u8]) -> Option<usize> {
+    // Escapes often follow each other, and starting a search takes longer than decoding one.
+    if bytes.starts_with(b"%") { Some(0) } else { memchr::memchr(b'%', bytes) }
 }
 
 /// Returns the value of the two hexadecimal digits with which `bytes` start.

@@ -64,8 +64,8 @@ pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     let folded: String = if decoded.is_ascii() {
         decoded.to_ascii_lowercase()
     } else {
-        let decomposed = budget.spend(Work::Normalize, &decoded).unwrap_or_default().nfkd();
-        budget.meter(Work::Fold, decomposed).flat_map(fold_case).map(to_ascii_digit).collect()
+        let decomposed = budget.spend(Work::Fold, &decoded).unwrap_or_default().nfkd();
+        budget.meter(decomposed).flat_map(fold_case).map(to_ascii_digit).collect()
     };
 
     let trimmed = trim(&folded);

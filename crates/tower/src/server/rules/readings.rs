@@ -7,11 +7,12 @@
 use std::borrow::Cow;
 use std::iter;
 
+use memchr::{memchr, memmem};
 use unicode_normalization::char::canonical_combining_class;
 use unicode_normalization::{IsNormalized, UnicodeNormalization, is_nfkc_quick};
 
 use super::budget::Budget;
-use super::budget::Work::{Normalize, Rewrite, Scan};
+use super::budget::Work::{Rewrite, Scan};
 use super::escapes;
 
 /// A URL with a query, escaped inside a path, has about 20 readings.
@@ -86,7 +87,7 @@ fn other_readings(path: &str, budget: &Budget) -> Option<Vec<String>> {
 /// Returns what one round of percent-decoding can make of a path.
 fn decodings(path: &str, budget: &Budget) -> Option<Vec<String>> {
     let mut found = Vec::new();
-    if !path.contains('%') {
+    if !has(path, b'%') {
         return Some(found);
     }
 
@@ -116,15 +117,15 @@ fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
         found.push(trim_segments(budget.spend(Rewrite, path)?));
     }
     // IIS, and the URL parsers of Node.js.
-    if path.contains('\\') {
+    if has(path, b'\\') {
         found.push(budget.spend(Scan, path)?.replace('\\', "/"));
     }
-    if path.contains(';') {
+    if has(path, b';') {
         found.push(remove_parameters(budget.spend(Scan, path)?));
     }
     // Some routers read parameters as the query. Or a proxy has decoded the path, and the next server parses it again.
-    for end in [';', '?', '#', '\0'] {
-        found.extend(path.split_once(end).map(|(start, _)| start.to_owned()));
+    for end in *b";?#\0" {
+        found.extend(memchr(end, path.as_bytes()).map(|at| path[..at].to_owned()));
     }
 
     if path.starts_with("//") {
@@ -139,6 +140,10 @@ fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
     Some(found)
 }
 
+fn has(path: &str, byte: u8) -> bool {
+    memchr(byte, path.as_bytes()).is_some()
+}
+
 /// Applies NFKC. No ASCII character combines with an earlier one, so only the runs between them need it.
 fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
     let is_stable = |char: char| {
@@ -146,7 +151,7 @@ fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
             || (canonical_combining_class(char) == 0
                 && is_nfkc_quick(iter::once(char)) == IsNormalized::Yes)
     };
-    if budget.meter(Normalize, path.chars()).all(is_stable) {
+    if budget.meter(path.chars()).all(is_stable) {
         return Some(path.to_owned());
     }
 
@@ -159,7 +164,7 @@ fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
         let run = budget.spend(Rewrite, &rest[start..end])?;
 
         normalized.push_str(&rest[..start]);
-        normalized.extend(budget.meter(Normalize, run.nfkc()));
+        normalized.extend(budget.meter(run.nfkc()));
         rest = &rest[end..];
     }
     Some(normalized + rest)
@@ -181,33 +186,56 @@ fn can_trim(path: &str) -> bool {
             || path[..at].ends_with('/') || path[at + char.len_utf8()..].starts_with('/');
         is_ignored(char) || (char.is_whitespace() && is_outer())
     };
-    let is_graphic = path.bytes().min() > Some(b' ') && path.bytes().max() <= Some(b'~');
+    if path.trim().len() < path.len() {
+        return true;
+    }
 
-    !is_graphic && (path.trim().len() < path.len() || path.char_indices().any(is_trimmed))
+    // All whitespace and ignored characters but the space begin with one of these bytes.
+    let is_unusual = |byte: u8| byte.is_ascii_control() | matches!(byte, 0xC2 | 0xE1..=0xE3 | 0xEF);
+    // Unlike `any`, a fold without an early exit is vectorized.
+    if path.bytes().fold(false, |found, byte| found | is_unusual(byte)) {
+        return path.char_indices().any(is_trimmed);
+    }
+    path.contains("/ ") || path.contains(" /")
 }
 
+/// Applies [`trim`] to each segment.
 fn trim_segments(path: &str) -> String {
-    path.replace(is_ignored, "").split('/').map(str::trim).collect::<Vec<_>>().join("/")
+    let path = path.replace(is_ignored, "");
+    let mut kept = String::with_capacity(path.len());
+    let mut rest = path.trim();
+
+    while let Some(at) = rest.find(char::is_whitespace) {
+        let before = &rest[..at];
+        let after = rest[at..].trim_start();
+        let is_outer = before.ends_with('/') || after.starts_with('/');
+
+        kept.push_str(if is_outer { before } else { &rest[..rest.len() - after.len()] });
+        rest = after;
+    }
+    kept + rest
 }
 
 /// Drops the parameters of each segment, as Tomcat does.
 fn remove_parameters(path: &str) -> String {
-    let mut is_parameter = false;
-    retain_bytes(path, |byte| {
-        is_parameter = byte == b';' || (is_parameter && byte != b'/');
-        !is_parameter
-    })
+    let mut kept = String::with_capacity(path.len());
+    let mut rest = path;
+    while let Some((before, parameters)) = rest.split_once(';') {
+        kept.push_str(before);
+        rest = parameters.trim_start_matches(|char| char != '/');
+    }
+    kept + rest
 }
 
 fn merge_slashes(path: &str) -> String {
-    let mut previous = 0;
-    retain_bytes(path, |byte| std::mem::replace(&mut previous, byte) != b'/' || byte != b'/')
-}
-
-fn retain_bytes(path: &str, mut keep: impl FnMut(u8) -> bool) -> String {
-    let mut bytes = path.as_bytes().to_vec();
-    bytes.retain(|&byte| keep(byte));
-    escapes::into_text(bytes)
+    let mut merged = String::with_capacity(path.len());
+    let mut rest = path;
+    let double_slash = memmem::Finder::new("//");
+    while let Some(at) = double_slash.find(rest.as_bytes()) {
+        merged.push_str(&rest[..=at]);
+        rest = rest[at..].trim_start_matches('/');
+    }
+    merged + rest
 }
 
 /// Resolves `.` and `..` as RFC 3986 §5.2.4 does: `/a//../b` is `/a/b`.

@@ -72,6 +72,16 @@ fn no_spelling_evades_a_rule() {
 }
 
 #[test]
+fn each_invisible_character_beside_a_slash_is_dropped_in_some_reading() {
+    let invisible = ('\0'..=char::MAX).filter(|char| char.is_whitespace() || char.is_control());
+    for char in invisible.chain(['\u{FEFF}', '\u{FFFD}']) {
+        for path in [format!("/a{char}/b"), format!("/a/{char}b"), format!("/a/b{char}")] {
+            assert!(path_readings(&path).unwrap().any(|reading| reading == "/a/b"), "{path:?}");
+        }
+    }
+}
+
+#[test]
 fn no_spelling_gets_a_new_key() {
     for (path, spellings) in [
         (
