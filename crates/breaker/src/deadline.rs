@@ -69,7 +69,7 @@ impl Deadline {
 /// The deadline passed before there was a response.
 ///
 /// If an option of a policy has set the deadline, the message names it: `deadline exceeded: attempt_timeout of 10s`. The
-/// default value stands for the [`Deadline`] of a caller, and names none.
+/// default value is the error for a caller's [`Deadline`], and names no option.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Error)]
 pub struct DeadlineExceeded(Origin);
 

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-/// Enough for a path of 2 KB with an escaped URL, or with names outside ASCII.
+/// Enough for most paths of 2 KB with an escaped URL, or with names outside ASCII.
 const UNITS: usize = 256 * 1024;
 
 /// The relative cost of one byte or character.
@@ -40,7 +40,8 @@ impl Budget {
     /// Ends early if the budget is used up.
     pub(super) fn meter(&self, chars: impl Iterator<Item = char>) -> impl Iterator<Item = char> {
         chars.take_while(|char| {
-            self.take(if char.is_ascii() { Work::Scan } else { Work::Normalize } as usize)
+            let work = if char.is_ascii() { Work::Scan } else { Work::Normalize };
+            self.take(work as usize)
         })
     }
 

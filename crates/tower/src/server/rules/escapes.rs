@@ -57,6 +57,8 @@ pub(crate) fn escape_invalid_utf8(bytes: &[u8]) -> String {
 }
 
 /// Decodes all escapes but those of the byte `except`.
+///
+/// `percent_decode` has no such exception, and handles each byte separately, which is slower for long paths.
 fn decode_bytes(text: &str, except: Option<u8>) -> Vec<u8> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();

@@ -62,9 +62,10 @@ use super::segments::{is_dots, is_same, split};
 ///   `/users/007`. If your handler equates further values, limit by an [attribute](crate::RuleKey::attribute).
 /// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb` counts for `a/b` and
 ///   also for `a`, because servers that decode first see the latter. An attribute avoids this, too.
-/// * **No path is expensive.** A path whose readings are [too costly to find](crate::path_readings), or that has more
+/// * **The work for a path is bounded.** A path whose readings are [too costly to find](crate::path_readings), or that has more
 ///   than 8 keys in one rule, counts as a possible match of every pattern, so any of those rules can refuse it. If one
-///   of them needs a segment as its key, the request gets status 400, or 429 once it exceeds a limit.
+///   of them needs a segment as its key, the request gets status 400, or 429 once it exceeds a limit. A long
+///   escaped URL as the value of such a segment can already be too costly at about 1.3 KB, even in a shadow rule.
 ///
 /// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need
 /// their own rules.

@@ -208,9 +208,10 @@ fn trim_segments(path: &str) -> String {
     while let Some(at) = rest.find(char::is_whitespace) {
         let before = &rest[..at];
         let after = rest[at..].trim_start();
+        let with_space = &rest[..rest.len() - after.len()];
         let is_outer = before.ends_with('/') || after.starts_with('/');
 
-        kept.push_str(if is_outer { before } else { &rest[..rest.len() - after.len()] });
+        kept.push_str(if is_outer { before } else { with_space });
         rest = after;
     }
     kept + rest
