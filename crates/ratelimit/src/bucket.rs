@@ -76,15 +76,9 @@ impl fmt::Display for TokenBucket {
 
 /// A leaky bucket: spaces requests evenly, one every `period / requests`.
 ///
-/// There are two variants:
-///
-/// * With a [`queue`](Self::queue), the bucket delays requests. It allows a request while fewer
-///   than `queue` others wait, and [`delay`](crate::Decision::delay) says how long to delay it. This is nginx's
-///   `limit_req … burst=50`.
-/// * With a [`burst`](Self::burst), the bucket only allows or denies, like a
-///   [`TokenBucket`]. This is nginx's `nodelay`.
-///
-/// Without either, the bucket denies requests that arrive before their turn.
+/// By default, the bucket denies requests that arrive before their turn. With a [`queue`](Self::queue), it allows a
+/// request while fewer than `queue` others wait, and [`delay`](crate::Decision::delay) says how long to delay it. This is
+/// nginx's `limit_req … burst=50`. For bursts without a delay, as with nginx's `nodelay`, use a [`TokenBucket`].
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -116,13 +110,7 @@ impl LeakyBucket {
         Self(TokenBucket::new(requests, period).burst(1).0)
     }
 
-    /// Allows a burst of up to `burst` requests, without delaying any. It replaces a queue.
-    #[must_use]
-    pub const fn burst(self, burst: u32) -> Self {
-        Self(Gcra { burst, is_queue: false, ..self.0 })
-    }
-
-    /// Allows up to `queue` requests before their turn, and delays them until then. It replaces a burst.
+    /// Allows up to `queue` requests before their turn, and delays them until then.
     #[must_use]
     pub const fn queue(self, queue: u32) -> Self {
         // One more than can wait: the request whose turn it is.
@@ -139,10 +127,9 @@ impl LeakyBucket {
 impl fmt::Display for LeakyBucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "leaky {}", self.0.rate)?;
-        match self.0.burst {
-            1 => Ok(()),
-            burst if self.is_queue() => write!(f, " queue {}", burst - 1),
-            burst => write!(f, " burst {burst}"),
+        if self.is_queue() {
+            write!(f, " queue {}", self.0.burst - 1)?;
         }
+        Ok(())
     }
 }

@@ -21,7 +21,6 @@ use crate::state::{Algorithm, State};
 /// | `5/30s` | 5 per 30 seconds, in bursts of up to 5 |
 /// | `1000/min debt 5000` | 1000 per minute, can be [overdrawn](TokenBucket::debt) |
 /// | `leaky 5/s` | a [`LeakyBucket`]: one every 200 ms |
-/// | `leaky 5/s burst 10` | 5 per second, in bursts of up to 10 |
 /// | `leaky 5/s queue 50` | one every 200 ms, delays up to 50 requests |
 /// | `fixed 100/min` | a [`FixedWindow`]: 100 in each minute of the clock |
 /// | `fixed 100/min anchored` | 100 in each minute, counted from a key's first request |

@@ -15,8 +15,7 @@ use crate::sliding_window::SlidingWindowCounter;
 const ALGORITHMS: &str = "leaky, fixed, sliding, log, unlimited, blocked, or a count as in 100/min";
 
 /// Pairs of options that exclude each other.
-const CONFLICTS: [[&str; 2]; 3] =
-    [["burst", "queue"], ["anchored", "burst"], ["anchored", "start"]];
+const CONFLICTS: [[&str; 2]; 2] = [["anchored", "burst"], ["anchored", "start"]];
 
 impl FromStr for Limit {
     type Err = ConfigError;
@@ -68,9 +67,8 @@ impl<'a> Parser<'a> {
 
     fn leaky_bucket(&mut self) -> Result<LeakyBucket, ConfigError> {
         let mut bucket = self.rate(LeakyBucket::new)?;
-        while let Some(option) = self.option(&["burst", "queue"])? {
-            let count = self.number(0)?;
-            bucket = if option == "burst" { bucket.burst(count) } else { bucket.queue(count) };
+        while self.option(&["queue"])?.is_some() {
+            bucket = bucket.queue(self.number(0)?);
         }
         Ok(bucket)
     }

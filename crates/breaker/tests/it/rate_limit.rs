@@ -651,15 +651,15 @@ impl Remote {
 }
 
 impl RateLimit for Remote {
-    fn peek(&self, _: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
-        self.ask(move |limiter| RateLimit::peek(&limiter, &Key::new("all"), n))
+    fn peek_n(&self, _: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        self.ask(move |limiter| RateLimit::peek_n(&limiter, &Key::new("all"), n))
     }
 
     fn take(&self, _: &Key<'_>, n: u32, has_waited: bool) -> Answer<Decision> {
         self.ask(move |limiter| limiter.take(&Key::new("all"), n, has_waited))
     }
 
-    fn check(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
+    fn check_n(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
         unreachable!("a check would pass those who wait")
     }
 

@@ -14,7 +14,6 @@ use crate::{manual, retry_after, size};
 const FORMS: [&str; 9] = [
     "N/h",
     "N/day",
-    "leaky N/h burst N",
     "fixed N/h",
     "fixed N/day start 7h",
     "fixed N/h anchored",

@@ -160,9 +160,23 @@ fn a_builder_returns_its_plans_in_order() {
 fn debug_output_shows_the_plan_but_never_the_key() {
     let limiter = RateLimiter::new(plan("pro", "9/h"));
     let key = Key::new("secret").with_plan("pro");
-    let answer = RateLimit::check(&limiter, &key, 1);
+    let answer = RateLimit::check_n(&limiter, &key, 1);
 
     for text in [format!("{key:?}"), format!("{answer:?}"), format!("{limiter:?}")] {
         assert!(text.contains("\"pro\"") && !text.contains("secret"), "{text}");
     }
+}
+
+/// Users of governor keep their limiter in an `Arc`.
+#[test]
+fn the_trait_shadows_no_method_of_a_limiter_in_an_arc() {
+    let limiter = Arc::new(RateLimiter::single(TokenBucket::per_day(10)));
+
+    assert!(limiter.check("ada").is_allowed() && limiter.check_n("ada", 2).is_allowed());
+    limiter.refund("ada", 1);
+    limiter.force_consume("ada", 3);
+    limiter.reconfigure(TokenBucket::per_day(20)).unwrap();
+
+    assert_eq!(limiter.peek_n("ada", 0).remaining(), 15);
+    assert!(limiter.peek("ada").is_allowed() && limiter.remove("ada"));
 }

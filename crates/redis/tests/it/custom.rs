@@ -126,7 +126,7 @@ async fn every_method_has_the_effect_that_it_has_in_memory() {
 #[tokio::test]
 async fn lowering_a_limit_grants_no_new_burst_on_any_node() {
     const FORMS: [&str; 5] =
-        ["N/day", "leaky N/365day burst N", "fixed N/3650day", "sliding N/3650day", "log N/h"];
+        ["N/day", "N/365day", "fixed N/3650day", "sliding N/3650day", "log N/h"];
     let Some(server) = Server::start(&[]) else { return };
     let one = options("blocked").build(&connect(&server).await).unwrap();
     let other = options("blocked").build(&connect(&server).await).unwrap();

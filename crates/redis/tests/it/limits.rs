@@ -11,7 +11,7 @@ use crate::{connect, options, plan, poll_times};
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_together_allow_exactly_the_limit() {
     let Some(server) = Server::start(&[]) else { return };
-    for text in ["500/h", "leaky 500/h burst 500", "fixed 500/day", "sliding 500/day", "log 500/h"]
+    for text in ["500/h", "leaky 500/h queue 499", "fixed 500/day", "sliding 500/day", "log 500/h"]
     {
         redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
 
@@ -162,7 +162,7 @@ async fn plans_and_names_count_separately_and_redis_sees_no_key() {
         (&other, "pro", (1, "default")),
     ] {
         let (decision, plan) =
-            RateLimit::check(limiter, &Key::new(key.as_str()).with_plan(asked), 1).await;
+            RateLimit::check_n(limiter, &Key::new(key.as_str()).with_plan(asked), 1).await;
         assert_eq!((decision.remaining(), plan.name()), expected);
     }
 
@@ -252,7 +252,7 @@ async fn limits_with_the_same_period_keep_their_counts_in_any_order() {
 
 #[tokio::test]
 async fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
-    const LIMITS: [&str; 5] = ["9/day", "leaky 9/day burst 9", "9/2day", "log 9/day", "unlimited"];
+    const LIMITS: [&str; 5] = ["9/day", "leaky 9/day queue 8", "9/2day", "log 9/day", "unlimited"];
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
 

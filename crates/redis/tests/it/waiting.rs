@@ -89,7 +89,7 @@ async fn a_thread_without_a_runtime_can_poll_the_answers_that_a_policy_needs() {
         let key = Key::new("all");
         assert!(limiter.take(&key, 5, false).await.is_allowed());
         RateLimit::refund(&limiter, &key, 2).await.unwrap();
-        RateLimit::peek(&limiter, &key, 0).await.0.remaining()
+        RateLimit::peek_n(&limiter, &key, 0).await.0.remaining()
     };
     assert_eq!(std::thread::spawn(|| block_on(remaining)).join().unwrap(), 7);
 }

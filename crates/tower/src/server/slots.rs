@@ -94,7 +94,7 @@ impl SlotLimiter {
             return Answer::Now(inherited);
         }
 
-        match self.limiter.check(key, cost) {
+        match self.limiter.check_n(key, cost) {
             Answer::Now(decided) => Answer::Now(abandoned.reserve(decided, queue)),
             later => {
                 let abandoned = Arc::clone(abandoned);

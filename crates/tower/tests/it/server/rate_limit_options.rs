@@ -184,15 +184,15 @@ async fn a_shadow_limit_neither_refuses_nor_delays() {
 struct Remote(RateLimiter);
 
 impl RateLimit for Remote {
-    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
-        let answer = RateLimit::check(&self.0, key, n);
+    fn check_n(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        let answer = RateLimit::check_n(&self.0, key, n);
         Answer::Later(Box::pin(async move {
             sleep(Duration::from_millis(5)).await;
             answer.await
         }))
     }
 
-    fn peek(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
+    fn peek_n(&self, _: &Key<'_>, _: u32) -> Answer<(Decision, Plan)> {
         unreachable!()
     }
 

@@ -419,16 +419,16 @@ type Left = Arc<Mutex<BTreeMap<String, u32>>>;
 struct Recording(RateLimiter, Left);
 
 impl RateLimit for Recording {
-    fn check(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
-        let (decision, plan) = now(RateLimit::check(&self.0, key, n).into_future());
+    fn check_n(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        let (decision, plan) = now(RateLimit::check_n(&self.0, key, n).into_future());
         self.1.lock().unwrap().insert(plan.name().to_owned(), decision.remaining());
         // Let other threads run between two rules.
         std::thread::sleep(Duration::from_micros(1));
         Answer::Now((decision, plan))
     }
 
-    fn peek(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
-        RateLimit::peek(&self.0, key, n)
+    fn peek_n(&self, key: &Key<'_>, n: u32) -> Answer<(Decision, Plan)> {
+        RateLimit::peek_n(&self.0, key, n)
     }
 
     fn take(&self, _: &Key<'_>, _: u32, _: bool) -> Answer<Decision> {
