@@ -125,7 +125,7 @@ async fn calls_end_as_in_tokio_retry() {
     calls.set(0);
     assert_eq!(tokio_retry::RetryIf::start(strategy(), action, |&n: &u32| n == 0).await, Err(1));
     calls.set(0);
-    assert_eq!(retry.call_async_if(action, |&n, _| n == 0).await, Err(1));
+    assert_eq!(retry.call_async_if(action, |&n, delay| (n == 0).then_some(delay)).await, Err(1));
 }
 
 fn protect(breaker: CircuitBreakerBuilder) -> Policy {

@@ -238,15 +238,30 @@ impl<E> CallError<E> {
     where
         E: From<NoResponse>,
     {
-        let Self { cause, attempts, stop, retry_after } = self;
-        cause
-            .split()
-            .unwrap_or_else(|cause| NoResponse { cause, attempts, stop, retry_after }.into())
+        self.into_inner().unwrap_or_else(E::from)
     }
 
-    /// Returns the error of your work, unless the call timed out or was rejected.
-    pub fn into_inner(self) -> Option<E> {
-        self.cause.split().ok()
+    /// Returns the error of your work.
+    ///
+    /// Use it instead of [`flatten`](Self::flatten) for an error type of another crate, such as `tonic::Status`, for which
+    /// you cannot implement `From`:
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// # use voussoir::breaker::CallError;
+    /// # struct Status;
+    /// # impl Status { fn unavailable(_: String) -> Self { Self } }
+    /// fn to_status(error: CallError<Status>) -> Status {
+    ///     error.into_inner().unwrap_or_else(|reason| Status::unavailable(reason.to_string()))
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason if the call timed out or was rejected.
+    pub fn into_inner(self) -> Result<E, NoResponse> {
+        let Self { cause, attempts, stop, retry_after } = self;
+        cause.split().map_err(|cause| NoResponse { cause, attempts, stop, retry_after })
     }
 
     /// Returns how long to wait before the next call, or `None` if that is unknown.

@@ -52,8 +52,9 @@
 //! | retry in a script, without timeouts or a policy | [`Retry::call`], [`Retry::call_async`] |
 //! | use a `&mut` client, or a future that exists only once | [`Policy::retry_loop`], [`Policy::call_once_async`] |
 //! | return your own error type, `anyhow::Error`, or `Box<dyn Error>` | [`CallError::flatten`] |
+//! | return the error type of another crate, such as `tonic::Status` | [`CallError::into_inner`] |
 //! | let a call take any time | [`PolicyBuilder::no_timeout`] |
-//! | honor a `Retry-After` header | [`ErrorClass::Refused`] for status 429, [`ErrorClass::Unavailable`] for 503 |
+//! | honor a `Retry-After` header | [`ErrorClass::Refused`] for status 429, [`ErrorClass::Unavailable`] for 503; without a policy, [`Retry::call_if`] |
 //! | limit a retry storm, or retry until a call succeeds | [`Retry::budget`] |
 //! | open the breaker at a failure rate, as resilience4j does | [thresholds](CircuitBreaker#thresholds) |
 //! | keep one client from taking all permits | [`Bulkhead::for_key`], [`Policy::for_key`] |
@@ -110,7 +111,6 @@
 // which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
 // The budgets are beside their options, in `retry` and `hedge`. The rate limit is in `throttle`. Most successes of a
 // busy service take no lock, but are counted in a `tally`.
-mod backoff;
 mod bulkhead;
 mod circuit_breaker;
 mod deadline;
@@ -130,7 +130,6 @@ mod throttle;
 #[cfg(feature = "serde")]
 mod timeout_text;
 
-pub use self::backoff::Backoff;
 pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPermit};
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
@@ -151,4 +150,4 @@ pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
 #[cfg(feature = "ratelimit")]
 pub use self::throttle::source::IntoRateLimit;
-pub use voussoir_core::{Clock, ConfigError, ManualClock, Outcome};
+pub use voussoir_core::{Backoff, Clock, ConfigError, ManualClock, Outcome};

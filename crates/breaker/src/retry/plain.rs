@@ -27,29 +27,49 @@ impl Retry {
     ///
     /// Returns the error of the last attempt.
     pub fn call<T, E>(&self, work: impl FnMut() -> Result<T, E>) -> Result<T, E> {
-        self.call_if(work, |_, _| true)
+        self.call_if(work, |_, delay| Some(delay))
     }
 
-    /// Like [`call`](Self::call), but retries only if `should_retry` returns `true`.
+    /// Like [`call`](Self::call), but `should_retry` decides whether and when the next attempt follows.
     ///
-    /// `should_retry` gets the error and the delay before the next attempt, so it can also log them. It is not called
-    /// after the last attempt.
+    /// It gets the error and the delay of the backoff, and returns the time to wait, or `None` to give up. It is not
+    /// called after the last attempt.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+    /// use std::time::Duration;
+    /// use voussoir::breaker::Retry;
+    ///
+    /// enum ApiError {
+    ///     NotFound,
+    ///     Unreachable,
+    ///     TooManyRequests { retry_after: Duration },
+    /// }
+    ///
+    /// # fn download() -> Result<&'static str, ApiError> { Ok("page") }
+    /// let page = Retry::default().call_if(download, |error, delay| match *error {
+    ///     ApiError::NotFound => None,
+    ///     ApiError::Unreachable => Some(delay),
+    ///     // There is no timeout, so bound the wait that a server can ask for.
+    ///     ApiError::TooManyRequests { retry_after } => (retry_after.as_secs() <= 60).then_some(retry_after),
+    /// });
+    /// ```
     ///
     /// # Errors
     ///
     /// Returns the error of the last attempt.
-    #[doc(alias("when", "notify", "RetryIf"))]
+    #[doc(alias("when", "notify", "adjust", "RetryIf"))]
     pub fn call_if<T, E>(
         &self,
         mut work: impl FnMut() -> Result<T, E>,
-        mut should_retry: impl FnMut(&E, Duration) -> bool,
+        mut should_retry: impl FnMut(&E, Duration) -> Option<Duration>,
     ) -> Result<T, E> {
         let mut delays = self.delays();
         loop {
             let delay = match work() {
                 Ok(value) => return Ok(value),
                 Err(error) => {
-                    delays.next().filter(|delay| should_retry(&error, *delay)).ok_or(error)?
+                    delays.next().and_then(|delay| should_retry(&error, delay)).ok_or(error)?
                 }
             };
             thread::sleep(delay);
@@ -65,7 +85,7 @@ impl Retry {
     where
         F: Future<Output = Result<T, E>>,
     {
-        self.call_async_if(work, |_, _| true).await
+        self.call_async_if(work, |_, delay| Some(delay)).await
     }
 
     /// Like [`call_if`](Self::call_if), but awaits the futures of `work`, and waits with [`Clock::system`].
@@ -76,7 +96,7 @@ impl Retry {
     pub async fn call_async_if<T, E, F>(
         &self,
         mut work: impl FnMut() -> F,
-        mut should_retry: impl FnMut(&E, Duration) -> bool,
+        mut should_retry: impl FnMut(&E, Duration) -> Option<Duration>,
     ) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
@@ -86,7 +106,7 @@ impl Retry {
             let delay = match work().await {
                 Ok(value) => return Ok(value),
                 Err(error) => {
-                    delays.next().filter(|delay| should_retry(&error, *delay)).ok_or(error)?
+                    delays.next().and_then(|delay| should_retry(&error, delay)).ok_or(error)?
                 }
             };
             Clock::system().sleep(delay).await;

@@ -233,11 +233,11 @@ async fn no_timeout_makes_all_attempts_and_ends_none() {
     };
 
     let error = options.clone().build().unwrap().call_async(slow).await.unwrap_err();
-    assert_eq!((error.attempts, error.into_inner()), (10, Some("down")));
+    assert_eq!((error.attempts, error.into_inner().ok()), (10, Some("down")));
 
     let policy = options.attempt_timeout(SECOND).build().unwrap();
     let error = policy.call_async(slow).await.unwrap_err();
-    assert_eq!((error.attempts, error.into_inner()), (10, None));
+    assert_eq!((error.attempts, error.into_inner().ok()), (10, None));
 }
 
 #[test]
@@ -262,7 +262,7 @@ async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
     };
     let error = policy.build().unwrap().call_async(work).await.unwrap_err();
 
-    assert_eq!((error.attempts, error.into_inner()), (3, Some(false)));
+    assert_eq!((error.attempts, error.into_inner().ok()), (3, Some(false)));
     assert_eq!(clock.now().as_duration(), 3 * SECOND);
 }
 

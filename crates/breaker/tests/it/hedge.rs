@@ -65,7 +65,7 @@ async fn a_permanent_error_ends_the_other_attempt() {
         if attempt.is_hedge { Err::<(), _>("not found") } else { pending().await }
     };
     let error = policy.call_async_with(work, |_| ErrorClass::Permanent, |_, _| {}).await;
-    assert_eq!(error.unwrap_err().into_inner(), Some("not found"));
+    assert_eq!(error.unwrap_err().into_inner().ok(), Some("not found"));
     assert_eq!(start.elapsed(), 30 * MS);
 }
 

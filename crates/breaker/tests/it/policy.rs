@@ -36,7 +36,7 @@ fn a_breaker_that_opens_during_the_delay_does_not_hide_the_real_error() {
     let error = policy
         .call_with(|_| Err::<(), _>("expired"), |_| ErrorClass::Transient, |_, _| breaker.isolate())
         .unwrap_err();
-    assert_eq!((error.stop, error.into_inner()), (StopReason::BreakerOpen, Some("expired")));
+    assert_eq!((error.stop, error.into_inner().ok()), (StopReason::BreakerOpen, Some("expired")));
 }
 
 #[test]

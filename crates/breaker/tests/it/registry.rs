@@ -19,7 +19,7 @@ fn registry(max_names: usize) -> (PolicyRegistry, ManualClock) {
 
 /// Makes a call that fails, and returns whether it was admitted.
 fn fail(policy: &Policy) -> bool {
-    policy.call(|_| Err::<(), _>(())).unwrap_err().into_inner().is_some()
+    policy.call(|_| Err::<(), _>(())).unwrap_err().into_inner().is_ok()
 }
 
 #[test]

@@ -3,9 +3,11 @@
 use std::fmt;
 use std::str::FromStr;
 
-use voussoir_core::{ConfigError, duration};
+#[cfg(feature = "serde")]
+use serde_core as serde;
 
-use super::{Backoff, Curve};
+use super::{Backoff, Curve, DEFAULT_FACTOR};
+use crate::{ConfigError, duration};
 
 impl FromStr for Backoff {
     type Err = ConfigError;
@@ -18,6 +20,13 @@ impl FromStr for Backoff {
         let delay = |at: usize| {
             let delay = words.get(at).and_then(|word| duration::parse(word).ok());
             delay.ok_or_else(|| expected(at, "a duration in one word, such as 100ms"))
+        };
+
+        let factor = |at: usize| {
+            let factor = words.get(at).and_then(|word| word.parse::<f64>().ok());
+            factor
+                .filter(|factor| *factor >= 1.0)
+                .ok_or_else(|| expected(at, "a number of 1 or more"))
         };
 
         let (mut backoff, mut at) = match words.first().copied() {
@@ -40,10 +49,13 @@ impl FromStr for Backoff {
             },
         };
 
+        let has_factor = matches!(backoff.curve, Curve::Exponential { .. });
         while let Some(&word) = words.get(at) {
             (backoff, at) = match word {
                 "cap" => (backoff.cap(delay(at + 1)?), at + 2),
                 "jitter" => (backoff.jitter(), at + 1),
+                "factor" if has_factor => (backoff.factor(factor(at + 1)?), at + 2),
+                _ if has_factor => return Err(expected(at, "factor, cap, or jitter")),
                 _ => return Err(expected(at, "cap or jitter")),
             };
         }
@@ -56,7 +68,12 @@ impl fmt::Display for Backoff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.curve {
             Curve::Fixed(delay) => write!(f, "fixed {}", duration::text(*delay))?,
-            Curve::Exponential(first) => write!(f, "exponential {}", duration::text(*first))?,
+            Curve::Exponential { first, factor } => {
+                write!(f, "exponential {}", duration::text(*first))?;
+                if *factor != DEFAULT_FACTOR {
+                    write!(f, " factor {}", f64::from_bits(*factor))?;
+                }
+            }
             Curve::Steps(steps) => {
                 f.write_str("steps")?;
                 steps.iter().try_for_each(|step| write!(f, " {}", duration::text(*step)))?;
@@ -71,4 +88,4 @@ impl fmt::Display for Backoff {
 }
 
 #[cfg(feature = "serde")]
-voussoir_core::serde_as_text!(Backoff);
+crate::serde_as_text!(Backoff);

@@ -1,17 +1,17 @@
-//! The delays between attempts, and between the probes of an open circuit breaker.
+//! Delays that grow: between retries, probes, polls, and connection attempts.
 
 mod text;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use voussoir_core::ConfigError;
-use voussoir_core::internal::Random;
+use crate::config_error::ConfigError;
+use crate::random::Random;
 
 /// The delays between the attempts of a call: exponential backoff with optional jitter, a fixed delay, or a list.
 ///
 /// ```
-/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// # mod voussoir { pub mod breaker { pub use voussoir_core::*; } }
 /// use std::time::Duration;
 /// use voussoir::breaker::Backoff;
 ///
@@ -27,12 +27,14 @@ use voussoir_core::internal::Random;
 ///
 /// # Syntax
 ///
-/// A backoff can be parsed from a string. `cap` and `jitter` may follow the delays. A duration alone is a fixed delay.
+/// A backoff can be parsed from a string. `factor`, `cap`, and `jitter` may follow the delays.
+/// A duration alone is a fixed delay.
 ///
 /// ```text
 /// 250ms
 /// fixed 250ms jitter
 /// exponential 100ms cap 20s jitter
+/// exponential 500ms factor 1.5
 /// steps 1s 5s 30s 5m
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -46,11 +48,16 @@ pub struct Backoff {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Curve {
     Fixed(Duration),
-    Exponential(Duration),
+    /// The factor is stored as the bits of an `f64`, so that the type is `Eq` and `Hash`.
+    Exponential {
+        first: Duration,
+        factor: u64,
+    },
     /// There is at least one step.
     Steps(Arc<[Duration]>),
 }
 
+const DEFAULT_FACTOR: u64 = 2_f64.to_bits();
 const DEFAULT_CAP: Duration = Duration::from_secs(60);
 
 impl Backoff {
@@ -62,7 +69,7 @@ impl Backoff {
     /// Creates a backoff with the delays `first`, `2 × first`, `4 × first`, and so on, up to the
     /// [`cap`](Self::cap).
     pub const fn exponential(first: Duration) -> Self {
-        Self::new(Curve::Exponential(first))
+        Self::new(Curve::Exponential { first, factor: DEFAULT_FACTOR })
     }
 
     /// Creates a backoff with these delays. After the last one, it repeats that delay.
@@ -82,14 +89,27 @@ impl Backoff {
         Self { curve, cap: None, jitter: false }
     }
 
+    /// Sets the factor by which each [exponential](Self::exponential) delay grows. The default is 2.
+    ///
+    /// Delays never shrink, so a factor below 1 counts as 1, and so does NaN. Fixed delays and steps have no factor.
+    #[must_use]
+    #[doc(alias = "multiplier", alias = "with_factor")]
+    pub const fn factor(mut self, factor: f64) -> Self {
+        if let Curve::Exponential { factor: bits, .. } = &mut self.curve {
+            *bits = factor.max(1.0).to_bits();
+        }
+        self
+    }
+
     /// Sets the longest delay.
     ///
     /// By default, exponential delays stop growing at 60 s. This default never shortens a delay that you have
     /// specified.
     #[must_use]
     #[doc(alias = "max_delay")]
-    pub fn cap(self, cap: Duration) -> Self {
-        Self { cap: Some(cap), ..self }
+    pub const fn cap(mut self, cap: Duration) -> Self {
+        self.cap = Some(cap);
+        self
     }
 
     /// Adds jitter: each delay becomes a random time between half of it and all of it.
@@ -97,8 +117,9 @@ impl Backoff {
     /// So delays vary at the cap, too, and never exceed it. This is the "equal jitter" of M. Brooker,
     /// "Exponential backoff and jitter" (AWS Architecture Blog, 2015).
     #[must_use]
-    pub fn jitter(self) -> Self {
-        Self { jitter: true, ..self }
+    pub const fn jitter(mut self) -> Self {
+        self.jitter = true;
+        self
     }
 
     /// Returns the delay after this many consecutive failures. 0 counts as 1.
@@ -106,9 +127,8 @@ impl Backoff {
         let index = failures.saturating_sub(1);
         let delay = match &self.curve {
             Curve::Fixed(delay) => *delay,
-            Curve::Exponential(first) => {
-                // 94 doublings turn a nanosecond into the longest duration.
-                let grown = (0..index.min(94)).fold(*first, |delay, _| delay.saturating_mul(2));
+            Curve::Exponential { first, factor } => {
+                let grown = grow(*first, f64::from_bits(*factor), index);
                 grown.min(self.cap.unwrap_or(DEFAULT_CAP.max(*first)))
             }
             Curve::Steps(steps) => steps[(index as usize).min(steps.len() - 1)],
@@ -121,6 +141,16 @@ impl Backoff {
             delay
         }
     }
+}
+
+/// Returns `first × factor^steps`, or the longest duration if that is less.
+fn grow(first: Duration, factor: f64, steps: u32) -> Duration {
+    // Finite, because zero times infinity is not a number.
+    let growth = factor.powf(steps.into()).min(f64::MAX);
+
+    // Only the increase is rounded, so the first delay is exact.
+    let increase = Duration::try_from_secs_f64(first.as_secs_f64() * (growth - 1.0));
+    first.saturating_add(increase.unwrap_or(Duration::MAX))
 }
 
 impl From<Duration> for Backoff {
