@@ -12,7 +12,7 @@ use redis::FromRedisValue;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use voussoir_core::internal::Random;
-use voussoir_core::{Claim, ClaimRequest, ConfigError, IdempotencyStore};
+use voussoir_core::{Backoff, Claim, ClaimRequest, ConfigError, IdempotencyStore};
 
 use crate::connection::{Redis, Script};
 use crate::error::RedisError;
@@ -29,9 +29,10 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// How long a process tries to tell Redis how a request has ended. Afterwards, the outcome stays unknown.
 const REPORT_PATIENCE: Duration = Duration::from_secs(600);
 
-/// The first and the longest backoff before a failed report is retried.
-const MIN_PAUSE: Duration = Duration::from_millis(50);
+/// The longest wait before a failed operation is retried.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
+const REPORT_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(50)).cap(MAX_PAUSE).jitter();
 
 /// A store for the `IdempotencyLayer` middleware that several processes share. It keeps responses for 24 hours by
 /// default.
@@ -233,13 +234,13 @@ impl Entry {
         mut attempted: Option<oneshot::Sender<()>>,
     ) {
         let began = Instant::now();
-        let mut pause = MIN_PAUSE;
+        let mut failures = 0;
 
         while self.run::<()>(operation, record).await.is_err() && began.elapsed() < REPORT_PATIENCE
         {
             drop(attempted.take());
-            sleep(pause).await;
-            pause = MAX_PAUSE.min(pause * 2);
+            failures += 1;
+            sleep(REPORT_BACKOFF.delay(failures)).await;
         }
     }
 

@@ -3,14 +3,17 @@
 use std::time::Duration;
 
 use tokio::time::sleep;
-use voussoir_core::ConfigError;
-use voussoir_core::internal::Random;
+use voussoir_core::{Backoff, ConfigError};
 
 use crate::connection::Redis;
 use crate::error::RedisError;
 use crate::lease::{Lease, validate_ttl};
 
 const LONGEST_HOLD: Duration = Duration::from_secs(365 * 86_400);
+
+/// With jitter, so that processes do not poll in step.
+const POLL_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(5)).cap(Duration::from_millis(100)).jitter();
 
 /// Distributed locks with fencing tokens, one for each key.
 ///
@@ -119,17 +122,15 @@ impl SharedLock {
         key: &str,
         work: impl FnOnce(u64) -> F,
     ) -> Result<F::Output, RedisError> {
-        let mut random = Random::from_entropy();
-        let mut pause = Duration::from_millis(5);
+        let mut polls = 0_u32;
 
         loop {
             if let Some((lease, fence)) = self.acquire(key).await? {
                 return lease.hold(|| work(fence)).await;
             }
 
-            // Jitter, so that processes do not poll in step.
-            sleep(random.up_to(pause)).await;
-            pause = (pause * 2).min(Duration::from_millis(100));
+            polls = polls.saturating_add(1);
+            sleep(POLL_BACKOFF.delay(polls)).await;
         }
     }
 

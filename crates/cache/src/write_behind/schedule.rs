@@ -15,8 +15,7 @@ use std::collections::BTreeMap;
 use std::iter;
 use std::time::Duration;
 
-use voussoir_core::Nanos;
-use voussoir_core::internal::Random;
+use voussoir_core::{Backoff, Nanos};
 
 use super::builder::Options;
 use super::pending::Position;
@@ -77,7 +76,6 @@ pub(super) struct Schedule<K> {
     /// The probes since the store's last answer.
     probes: u32,
     next_probe: Nanos,
-    random: Random,
 }
 
 impl<K> Schedule<K> {
@@ -92,7 +90,6 @@ impl<K> Schedule<K> {
             failures: [0; 3],
             probes: 0,
             next_probe: Nanos::ZERO,
-            random: Random::from_entropy(),
         }
     }
 
@@ -199,9 +196,10 @@ impl<K> Schedule<K> {
     }
 
     /// Returns an exponential backoff, of which half is jitter. No failure means no wait.
-    fn backoff(&mut self, failures: u32, longest: Duration) -> Duration {
-        let factor = failures.checked_sub(1).map_or(0, |doublings| 2_u32.saturating_pow(doublings));
-        let half = self.options.backoff.saturating_mul(factor).min(longest) / 2;
-        half.saturating_add(self.random.up_to(half))
+    fn backoff(&self, failures: u32, longest: Duration) -> Duration {
+        if failures == 0 {
+            return Duration::ZERO;
+        }
+        Backoff::exponential(self.options.backoff).cap(longest).jitter().delay(failures)
     }
 }

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 use tower::util::Oneshot;
 use tower::{BoxError, Layer, Service};
 use tracing::Instrument;
-use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
+use voussoir_core::{Backoff, Claim, ClaimRequest, IdempotencyStore};
 
 use self::body::BufferedBody;
 use self::fingerprint::ContentFn;
@@ -36,9 +36,9 @@ use crate::server::no_effect::KeyGranted;
 use crate::server::refusal::{Refusal, RefusalReason};
 use crate::service::Layered;
 
-/// The first and the longest interval at which a waiting retry polls the store.
-const MIN_PAUSE: Duration = Duration::from_millis(2);
-const MAX_PAUSE: Duration = Duration::from_millis(100);
+/// The intervals at which a waiting retry polls the store.
+const POLL_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(2)).cap(Duration::from_millis(100)).jitter();
 
 /// Middleware that runs a request with an `Idempotency-Key` at most once, and answers its retries with the same
 /// response.
@@ -342,7 +342,7 @@ impl IdempotencyLayer {
     /// Polls the store until the key is not running, or until `max_wait` is over.
     async fn claim_when_idle(&self, request: ClaimRequest<'_>) -> Claim {
         let began = Instant::now();
-        let mut pause = MIN_PAUSE;
+        let mut polls = 0_u32;
 
         loop {
             let claim = self.store.claim(request).await;
@@ -351,8 +351,8 @@ impl IdempotencyLayer {
                 return claim;
             }
 
-            sleep(pause.min(time_left)).await;
-            pause = MAX_PAUSE.min(pause * 2);
+            polls = polls.saturating_add(1);
+            sleep(POLL_BACKOFF.delay(polls).min(time_left)).await;
         }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use voussoir_core::Nanos;
+use voussoir_core::{Backoff, Nanos};
 
 use super::store::Key;
 
@@ -197,10 +197,10 @@ impl Flight {
             return now;
         }
 
-        let factor = 2_u32.saturating_pow(self.attempts.saturating_sub(1));
-        let gap =
-            terms.soft_timeout.saturating_mul(factor).min(LONGEST_GAP.max(terms.soft_timeout));
-        newest.saturating_add(gap)
+        // Without jitter, because all waiters must compute the same time.
+        let gaps =
+            Backoff::exponential(terms.soft_timeout).cap(LONGEST_GAP.max(terms.soft_timeout));
+        newest.saturating_add(gaps.delay(self.attempts))
     }
 
     fn land(&mut self, sent: Nanos) {
