@@ -51,11 +51,9 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 ///
 /// # Which header?
 ///
-/// Choose the header that your proxies write. A proxy that writes `X-Forwarded-For` usually
-/// forwards a `Forwarded` header that the client made up, so a [`ClientSource`] never reads both.
-///
-/// Headers such as `X-Real-IP` and `CF-Connecting-IP` are not supported. If your proxy sets one on
-/// *every* request, read it in [`RateLimitLayer::peer`](crate::RateLimitLayer::peer).
+/// Choose the [`header`](Self::header) that your proxy writes on *every* request, such as `X-Forwarded-For`,
+/// `Forwarded`, `X-Real-IP`, or `CF-Connecting-IP`. A proxy usually forwards the other ones as the client made them up, so
+/// a [`ClientSource`] reads only one. If that header is missing, all requests count for the proxy.
 ///
 /// # Configuration files
 ///
@@ -63,7 +61,7 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 ///
 /// ```toml
 /// trusted = { networks = ["10.0.0.0/8"] }  # or { hops = 2 }, default: "none"
-/// header = "forwarded"                     # default: "x-forwarded-for"
+/// header = "x-real-ip"                     # default: "x-forwarded-for"
 /// ipv6_prefix = 64                         # default: 56
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,29 +70,33 @@ const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 #[doc(alias = "client IP", alias = "real IP", alias = "X-Forwarded-For")]
 pub struct ClientSource {
     trusted: TrustedProxies,
-    header: ProxyHeader,
+    #[cfg_attr(feature = "serde", serde(with = "header_name"))]
+    header: HeaderName,
     #[cfg_attr(feature = "serde", serde(deserialize_with = "deserialize_ipv6_prefix"))]
     ipv6_prefix: u8,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
-enum ProxyHeader {
-    XForwardedFor,
-    Forwarded,
 }
 
 impl ClientSource {
     /// Creates a source that trusts the entries of these proxies in `X-Forwarded-For`.
     pub fn new(trusted: TrustedProxies) -> Self {
-        Self { trusted, header: ProxyHeader::XForwardedFor, ipv6_prefix: 56 }
+        Self { trusted, header: X_FORWARDED_FOR, ipv6_prefix: 56 }
     }
 
-    /// Reads the header `Forwarded` (RFC 7239) instead of `X-Forwarded-For`.
+    /// Reads [this header](Self#which-header) instead of `X-Forwarded-For`, if the peer is a trusted proxy.
+    ///
+    /// `Forwarded` has the syntax of RFC 7239. Any other header holds one address, or a list with commas.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+    /// use voussoir::tower::{ClientSource, TrustedProxies};
+    ///
+    /// let behind_nginx = ClientSource::new(TrustedProxies::Hops(1)).header("x-real-ip".parse()?);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     #[must_use]
-    pub fn forwarded(self) -> Self {
-        Self { header: ProxyHeader::Forwarded, ..self }
+    #[doc(alias("X-Real-IP", "CF-Connecting-IP", "Forwarded"))]
+    pub fn header(self, header: HeaderName) -> Self {
+        Self { header, ..self }
     }
 
     /// Sets how many bits of an IPv6 address identify a client. The default is 56, because providers usually give
@@ -115,36 +117,17 @@ impl ClientSource {
     /// `peer` is the other end of the connection, or `None` for a Unix socket.
     #[inline]
     pub fn address(&self, peer: Option<IpAddr>, headers: &HeaderMap) -> Option<IpAddr> {
-        let name = match self.header {
-            ProxyHeader::XForwardedFor => X_FORWARDED_FOR,
-            ProxyHeader::Forwarded => FORWARDED,
-        };
-        // Most services have no proxy, and need not look the header up.
-        let lines = [name].into_iter().flat_map(|name| headers.get_all(name));
-
-        self.address_from_lines(peer, lines.map(HeaderValue::as_bytes))
-    }
-
-    /// Returns the [`address`](Self::address) of the client, for frameworks with other types of headers.
-    ///
-    /// `lines` are **all** values of `X-Forwarded-For`, or of `Forwarded` if you chose it, in the order of the request.
-    pub fn address_from_lines<'a>(
-        &self,
-        peer: Option<IpAddr>,
-        lines: impl IntoIterator<Item = &'a [u8], IntoIter: DoubleEndedIterator>,
-    ) -> Option<IpAddr> {
         let peer = peer.map(|peer| peer.to_canonical());
         if !self.trusted.trusts_hop(0, peer) {
             return peer;
         }
 
-        let lines = lines.into_iter().rev();
-        match self.header {
-            ProxyHeader::Forwarded => self.follow(peer, lines.flat_map(forwarded::hops)),
-            ProxyHeader::XForwardedFor => {
-                let entries = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
-                self.follow(peer, entries.map(Hop::parse))
-            }
+        let lines = headers.get_all(&self.header).iter().rev().map(HeaderValue::as_bytes);
+        if self.header == FORWARDED {
+            self.follow(peer, lines.flat_map(forwarded::hops))
+        } else {
+            let entries = lines.flat_map(|line| line.rsplit(|byte| *byte == b','));
+            self.follow(peer, entries.map(Hop::parse))
         }
     }
 
@@ -193,6 +176,28 @@ impl Default for ClientSource {
 fn deserialize_ipv6_prefix<'de, D: serde::Deserializer<'de>>(input: D) -> Result<u8, D::Error> {
     let source = ClientSource::default().ipv6_prefix(serde::Deserialize::deserialize(input)?);
     source.map(|source| source.ipv6_prefix).map_err(serde::de::Error::custom)
+}
+
+#[cfg(feature = "serde")]
+mod header_name {
+    use http::HeaderName;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+    use voussoir_core::ConfigError;
+
+    pub(super) fn serialize<S: Serializer>(
+        name: &HeaderName,
+        output: S,
+    ) -> Result<S::Ok, S::Error> {
+        output.serialize_str(name.as_str())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<HeaderName, D::Error> {
+        let name = String::deserialize(input)?;
+        let invalid =
+            |_| ConfigError::new("header", format!("{name:?}"), "a header name such as x-real-ip");
+        name.parse().map_err(invalid).map_err(D::Error::custom)
+    }
 }
 
 /// Returns the address of the connection, if the server stored it in the extensions of the request.

@@ -11,7 +11,7 @@ struct Source(ClientSource, &'static str);
 impl Source {
     fn new(header: &'static str, trusted: TrustedProxies) -> Self {
         let source = ClientSource::new(trusted);
-        Self(if header == "forwarded" { source.forwarded() } else { source }, header)
+        Self(source.header(header.parse().unwrap()), header)
     }
 
     fn address(
@@ -205,7 +205,10 @@ fn a_file_can_describe_each_source() {
         ("trusted.networks = ['10.0.0.0/8']", ClientSource::new(inside)),
         (
             "trusted = { hops = 2 }\nheader = 'forwarded'\nipv6_prefix = 64",
-            ClientSource::new(TrustedProxies::Hops(2)).forwarded().ipv6_prefix(64).unwrap(),
+            ClientSource::new(TrustedProxies::Hops(2))
+                .header(http::header::FORWARDED)
+                .ipv6_prefix(64)
+                .unwrap(),
         ),
     ] {
         assert_eq!(toml::from_str(text), Ok(source.clone()));
