@@ -39,10 +39,11 @@
 //! | To protect your service from | Use | Refused requests get |
 //! |---|---|---|
 //! | clients that send too many requests | [`RateLimitLayer`] | status 429 |
+//! | the same, with limits by method, path, or header | [`Rules`] (feature `tower-rules`) | status 429 |
 //! | more concurrent requests than it can handle | [`BulkheadLayer`] (load shedding) | status 503 |
 //! | one client that takes all of its capacity | [`BulkheadLayer::by_key`] | status 503 for that client |
 //! | requests that take too long | [`TimeoutLayer`] | status 504 |
-//! | a `POST` that arrives twice | [`IdempotencyLayer`] | the first response |
+//! | a `POST` that arrives twice | [`IdempotencyLayer`] (feature `tower-idempotency`) | the first response |
 //! | repeating the same work, and cache stampedes | `CacheLayer` (feature `tower-cache`) | |
 //!
 //! | To call a service that | Use |
@@ -50,8 +51,8 @@
 //! | can fail, hang, or have a high tail latency | [`PolicyLayer`], which combines timeouts, retries, hedging, a circuit breaker, and a bulkhead |
 //! | runs on several servers | `Balanced` (feature `tower-balance`), which can follow a DNS name |
 //!
-//! Frameworks without tower, such as actix-web, poem, salvo, and rocket, call [`RateLimitLayer::check`]. The guide of
-//! `voussoir` has a recipe for each.
+//! [`RateLimitLayer`](RateLimitLayer#actix-web) is also a middleware of actix-web. Other frameworks without tower, such as
+//! poem, salvo, and rocket, call [`RateLimitLayer::check`]. The guide of `voussoir` has a recipe for each.
 //!
 //! # Refused requests
 //!
@@ -107,16 +108,20 @@
 //!
 //! | Feature | Effect |
 //! |---|---|
+//! | `actix-web` | makes [`RateLimitLayer`](RateLimitLayer#actix-web) usable as middleware for actix-web 4 |
 //! | `axum` | finds the addresses of clients in the `ConnectInfo` of axum 0.8 |
 //! | `balance`; in `voussoir`, `tower-balance` | adds `Balanced` |
 //! | `cache`; in `voussoir`, `tower-cache` | adds `CacheLayer` |
+//! | `idempotency`; in `voussoir`, `tower-idempotency` | adds [`IdempotencyLayer`] |
+//! | `rules`; in `voussoir`, `tower-rules` | adds [`Rules`] |
 //! | `hyper` | recognizes the errors of hyper 1 that prove that a request did not run, so that a `POST` can be retried |
 //! | `reqwest` | adds `ReqwestService`, and recognizes the errors of reqwest 0.13 |
 //! | `reqwest-middleware` | makes [`PolicyLayer`](PolicyLayer#reqwest) usable as middleware for reqwest-middleware 0.5 |
 //! | `tonic` | recognizes the errors of tonic 0.14, and gives it rejections as `UNAVAILABLE` |
 //! | `serde` | reads rules from configuration files |
 //!
-//! All layers need tokio.
+//! All layers need tokio. A feature keeps its version of a framework. A later version gets an additional feature, such as
+//! `axum-0_9`.
 
 // As a module of `voussoir`, this page would have a dead link "All Items".
 #![doc = "\n<style>#all-types { display: none }</style>"]
@@ -139,6 +144,7 @@ mod response_future;
 mod server;
 mod service;
 
+#[cfg(feature = "idempotency")]
 pub use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 
 #[cfg(feature = "balance")]
@@ -159,6 +165,7 @@ pub use self::server::bulkhead::{
 pub use self::server::cache::{CacheLayer, CacheLayerStats, CachedBody};
 pub use self::server::client_ip::{ClientSource, network::Network, trust::TrustedProxies};
 pub use self::server::headers::HeaderStyle;
+#[cfg(feature = "idempotency")]
 pub use self::server::idempotency::{
     IdempotencyLayer, body::BufferedBody, stats::IdempotencyStats, table::IdempotencyTable,
 };
@@ -167,10 +174,15 @@ pub use self::server::rate_limit::{
     RateLimitLayer, future::RateLimitFuture, head::RequestHead, verdict::RateLimitVerdict,
 };
 pub use self::server::refusal::{Refusal, RefusalReason};
-pub use self::server::rules::readings::path_readings;
-pub use self::server::rules::set::{RuleOrder, RuleSet};
+#[cfg(feature = "rules")]
 pub use self::server::rules::{
-    Rules, key::RuleKey, path::PathPattern, rule::Rule, stats::RuleStats,
+    Rules,
+    key::RuleKey,
+    path::PathPattern,
+    readings::path_readings,
+    rule::Rule,
+    set::{RuleOrder, RuleSet},
+    stats::RuleStats,
 };
 pub use self::server::timeout::TimeoutLayer;
 pub use self::service::Layered;

@@ -5,10 +5,13 @@ pub(crate) mod bulkhead;
 pub(crate) mod cache;
 pub(crate) mod client_ip;
 pub(crate) mod headers;
+#[cfg(feature = "idempotency")]
 pub(crate) mod idempotency;
 pub(crate) mod no_effect;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal;
+#[cfg(feature = "rules")]
 pub(crate) mod rules;
 mod slots;
 pub(crate) mod timeout;
+mod utf8;

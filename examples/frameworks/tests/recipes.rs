@@ -10,7 +10,7 @@ use voussoir::ratelimit::{ManualClock, RateLimiter};
 use voussoir::tower::{
     ClientSource, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules, TrustedProxies,
 };
-use voussoir_frameworks::{with_actix_web, with_poem, with_rocket, with_salvo};
+use voussoir_frameworks::{with_poem, with_rocket, with_salvo};
 
 const PROXY: &str = "127.0.0.1";
 /// A client that connects directly. Linux routes all of 127.0.0.0/8 to the loopback interface.
@@ -18,14 +18,13 @@ const STRANGER: &str = "127.0.0.2";
 
 #[tokio::test]
 async fn actix_web() {
-    use actix_web::{App, HttpServer, middleware::from_fn, web};
+    use actix_web::{App, HttpServer, web};
 
     static HANDLED: AtomicU32 = AtomicU32::new(0);
     let limits = limits();
     let server = HttpServer::new(move || {
         App::new()
-            .app_data(web::Data::new(limits.clone()))
-            .wrap(from_fn(with_actix_web::rate_limit))
+            .wrap(limits.clone())
             .route("/{page}", web::get().to(async || handle(&HANDLED)))
     });
     let server = server.workers(2).disable_signals().bind("127.0.0.1:0").unwrap();

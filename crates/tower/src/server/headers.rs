@@ -193,14 +193,18 @@ impl HeaderStyle {
             }
 
             // The inner limit can have another style.
-            for name in [RATELIMIT, RATELIMIT_POLICY].into_iter().chain(DRAFT_06).chain(X_RATELIMIT)
-            {
+            for name in names() {
                 response.headers_mut().remove(name);
             }
         }
 
         self.write(response.headers_mut(), plan, decision);
     }
+}
+
+/// Returns the names of the headers that describe a limit, in all styles.
+pub(crate) fn names() -> impl Iterator<Item = HeaderName> {
+    [RATELIMIT, RATELIMIT_POLICY].into_iter().chain(DRAFT_06).chain(X_RATELIMIT)
 }
 
 /// Returns the remaining requests and the seconds until the reset that headers of any style show, if they can be read.

@@ -1,5 +1,7 @@
 //! The layer that limits how often clients may send requests.
 
+#[cfg(feature = "actix-web")]
+mod actix;
 pub(crate) mod future;
 pub(crate) mod head;
 pub(crate) mod verdict;
@@ -24,6 +26,7 @@ use crate::server::client_ip::{self, ClientSource, network::Network};
 use crate::server::headers::HeaderStyle;
 use crate::server::no_effect;
 use crate::server::refusal::{Refusal, RefusalReason};
+#[cfg(feature = "rules")]
 use crate::server::rules::{Rules, request::RuleRequest};
 use crate::server::slots::{Asked, Checked, SlotLimiter};
 use crate::service::Layered;
@@ -54,7 +57,7 @@ use crate::service::Layered;
 /// | the whole service | [`by_key`](Self::by_key) with a constant key, such as `Some("all".into())` |
 /// | each API key, user, or tenant | [`by_key`](Self::by_key) |
 /// | each customer by a quota of their own | [`by_key`](Self::by_key) with [`limit`](Self::limit) |
-/// | requests by method, path, or header, with rules from a file | [`by_rules`](Self::by_rules) |
+/// | requests by method, path, or header, with rules from a file | [`by_rules`](Self::by_rules) (feature `tower-rules`) |
 ///
 /// They take an in-process limiter, or one that counts in Redis. To change limits while the service runs, keep a clone
 /// of the limiter, and call its `reconfigure`.
@@ -62,7 +65,28 @@ use crate::service::Layered;
 /// A request that a [`LeakyBucket`](voussoir_ratelimit::LeakyBucket) delays waits before it reaches
 /// the service. If its client disconnects meanwhile, the next request with the same key and cost gets its turn.
 ///
-/// In a framework without tower, call [`check`](Self::check) from its middleware.
+/// # actix-web
+///
+/// With the feature `actix-web`, the layer also works as middleware for an `App`, a scope, or a resource:
+///
+/// ```no_run
+/// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// # #[cfg(feature = "actix-web")]
+/// # async fn example() -> std::io::Result<()> {
+/// use actix_web::{App, HttpServer, web};
+/// use voussoir::ratelimit::{RateLimiter, TokenBucket};
+/// use voussoir::tower::RateLimitLayer;
+///
+/// // Outside the closure, which runs once for each worker. Otherwise, each worker would count for itself.
+/// let limits = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_second(10)));
+/// let app = move || App::new().wrap(limits.clone()).route("/", web::get().to(async || "hello"));
+/// HttpServer::new(app).bind("127.0.0.1:8080")?.run().await
+/// # }
+/// ```
+///
+/// Your functions, such as that of [`by_key`](Self::by_key), see the method, the URI, and the headers, but not the
+/// extensions of actix-web. To limit by an account from there, or in another framework without tower, call
+/// [`check`](Self::check).
 #[derive(Clone)]
 #[doc(alias = "throttle", alias = "ThrottleLayer", alias = "GovernorLayer")]
 pub struct RateLimitLayer {
@@ -76,6 +100,7 @@ struct Options {
     clients: ClientSource,
     peer: RequestFn<Option<IpAddr>>,
     cost: Option<RequestFn<u32>>,
+    #[cfg(feature = "rules")]
     attributes: Vec<(Box<str>, RequestText)>,
     plan: Option<RequestText>,
     limit: Option<RequestFn<Option<Limit>>>,
@@ -87,6 +112,7 @@ struct Options {
 enum Limits {
     Address(SlotLimiter),
     Key(SlotLimiter, Arc<KeyFn>),
+    #[cfg(feature = "rules")]
     Rules(Rules),
 }
 
@@ -146,6 +172,7 @@ impl RateLimitLayer {
     ///
     /// In a nested axum router, rules see paths without the prefix. Add the layer to the outer router to match whole
     /// paths.
+    #[cfg(feature = "rules")]
     pub fn by_rules(rules: Rules) -> Self {
         Self::with(Limits::Rules(rules))
     }
@@ -157,6 +184,7 @@ impl RateLimitLayer {
             clients: ClientSource::default(),
             peer: Arc::new(client_ip::peer),
             cost: None,
+            #[cfg(feature = "rules")]
             attributes: Vec::new(),
             plan: None,
             limit: None,
@@ -242,6 +270,7 @@ impl RateLimitLayer {
     /// Lets rules use an attribute of the request, for example the plan of an authenticated
     /// customer.
     #[must_use]
+    #[cfg(feature = "rules")]
     pub fn attribute(
         self,
         name: impl Into<Box<str>>,
@@ -271,7 +300,7 @@ impl RateLimitLayer {
     /// Decides on a request exactly as the layer does, for frameworks without tower and for forward authentication.
     ///
     /// It finds the client behind [proxies](Self::clients), counts the request, and waits if a leaky bucket delays it.
-    /// The guide of `voussoir` has recipes for actix-web, poem, salvo, and rocket.
+    /// The guide of `voussoir` has recipes for poem, salvo, and rocket.
     ///
     /// ```
     /// # mod voussoir { pub mod ratelimit { pub use voussoir_ratelimit::*; } pub mod tower { pub use voussoir_tower::*; } }
@@ -289,17 +318,9 @@ impl RateLimitLayer {
     /// # }
     /// ```
     pub async fn check(&self, head: impl Into<RequestHead>) -> RateLimitVerdict {
-        let options = &*self.options;
-        let RequestHead { parts, path, is_valid } = head.into();
+        let settled = self.options.settle_head(head.into()).await;
 
-        let asked = if is_valid {
-            options.ask(&parts, &path)
-        } else {
-            Asked::refused(RefusalReason::HeadInvalid)
-        };
-        let settled = settle(asked, options.shadow).await;
-
-        let (response, ()) = settled.response(options.headers, false).into_parts();
+        let (response, ()) = settled.response(self.options.headers, false).into_parts();
         RateLimitVerdict {
             refusal: settled.refusal,
             decision: settled.limit.map(|(decision, _)| decision),
@@ -309,6 +330,15 @@ impl RateLimitLayer {
 }
 
 impl Options {
+    async fn settle_head(&self, head: RequestHead) -> Settled {
+        let asked = if head.is_valid {
+            self.ask(&head.parts, &head.path)
+        } else {
+            Asked::refused(RefusalReason::HeadInvalid)
+        };
+        settle(asked, self.shadow).await
+    }
+
     #[inline]
     fn ask(&self, request: &Parts, path: &str) -> Asked {
         let asked = self.ask_limiters(request, path);
@@ -319,6 +349,10 @@ impl Options {
     }
 
     #[inline]
+    #[cfg_attr(
+        not(feature = "rules"),
+        expect(unused_variables, reason = "only rules read the path")
+    )]
     fn ask_limiters(&self, request: &Parts, path: &str) -> Asked {
         let cost = self.cost.as_ref().map_or(1, |cost| cost(request));
 
@@ -335,6 +369,7 @@ impl Options {
                 };
                 limiter.check(&self.key(&id, request), cost)
             }
+            #[cfg(feature = "rules")]
             Limits::Rules(rules) => {
                 let client = self.client(request);
                 return rules

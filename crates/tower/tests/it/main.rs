@@ -3,6 +3,7 @@
 #[cfg(all(feature = "balance", feature = "reqwest-middleware", feature = "tonic"))]
 mod client;
 mod raw_codec;
+#[cfg(all(feature = "idempotency", feature = "rules"))]
 mod server;
 mod sockets;
 mod support;

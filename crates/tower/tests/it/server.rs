@@ -1,5 +1,7 @@
 //! Tests of the server layers.
 
+#[cfg(feature = "actix-web")]
+mod actix;
 mod bulkhead;
 #[cfg(feature = "cache")]
 mod cache;

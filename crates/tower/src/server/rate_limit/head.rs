@@ -4,7 +4,7 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
-use crate::server::rules::escapes::escape_invalid_utf8;
+use crate::server::utf8::escape_invalid_utf8;
 
 /// The bytes that proxies pass on in a target, but that [`Uri`] refuses or cuts off.
 const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'`');

@@ -1,6 +1,6 @@
 //! The kinds of percent-decoding that servers use.
 
-use percent_encoding::percent_encode_byte;
+use crate::server::utf8::escape_invalid_utf8;
 
 /// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete it.
 pub(super) fn decode(text: &str) -> String {
@@ -44,16 +44,6 @@ pub(super) fn decode_legacy(text: &str) -> String {
 /// Like [`escape_invalid_utf8`], but does not copy valid UTF-8.
 fn into_text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap_or_else(|error| escape_invalid_utf8(error.as_bytes()))
-}
-
-/// Converts bytes into a string without losing any.
-pub(crate) fn escape_invalid_utf8(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().copied().map(percent_encode_byte));
-    }
-    text
 }
 
 /// Decodes all escapes but those of the byte `except`.

@@ -1,0 +1,66 @@
+//! `RateLimitLayer` as middleware for actix-web. `examples/frameworks` also runs it in a real server.
+
+use actix_web::middleware::Logger;
+use actix_web::test::{TestRequest, call_service, init_service};
+use actix_web::{App, web};
+use axum::{Router, body::Body, routing::get};
+use tower::ServiceExt;
+use voussoir_ratelimit::{ManualClock, RateLimiter, TokenBucket};
+use voussoir_tower::{ClientSource, HeaderStyle, RateLimitLayer, Refusal, TrustedProxies};
+
+#[tokio::test]
+async fn nested_limits_answer_as_in_axum() {
+    let styles = [HeaderStyle::Draft11, HeaderStyle::XRateLimit, HeaderStyle::None];
+    let limits = || styles.into_iter().flat_map(|style| [(2, style), (3, style)]);
+
+    for (inner, outer) in limits().flat_map(|inner| limits().map(move |outer| (inner, outer))) {
+        // `Logger` changes the type of the body.
+        let actix = App::new().wrap(layer(inner)).wrap(Logger::default()).wrap(layer(outer));
+        let actix = init_service(actix.route("/", web::get().to(async || "hello"))).await;
+        let axum = Router::new().route("/", get("hello")).layer(layer(inner)).layer(layer(outer));
+
+        for (forged, client) in [1, 1, 2, 1, 1, 2].into_iter().enumerate() {
+            let mut to_actix = TestRequest::get();
+            let mut to_axum = http::Request::get("/");
+            for line in [format!("6.6.6.{forged}"), format!("203.0.113.{client}")] {
+                to_actix = to_actix.append_header(("x-forwarded-for", line.as_str()));
+                to_axum = to_axum.header("x-forwarded-for", line);
+            }
+
+            let got = call_service(&actix, to_actix.to_request()).await;
+            let expected =
+                axum.clone().oneshot(to_axum.body(Body::empty()).unwrap()).await.unwrap();
+
+            assert_eq!(got.status(), expected.status().as_u16(), "{inner:?} in {outer:?}");
+            assert_eq!(lines(got.headers()), lines(expected.headers()), "{inner:?} in {outer:?}");
+            assert_eq!(got.response().extensions().get::<Refusal>(), expected.extensions().get());
+        }
+    }
+}
+
+#[tokio::test]
+async fn each_peer_has_its_own_limit() {
+    let limits = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_day(1)));
+    let scope = web::scope("/api").wrap(limits).default_service(web::to(async || "hello"));
+    let app = init_service(App::new().service(scope)).await;
+
+    for (peer, status) in [("192.0.2.1:1", 200), ("192.0.2.1:2", 429), ("192.0.2.2:1", 200)] {
+        let request = TestRequest::with_uri("/api/users").peer_addr(peer.parse().unwrap());
+        assert_eq!(call_service(&app, request.to_request()).await.status(), status);
+    }
+}
+
+fn layer((requests, style): (u32, HeaderStyle)) -> RateLimitLayer {
+    let limiter =
+        RateLimiter::builder(TokenBucket::per_minute(requests)).clock(&ManualClock::new());
+    let clients = ClientSource::new(TrustedProxies::Hops(1));
+    RateLimitLayer::new(limiter.build().unwrap()).clients(clients).headers(style)
+}
+
+/// Returns the headers that do not describe the body.
+fn lines(headers: impl IntoIterator<Item: std::fmt::Debug>) -> Vec<String> {
+    let mut lines: Vec<_> = headers.into_iter().map(|header| format!("{header:?}")).collect();
+    lines.retain(|line| !line.contains("content-"));
+    lines.sort();
+    lines
+}
