@@ -171,7 +171,7 @@ pub enum AttemptError<E> {
 
 impl<E> AttemptError<E> {
     /// Returns the error of the work, or else the reason of the policy.
-    fn split(self) -> Result<E, AttemptError<Infallible>> {
+    fn split<F>(self) -> Result<E, AttemptError<F>> {
         match self {
             Self::Inner(error) => Ok(error),
             Self::TimedOut(exceeded) => Err(exceeded.into()),
@@ -277,6 +277,30 @@ impl<E> CallError<E> {
     pub fn retry_after_secs(&self) -> Option<u64> {
         let wait = self.retry_after?;
         Some(wait.as_secs().saturating_add((wait.subsec_nanos() > 0).into()).max(1))
+    }
+}
+
+/// For `voussoir-tower`, whose layers can be stacked. Not part of the public API.
+#[doc(hidden)]
+impl<E> CallError<E> {
+    /// Creates the error of one attempt outside a policy.
+    pub const fn without_retries(error: E, retry_after: Option<Duration>) -> Self {
+        Self {
+            cause: AttemptError::Inner(error),
+            attempts: 1,
+            stop: StopReason::NoRetries,
+            retry_after,
+        }
+    }
+
+    /// Replaces the error of the work by the cause of an inner call, and keeps the longer wait.
+    pub fn flat_map<F>(self, inner_call: impl FnOnce(E) -> CallError<F>) -> CallError<F> {
+        let Self { cause, attempts, stop, retry_after } = self;
+        let (cause, inner_wait) = match cause.split().map(inner_call) {
+            Ok(inner) => (inner.cause, inner.retry_after),
+            Err(cause) => (cause, None),
+        };
+        CallError { cause, attempts, stop, retry_after: retry_after.max(inner_wait) }
     }
 }
 

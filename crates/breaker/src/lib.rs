@@ -143,7 +143,7 @@ pub use self::hedge::Hedge;
 pub use self::permit::BorrowedPermit;
 pub use self::permit::Permit;
 #[doc(hidden)]
-pub use self::policy::caller::Caller;
+pub use self::policy::caller::{Caller, ErrorFacts};
 pub use self::policy::{Policy, builder::PolicyBuilder, caller::Attempt, retry_loop::RetryLoop};
 pub use self::registry::{PolicyRegistry, builder::PolicyRegistryBuilder};
 pub use self::retry::Retry;

@@ -59,7 +59,7 @@
 //! Server middleware answers with ordinary responses, so axum needs no `HandleErrorLayer`. gRPC clients get a gRPC
 //! status instead, with `RetryInfo`. [`Refusal`] shows how to add a body of your own.
 //!
-//! Client middleware returns a [`RequestError`], whose [`cause`](RequestError::cause) you can match. It stays the same
+//! Client middleware returns a [`RequestError`], whose [`cause`](voussoir_breaker::CallError::cause) you can match. It stays the same
 //! type, however many layers you stack. [`Classify`] decides which responses and errors are failures.
 //!
 //! # Backpressure and cancellation
@@ -150,7 +150,7 @@ pub use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
 #[cfg(feature = "balance")]
 pub use self::client::balanced::{Balanced, dns::DnsDiscovery};
 pub use self::client::classify::{Classify, DefaultClassifier};
-pub use self::client::error::{BodyError, FailureCause, RequestError};
+pub use self::client::error::{BodyError, RequestError};
 pub use self::client::policy::PolicyLayer;
 pub use self::client::replay_body::ReplayBody;
 #[cfg(feature = "reqwest")]

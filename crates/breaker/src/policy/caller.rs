@@ -25,18 +25,41 @@ pub struct Attempt {
     pub is_hurried: bool,
 }
 
+/// What an error means for the server and for the next attempt. Not part of the public API.
+#[derive(Clone, Copy, Debug)]
+pub struct ErrorFacts {
+    /// The class of the error.
+    pub class: ErrorClass,
+    /// How the error has ended its attempt.
+    pub ending: Ending,
+    /// Whether the server may have done the work.
+    pub may_have_run: bool,
+    /// The wait that the server asked for. That of a refusal is in its class instead.
+    pub retry_after: Option<Duration>,
+    /// Whether the server has asked for no further attempt.
+    pub forbids_retry: bool,
+}
+
+impl ErrorFacts {
+    /// Returns the facts that follow from the class alone.
+    pub(super) fn of(class: ErrorClass) -> Self {
+        Self {
+            class,
+            ending: class.into(),
+            may_have_run: matches!(class, ErrorClass::Transient | ErrorClass::TimedOut),
+            retry_after: None,
+            forbids_retry: false,
+        }
+    }
+}
+
 /// What a caller knows about one call. Not part of the public API.
 ///
 /// The defaults describe a plain function. `voussoir-tower` knows more, because requests and responses are streams,
 /// and a service can have several servers.
 pub trait Caller<E> {
-    /// Returns the class of an error.
-    fn classify(&self, error: &E) -> ErrorClass;
-
-    /// Returns how an error of this class has ended its attempt.
-    fn ending(&self, _: &E, class: ErrorClass) -> Ending {
-        class.into()
-    }
+    /// Returns all that the policy must know about an error.
+    fn assess(&self, error: &E) -> ErrorFacts;
 
     /// Is called before the delay of each retry.
     fn notify(&self, _: &AttemptError<E>, _delay: Duration) {}
@@ -46,18 +69,8 @@ pub trait Caller<E> {
         None
     }
 
-    /// Returns whether the server may have done the work, although the class of the error says that it has not.
-    fn may_have_run(&self, _: &E) -> bool {
-        false
-    }
-
-    /// Returns the wait that the server asked for with an error that is not a refusal.
-    fn retry_after(&self, _: &E) -> Option<Duration> {
-        None
-    }
-
-    /// Returns whether the request can be sent again after this error.
-    fn can_retry(&self, _: &AttemptError<E>) -> bool {
+    /// Prepares the request for another attempt, and returns whether it can be sent again.
+    fn prepare_retry(&self, _has_timed_out: bool) -> bool {
         true
     }
 
@@ -131,8 +144,8 @@ where
     C: FnMut(&E) -> ErrorClass,
     N: FnMut(&AttemptError<E>, Duration),
 {
-    fn classify(&self, error: &E) -> ErrorClass {
-        self.classify.lock()(error)
+    fn assess(&self, error: &E) -> ErrorFacts {
+        ErrorFacts::of(self.classify.lock()(error))
     }
 
     fn notify(&self, error: &AttemptError<E>, delay: Duration) {

@@ -11,9 +11,9 @@ use std::time::Duration;
 use voussoir_core::Nanos;
 
 use super::Policy;
-use super::attempt::{Call, Failure, Mode};
+use super::attempt::{Call, FailedAttempt, Mode};
 use super::call::Progress;
-use super::caller::{Attempt, Closures};
+use super::caller::{Attempt, Closures, ErrorFacts};
 use crate::deadline::DeadlineExceeded;
 use crate::error::{AttemptError, CallError, ErrorClass};
 
@@ -112,10 +112,10 @@ impl<E> RetryLoop<E> {
 
         let result = if round.is_sent.load(Relaxed) {
             // The future of this attempt was dropped while its work ran.
-            Err(Box::new(Failure {
+            Err(Box::new(FailedAttempt {
                 cause: DeadlineExceeded::default().into(),
-                class: ErrorClass::TimedOut,
-                is_real: true,
+                facts: ErrorFacts::of(ErrorClass::TimedOut),
+                was_sent: true,
             }))
         } else {
             // Even a delay of zero lets other tasks run between the attempts.

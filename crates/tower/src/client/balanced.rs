@@ -310,9 +310,9 @@ where
             Ok(pick) => pick,
             Err(none) => {
                 let is_grpc = grpc::is_grpc(&parts.method, parts.version, &parts.headers);
-                return ResponseFuture::new(ready(
-                    Err(RequestError::new(none).for_client(is_grpc)),
-                ));
+                return ResponseFuture::new(ready(Err(
+                    RequestError::no_backend(none).for_client(is_grpc)
+                )));
             }
         };
 

@@ -1,6 +1,7 @@
 //! The errors of the client layers.
 
 use std::error::Error;
+use std::ops::Deref;
 use std::time::Duration;
 use std::{fmt, io};
 
@@ -9,98 +10,78 @@ use thiserror::Error;
 use tower::BoxError;
 #[cfg(feature = "balance")]
 use voussoir_balance::NoBackend;
-use voussoir_breaker::{
-    AttemptError, BulkheadError, CircuitOpen, DeadlineExceeded, RateLimited, StopReason,
-};
+use voussoir_breaker::{AttemptError, CallError};
 use voussoir_core::duration;
 
 use crate::grpc;
 
-/// The error of a request through the client layers of this crate.
+/// The error of a request through the client layers of this crate: a [`CallError`] with the error of the client inside.
 ///
-/// All client layers have this error. If you stack them, the cause is that of the innermost layer that
-/// refused the request.
+/// ```
+/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// use http::StatusCode;
+/// use voussoir::{breaker::AttemptError, tower::RequestError};
+///
+/// fn status(error: &RequestError) -> StatusCode {
+///     match error.cause {
+///         AttemptError::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
+///         AttemptError::Inner(_) => StatusCode::BAD_GATEWAY,
+///         _ => StatusCode::SERVICE_UNAVAILABLE, // the policy has rejected the request
+///     }
+/// }
+/// ```
+///
+/// It dereferences to the `CallError`, so it has the fields [`cause`](CallError::cause),
+/// [`attempts`](CallError::attempts), and [`stop`](CallError::stop). If you stack layers, the cause is that of the
+/// innermost one that failed. If `Balanced` has no backend, the inner error is the balancer's `NoBackend`.
 ///
 /// It prints the error of the client, and its [`source`](Error::source) is the source of that error. So a report of the
 /// whole chain names each cause once. For a gRPC call that a layer has ended, the source is a `tonic::Status`.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct RequestError {
-    /// The reason why the request failed.
-    pub cause: FailureCause,
-    /// The number of attempts that a retry made. It is 1 without retries.
-    pub attempts: u32,
-    /// The reason why no other attempt followed.
-    pub stop: StopReason,
-    /// The wait that the policy knows of.
-    pub(crate) retry_after: Option<Duration>,
+    call: CallError<BoxError>,
     /// tonic takes the code of a failed call from the first `tonic::Status` in the chain of sources.
-    pub(crate) grpc_status: Option<BoxError>,
-}
-
-/// The reason of a [`RequestError`].
-#[derive(Debug, Error)]
-#[non_exhaustive]
-pub enum FailureCause {
-    /// There was no response in time.
-    #[error(transparent)]
-    TimedOut(#[from] DeadlineExceeded),
-    /// The circuit breaker refused the request.
-    #[error(transparent)]
-    Open(#[from] CircuitOpen),
-    /// The bulkhead refused the request.
-    #[error(transparent)]
-    Full(#[from] BulkheadError),
-    /// The rate limit of the policy did not allow the request in time.
-    #[error(transparent)]
-    RateLimited(#[from] RateLimited),
-    /// The load balancer has no backend for the request.
-    #[cfg(feature = "balance")]
-    #[error(transparent)]
-    NoBackend(#[from] NoBackend),
-    /// The request was sent and failed, or the client could not send it.
-    #[error(transparent)]
-    Inner(BoxError),
+    grpc_status: Option<BoxError>,
 }
 
 impl RequestError {
-    /// Creates the error for a request that was tried once.
-    pub(crate) fn new(cause: impl Into<FailureCause>) -> Self {
-        Self {
-            cause: cause.into(),
-            attempts: 1,
-            stop: StopReason::NoRetries,
-            retry_after: None,
-            grpc_status: None,
+    /// Returns the inner error if it has this type, for example `reqwest::Error` or `NoBackend`.
+    pub fn downcast_ref<E: Error + 'static>(&self) -> Option<&E> {
+        match &self.cause {
+            AttemptError::Inner(error) => error.downcast_ref(),
+            _ => None,
         }
+    }
+
+    /// Returns the error of the call, from which you can move the inner error.
+    pub fn into_call_error(self) -> CallError<BoxError> {
+        self.call
+    }
+
+    pub(crate) const fn new(call: CallError<BoxError>) -> Self {
+        Self { call, grpc_status: None }
+    }
+
+    #[cfg(feature = "balance")]
+    pub(crate) fn no_backend(error: NoBackend) -> Self {
+        Self::new(CallError::without_retries(error.into(), error.retry_after()))
     }
 
     /// Converts the error of an inner service. An error of another client layer stays as it is.
     pub(crate) fn from_inner(error: impl Into<BoxError>) -> Self {
         match error.into().downcast::<Self>() {
             Ok(error) => *error,
-            Err(error) => Self::new(FailureCause::Inner(error)),
+            Err(error) => Self::new(CallError::without_retries(error, None)),
         }
     }
 
-    /// Returns how long to wait before the next request, if a layer or the server has said so.
-    pub fn retry_after(&self) -> Option<Duration> {
-        let of_cause = match &self.cause {
-            FailureCause::Open(open) => open.retry_after(),
-            FailureCause::RateLimited(limited) => limited.retry_after(),
-            #[cfg(feature = "balance")]
-            FailureCause::NoBackend(none) => none.retry_after(),
-            _ => None,
-        };
-
-        of_cause.max(self.retry_after)
-    }
-
-    /// Returns the error of the client if it has this type, for example `reqwest::Error`.
-    pub fn downcast_ref<E: Error + 'static>(&self) -> Option<&E> {
+    /// Returns whether a layer has rejected the request without sending it.
+    pub(crate) fn is_rejection(&self) -> bool {
         match &self.cause {
-            FailureCause::Inner(error) => error.downcast_ref(),
-            _ => None,
+            #[cfg(feature = "balance")]
+            AttemptError::Inner(error) if error.is::<NoBackend>() => true,
+            AttemptError::Inner(_) | AttemptError::TimedOut(_) => false,
+            _ => true,
         }
     }
 
@@ -114,8 +95,8 @@ impl RequestError {
         use tonic::{Code, Status, TimeoutExpired};
 
         let code = match &self.cause {
-            FailureCause::TimedOut(_) => Code::DeadlineExceeded,
-            FailureCause::Inner(error) => {
+            AttemptError::TimedOut(_) => Code::DeadlineExceeded,
+            AttemptError::Inner(error) if !self.is_rejection() => {
                 let mut chain = std::iter::successors(error.source(), |&error| error.source());
 
                 if let Some(status) = error.downcast_ref::<Status>() {
@@ -146,34 +127,26 @@ impl RequestError {
     }
 }
 
-impl FailureCause {
-    /// Converts the cause of an attempt that was refused or timed out.
-    pub(crate) fn of_refusal<E>(error: &AttemptError<E>) -> Self {
-        match error {
-            AttemptError::TimedOut(exceeded) => (*exceeded).into(),
-            AttemptError::Open(open) => (*open).into(),
-            AttemptError::Full(full) => (*full).into(),
-            AttemptError::RateLimited(limited) => (*limited).into(),
-            _ => Self::Inner("request failed".into()),
-        }
+impl Deref for RequestError {
+    type Target = CallError<BoxError>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.call
     }
 }
 
 impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { cause, attempts, stop, .. } = self;
-        match stop {
-            StopReason::NoRetries => cause.fmt(f),
-            _ => write!(f, "{cause} (attempt {attempts}, {stop})"),
-        }
+        self.call.fmt(f)
     }
 }
 
 impl Error for RequestError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
-        match &self.grpc_status {
-            Some(status) => Some(&**status),
-            None => self.cause.source(),
+        match (&self.grpc_status, &self.cause) {
+            (Some(status), _) => Some(&**status),
+            (None, AttemptError::Inner(error)) => error.source(),
+            (None, _) => None,
         }
     }
 }

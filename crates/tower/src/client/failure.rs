@@ -6,13 +6,23 @@ use voussoir_breaker::ErrorClass;
 use voussoir_core::internal::Ending;
 
 use crate::client::classify::Classify;
-use crate::client::error::RequestError;
+use crate::client::error::{DiscardedResponse, RequestError};
 
 /// A failed attempt.
 pub(crate) struct Failure<B> {
     pub(crate) result: Result<Response<B>, RequestError>,
     pub(crate) class: ErrorClass,
     pub(crate) ending: Ending,
+}
+
+impl<B> Failure<B> {
+    /// Returns the error. A response is dropped, which frees its connection, and the error names its status.
+    pub(crate) fn into_error(self) -> RequestError {
+        match self.result {
+            Ok(response) => RequestError::from_inner(DiscardedResponse::new(&response)),
+            Err(error) => error,
+        }
+    }
 }
 
 /// Returns the response of a service if it is a success.

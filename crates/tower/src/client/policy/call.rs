@@ -1,5 +1,6 @@
 //! One request in a policy: sends its attempts, and tells the policy what HTTP knows about them.
 
+use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,7 @@ use tower::util::Oneshot;
 use tower::{BoxError, Service};
 use voussoir_breaker::{
     Attempt, AttemptError, BorrowedPermit, BulkheadPermit, CallError, Caller, Deadline, ErrorClass,
-    Permit, Policy,
+    ErrorFacts, Permit, Policy,
 };
 use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
@@ -21,7 +22,7 @@ use super::permit::follow_body;
 use super::redirect;
 use crate::client::body_timeout::{BodyTimeout, BodyTimeoutOptions};
 use crate::client::classify::Classify;
-use crate::client::error::{DiscardedResponse, FailureCause, RequestError};
+use crate::client::error::RequestError;
 use crate::client::failure::{self, Failure};
 use crate::client::progress::{AttemptProgress, RequestProgress};
 use crate::client::replay_body::{Recorder, ReplayBody};
@@ -77,7 +78,8 @@ struct State<S> {
     success: Option<(Arc<AttemptProgress>, Option<Permit>)>,
     /// The bulkhead's permit of that attempt, if the response body keeps it.
     bulkhead_permit: Option<BulkheadPermit>,
-    /// Whether any attempt so far may have run on a server.
+    /// Whether any attempt so far may have run on a server. An attempt counts until there is proof that it has not.
+    /// Only requests that are never hedged depend on this.
     may_have_run: bool,
 }
 
@@ -137,18 +139,13 @@ where
 
     /// Returns the response of the last attempt, if it got one.
     fn last_response(&self, error: CallError<Failure<B>>) -> Result<Response<B>, RequestError> {
-        let retry_after = error.retry_after();
-        let CallError { cause, attempts, stop, .. } = error;
+        if let AttemptError::Inner(Failure { result: Ok(mut response), .. }) = error.cause {
+            response.extensions_mut().insert(error.stop);
+            return Ok(response);
+        }
 
-        let error = match cause {
-            AttemptError::Inner(Failure { result: Ok(mut response), .. }) => {
-                response.extensions_mut().insert(stop);
-                return Ok(response);
-            }
-            AttemptError::Inner(Failure { result: Err(error), .. }) => error,
-            cause => RequestError::new(FailureCause::of_refusal(&cause)),
-        };
-        Err(RequestError { attempts, stop, retry_after, ..error }.for_client(self.is_grpc))
+        let error = error.flat_map(|failure| failure.into_error().into_call_error());
+        Err(RequestError::new(error).for_client(self.is_grpc))
     }
 
     /// Gives the response body its timeout, and the permits of the circuit breaker and the bulkhead.
@@ -175,10 +172,10 @@ where
 
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
         let progress = AttemptProgress::start(Arc::clone(&self.progress), attempt.is_hurried);
-        let service = {
+        let (service, earlier_may_have_run) = {
             let mut state = self.state.lock();
             state.attempts[usize::from(attempt.is_hedge)] = Some(Arc::clone(&progress));
-            state.service.clone()
+            (state.service.clone(), mem::replace(&mut state.may_have_run, true))
         };
 
         let response = pin!(Oneshot::new(service, self.request(&attempt, progress)));
@@ -189,15 +186,15 @@ where
             redirect::watch(response).await
         };
 
-        let result = failure::check(&*self.options.classifier, result);
+        // What happens after a redirect says nothing about the first request.
+        let earlier_may_have_run = earlier_may_have_run || is_redirected;
 
-        if is_redirected {
-            // Whatever has happened since says nothing about the first request.
-            self.state.lock().may_have_run = true;
-        }
-
-        match result {
-            Ok(response) if self.is_still_running(&response) => {
+        match failure::check(&*self.options.classifier, result) {
+            Err(failure) if self.is_unprocessed(&failure) => {
+                self.state.lock().may_have_run = earlier_may_have_run;
+                Err(failure)
+            }
+            Ok(response) if self.is_still_running(&response, earlier_may_have_run) => {
                 // Neither the breaker nor a rate limit should react, because the wait concerns only this key.
                 let ending = Ending::InvalidRequest;
                 Err(Failure { result: Ok(response), class: ErrorClass::Transient, ending })
@@ -259,7 +256,7 @@ impl<S, A> PolicyCall<S, A> {
     /// Returns whether the response says that a request with the same idempotency key has not ended yet.
     ///
     /// Status 409 can also be the final answer. Without a wait, it only counts if an earlier attempt may be running.
-    fn is_still_running<B>(&self, response: &Response<B>) -> bool {
+    fn is_still_running<B>(&self, response: &Response<B>, earlier_may_have_run: bool) -> bool {
         if !self.is_key_conflict(response) || response.headers().contains_key("idempotent-replayed")
         {
             return false;
@@ -268,7 +265,16 @@ impl<S, A> PolicyCall<S, A> {
         match response.headers().get("idempotency-status") {
             // An `IdempotencyLayer` says which kind of conflict it is.
             Some(status) => status == "running",
-            None => self.asked_wait(response).is_some() || self.state.lock().may_have_run,
+            None => self.asked_wait(response).is_some() || earlier_may_have_run,
+        }
+    }
+
+    fn retry_after<B>(&self, response: &Response<B>) -> Option<Duration> {
+        if self.is_key_conflict(response) {
+            Some(self.asked_wait(response).unwrap_or(WAIT_FOR_RUNNING))
+        } else {
+            // A server that fails speaks only for itself.
+            self.asked_wait(response).filter(|_| !self.progress.has_untried_backend())
         }
     }
 
@@ -278,52 +284,27 @@ impl<S, A> PolicyCall<S, A> {
 }
 
 impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
-    fn classify(&self, failure: &Failure<B>) -> ErrorClass {
-        failure.class
-    }
+    fn assess(&self, failure: &Failure<B>) -> ErrorFacts {
+        let response = failure.result.as_ref().ok();
+        let may_have_run = self.state.lock().may_have_run;
 
-    fn ending(&self, failure: &Failure<B>, _: ErrorClass) -> Ending {
-        failure.ending
+        ErrorFacts {
+            class: failure.class,
+            ending: failure.ending,
+            may_have_run,
+            retry_after: response.and_then(|response| self.retry_after(response)),
+            forbids_retry: response.is_some_and(|response| grpc::forbids_retry(response.headers())),
+        }
     }
 
     fn is_idempotent(&self) -> Option<bool> {
         Some(self.is_idempotent)
     }
 
-    fn may_have_run(&self, failure: &Failure<B>) -> bool {
-        !self.is_unprocessed(failure) || self.state.lock().may_have_run
-    }
-
-    fn can_retry(&self, error: &AttemptError<Failure<B>>) -> bool {
-        match error {
-            // The next server would wait for the client, too.
-            AttemptError::TimedOut(_) if self.progress.upload().is_stalled => false,
-            AttemptError::Inner(Failure { result: Ok(response), .. })
-                if grpc::forbids_retry(response.headers()) =>
-            {
-                false
-            }
-            _ => self.body.pause_for_retry(),
-        }
-    }
-
-    fn retry_after(&self, failure: &Failure<B>) -> Option<Duration> {
-        let response = failure.result.as_ref().ok()?;
-
-        if self.is_key_conflict(response) {
-            Some(self.asked_wait(response).unwrap_or(WAIT_FOR_RUNNING))
-        } else {
-            // A server that fails speaks only for itself.
-            self.asked_wait(response).filter(|_| !self.progress.has_untried_backend())
-        }
-    }
-
-    fn notify(&self, error: &AttemptError<Failure<B>>, _: Duration) {
-        let may_have_run = match error {
-            AttemptError::Inner(failure) => !self.is_unprocessed(failure),
-            error => matches!(error, AttemptError::TimedOut(_)),
-        };
-        self.state.lock().may_have_run |= may_have_run;
+    fn prepare_retry(&self, has_timed_out: bool) -> bool {
+        // The next server would wait for the client, too.
+        let waits_for_client = has_timed_out && self.progress.upload().is_stalled;
+        !waits_for_client && self.body.pause_for_retry()
     }
 
     fn can_hedge(&self) -> bool {
@@ -334,8 +315,8 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
     }
 
     fn release_connection(&self, failure: Failure<B>) -> Failure<B> {
-        let discard = |response| Err(RequestError::from_inner(DiscardedResponse::new(&response)));
-        Failure { result: failure.result.and_then(discard), ..failure }
+        let Failure { class, ending, .. } = failure;
+        Failure { result: Err(failure.into_error()), class, ending }
     }
 
     fn has_untried_server(&self) -> bool {

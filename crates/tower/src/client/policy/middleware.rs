@@ -3,14 +3,14 @@
 use std::mem;
 
 use http::Extensions;
-
 use parking_lot::Mutex;
 use reqwest::{Body, Request, Response};
 use reqwest_middleware::{Error, Middleware, Next};
 use tower::{BoxError, service_fn};
+use voussoir_breaker::AttemptError;
 
 use super::PolicyLayer;
-use crate::client::error::{FailureCause, RequestError};
+use crate::client::error::RequestError;
 use crate::client::replay_body::ReplayBody;
 use crate::client::reqwest_service::into_http;
 
@@ -66,7 +66,7 @@ impl Chain<'_> {
     async fn send(
         &self,
         attempt: http::Request<ReplayBody<Body>>,
-    ) -> Result<http::Response<Body>, AttemptError> {
+    ) -> Result<http::Response<Body>, ChainError> {
         let (parts, body) = attempt.into_parts();
         let mut request = self.template.try_clone().expect("the template has no stream");
         *request.headers_mut() = parts.headers;
@@ -79,16 +79,16 @@ impl Chain<'_> {
         // Dropped after the lock, because destructors are user code.
         let _earlier = mem::replace(*self.extensions.lock(), extensions);
 
-        result.map(into_http).map_err(AttemptError)
+        result.map(into_http).map_err(ChainError)
     }
 }
 
 /// The error of the rest of the middleware.
-struct AttemptError(Error);
+struct ChainError(Error);
 
 /// A classifier gets the errors of reqwest as they are, as with a `ReqwestService`.
-impl From<AttemptError> for BoxError {
-    fn from(AttemptError(error): AttemptError) -> Self {
+impl From<ChainError> for BoxError {
+    fn from(ChainError(error): ChainError) -> Self {
         match error {
             Error::Reqwest(error) => error.into(),
             Error::Middleware(_) => error.into(),
@@ -97,17 +97,18 @@ impl From<AttemptError> for BoxError {
 }
 
 /// Unwraps the errors of reqwest and of other middleware, so that methods such as `is_connect` keep working.
-fn into_middleware_error(mut error: RequestError) -> Error {
-    if let FailureCause::Inner(inner) = error.cause {
+fn into_middleware_error(error: RequestError) -> Error {
+    let mut error = error.into_call_error();
+    if let AttemptError::Inner(inner) = error.cause {
         let unwrapped = match inner.downcast::<reqwest::Error>() {
             Ok(error) => Ok(Error::Reqwest(*error)),
             Err(inner) => inner.downcast::<Error>().map(|error| *error),
         };
         match unwrapped {
             Ok(error) => return error,
-            Err(inner) => error.cause = FailureCause::Inner(inner),
+            Err(inner) => error.cause = AttemptError::Inner(inner),
         }
     }
 
-    Error::middleware(error)
+    Error::middleware(RequestError::new(error))
 }

@@ -13,7 +13,7 @@ use tower::discover::Change;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_core::Outcome;
-use voussoir_tower::{Balanced, FailureCause, PolicyLayer, TrackedBody};
+use voussoir_tower::{Balanced, PolicyLayer, TrackedBody};
 
 use super::clients::{HttpClient, clients, get, hyper, retry};
 use super::server::{Reply, TestServer};
@@ -196,7 +196,7 @@ async fn the_caller_can_choose_the_backend() {
 async fn without_backends_the_error_says_so() {
     let balancer = balancer(&[], &hyper());
     let error = retrying(&balancer).oneshot(get("/")).await.unwrap_err();
-    assert!(matches!(error.cause, FailureCause::NoBackend(_)), "{error}");
+    assert!(error.downcast_ref::<voussoir_balance::NoBackend>().is_some(), "{error}");
 }
 
 #[tokio::test]

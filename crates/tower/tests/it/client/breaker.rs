@@ -10,8 +10,8 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::task::yield_now;
 use tower::{BoxError, Layer, Service, ServiceExt, service_fn};
-use voussoir_breaker::BreakerState;
-use voussoir_tower::{FailureCause, ReplayBody};
+use voussoir_breaker::{AttemptError, BreakerState};
+use voussoir_tower::ReplayBody;
 
 use super::clients::{get, hyper, poll_and_drop, with_breaker};
 use super::server::{Reply, TestServer};
@@ -53,7 +53,7 @@ async fn a_refused_request_does_not_reach_the_server() {
     }));
 
     let error = client.oneshot(get(&server.url())).await.unwrap_err();
-    assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
+    assert!(matches!(error.cause, AttemptError::Open(_)), "{error}");
     assert!(error.retry_after().is_some());
 }
 

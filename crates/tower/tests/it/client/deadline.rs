@@ -11,8 +11,8 @@ use http::{HeaderName, StatusCode};
 use tokio::net::TcpListener;
 use tokio::sync::Notify;
 use tower::{Layer, ServiceExt};
-use voussoir_breaker::{Deadline, Policy};
-use voussoir_tower::{FailureCause, PolicyLayer, TimeoutLayer};
+use voussoir_breaker::{AttemptError, Deadline, Policy};
+use voussoir_tower::{PolicyLayer, TimeoutLayer};
 
 use super::clients::{get, hyper, retry};
 use super::server::{Reply, TestServer};
@@ -39,7 +39,7 @@ async fn handler(
     match client.oneshot(request).await {
         Ok(response) => response.status(),
         Err(error) => {
-            assert!(matches!(error.cause, FailureCause::TimedOut(_)), "{error}");
+            assert!(matches!(error.cause, AttemptError::TimedOut(_)), "{error}");
             next.timed_out.notify_one();
             StatusCode::BAD_GATEWAY
         }
@@ -96,6 +96,6 @@ async fn a_request_after_its_deadline_is_not_sent() {
     request.extensions_mut().insert(Deadline::within(Duration::ZERO));
     let client = PolicyLayer::new(retry(3).build().unwrap()).layer(hyper());
     let error = client.oneshot(request).await.unwrap_err();
-    assert!(matches!(error.cause, FailureCause::TimedOut(_)), "{error}");
+    assert!(matches!(error.cause, AttemptError::TimedOut(_)), "{error}");
     assert_eq!(server.count(), 0);
 }

@@ -163,7 +163,7 @@ async fn the_start_waits_for_addresses_but_not_forever() {
         assert_eq!(start.elapsed(), 10 * SECOND, "{failure:?}");
 
         let error = client.clone().oneshot(get("/")).await.unwrap_err();
-        assert!(matches!(error.cause, FailureCause::NoBackend(_)), "{error}");
+        assert!(error.downcast_ref::<voussoir_balance::NoBackend>().is_some(), "{error}");
 
         resolver.set(Answer::Ports(0..1));
         sleep(2 * SECOND).await;

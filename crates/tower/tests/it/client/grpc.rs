@@ -15,11 +15,9 @@ use tonic_types::{ErrorDetails, StatusExt};
 use tower::util::BoxCloneSyncService;
 use tower::{Layer, ServiceBuilder, ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
-use voussoir_breaker::{BreakerState, Bulkhead, CircuitBreaker, Policy, StopReason};
+use voussoir_breaker::{AttemptError, BreakerState, Bulkhead, CircuitBreaker, Policy, StopReason};
 use voussoir_ratelimit::TokenBucket;
-use voussoir_tower::{
-    Balanced, BulkheadLayer, FailureCause, PolicyLayer, ReplayBody, RequestError,
-};
+use voussoir_tower::{Balanced, BulkheadLayer, PolicyLayer, ReplayBody, RequestError};
 
 use super::clients::{retry, with_breaker};
 use super::server::{Reply, TestServer};
@@ -110,7 +108,7 @@ async fn failures_in_the_head_and_in_the_trailers_open_the_breaker() {
     assert!(refused.get_details_retry_info().is_some());
     let source = std::error::Error::source(&refused).unwrap();
     let error = source.downcast_ref::<RequestError>().unwrap();
-    assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
+    assert!(matches!(error.cause, AttemptError::Open(_)), "{error}");
     assert_eq!(server.count(), 2);
 }
 

@@ -9,8 +9,8 @@ use futures_util::stream;
 use http::Extensions;
 use reqwest::{Body, Client, Request, Response};
 use reqwest_middleware::{ClientBuilder, Error, Middleware, Next};
-use voussoir_breaker::{CircuitBreaker, Deadline, Policy, StopReason};
-use voussoir_tower::{FailureCause, PolicyLayer, RequestError};
+use voussoir_breaker::{AttemptError, CircuitBreaker, Deadline, Policy, StopReason};
+use voussoir_tower::{PolicyLayer, RequestError};
 
 use super::clients::{hedge, retry};
 use super::server::{Reply, TestServer};
@@ -26,7 +26,7 @@ fn builder(layer: PolicyLayer) -> ClientBuilder {
     ClientBuilder::new(Client::builder().no_proxy().build().unwrap()).with(layer)
 }
 
-fn cause(error: &Error) -> &FailureCause {
+fn cause(error: &Error) -> &AttemptError<tower::BoxError> {
     let Error::Middleware(error) = error else { panic!("{error}") };
     &error.downcast_ref::<RequestError>().unwrap().cause
 }
@@ -137,11 +137,11 @@ async fn errors_say_who_has_ended_the_request() {
 
     let request = client.get(server.url()).with_extension(Deadline::within(SHORT));
     let error = request.send().await.unwrap_err();
-    assert!(matches!(cause(&error), FailureCause::TimedOut(_)), "{error}");
+    assert!(matches!(cause(&error), AttemptError::TimedOut(_)), "{error}");
 
     policy.breaker().unwrap().isolate();
     let error = client.get(server.url()).send().await.unwrap_err();
-    assert!(matches!(cause(&error), FailureCause::Open(_)), "{error}");
+    assert!(matches!(cause(&error), AttemptError::Open(_)), "{error}");
 }
 
 #[tokio::test]

@@ -15,10 +15,11 @@ use tokio::time::Instant;
 use tower::{Layer, ServiceExt};
 use voussoir_balance::{Algorithm, Backend, Balancer};
 use voussoir_breaker::{
-    BreakerEvent, CircuitBreaker, Policy, PolicyBuilder, PolicyRegistry, Retry, StopReason,
+    AttemptError, BreakerEvent, CircuitBreaker, Policy, PolicyBuilder, PolicyRegistry, Retry,
+    StopReason,
 };
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
-use voussoir_tower::{Balanced, FailureCause, PolicyLayer};
+use voussoir_tower::{Balanced, PolicyLayer};
 
 use super::clients::{get, request, reqwest};
 
@@ -146,7 +147,7 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
 
     assert!(send(60).await.is_ok());
     let error = send(45).await.map(drop).unwrap_err();
-    assert!(matches!(error.cause, FailureCause::RateLimited(_)));
+    assert!(matches!(error.cause, AttemptError::RateLimited(_)));
     assert_eq!((error.stop, error.retry_after()), (StopReason::RateLimited, Some(45 * SECOND)));
 }
 

@@ -15,8 +15,8 @@ use proptest::prelude::*;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-use voussoir_breaker::{Backoff, Policy, Retry, StopReason};
-use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
+use voussoir_breaker::{AttemptError, Backoff, Policy, Retry, StopReason};
+use voussoir_tower::{PolicyLayer, ReplayBody};
 
 use super::clients::{clients, retry};
 use super::server::{Reply, TestServer};
@@ -265,7 +265,7 @@ async fn uploads_that_race_with_answers_arrive_whole_or_not_at_all() {
             let stop = match result.unwrap() {
                 Ok(response) => response.extensions().get().copied(),
                 Err(error) => {
-                    assert!(matches!(error.cause, FailureCause::Inner(_)), "{name}: {error}");
+                    assert!(matches!(error.cause, AttemptError::Inner(_)), "{name}: {error}");
                     Some(error.stop)
                 }
             };

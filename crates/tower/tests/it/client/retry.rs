@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::body::Body;
 use http::{Method, Request, StatusCode};
 use tower::{Layer, Service, ServiceExt};
-use voussoir_breaker::{CircuitBreaker, Policy, PolicyRegistry, StopReason};
-use voussoir_tower::{FailureCause, PolicyLayer};
+use voussoir_breaker::{AttemptError, CircuitBreaker, Policy, PolicyRegistry, StopReason};
+use voussoir_tower::PolicyLayer;
 
 use super::clients::{clients, get, hyper, request, retry};
 use super::server::{Reply, TestServer};
@@ -58,7 +58,7 @@ async fn a_long_body_is_sent_once_and_the_result_says_why() {
             let stop = match layer.layer(client.clone()).oneshot(request).await {
                 Ok(response) => *response.extensions().get().unwrap(),
                 Err(error) => {
-                    let timed_out = matches!(error.cause, FailureCause::TimedOut(_));
+                    let timed_out = matches!(error.cause, AttemptError::TimedOut(_));
                     assert_eq!(timed_out, matches!(failure, Reply::Hang), "{name}: {error}");
                     error.stop
                 }
@@ -128,7 +128,7 @@ async fn each_host_has_its_own_policy() {
 
     service.ready().await.unwrap().call(get(&broken.url())).await.unwrap();
     let refused = service.ready().await.unwrap().call(get(&broken.url())).await.unwrap_err();
-    assert!(matches!(refused.cause, FailureCause::Open(_)), "{refused}");
+    assert!(matches!(refused.cause, AttemptError::Open(_)), "{refused}");
     service.ready().await.unwrap().call(get(&healthy.url())).await.unwrap();
 }
 
@@ -151,7 +151,7 @@ async fn users_and_capital_letters_do_not_make_another_host() {
     hosts.get("api.example:8080").breaker().unwrap().isolate();
     let client = PolicyLayer::by_host(hosts).layer(hyper());
     let error = client.oneshot(get("http://user1@API.example:8080/")).await.unwrap_err();
-    assert!(matches!(error.cause, FailureCause::Open(_)), "{error}");
+    assert!(matches!(error.cause, AttemptError::Open(_)), "{error}");
 }
 
 #[tokio::test]

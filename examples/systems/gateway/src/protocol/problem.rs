@@ -4,7 +4,9 @@ use bytes::Bytes;
 use http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response, StatusCode};
 use thiserror::Error;
-use voussoir::tower::{FailureCause, RequestError};
+use voussoir::balance::NoBackend;
+use voussoir::breaker::AttemptError;
+use voussoir::tower::RequestError;
 
 /// The reason why the gateway answers a request itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
@@ -163,10 +165,10 @@ impl Problem {
 impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
         match &error.cause {
-            FailureCause::TimedOut(_) => Self::ResponseTimeout,
-            FailureCause::Open(_) => Self::BreakerOpen,
-            FailureCause::NoBackend(_) => Self::NoUpstream,
-            FailureCause::Inner(cause) => {
+            AttemptError::TimedOut(_) => Self::ResponseTimeout,
+            AttemptError::Open(_) => Self::BreakerOpen,
+            AttemptError::Inner(cause) if cause.is::<NoBackend>() => Self::NoUpstream,
+            AttemptError::Inner(cause) => {
                 cause.downcast_ref().copied().unwrap_or(Self::BadResponse)
             }
             _ => Self::Overloaded,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use http::{HeaderMap, StatusCode};
 use voussoir::breaker::ErrorClass;
-use voussoir::tower::{Classify, DefaultClassifier, FailureCause, RequestError};
+use voussoir::tower::{Classify, DefaultClassifier, RequestError};
 
 use crate::protocol::grpc::{self, code};
 use crate::protocol::problem::Problem;
@@ -39,7 +39,7 @@ impl Classify for Classifier {
 
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass {
         let problem = match error.downcast_ref::<RequestError>() {
-            Some(RequestError { cause: FailureCause::Inner(cause), .. }) => cause.downcast_ref(),
+            Some(error) => RequestError::downcast_ref(error),
             _ => error.downcast_ref(),
         };
 
