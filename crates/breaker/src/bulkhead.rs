@@ -34,9 +34,6 @@ use self::sync::Mutex;
 use crate::error::BulkheadError;
 use crate::event::BreakerEvent;
 
-/// The timers of tokio stand still while a thread blocks their runtime. This clock has a timer of its own.
-pub(crate) static BLOCKING_TIMER: Clock = Clock::wall();
-
 /// A concurrency limit with load shedding: calls beyond the limit wait in a queue or are rejected.
 ///
 /// It works like a semaphore with a bounded queue, and shares its permits fairly among clients. A call that waits in
@@ -215,7 +212,7 @@ impl Bulkhead {
     ///
     /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
     pub fn acquire(&self) -> Result<BulkheadPermit, BulkheadError> {
-        block_on(self.acquire_within(Duration::MAX, &BLOCKING_TIMER))
+        block_on(self.acquire_within(Duration::MAX, || self.shared.options.clock.for_thread()))
     }
 
     /// Takes a permit. Waits while none is free. Dropping the future cancels the call, and removes it from the queue.
@@ -224,7 +221,7 @@ impl Bulkhead {
     ///
     /// Returns an error if the queue is full, the wait takes too long, or the limit is 0.
     pub async fn acquire_async(&self) -> Result<BulkheadPermit, BulkheadError> {
-        self.acquire_within(Duration::MAX, &self.shared.options.clock).await
+        self.acquire_within(Duration::MAX, || self.shared.options.clock.clone()).await
     }
 
     /// Returns the number of permits.
@@ -258,7 +255,8 @@ impl Bulkhead {
         Some(BulkheadPermit::new(&self.shared, lease))
     }
 
-    fn new(options: BulkheadBuilder) -> Self {
+    fn new(mut options: BulkheadBuilder) -> Self {
+        options.clock = options.clock.steady();
         let shared = Shared {
             hasher: RandomState::new(),
             free_permits: FreePermits::new(options.limit),
@@ -286,22 +284,22 @@ impl Bulkhead {
     pub(crate) async fn acquire_within(
         &self,
         time: Duration,
-        timer: &Clock,
+        timer: impl FnOnce() -> Clock,
     ) -> Result<BulkheadPermit, BulkheadError> {
         match self.take() {
             Some(permit) => Ok(permit),
             // Boxed, so that calls that do not wait reserve no space for timers.
-            None => self.conclude(Box::pin(self.wait(time, timer)).await),
+            None => self.conclude(Box::pin(self.wait(time, timer())).await),
         }
     }
 
-    async fn wait(&self, time: Duration, timer: &Clock) -> Result<Lease, BulkheadError> {
+    async fn wait(&self, time: Duration, timer: Clock) -> Result<Lease, BulkheadError> {
         let Self { shared, client } = self;
         let time = time.min(shared.options.max_wait);
         let call = shared.change(|state| state.join(*client, time))?;
         let waiter = Waiter { bulkhead: self, call };
 
-        match select(pin!(waiter.take_permit(timer)), pin!(timer.timer(time))).await {
+        match select(pin!(waiter.take_permit(&timer)), pin!(timer.timer(time))).await {
             Either::Left((taken, _)) => taken,
             Either::Right(_) => {
                 Err(shared.with_state(|state| state.explain(*client, BulkheadError::TimedOut)))

@@ -17,7 +17,6 @@ use voussoir_core::internal::Random;
 use voussoir_core::{Clock, Nanos};
 
 use crate::list::replace_or_push;
-use crate::steady_time::SteadyTime;
 
 /// A lifetime begins on the coarse clock if it is at least this many times as long as the clock's lag.
 const MIN_LAGS: u32 = 32;
@@ -42,7 +41,7 @@ pub(crate) struct Lifetimes {
     clock: Clock,
     lag: Duration,
     /// The time of the coarse clock.
-    time: SteadyTime,
+    recent: Nanos,
     /// The exact time is at most this.
     latest: Nanos,
     /// Read at most once in an operation, so that no entry expires in the middle of one.
@@ -66,7 +65,7 @@ impl Lifetimes {
             last_checked: 0,
             lag: clock.lag(),
             clock,
-            time: SteadyTime::default(),
+            recent: Nanos::ZERO,
             latest: Nanos::ZERO,
             exact_time: OnceCell::new(),
             random: Random::from_entropy(),
@@ -138,7 +137,7 @@ impl Lifetimes {
     /// Decides randomly whether a read refreshes the value.
     #[inline]
     pub(crate) fn draw_refresh(&mut self, slot: usize) -> bool {
-        let now = self.time.now();
+        let now = self.recent;
         let Some(life) = self.slots.get(slot).filter(|life| life.refresh_from < now) else {
             return false;
         };
@@ -150,7 +149,7 @@ impl Lifetimes {
 
     pub(crate) fn postpone_refresh(&mut self, slot: usize) {
         if let Some(life) = self.slots.get_mut(slot) {
-            let pause_end = self.time.now().saturating_add(self.options.refresh_ahead / 4);
+            let pause_end = self.recent.saturating_add(self.options.refresh_ahead / 4);
             life.refresh_from = life.refresh_from.max(pause_end);
         }
     }
@@ -186,7 +185,8 @@ impl Lifetimes {
     // Not inlined, so that a hit without expiry is small enough to be inlined itself.
     #[inline(never)]
     fn advance(&mut self) {
-        self.latest = self.time.advance(self.clock.recent()).saturating_add(self.lag);
+        self.recent = self.clock.recent();
+        self.latest = self.recent.saturating_add(self.lag);
         self.exact_time.take();
     }
 
@@ -198,20 +198,20 @@ impl Lifetimes {
     /// Returns whether the exact time is before `end`.
     #[inline]
     fn is_before(&self, end: Nanos) -> bool {
-        self.latest < end || (self.time.now() < end && self.exact_now() < end)
+        self.latest < end || (self.recent < end && self.exact_now() < end)
     }
 
     /// Returns when a lifetime that begins now ends: never late, and early by at most the lag.
     #[inline]
     fn end_of(&self, life: Duration) -> Nanos {
         let is_short = life < self.lag.saturating_mul(MIN_LAGS);
-        let now = if is_short { self.exact_now() } else { self.time.now() };
+        let now = if is_short { self.exact_now() } else { self.recent };
         now.saturating_add(life)
     }
 
     #[cold]
     fn exact_now(&self) -> Nanos {
-        *self.exact_time.get_or_init(|| self.time.at(self.clock.now()))
+        *self.exact_time.get_or_init(|| self.clock.now())
     }
 
     fn with_jitter(&mut self, ttl: Duration) -> Duration {

@@ -138,7 +138,6 @@ mod maintenance;
 pub mod observe;
 mod shard;
 mod stats;
-mod steady_time;
 mod update;
 mod wakers;
 mod weak;

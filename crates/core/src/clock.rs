@@ -6,6 +6,7 @@ pub(crate) mod manual;
 #[cfg_attr(target_os = "linux", path = "clock/linux.rs")]
 #[cfg_attr(not(target_os = "linux"), path = "clock/portable.rs")]
 mod os;
+mod steady;
 mod system;
 
 use std::fmt;
@@ -13,10 +14,11 @@ use std::future::pending;
 use std::mem::discriminant;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::Nanos;
 use manual::ManualClock;
+use steady::SteadyTime;
 
 /// A source of time, together with the timer that waits for it.
 ///
@@ -61,6 +63,11 @@ use manual::ManualClock;
 /// Cargo turns that feature on for benchmarks too if it is among your dev-dependencies, which makes them slower than
 /// your service.
 ///
+/// # If the time is set back
+///
+/// Caches, policies, circuit breakers, bulkheads, balancers, and middleware only measure durations, so they ignore a step
+/// back. Rate limiters, ids, and hybrid clocks need the time of day, and their pages say what they do.
+///
 /// # Limits
 ///
 /// tokio's paused time is for async calls. A blocking call that must wait for it panics, because that time would never
@@ -87,6 +94,15 @@ enum Source {
     Manual(ManualClock),
     Custom(Arc<Custom>),
     Ticking(Arc<Ticking>),
+    Steady(Arc<Steady>),
+    /// Another clock with timers that need no runtime.
+    Thread(Arc<Clock>),
+}
+
+/// Another clock without its steps back.
+struct Steady {
+    inner: Clock,
+    time: SteadyTime,
 }
 
 /// Another clock with a simulated coarse reading.
@@ -170,6 +186,31 @@ impl Clock {
         Self(Source::Custom(Arc::new(Custom { now: Box::new(now), sleep: Box::new(sleep) })))
     }
 
+    /// Returns this clock without its steps back, for types that only measure durations. Not part of the public API.
+    ///
+    /// Only its clones show the same time. Threads can still use their readings out of order.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn steady(&self) -> Self {
+        match self.0 {
+            Source::Wall | Source::Manual(_) | Source::Custom(_) => {
+                let steady = Steady { inner: self.clone(), time: SteadyTime::default() };
+                Self(Source::Steady(Arc::new(steady)))
+            }
+            _ => self.clone(),
+        }
+    }
+
+    /// Returns this clock for a caller that blocks its thread. Not part of the public API.
+    ///
+    /// It waits in real time and without a runtime, because the blocked thread may be the one that would drive the
+    /// runtime's timers. A [`sleep`](Self::sleep) advances a manual clock instead, because its test runs on this thread.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_thread(&self) -> Self {
+        Self(Source::Thread(Arc::new(self.clone())))
+    }
+
     /// Returns the current time.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a call costs as much as the rest of an id")]
@@ -214,6 +255,8 @@ impl Clock {
             Source::Wall => system::sleep_without_runtime(time).await,
             Source::Manual(clock) => clock.sleep(time).await,
             Source::Custom(clock) => (clock.sleep)(time).await,
+            // Boxed, so that the futures of tasks stay small.
+            Source::Thread(clock) => Box::pin(clock.sleep_on_thread(time)).await,
             _ => system::sleep(time).await,
         }
     }
@@ -222,9 +265,10 @@ impl Clock {
     /// the public API.
     #[doc(hidden)]
     pub async fn timer(&self, time: Duration) {
-        match self.as_manual() {
-            Some(clock) => clock.timer(time).await,
-            None => self.sleep(time).await,
+        match self.exact_source() {
+            Source::Manual(clock) => clock.timer(time).await,
+            Source::Thread(_) => system::sleep_without_runtime(time).await,
+            _ => self.sleep(time).await,
         }
     }
 
@@ -252,8 +296,26 @@ impl Clock {
         system::time_of_day().as_nanos().wrapping_sub(now).cast_signed()
     }
 
+    async fn sleep_on_thread(&self, time: Duration) {
+        if let Some(manual) = self.as_manual() {
+            return manual.advance(time);
+        }
+
+        let start = self.now();
+        let real_start = Instant::now();
+        system::sleep_without_runtime(time).await;
+
+        // If the clock stands still, the caller would never reach its deadline.
+        let has_slept = !real_start.elapsed().is_zero();
+        let is_paused = self.can_pause() && has_slept && self.now() == start;
+        assert!(
+            !is_paused,
+            "a blocking call cannot wait while tokio's time is paused: use the async call, or a ManualClock"
+        );
+    }
+
     /// Returns whether this clock follows tokio's time in a build whose tests can pause it.
-    pub(crate) fn can_pause(&self) -> bool {
+    fn can_pause(&self) -> bool {
         match self.exact_source() {
             #[cfg(feature = "tokio")]
             Source::Tokio => true,
@@ -286,6 +348,8 @@ impl Clock {
             Source::Manual(clock) => clock.now(),
             Source::Custom(clock) => (clock.now)(),
             Source::Ticking(clock) => clock.exact.now(),
+            Source::Steady(clock) => clock.time.advance(|| clock.inner.now()),
+            Source::Thread(clock) => clock.now(),
         }
     }
 
@@ -299,6 +363,7 @@ impl Clock {
     fn exact_source(&self) -> &Source {
         match &self.0 {
             Source::Ticking(clock) => clock.exact.exact_source(),
+            Source::Steady(clock) => clock.inner.exact_source(),
             source => source,
         }
     }
@@ -317,6 +382,8 @@ impl PartialEq for Clock {
             (Source::Manual(one), Source::Manual(other)) => one.is_clone_of(other),
             (Source::Custom(one), Source::Custom(other)) => Arc::ptr_eq(one, other),
             (Source::Ticking(one), Source::Ticking(other)) => Arc::ptr_eq(one, other),
+            (Source::Steady(one), Source::Steady(other)) => Arc::ptr_eq(one, other),
+            (Source::Thread(one), Source::Thread(other)) => one == other,
             (one, other) => discriminant(one) == discriminant(other),
         }
     }
@@ -338,6 +405,8 @@ impl fmt::Debug for Clock {
             Source::Manual(clock) => clock.fmt(f),
             Source::Custom(_) => f.write_str("Clock::new(..)"),
             Source::Ticking(clock) => write!(f, "{:?}.with_tick(..)", clock.exact),
+            Source::Steady(clock) => clock.inner.fmt(f),
+            Source::Thread(clock) => clock.fmt(f),
         }
     }
 }

@@ -6,16 +6,11 @@ use crate::Nanos;
 
 const BUCKETS: usize = 10;
 
-/// The longest time that a thread is assumed to stop between reading the clock and using the window.
-const MAX_DELAY: Duration = Duration::from_secs(60);
-
 /// A sliding window of calls, in ten buckets.
 ///
 /// A call counts for more than nine tenths of the period, and at most for all of it.
 ///
 /// Threads can report their times out of order, so a call with an earlier time counts in the newest bucket.
-/// If the time lies more than a minute before that bucket, the clock was set back. The window then starts
-/// again. Otherwise, old failures would count until the clock has caught up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailureWindow {
     /// The newest bucket is the first one.
@@ -69,9 +64,7 @@ impl FailureWindow {
 
     fn slide(&mut self, now: Nanos) {
         let current = now.as_nanos() / self.bucket_nanos;
-        let is_set_back =
-            now.saturating_add(MAX_DELAY).as_nanos() < self.newest * self.bucket_nanos;
-        if is_set_back || current.saturating_sub(self.newest) >= BUCKETS as u64 {
+        if current.saturating_sub(self.newest) >= BUCKETS as u64 {
             self.clear();
             self.newest = current;
         }

@@ -270,16 +270,13 @@ impl State {
     /// These calls are skipped until they are polled.
     fn expire_reservations(&mut self, now: Nanos) -> usize {
         let mut expired = 0;
-        loop {
-            let first =
-                self.reservations.first().filter(|(at, _)| at.saturating_add(RESERVED_FOR) <= now);
-            // If the clock was set back, a reservation would last until the clock has caught up.
-            let last = self.reservations.last().filter(|(at, _)| *at > now);
-            let Some(&(woken_at, call)) = first.or(last) else { return expired };
-
+        while let Some(&(woken_at, call)) = self.reservations.first()
+            && woken_at.saturating_add(RESERVED_FOR) <= now
+        {
             self.end_reservation(self.calls[&call].client, (woken_at, call), now);
             expired += 1;
         }
+        expired
     }
 
     fn end_reservation(&mut self, client: Client, reservation: (Nanos, u64), now: Nanos) {

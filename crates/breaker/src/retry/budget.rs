@@ -5,7 +5,6 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use voussoir_core::Nanos;
@@ -26,9 +25,6 @@ const TIMEOUT_COST: f64 = 10.0;
 
 /// The lowest balance. Many retries can time out together, and their debt must not outlast the outage by much.
 const MIN_TOKENS: f64 = -10.0;
-
-/// Threads report their times out of order. If a time is older than this, the clock was set back.
-const MAX_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(crate) struct RetryBudget {
@@ -76,7 +72,6 @@ impl RetryBudget {
     /// Takes the token for a retry, unless the budget is used up.
     pub(crate) fn try_reserve(self: &Arc<Self>, now: Nanos) -> Option<Reservation> {
         let mut bucket = self.lock();
-        bucket.restart_if_set_back(now);
         bucket.advance(now);
         if bucket.tokens < 1.0 {
             return None;
@@ -139,13 +134,5 @@ impl Bucket {
             // Over many short steps, this is an exponential decay, without the cost of `exp`.
             RESERVE + (self.tokens - RESERVE) / (1.0 + elapsed / FADE_SECONDS)
         };
-    }
-
-    /// Without this, tokens would neither refill nor decay until the clock has caught up.
-    fn restart_if_set_back(&mut self, now: Nanos) {
-        if now.saturating_add(MAX_DELAY) < self.updated {
-            self.tokens = self.tokens.min(RESERVE);
-            self.updated = now;
-        }
     }
 }

@@ -63,12 +63,7 @@ impl Pause {
     }
 
     /// Decides whether an attempt may start, as a limiter would.
-    pub(super) fn peek(&mut self, now: Nanos) -> Decision {
-        if now.saturating_add(2 * MAX_PAUSE) < self.end {
-            // The clock was set back.
-            *self = Self::default();
-        }
-
+    pub(super) fn peek(&self, now: Nanos) -> Decision {
         let wait = self.due(now).saturating_duration_since(now);
         if !wait.is_zero() {
             return Decision::deny(u32::MAX, 1, 0, wait, wait);

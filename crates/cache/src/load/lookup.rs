@@ -8,7 +8,7 @@ use std::thread;
 
 use voussoir_core::Nanos;
 
-use super::table::{Access, Backoff, LoadId, LoadTable};
+use super::table::{Access, ErrorBackoff, LoadId, LoadTable};
 use crate::cache::Cache;
 use crate::error::{BackgroundTimeout, Failure, LoadError, SharedResult, downcast};
 use crate::event::CacheEvent;
@@ -196,8 +196,8 @@ impl<K: Eq, V> RunningLoad<K, V> {
 
         if let Some(failure) = failure.filter(|_| self.backs_off_after_failure) {
             let now = options.clock.now();
-            let time = now..now.saturating_add(options.error_backoff);
-            shard.loads.begin_backoff(Backoff { hash: self.id.hash, key, failure, time });
+            let end = now.saturating_add(options.error_backoff);
+            shard.loads.begin_backoff(ErrorBackoff { hash: self.id.hash, key, failure, end }, now);
         }
     }
 }

@@ -153,8 +153,7 @@ where
         let mut shard = self.lock(hash);
         let lookup = match shard.loads.backoff_of(hash, key) {
             Some(backoff)
-                if backoff.time.contains(&self.0.options.clock.now())
-                    && shard.peek(hash, key).is_none() =>
+                if self.0.options.clock.now() < backoff.end && shard.peek(hash, key).is_none() =>
             {
                 let failure = backoff.failure.clone();
                 shard.stats.misses += 1;

@@ -4,7 +4,6 @@
 //! stale data cannot return. A key can have several loads, but only one is open for each kind of caller.
 
 use std::borrow::Borrow;
-use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use hashbrown::HashTable;
@@ -23,7 +22,7 @@ pub(crate) type Filter<K, V> = Arc<dyn Fn(&K, &V) -> bool + Send + Sync>;
 
 pub(crate) struct LoadTable<K, V> {
     loads: HashTable<Load<K, V>>,
-    backoffs: HashTable<Backoff<K>>,
+    backoffs: HashTable<ErrorBackoff<K>>,
     started: u64,
 }
 
@@ -53,12 +52,11 @@ pub(crate) enum Access<V> {
 }
 
 /// The error backoff of a key whose last load has failed.
-pub(crate) struct Backoff<K> {
+pub(crate) struct ErrorBackoff<K> {
     pub(crate) hash: u64,
     pub(crate) key: K,
     pub(crate) failure: Failure,
-    /// A range, so that a clock that is set back ends the backoff instead of extending it.
-    pub(crate) time: Range<Nanos>,
+    pub(crate) end: Nanos,
 }
 
 impl<K, V> Load<K, V> {
@@ -155,7 +153,7 @@ impl<K, V> LoadTable<K, V> {
         });
     }
 
-    pub(crate) fn begin_backoff(&mut self, backoff: Backoff<K>)
+    pub(crate) fn begin_backoff(&mut self, backoff: ErrorBackoff<K>, now: Nanos)
     where
         K: Eq,
     {
@@ -163,20 +161,20 @@ impl<K, V> LoadTable<K, V> {
 
         // The table grows only for backoffs that have not ended. The spare capacity makes such sweeps rare.
         if self.backoffs.len() == self.backoffs.capacity() {
-            self.remove_ended_backoffs(backoff.time.start);
+            self.remove_ended_backoffs(now);
             self.backoffs.reserve(self.backoffs.len(), |backoff| spread(backoff.hash));
         }
         self.backoffs.insert_unique(spread(backoff.hash), backoff, |backoff| spread(backoff.hash));
     }
 
-    pub(crate) fn backoff_of<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<&Backoff<K>>
+    pub(crate) fn backoff_of<Q: Eq + ?Sized>(&self, hash: u64, key: &Q) -> Option<&ErrorBackoff<K>>
     where
         K: Borrow<Q>,
     {
         self.backoffs.find(spread(hash), |backoff| backoff.key.borrow() == key)
     }
 
-    pub(crate) fn backoffs(&self) -> impl Iterator<Item = &Backoff<K>> {
+    pub(crate) fn backoffs(&self) -> impl Iterator<Item = &ErrorBackoff<K>> {
         self.backoffs.iter()
     }
 
@@ -188,7 +186,7 @@ impl<K, V> LoadTable<K, V> {
     }
 
     pub(crate) fn remove_ended_backoffs(&mut self, now: Nanos) {
-        self.backoffs.retain(|backoff| backoff.time.contains(&now));
+        self.backoffs.retain(|backoff| now < backoff.end);
         self.backoffs.shrink_to_fit(|backoff| spread(backoff.hash));
     }
 

@@ -341,8 +341,10 @@ impl<K: Sync + 'static, V: Sync + 'static> WriteBehindBuilder<K, V> {
     ///
     /// Returns an error if `batch_size` or `timeout` is 0, if `capacity` is less than `batch_size`,
     /// or if `backoff` is more than `max_backoff`.
-    pub fn build(self, store: impl Store<K, V>) -> Result<WriteBehind<K, V>, ConfigError> {
+    pub fn build(mut self, store: impl Store<K, V>) -> Result<WriteBehind<K, V>, ConfigError> {
         self.options.check()?;
+        self.options.clock = self.options.clock.steady();
+
         Ok(WriteBehind(Arc::new(Shared {
             clock: self.options.clock.clone(),
             timeout: self.options.timeout,

@@ -18,7 +18,6 @@ use super::pending::{Change, Merge, Pending, Position};
 use super::schedule::{Origin, Retry, Schedule};
 use super::store::{BatchError, StoreError, Write};
 use crate::error::DynError;
-use crate::steady_time::SteadyTime;
 
 /// Counts of the changes in a [`WriteBehind`](super::WriteBehind).
 ///
@@ -77,7 +76,6 @@ pub(super) struct Queue<K, V> {
     reported: u64,
     last_error: Option<Arc<DynError>>,
     stats: WriteStats,
-    time: SteadyTime,
     /// Random, so that other queues and later processes have other ids.
     first_id: u64,
 }
@@ -93,7 +91,6 @@ impl<K, V> Queue<K, V> {
             reported: 0,
             last_error: None,
             stats: WriteStats::default(),
-            time: SteadyTime::default(),
             first_id: Random::from_entropy().next_u64(),
             options,
         }
@@ -128,8 +125,8 @@ impl<K, V> Queue<K, V> {
         Err(FlushError { pending, abandoned, writes, last_error: self.last_error.clone() })
     }
 
-    fn now(&mut self) -> Nanos {
-        self.time.advance(self.options.clock.now())
+    fn now(&self) -> Nanos {
+        self.options.clock.now()
     }
 }
 

@@ -247,7 +247,7 @@ impl CacheLayer {
     /// Sets the clock by which responses age and requests wait. With [`Clock::wall`], they also age while the machine is suspended.
     #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
-        Self { clock: clock.into(), ..self }
+        Self { clock: clock.into().steady(), ..self }
     }
 
     /// Removes all responses for a URL, given without its scheme and with its host in lowercase, for example

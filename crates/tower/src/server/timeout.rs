@@ -70,7 +70,7 @@ impl TimeoutLayer {
     /// Sets the clock of the timeout and the [`Deadline`], [`Clock::system`] by default.
     #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
-        Self { clock: clock.into(), ..self }
+        Self { clock: clock.into().steady(), ..self }
     }
 
     /// Returns how many requests have timed out in this layer and its clones.

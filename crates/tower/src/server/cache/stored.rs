@@ -88,10 +88,9 @@ impl StoredResponse {
         })
     }
 
-    /// Returns whether the response is younger than its lifetime plus `grace`. Its age is unknown if the clock was
-    /// set back.
+    /// Returns whether the response is younger than its lifetime plus `grace`.
     pub(super) fn is_usable(&self, now: Nanos, grace: Duration) -> bool {
-        self.call.end <= now && self.age(now) < self.lifetime.saturating_add(grace)
+        self.age(now) < self.lifetime.saturating_add(grace)
     }
 
     /// Returns the response for a client with these headers.

@@ -80,7 +80,7 @@ impl IdempotencyTable {
     /// Sets the clock by which responses expire.
     #[must_use]
     pub fn clock(self, clock: impl Into<Clock>) -> Self {
-        Self { clock: clock.into(), ..self }
+        Self { clock: clock.into().steady(), ..self }
     }
 
     /// Returns how many bytes of the capacity are stored or reserved.
