@@ -44,14 +44,17 @@ fn delays_are_the_same() {
     let theirs = ExponentialBuilder::new().with_min_delay(2 * SECOND).without_max_times();
     assert_same_delays(theirs.build(), &doubling);
     assert_same_delays(theirs.with_max_delay(9 * SECOND).build(), &capped);
-    assert_same_delays(theirs.with_factor(3.0).build().take(3), &steps(SECOND, [2, 6, 18]));
+    assert_same_delays(theirs.with_factor(3.0).build(), &doubling.clone().factor(3.0));
     assert_same_delays(ConstantBuilder::new().build(), &fixed);
     assert_same_delays(FibonacciBuilder::new().build(), &steps(SECOND, [1, 1, 2]));
 
     let theirs = || ExponentialBackoff::from_millis(2);
     assert_same_delays(theirs().factor(50), &Backoff::exponential(100 * MS));
     assert_same_delays(theirs().factor(1000).max_delay(9 * SECOND), &capped);
-    assert_same_delays(ExponentialBackoff::from_millis(10).take(3), &steps(MS, [10, 100, 1000]));
+    assert_same_delays(
+        ExponentialBackoff::from_millis(10).take(3),
+        &Backoff::exponential(10 * MS).factor(10.0),
+    );
     assert_same_delays(FixedInterval::new(SECOND), &fixed);
 
     assert_same_delays(backoff::constant(SECOND), &fixed);
@@ -95,7 +98,7 @@ fn a_plain_retry_ends_as_in_backon() {
         let mut ours = Vec::new();
         let should_retry = |(): &(), delay| {
             ours.extend(is_transient.then_some(delay));
-            is_transient
+            is_transient.then_some(delay)
         };
         let result = Retry::new(Backoff::exponential(MS)).call_if(|| FAILURE, should_retry);
         assert_eq!((their_result, theirs), (result, ours));
@@ -234,6 +237,26 @@ async fn recloser_opens_one_call_later() {
         let success = || ready(Ok::<(), ()>(()));
         let is_closed = AsyncRecloser::from(theirs).call(success()).await.is_ok();
         assert_eq!(ours.call_once_async(success()).await.is_ok(), is_closed);
+    }
+}
+
+#[test]
+fn an_outage_after_a_healthy_time_opens_the_breaker_no_later_than_recloser() {
+    for calls_per_second in [1, 20, 1_000, 10_000] {
+        let clock = ManualClock::new();
+        let theirs = Recloser::custom().error_rate(0.5).closed_len(100).open_wait(HOUR).build();
+        let ours =
+            CircuitBreaker::builder().failure_rate(0.5).min_calls(100).consecutive_failures(50);
+        let ours = Policy::builder().breaker(ours.open_for(HOUR)).clock(&clock).build().unwrap();
+
+        for (pattern, expected) in [(".", 1_000), ("x", 50)] {
+            let admitted_by_us = admitted(pattern, |work| {
+                clock.advance(SECOND / calls_per_second);
+                ours.call(|_| work())
+            });
+            assert_eq!(admitted(pattern, |work| theirs.call(work)), expected);
+            assert_eq!(admitted_by_us, expected, "{calls_per_second}/s");
+        }
     }
 }
 

@@ -30,6 +30,7 @@ const DRAWERS: &[Drawer] = &[
     ("breaker", breaker::draw),
     ("breaker", retry::draw),
     ("cache", cache::draw),
+    ("core", retry::draw_backoff),
     ("hashring", hashring::draw),
     ("idgen", idgen::draw),
     ("ratelimit", ratelimit::draw),

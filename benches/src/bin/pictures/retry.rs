@@ -14,7 +14,11 @@ use voussoir_benches::svg::{Picture, WIDTH};
 use super::File;
 
 pub(super) fn draw() -> Vec<File> {
-    vec![("herd.svg", herd()), ("outage.svg", outage())]
+    vec![("outage.svg", outage())]
+}
+
+pub(super) fn draw_backoff() -> Vec<File> {
+    vec![("herd.svg", herd())]
 }
 
 const BASE: Duration = Duration::from_millis(100);

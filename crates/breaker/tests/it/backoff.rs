@@ -15,6 +15,9 @@ fn delays_follow_their_text() {
         ("fixed 5s cap 2s", [2; 6]),
         ("exponential 10s", [10, 10, 20, 40, 60, 60]),
         ("exponential 10s cap 1h", [10, 10, 20, 40, 80, 3600]),
+        ("exponential 8s factor 1.5", [8, 8, 12, 18, 27, 60]),
+        ("exponential 8s factor 1", [8; 6]),
+        ("exponential 0s factor inf", [0; 6]),
         ("exponential 2m", [120; 6]),
         ("steps 1s 5s 5m", [1, 1, 5, 300, 300, 300]),
     ] {
@@ -57,6 +60,9 @@ fn the_error_names_the_wrong_word() {
         ("fixed", 2),
         ("steps soon", 2),
         ("1s cap", 3),
+        ("fixed 1s factor 2", 3),
+        ("exponential 1s factor 0.5", 4),
+        ("exponential 1s factor NaN", 4),
         ("fixed 1s full jitter", 3),
     ] {
         let error = text.parse::<Backoff>().unwrap_err().to_string();
@@ -66,6 +72,18 @@ fn the_error_names_the_wrong_word() {
 }
 
 proptest! {
+    #[test]
+    fn delays_begin_with_the_first_and_never_shrink(
+        first: Duration,
+        factor in prop_oneof![0.0..4.0, prop::num::f64::ANY],
+        failures in 1..200_u32,
+    ) {
+        let backoff = Backoff::exponential(first).factor(factor).cap(Duration::MAX);
+        prop_assert_eq!(backoff.delay(1), first);
+        prop_assert!(backoff.delay(failures) <= backoff.delay(failures + 1));
+        prop_assert_eq!(backoff.to_string().parse(), Ok(backoff));
+    }
+
     #[test]
     fn any_backoff_is_read_back_and_obeys_its_cap(first: Duration, cap: Duration, failures: u32) {
         for backoff in [first.into(), Backoff::exponential(first), Backoff::steps([cap, first]).unwrap()] {

@@ -217,10 +217,25 @@ fn plain_retries_ask_the_condition_before_each_retry() {
         let result = retry.call_if(work, |&error, delay| {
             assert!(error < max_attempts);
             assert_eq!(delay.as_micros(), 1 << (error - 1));
-            error != last
+            (error != last).then_some(delay)
         });
         assert_eq!(result, expected);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plain_retry_waits_as_long_as_its_closure_says() {
+    let start = tokio::time::Instant::now();
+    let mut asked_waits = [Some(7 * SECOND), Some(Duration::ZERO), None].into_iter();
+    let mut times = Vec::new();
+
+    let work = || {
+        times.push(start.elapsed().as_secs());
+        std::future::ready(asked_waits.next().map_or(Ok(()), Err))
+    };
+    let retry = Retry::new(SECOND).max_attempts(4);
+    assert_eq!(retry.call_async_if(work, |asked, delay| asked.or(Some(delay))).await, Ok(()));
+    assert_eq!(times, [0, 7, 7, 8]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -217,7 +217,7 @@ fn a_file_can_describe_each_source() {
 
     for (text, message) in [
         ("ipv6_prefix = 0", "invalid ipv6_prefix 0: expected 1 to 128"),
-        ("header = 'x-real-ip'", "expected `x-forwarded-for` or `forwarded`"),
+        ("header = 'x real ip'", "expected a header name"),
         ("trusted.networks = ['10.0.0.0/33']", "expected a prefix of 0 to 32"),
         ("trust = 'none'", "unknown field `trust`"),
     ] {
@@ -329,4 +329,24 @@ fn a_source_reads_headers() {
     let plain = source("x-forwarded-for");
     let client = plain.0.address(Some(ip("10.0.0.1")), &headers);
     assert_eq!(client, Some(ip("203.0.113.7")));
+}
+
+#[test]
+fn only_the_named_header_of_a_trusted_peer_counts() {
+    let clients = [
+        ("x-forwarded-for", "192.0.2.1", "192.0.2.1"),
+        ("forwarded", "for=192.0.2.2", "192.0.2.2"),
+        ("x-real-ip", "192.0.2.3", "192.0.2.3"),
+        ("CF-Connecting-IP", "2001:db8::4", "2001:db8::4"),
+    ];
+    let headers = clients
+        .iter()
+        .map(|(name, line, _)| (name.parse().unwrap(), line.parse().unwrap()))
+        .collect();
+
+    for (name, _, client) in clients {
+        let Source(source, _) = source(name);
+        assert_eq!(source.address(Some(ip("10.0.0.1")), &headers), Some(ip(client)));
+        assert_eq!(source.address(Some(ip("6.6.6.6")), &headers), Some(ip("6.6.6.6")));
+    }
 }
