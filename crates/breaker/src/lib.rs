@@ -109,8 +109,8 @@
 
 // How to read this crate: a call goes from `policy` to `policy::call`, which repeats it, and to `policy::attempt`,
 // which asks `circuit_breaker` and `bulkhead` for a `permit`. Both keep their rules in a file `state`, without locks.
-// The budgets are beside their options, in `retry` and `hedge`. The rate limit is in `throttle`. Most successes of a
-// busy service take no lock, but are counted in a `tally`.
+// The budgets are beside their options, in `retry` and `hedge`. The rate limit is in `policy::throttle`. Most
+// successes of a busy service take no lock, but are counted in a `tally`.
 mod bulkhead;
 mod circuit_breaker;
 mod deadline;
@@ -118,19 +118,19 @@ mod error;
 mod event;
 mod hedge;
 pub mod observe;
-mod permit;
 mod policy;
 mod registry;
 mod retry;
 mod stats;
 mod stripes;
 mod tally;
-#[cfg(feature = "ratelimit")]
-mod throttle;
 #[cfg(feature = "serde")]
 mod timeout_text;
 
 pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPermit};
+#[doc(hidden)]
+pub use self::circuit_breaker::permit::BorrowedPermit;
+pub use self::circuit_breaker::permit::Permit;
 pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{
@@ -140,14 +140,11 @@ pub use self::error::{
 pub use self::event::BreakerEvent;
 pub use self::hedge::Hedge;
 #[doc(hidden)]
-pub use self::permit::BorrowedPermit;
-pub use self::permit::Permit;
-#[doc(hidden)]
 pub use self::policy::caller::{Caller, ErrorFacts};
+#[cfg(feature = "ratelimit")]
+pub use self::policy::throttle::source::IntoRateLimit;
 pub use self::policy::{Policy, builder::PolicyBuilder, caller::Attempt, retry_loop::RetryLoop};
 pub use self::registry::{PolicyRegistry, builder::PolicyRegistryBuilder};
 pub use self::retry::Retry;
 pub use self::stats::{BreakerState, BreakerStats};
-#[cfg(feature = "ratelimit")]
-pub use self::throttle::source::IntoRateLimit;
 pub use voussoir_core::{Backoff, Clock, ConfigError, ManualClock, Outcome};

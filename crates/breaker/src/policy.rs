@@ -8,6 +8,8 @@ pub(crate) mod caller;
 #[cfg(feature = "ratelimit")]
 mod rate_limit;
 pub(crate) mod retry_loop;
+#[cfg(feature = "ratelimit")]
+pub(crate) mod throttle;
 mod timeouts;
 
 use std::cell::RefCell;
@@ -335,7 +337,7 @@ impl Policy {
     /// Returns whether the policy has clones, or currently rejects or pauses calls.
     pub(crate) fn is_needed(&self) -> bool {
         #[cfg(feature = "ratelimit")]
-        if self.parts.throttle.as_ref().is_some_and(crate::throttle::Throttle::is_paused) {
+        if self.parts.throttle.as_ref().is_some_and(crate::policy::throttle::Throttle::is_paused) {
             return true;
         }
 

@@ -8,7 +8,7 @@ use crate::decision::Decision;
 use crate::gcra::PreparedGcra;
 use crate::limit::Limit;
 use crate::plan::Plan;
-use crate::rate_limit::RestartedLimit;
+use crate::restarted::RestartedLimit;
 use crate::state::{Algorithm, State};
 
 /// A token bucket that takes this long to fill can use the coarse clock, because a tick is a small part of its burst.

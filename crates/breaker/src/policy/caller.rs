@@ -6,9 +6,9 @@ use parking_lot::Mutex;
 use voussoir_core::internal::{AttemptFacts, Ending, judge};
 
 use crate::bulkhead::permit::BulkheadPermit;
+use crate::circuit_breaker::permit::BorrowedPermit;
 use crate::deadline::Deadline;
 use crate::error::{AttemptError, ErrorClass};
-use crate::permit::BorrowedPermit;
 
 /// One attempt of a call.
 #[derive(Clone, Debug, PartialEq)]
