@@ -13,7 +13,7 @@ use voussoir::{cache::Cache, tower::RateLimitLayer};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // Each account may send 3 requests per minute. Unknown API keys get status 401.
+    // Each account gets a burst of 3 requests, then one every 20 s. Unknown API keys get 401.
     let accounts = HashMap::from([("secret", "ada")]);
     let limiter = RateLimiter::new(TokenBucket::per_minute(3));
     let limit = RateLimitLayer::by_key(limiter, move |request| {

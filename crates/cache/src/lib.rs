@@ -29,7 +29,7 @@
 //! | prevent a cache stampede: load a missing value once for all callers (single flight) | [`Cache::get_or_load_async`], [`Cache::get_or_load`] |
 //! | load with a future that borrows, such as from a transaction | [`Cache::get_or_load_scoped_async`] |
 //! | get the loader's own error by value | [`Cache::get_or_insert_async`] |
-//! | load many missing values with one query | [`Cache::get_many_or_load_async`] |
+//! | load many missing values with one query, without stampede protection or `refresh_ahead` | [`Cache::get_many_or_load_async`] |
 //! | keep callers from waiting for reloads (refresh-ahead) | [`CacheBuilder::refresh_ahead`] |
 //! | serve stale values while the database is down or slow (stale-if-error) | [`Cache::get_or_stale_async`] |
 //! | write in batches, with backpressure and without losing writes in an outage | [`write_behind`] |

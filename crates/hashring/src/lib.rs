@@ -84,6 +84,11 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * A key goes from `ring` to its `layout`, which hashes it, and to `points`, which finds the next vnode. `candidates`
+//   walks on from there to different nodes in different zones.
+// * `ring::change` adds and removes nodes, and `ring::diff` compares two rings to make a `plan` of the ranges that move.
+// * `jump`, `maglev`, and `rendezvous` are the other algorithms. A change to `hash` moves the data of users.
 mod candidates;
 mod hash;
 mod jump;

@@ -111,6 +111,11 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * `snowflake` is the handle around `snowflake::rules`, which decides which ids are allowed at which time. `layout` packs
+//   the time, the `worker`, and the sequence into an `id`.
+// * `range` hands out numbers from the blocks of a shared counter. Begin with `range::allocator`.
+// * `short_code` shuffles a number with `short_code::feistel`. `base62` writes numbers as text.
 mod base62;
 mod clock_strategy;
 mod code_error;

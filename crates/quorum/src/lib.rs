@@ -100,6 +100,12 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * A `quorum` and a `replica_set` give the `plan` of an operation: whom to ask, and the `rule` for enough answers.
+//   `op::read` and `op::write` follow it as state machines, and `op::run` drives them with futures.
+// * Versions build on each other: `dot`, `vector_clock`, and then `dvv`, which keeps siblings. `hlc` is the alternative
+//   in which the last write wins.
+// * `hints`, `merkle`, and `tombstone` let replicas converge after a failure.
 mod actor;
 mod actor_id;
 mod dot;

@@ -93,8 +93,12 @@ const TARGET: &str = "voussoir::redis";
 /// # Limits
 ///
 /// The log is the hash `invalidation:{name}`. It holds the last 1 MiB of removals, which is about 9,000 separate removals
-/// of short keys, and expires if no node has read it for a week. The outbox holds 256 KiB of distinct keys. Removing a
+/// of short keys, and expires if no node has read it for a week. The outbox holds 256 KiB of distinct keys, so a loop
+/// that removes 10,000 UUIDs without a pause clears the other nodes even while Redis is healthy. Removing a
 /// key of more than 8 KiB clears the other nodes, so bound the keys that clients choose.
+///
+/// The invalidator runs as a task of the runtime in which it was built, and stops without a log line when that runtime
+/// ends. So build it in the runtime that lives as long as the cache.
 ///
 /// Removals wait until the connection [has recovered](crate#when-is-redis-down). That can take 7 s behind a proxy that
 /// accepts connections but never answers them, and 10 s if a connection is dropped silently soon after another silence.

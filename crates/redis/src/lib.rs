@@ -188,6 +188,12 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * `limiter`, `lock`, `snowflake`, `idempotency`, and `invalidation` each call a Lua script in this directory. The script
+//   describes the data in Redis, and the Rust file says what happens without Redis. `lock` is the shortest.
+// * A call goes from `connection` to `topology`, which finds its `node`. The task of that node, in `node::task`, takes it
+//   from the `queue`, writes it to the `link`, and enforces its deadline.
+// * `node::down` decides when calls fail fast, and `node::connector` when to connect again.
 mod connection;
 mod counter;
 mod denials;

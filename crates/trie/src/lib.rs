@@ -106,6 +106,12 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * An index is one immutable byte slice. `builder` and `write` create it, `header` describes it, and `tree`, `strings`,
+//   and `terms` read its sections in place.
+// * A query goes from `index` to `fold`, which normalizes it, to `tree`, which finds its prefix, and to `best`, which
+//   returns the top K strings below it. With typos, `roots` and `osa` find the prefixes. `search` matches words.
+// * `suggester` adds changes at run time. It keeps them in an `overlay`, and a `view` reads both together.
 mod alphabet;
 mod best;
 mod boost;

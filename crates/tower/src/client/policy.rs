@@ -150,17 +150,22 @@ use crate::service::Layered;
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
 /// use http::Request;
 /// use tonic::body::Body;
-/// use tonic::transport::Endpoint;
-/// use tower::ServiceBuilder;
+/// use tonic::transport::{Channel, Endpoint};
+/// use tower::{ServiceBuilder, util::MapRequest};
 /// # use voussoir::breaker::Policy;
-/// use voussoir::tower::{PolicyLayer, ReplayBody};
+/// use voussoir::tower::{Layered, PolicyLayer, ReplayBody};
+///
+/// // With these names, a struct can store the channel or its client.
+/// type ToTonic = fn(Request<ReplayBody<Body>>) -> Request<Body>;
+/// type PolicyChannel = Layered<PolicyLayer, MapRequest<Channel, ToTonic>>;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let policy = Policy::builder().build()?;
-/// let channel = ServiceBuilder::new()
+/// let to_tonic: ToTonic = |request| request.map(Body::new);
+/// let channel: PolicyChannel = ServiceBuilder::new()
 ///     .layer(PolicyLayer::new(policy).idempotent(|head| head.uri.path().contains("/Get")))
-///     .map_request(|request: Request<ReplayBody<Body>>| request.map(Body::new))
+///     .map_request(to_tonic)
 ///     .service(Endpoint::from_static("http://api.example").connect_lazy());
 /// let client = tonic::client::Grpc::new(channel); // or a generated client
 /// # drop(client);
