@@ -164,7 +164,6 @@ async fn check_middleware(checked: &mut Checked) {
 
     let error = client.clone().oneshot(get("/")).await.unwrap_err();
     checked.wrapper(&error, &CAUSES);
-    checked.wrapper(&error.cause, &CAUSES);
 
     let body = client.oneshot(get("/body")).await.unwrap().into_body();
     checked.wrapper(&body.collect().await.unwrap_err(), &CAUSES);

@@ -42,7 +42,7 @@ pub struct ErrorFacts {
 
 impl ErrorFacts {
     /// Returns the facts that follow from the class alone.
-    pub(super) fn of(class: ErrorClass) -> Self {
+    pub fn of(class: ErrorClass) -> Self {
         Self {
             class,
             ending: class.into(),

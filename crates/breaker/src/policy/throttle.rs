@@ -154,7 +154,7 @@ impl Throttle {
 
         let mut strictest = self.state.lock().pause.peek(now);
         for (_, limiter, tokens) in self.limiters(cost) {
-            let (decision, _) = limiter.peek(&key, tokens).await;
+            let (decision, _) = limiter.peek_n(&key, tokens).await;
             strictest = Decision::strictest([strictest, decision.deny_if_delayed()]);
         }
         strictest
@@ -178,7 +178,7 @@ impl Throttle {
                 taken += usize::from(decisions[index].is_allowed());
             } else {
                 // This limit may need a longer wait, or never allow the cost.
-                decisions[index] = limiter.peek(&key, tokens).await.0.deny_if_delayed();
+                decisions[index] = limiter.peek_n(&key, tokens).await.0.deny_if_delayed();
             }
         }
 

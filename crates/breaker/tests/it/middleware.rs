@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 use voussoir_breaker::{
-    Attempt, AttemptError, BorrowedPermit, Caller, CircuitBreaker, ErrorClass, Outcome, Policy,
-    Retry, StopReason,
+    Attempt, AttemptError, BorrowedPermit, Caller, CircuitBreaker, ErrorClass, ErrorFacts, Outcome,
+    Policy, Retry, StopReason,
 };
 use voussoir_core::internal::{AttemptFacts, Ending};
 
@@ -25,19 +25,12 @@ struct Request {
 }
 
 impl Caller<()> for Request {
-    fn classify(&self, (): &()) -> ErrorClass {
-        ErrorClass::Unsent
+    fn assess(&self, (): &()) -> ErrorFacts {
+        let Self { may_have_run, retry_after, .. } = *self;
+        ErrorFacts { may_have_run, retry_after, ..ErrorFacts::of(ErrorClass::Unsent) }
     }
 
-    fn may_have_run(&self, (): &()) -> bool {
-        self.may_have_run
-    }
-
-    fn retry_after(&self, (): &()) -> Option<Duration> {
-        self.retry_after
-    }
-
-    fn can_retry(&self, _: &AttemptError<()>) -> bool {
+    fn prepare_retry(&self, _: bool) -> bool {
         !self.is_stream
     }
 

@@ -13,8 +13,8 @@ use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
 use voussoir_breaker::{
     AttemptError, BreakerEvent, BreakerState, Bulkhead, CallError, Caller, CircuitBreaker,
-    ConfigError, Deadline, ErrorClass, Hedge, ManualClock, Policy, PolicyBuilder, PolicyRegistry,
-    Retry, StopReason,
+    ConfigError, Deadline, ErrorClass, ErrorFacts, Hedge, ManualClock, Policy, PolicyBuilder,
+    PolicyRegistry, Retry, StopReason,
 };
 use voussoir_core::internal::Random;
 use voussoir_ratelimit::{
@@ -425,8 +425,8 @@ fn a_clock_that_is_set_back_does_not_prolong_a_pause() {
 struct Balanced(bool);
 
 impl Caller<()> for Balanced {
-    fn classify(&self, (): &()) -> ErrorClass {
-        ASKS_FOR_A_SECOND
+    fn assess(&self, (): &()) -> ErrorFacts {
+        ErrorFacts::of(ASKS_FOR_A_SECOND)
     }
 
     fn has_untried_server(&self) -> bool {

@@ -5,11 +5,9 @@ use std::future::{pending, ready};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use voussoir_breaker::ErrorClass::{
-    self, Permanent, Refused, TimedOut, Transient, Unavailable, Unsent,
-};
+use voussoir_breaker::ErrorClass::{Permanent, Refused, TimedOut, Transient, Unavailable, Unsent};
 use voussoir_breaker::StopReason::{self, Deadline, MaxAttempts, NotIdempotent};
-use voussoir_breaker::{Attempt, Backoff, Caller, ManualClock, Policy, Retry};
+use voussoir_breaker::{Attempt, Backoff, Caller, ErrorFacts, ManualClock, Policy, Retry};
 
 use crate::common::{MS, SECOND};
 
@@ -94,8 +92,8 @@ async fn a_task_can_log_each_error_with_its_delay() {
 struct SharedLimit;
 
 impl Caller<()> for SharedLimit {
-    fn classify(&self, (): &()) -> ErrorClass {
-        Refused { retry_after: Some(SECOND) }
+    fn assess(&self, (): &()) -> ErrorFacts {
+        ErrorFacts::of(Refused { retry_after: Some(SECOND) })
     }
 
     fn has_untried_server(&self) -> bool {

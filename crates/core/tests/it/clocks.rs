@@ -222,3 +222,42 @@ proptest! {
         });
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn a_steady_clock_shows_the_sum_of_the_forward_steps(readings: Vec<u32>) {
+        let manual = ManualClock::new();
+        let reader = manual.clone();
+        let custom = Clock::new(move || reader.now(), async |_| ());
+        let clocks = [Clock::from(&manual).steady(), custom.steady().for_thread()];
+
+        let mut expected = 0;
+        for reading in readings.into_iter().map(u64::from) {
+            expected += reading.saturating_sub(manual.now().as_nanos());
+            manual.set(Nanos::from_nanos(reading));
+
+            for clock in &clocks {
+                assert_eq!([clock.recent(), clock.now()], [Nanos::from_nanos(expected); 2]);
+            }
+        }
+    }
+}
+
+#[test]
+fn threads_that_share_a_steady_clock_add_no_time() {
+    let manual = ManualClock::new();
+    let steady = Clock::from(&manual).steady();
+    let advance_and_read = || {
+        for _ in 0..50_000 {
+            manual.advance(Duration::from_nanos(1));
+            steady.now();
+        }
+    };
+
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(advance_and_read);
+        }
+    });
+    assert_eq!(steady.now(), manual.now());
+}

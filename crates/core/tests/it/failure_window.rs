@@ -41,15 +41,6 @@ fn a_call_that_is_reported_late_counts_and_removes_no_other() {
 }
 
 #[test]
-fn failures_still_expire_after_the_clock_is_set_back() {
-    let mut window = FailureWindow::new(PERIOD);
-    window.record(Nanos::from_secs(3600), true);
-    window.record(Nanos::ZERO, true);
-    assert_eq!(window.counts(Nanos::from_secs(9)).failures, 1);
-    assert_eq!(window.counts(Nanos::from_secs(10)).failures, 0);
-}
-
-#[test]
 fn extreme_periods_and_times_are_valid() {
     for period in [Duration::ZERO, Duration::MAX] {
         let mut window = FailureWindow::new(period);

@@ -11,7 +11,7 @@ use crate::custom_model::{CustomModel, Workload};
 use crate::{manual, retry_after, size};
 
 /// Every algorithm, with `N` tokens per hour or per day.
-const FORMS: [&str; 9] = [
+const FORMS: [&str; 8] = [
     "N/h",
     "N/day",
     "fixed N/h",

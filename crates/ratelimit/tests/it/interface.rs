@@ -25,19 +25,19 @@ async fn every_method_uses_the_plan_of_its_key_and_no_other() {
         let (limiter, keys) = limiter_and_keys();
         let key = &keys[chosen];
 
-        assert_eq!(limiter.check(key, 60).await.1.name(), name);
+        assert_eq!(limiter.check_n(key, 60).await.1.name(), name);
         limiter.refund(key, 50).await.unwrap();
         limiter.force_consume(key, 7).await.unwrap();
         assert!(limiter.take(key, 3, false).await.is_allowed());
-        assert!(!limiter.peek(key, 81).await.0.is_allowed());
+        assert!(!limiter.peek_n(key, 81).await.0.is_allowed());
 
         for (index, key) in keys.iter().enumerate() {
             let expected = if index == chosen { 80 } else { 100 };
-            assert_eq!(limiter.peek(key, 0).await.0.remaining(), expected, "{name}, {key:?}");
+            assert_eq!(limiter.peek_n(key, 0).await.0.remaining(), expected, "{name}, {key:?}");
         }
 
         assert!(limiter.remove(&keys[0]).await.unwrap());
-        assert_eq!(limiter.peek(key, 0).await.0.remaining(), 100, "{name}");
+        assert_eq!(limiter.peek_n(key, 0).await.0.remaining(), 100, "{name}");
         assert!(!limiter.remove(key).await.unwrap());
     }
 }
@@ -57,7 +57,7 @@ async fn take_denies_a_request_that_a_check_would_delay() {
 fn a_check_of_a_known_key_does_not_allocate_with_any_plan_or_limit() {
     let (limiter, keys) = limiter_and_keys();
     for key in keys {
-        let check = || assert!(matches!(limiter.check(&key, 1), Answer::Now(_)));
+        let check = || assert!(matches!(limiter.check_n(&key, 1), Answer::Now(_)));
         check();
         assert_eq!(allocation_counter::measure(check).count_total, 0, "{key:?}");
     }

@@ -110,10 +110,10 @@ async fn every_method_has_the_effect_that_it_has_in_memory() {
                     1..5 => limiter.refund(&key, cost).await.unwrap(),
                     5..10 => limiter.force_consume(&key, cost * 3).await.unwrap(),
                     10..15 => drop(limiter.take(&key, cost, false).await),
-                    15..20 => decisions.push(limiter.peek(&key, cost).await.0),
-                    _ => decisions.push(limiter.check(&key, cost).await.0),
+                    15..20 => decisions.push(limiter.peek_n(&key, cost).await.0),
+                    _ => decisions.push(limiter.check_n(&key, cost).await.0),
                 }
-                decisions.push(limiter.peek(&key, 0).await.0);
+                decisions.push(limiter.peek_n(&key, 0).await.0);
             }
 
             let (ours, theirs) = decisions.split_at(decisions.len() / 2);

@@ -48,11 +48,11 @@ impl PushLimit {
 
         let mut forgotten = 0;
         if in_table > 0 {
-            let (state, _) = self.limiter.peek(&key, 0).await;
+            let (state, _) = self.limiter.peek_n(&key, 0).await;
             forgotten = in_table.saturating_sub(self.per_hour.saturating_sub(state.remaining()));
         }
 
-        let (decision, _) = self.limiter.check(&key, 1 + forgotten).await;
+        let (decision, _) = self.limiter.check_n(&key, 1 + forgotten).await;
         decision.is_allowed()
     }
 

@@ -1,5 +1,7 @@
 //! The kinds of percent-decoding that servers use.
 
+use percent_encoding::percent_encode_byte;
+
 use crate::server::utf8::escape_invalid_utf8;
 
 /// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete it.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use tower::util::BoxCloneSyncService;
 use tower::{ServiceExt, service_fn};
 use voussoir_balance::{Algorithm, Backend, Balancer};
-use voussoir_tower::{Balanced, DnsDiscovery, FailureCause};
+use voussoir_tower::{Balanced, DnsDiscovery};
 
 use super::clients::get;
 use crate::support::run;

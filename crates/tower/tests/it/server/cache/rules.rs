@@ -182,14 +182,15 @@ async fn a_response_ages_on_its_way() {
 
 /// The time of day jumps forward after a suspend, and can be set back.
 #[tokio::test(start_paused = true)]
-async fn jumps_of_the_chosen_clock_end_responses() {
+async fn responses_age_with_the_forward_steps_of_the_chosen_clock() {
     let clock = ManualClock::new();
     let origin =
         Origin::with_layer(CacheLayer::new(1 << 20).clock(&clock), |_, number| async move {
             Ok(reply(200, "cache-control: max-age=60", number.to_string()))
         });
 
-    for (seconds, body) in [(0, "1"), (59, "1"), (18_000, "2"), (100, "3"), (101, "3")] {
+    for (seconds, body) in [(0, "1"), (59, "1"), (18_000, "2"), (100, "2"), (159, "2"), (160, "3")]
+    {
         clock.set(Nanos::from_secs(seconds));
         assert_eq!(origin.get("").await.body, body);
     }

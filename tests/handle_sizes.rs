@@ -1,0 +1,87 @@
+//! The heap memory of each handle while it is empty. Programs often create one for each host or connection.
+//!
+//! This is a separate program, because it replaces the allocator.
+
+use std::convert::Infallible;
+use std::io;
+use std::thread::available_parallelism;
+use std::time::Duration;
+
+use voussoir::balance::{Algorithm, Balancer};
+use voussoir::breaker::{Bulkhead, CircuitBreaker, Policy, PolicyRegistry, Retry};
+use voussoir::cache::Cache;
+use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
+use voussoir::idgen::{Layout, RangeAllocator, Snowflake};
+use voussoir::quorum::Hlc;
+use voussoir::ratelimit::{Limit, RateLimiter, TokenBucket};
+use voussoir::tower::{CacheLayer, IdempotencyTable};
+use voussoir::trie::{Index, Suggester};
+
+#[test]
+fn a_limiter_for_one_key_takes_at_most_1_kb_even_in_use() {
+    for limit in ["10/h", "leaky 10/h queue 5", "fixed 10/h", "sliding 10/h"] {
+        let limit: Limit = limit.parse().unwrap();
+        let bytes = heap_bytes(|| {
+            let limiter = RateLimiter::single(limit);
+            assert!(limiter.check("all").is_allowed());
+            limiter
+        });
+        assert!(bytes <= 1024, "{limit}: {bytes} bytes");
+    }
+}
+
+#[test]
+fn empty_handles_have_these_sizes() {
+    let cpus = available_parallelism().unwrap().get().next_power_of_two();
+    let bucket = TokenBucket::per_second(10);
+    let policy = || Policy::builder().retry(Retry::default()).breaker(CircuitBreaker::builder());
+    let reserve = async |n| Ok::<_, Infallible>(0..n);
+    let index = || Index::build([("", 0); 0]).unwrap();
+
+    #[rustfmt::skip]
+    let sizes = [
+        ("RateLimiter::single", 0, heap_bytes(|| RateLimiter::single(bucket))),
+        ("RateLimiter", 2 * cpus.min(16), heap_bytes(|| RateLimiter::new(bucket))),
+        ("Cache of 100", 0, heap_bytes(|| Cache::<u64, u64>::new(100))),
+        ("Cache of a billion", 0, heap_bytes(|| Cache::<u64, u64>::new(1_000_000_000))),
+        ("WriteBehind", 0, heap_bytes(|| WriteBehind::builder().build(Database).unwrap())),
+        ("CircuitBreaker", 0, heap_bytes(|| CircuitBreaker::builder().build().unwrap())),
+        ("Bulkhead", 0, heap_bytes(|| Bulkhead::builder(1_000).build())),
+        ("Policy", 0, heap_bytes(|| policy().build().unwrap())),
+        ("Policy with a quota", 0, heap_bytes(|| Policy::batch(Duration::MAX).rate_limit(bucket).build().unwrap())),
+        ("PolicyRegistry", 0, heap_bytes(|| PolicyRegistry::new(policy(), 10_000).unwrap())),
+        ("Balancer", 0, heap_bytes(|| Balancer::<()>::builder(Algorithm::RoundRobin).build().unwrap())),
+        ("Snowflake", 0, heap_bytes(|| Snowflake::builder(Layout::TWITTER).worker(1).build().unwrap())),
+        ("RangeAllocator", 0, heap_bytes(|| RangeAllocator::builder(reserve).build().unwrap())),
+        ("Suggester", 0, heap_bytes(|| Suggester::new(index()))),
+        ("Hlc", 0, heap_bytes(|| Hlc::builder().build())),
+        ("CacheLayer", 0, heap_bytes(|| CacheLayer::new(64 << 20))),
+        ("IdempotencyTable", 0, heap_bytes(|| IdempotencyTable::new(256 << 20, 4 << 20))),
+    ];
+
+    let too_large: Vec<_> = sizes.iter().filter(|(_, most, bytes)| bytes > most).collect();
+    assert!(too_large.is_empty(), "{too_large:?}");
+}
+
+fn heap_bytes<T>(create: impl Fn() -> T) -> usize {
+    // The first handle also initializes what all of them share.
+    drop(create());
+
+    let mut handle = None;
+    let counts = allocation_counter::measure(|| handle = Some(create()));
+    counts.bytes_current.try_into().unwrap()
+}
+
+struct Database;
+
+impl Store<u64, u64> for Database {
+    type Error = io::Error;
+
+    async fn write_batch(&self, _: &[Write<u64, u64>]) -> Result<(), BatchError<io::Error>> {
+        Ok(())
+    }
+
+    fn is_permanent(_: &io::Error) -> bool {
+        false
+    }
+}
