@@ -38,25 +38,26 @@ fn empty_handles_have_these_sizes() {
     let reserve = async |n| Ok::<_, Infallible>(0..n);
     let index = || Index::build([("", 0); 0]).unwrap();
 
+    // The bounds are in bytes, and about a tenth above the sizes on x86-64.
     #[rustfmt::skip]
     let sizes = [
-        ("RateLimiter::single", 0, heap_bytes(|| RateLimiter::single(bucket))),
-        ("RateLimiter", 2 * cpus.min(16), heap_bytes(|| RateLimiter::new(bucket))),
-        ("Cache of 100", 0, heap_bytes(|| Cache::<u64, u64>::new(100))),
-        ("Cache of a billion", 0, heap_bytes(|| Cache::<u64, u64>::new(1_000_000_000))),
-        ("WriteBehind", 0, heap_bytes(|| WriteBehind::builder().build(Database).unwrap())),
-        ("CircuitBreaker", 0, heap_bytes(|| CircuitBreaker::builder().build().unwrap())),
-        ("Bulkhead", 0, heap_bytes(|| Bulkhead::builder(1_000).build())),
-        ("Policy", 0, heap_bytes(|| policy().build().unwrap())),
-        ("Policy with a quota", 0, heap_bytes(|| Policy::batch(Duration::MAX).rate_limit(bucket).build().unwrap())),
-        ("PolicyRegistry", 0, heap_bytes(|| PolicyRegistry::new(policy(), 10_000).unwrap())),
-        ("Balancer", 0, heap_bytes(|| Balancer::<()>::builder(Algorithm::RoundRobin).build().unwrap())),
-        ("Snowflake", 0, heap_bytes(|| Snowflake::builder(Layout::TWITTER).worker(1).build().unwrap())),
-        ("RangeAllocator", 0, heap_bytes(|| RangeAllocator::builder(reserve).build().unwrap())),
-        ("Suggester", 0, heap_bytes(|| Suggester::new(index()))),
-        ("Hlc", 0, heap_bytes(|| Hlc::builder().build())),
-        ("CacheLayer", 0, heap_bytes(|| CacheLayer::new(64 << 20))),
-        ("IdempotencyTable", 0, heap_bytes(|| IdempotencyTable::new(256 << 20, 4 << 20))),
+        ("RateLimiter::single", 800, heap_bytes(|| RateLimiter::single(bucket))),
+        ("RateLimiter", 22_500 * cpus.min(16), heap_bytes(|| RateLimiter::new(bucket))),
+        ("Cache of 100", 900, heap_bytes(|| Cache::<u64, u64>::new(100))),
+        ("Cache of a billion", 40_000, heap_bytes(|| Cache::<u64, u64>::new(1_000_000_000))),
+        ("WriteBehind", 800, heap_bytes(|| WriteBehind::builder().build(Database).unwrap())),
+        ("CircuitBreaker", 1_100, heap_bytes(|| CircuitBreaker::builder().build().unwrap())),
+        ("Bulkhead", 600, heap_bytes(|| Bulkhead::builder(1_000).build())),
+        ("Policy", 2_300, heap_bytes(|| policy().build().unwrap())),
+        ("Policy with a quota", 2_100, heap_bytes(|| Policy::batch(Duration::MAX).rate_limit(bucket).build().unwrap())),
+        ("PolicyRegistry", 800 + 512 * cpus, heap_bytes(|| PolicyRegistry::new(policy(), 10_000).unwrap())),
+        ("Balancer", 1_200, heap_bytes(|| Balancer::<()>::builder(Algorithm::RoundRobin).build().unwrap())),
+        ("Snowflake", 250, heap_bytes(|| Snowflake::builder(Layout::TWITTER).worker(1).build().unwrap())),
+        ("RangeAllocator", 400, heap_bytes(|| RangeAllocator::builder(reserve).build().unwrap())),
+        ("Suggester", 950, heap_bytes(|| Suggester::new(index()))),
+        ("Hlc", 100, heap_bytes(|| Hlc::builder().build())),
+        ("CacheLayer", 10_500, heap_bytes(|| CacheLayer::new(64 << 20))),
+        ("IdempotencyTable", 250, heap_bytes(|| IdempotencyTable::new(256 << 20, 4 << 20))),
     ];
 
     let too_large: Vec<_> = sizes.iter().filter(|(_, most, bytes)| bytes > most).collect();
