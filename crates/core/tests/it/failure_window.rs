@@ -44,9 +44,9 @@ fn a_call_that_is_reported_late_counts_and_removes_no_other() {
 fn extreme_periods_and_times_are_valid() {
     for period in [Duration::ZERO, Duration::MAX] {
         let mut window = FailureWindow::new(period);
-        for now in [Nanos::ZERO, Nanos::MAX, Nanos::ZERO] {
+        for (now, calls) in [(Nanos::ZERO, 1), (Nanos::MAX, 1), (Nanos::ZERO, 2)] {
             window.record(now, true);
-            assert_eq!(window.counts(now), CallCounts { calls: 1, failures: 1 });
+            assert_eq!(window.counts(now), CallCounts { calls, failures: calls });
         }
     }
 }
