@@ -146,7 +146,7 @@ impl Backoff {
 /// Returns `first × factor^steps`, or the longest duration if that is less.
 fn grow(first: Duration, factor: f64, steps: u32) -> Duration {
     // Finite, because zero times infinity is not a number.
-    let growth = factor.powf(steps.into()).min(f64::MAX);
+    let growth = factor.powi(steps.try_into().unwrap_or(i32::MAX)).min(f64::MAX);
 
     // Only the increase is rounded, so the first delay is exact.
     let increase = Duration::try_from_secs_f64(first.as_secs_f64() * (growth - 1.0));

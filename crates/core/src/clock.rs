@@ -300,6 +300,9 @@ impl Clock {
         if let Some(manual) = self.as_manual() {
             return manual.advance(time);
         }
+        if time.is_zero() {
+            return;
+        }
 
         let start = self.now();
         let real_start = Instant::now();
