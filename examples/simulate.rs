@@ -19,7 +19,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use voussoir_sim::{Check, CheckError, ConfigError, Ingredient, Property, Report, Simulation};
+use voussoir_sim::{Check, CheckError, ConfigError, Ingredient, Report, Simulation, Summary};
 
 use self::stack::Stack;
 
@@ -165,7 +165,7 @@ fn replay(setup: &Setup, seed: u64, chart: Option<String>) -> Result<(), Box<dyn
 fn shrink(setup: &Setup, seed: u64, chart: Option<String>) -> Result<(), Box<dyn Error>> {
     let stack = setup.stack(seed);
     match stack.promises(&setup.simulation).check([seed], |cluster| stack.client(&cluster)) {
-        Ok(()) => {
+        Ok(_) => {
             println!("seed {seed} violates no property, so there is nothing to shrink");
             replay(setup, seed, chart)
         }
@@ -225,7 +225,7 @@ fn search(setup: &Setup, seeds: Range<u64>) -> Result<Vec<u64>, Box<dyn Error>> 
             early.insert(seed, report?);
             while let Some(report) = early.remove(&due) {
                 print_findings(due, &report);
-                tally.add(due, &report);
+                tally.add(&report);
                 due += 1;
             }
         }
@@ -233,7 +233,7 @@ fn search(setup: &Setup, seeds: Range<u64>) -> Result<Vec<u64>, Box<dyn Error>> 
     })?;
 
     tally.print();
-    Ok(tally.violating)
+    Ok(tally.summary.violating_seeds().to_vec())
 }
 
 /// Prints one line if a check is violated or excused.
@@ -253,65 +253,34 @@ fn print_findings(seed: u64, report: &Report) {
 
 #[derive(Default)]
 struct Tally {
-    properties: BTreeMap<Property, Counts>,
-    /// Counts each seed once, whatever the property.
-    seeds: Counts,
-    violating: Vec<u64>,
-    calls: u64,
-    failed: u64,
-    baseline_failed: u64,
-}
-
-#[derive(Clone, Copy, Default)]
-struct Counts {
-    applies: u64,
-    violated: u64,
+    summary: Summary,
+    /// The number of seeds that exceed twice an allowed count.
     over_twice: u64,
+    /// The number of seeds with an excuse.
     excused: u64,
 }
 
-impl Counts {
-    fn add(&mut self, checks: &[Check]) {
-        let is_over_twice =
-            |check: &Check| check.is_violation() && check.found > 2.0 * check.allowed;
-        self.applies += 1;
-        self.violated += u64::from(checks.iter().any(Check::is_violation));
-        self.over_twice += u64::from(checks.iter().any(is_over_twice));
-        self.excused += u64::from(checks.iter().any(|check| check.excuse.is_some()));
-    }
-}
-
 impl Tally {
-    fn add(&mut self, seed: u64, report: &Report) {
-        for &check in report.checks() {
-            self.properties.entry(check.property).or_default().add(&[check]);
-        }
-        self.seeds.add(report.checks());
-        if report.violations().next().is_some() {
-            self.violating.push(seed);
-        }
-
-        self.calls += report.client().calls;
-        self.failed += report.client().failed;
-        self.baseline_failed += report.baseline().failed;
+    fn add(&mut self, report: &Report) {
+        let is_over_twice = |check: &Check| check.found > 2.0 * check.allowed;
+        self.summary.add(report);
+        self.over_twice += u64::from(report.violations().any(is_over_twice));
+        self.excused += u64::from(report.checks().iter().any(|check| check.excuse.is_some()));
     }
 
     fn print(&self) {
-        println!("property       applies  violated  over 2x  excused");
-        for property in Property::ALL {
-            let Counts { applies, violated, over_twice, excused } =
-                self.properties.get(property).copied().unwrap_or_default();
-            println!("{property:14}{applies:8}{violated:10}{over_twice:9}{excused:9}");
-        }
-
-        let Self { seeds, calls, failed, baseline_failed, .. } = self;
+        let Self { summary, over_twice, excused } = self;
+        println!("\n{summary}\n");
         println!(
-            "{} seeds exceed twice the allowed count; {} are excused as cascade or backlog",
-            seeds.over_twice, seeds.excused
+            "{over_twice} seeds exceed twice the allowed count; {excused} are excused as cascade or backlog"
         );
         println!(
-            "{} of {} seeds violate a property; {calls} good calls, {failed} failed, baseline {baseline_failed}",
-            seeds.violated, seeds.applies
+            "{} of {} seeds violate a property; {} good calls, {} failed, baseline {}",
+            summary.violating_seeds().len(),
+            summary.scenarios(),
+            summary.client().calls,
+            summary.client().failed,
+            summary.baseline().failed,
         );
     }
 }

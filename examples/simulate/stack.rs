@@ -62,6 +62,12 @@ impl Stack {
             balanced = route_by_hash(balanced, cluster.clone());
         }
 
+        let service = self.layer(cluster, breaker).layer(balanced);
+        async move |call: Call| call.send(service.clone()).await
+    }
+
+    /// Returns the part of the client in front of the balancer.
+    pub(crate) fn layer(self, cluster: &Cluster, breaker: CircuitBreakerBuilder) -> PolicyLayer {
         let mut layer = PolicyLayer::new(self.policy(cluster, breaker))
             .key(|request| request.extensions.get::<Call>().map(|call| call.account()));
         if cluster.is_grpc() {
@@ -70,9 +76,7 @@ impl Stack {
                 request.uri.path().contains("/Get") || request.uri.path().contains("/Put")
             });
         }
-
-        let service = layer.layer(balanced);
-        async move |call: Call| call.send(service.clone()).await
+        layer
     }
 
     fn clock(self) -> Clock {
@@ -146,17 +150,19 @@ fn backend(server: &Server) -> Backend<Server> {
     Backend::new(server.id().to_string(), server.clone())
         .with_weight(server.weight())
         .with_zone(server.zone())
+        .with_priority(server.priority())
 }
 
-/// Routes by weighted rendezvous hashing. Servers that the request has tried come last.
+/// Routes by weighted rendezvous hashing. Standbys come after the others, and servers that the request has tried come last.
 fn route_by_hash(balanced: Balanced<Server>, cluster: Cluster) -> Balanced<Server> {
     balanced.pick_by(move |balancer, request, tried| {
         let key = request.extensions.get::<Call>().map_or(0, |call| call.key());
         let rank = |server: &Server| {
             let hash = Random::seeded((key << 8) | server.id() as u64).fraction();
             let distance = -(1.0 - hash).ln() / f64::from(server.weight());
+            let was_tried = tried.iter().any(|id| id.parse() == Ok(server.id()));
             // The bits of positive numbers have the same order as the numbers.
-            (tried.iter().any(|id| id.parse() == Ok(server.id())), distance.to_bits())
+            (was_tried, server.priority(), distance.to_bits())
         };
 
         let mut servers = cluster.servers();

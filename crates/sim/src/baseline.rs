@@ -10,13 +10,14 @@ use crate::scenario::Scenario;
 use crate::server::Server;
 use crate::time::nearest_tick;
 
-/// Makes one attempt with a timeout, by round robin or at random, whichever fails more.
+/// Makes one attempt with a timeout, by round robin. It follows the weights and the membership, and uses all zones, but
+/// no standby.
 ///
-/// Both follow the weights and the membership, and use all zones. The worse one counts, because a client that picks
-/// at random has longer queues, and that is not harm that its protections cause.
-pub(crate) fn play(scenario: &Scenario) -> Run {
+/// For a client that chooses among servers, it also picks at random, and the worse run counts. Random picks make longer
+/// queues, and that is not harm that the client's protections cause.
+pub(crate) fn play(scenario: &Scenario, client: &Run) -> Run {
     let in_turn = play_with(scenario, Cluster::next_server);
-    if scenario.all_servers() == 1 {
+    if scenario.all_servers() == 1 || !client.chooses_servers {
         return in_turn;
     }
 

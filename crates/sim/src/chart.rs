@@ -1,10 +1,10 @@
-//! A report as an SVG chart.
+//! A report or a comparison as an SVG chart.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
-use crate::report::Report;
 use crate::run::{Run, Totals};
+use crate::scenario::Scenario;
 use crate::time::Period;
 
 const WIDTH: f64 = 800.0;
@@ -18,6 +18,12 @@ const LINE_HEIGHT: f64 = 18.0;
 /// The characters that fit into a line of text.
 const LINE_LENGTH: usize = 110;
 const POINTS: usize = 80;
+/// The bars of an overview, with the lines of text above and below them.
+const OVERVIEW_HEIGHT: f64 = 7.0 * LINE_HEIGHT;
+const LONGEST_BAR: f64 = 100.0;
+
+/// The styles of the two runs.
+const CLASSES: [&str; 2] = ["client", "baseline"];
 
 /// The lines also differ in their dashes, for readers who cannot tell the colors apart.
 const STYLE: &str = "\
@@ -31,9 +37,26 @@ svg{font:13px system-ui,sans-serif}\
 .fault{fill:#f85149;opacity:.22}.neighbor{fill:#d29922;opacity:.22}\
 .client{stroke:#58a6ff}.baseline{stroke:#b1bac4}}";
 
-pub(crate) struct Chart<'a>(pub(crate) &'a Report);
+/// Two runs of one scenario over time.
+pub(crate) struct Chart<'a> {
+    pub(crate) title: &'static str,
+    /// The text alternative.
+    pub(crate) description: String,
+    pub(crate) overview: Option<Overview>,
+    pub(crate) scenario: &'a Scenario,
+    /// The run of interest and its reference, with their names.
+    pub(crate) runs: [(&'static str, &'a Run); 2],
+    pub(crate) findings: Vec<String>,
+}
 
-/// One plot of a value over time.
+/// The totals of many scenarios, which are drawn as bars above the one in which the runs differ most.
+pub(crate) struct Overview {
+    pub(crate) scenarios: u64,
+    /// In the order of the runs.
+    pub(crate) totals: [Totals; 2],
+}
+
+/// One plot of a value.
 struct Panel {
     heading: &'static str,
     unit: &'static str,
@@ -45,15 +68,20 @@ const PANELS: [Panel; 2] = [
     Panel { heading: "Attempts per call", unit: "", value: Totals::attempts_per_call },
 ];
 
+const LATENCY: Panel =
+    Panel { heading: "p99 latency", unit: " s", value: |totals| totals.p99_latency.as_secs_f64() };
+
 impl fmt::Display for Chart<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let report = self.0;
-        let scenario = format!("{:#}", report.scenario);
-        let findings = report.findings();
-        let captions: Vec<_> =
-            scenario.lines().chain(findings.iter().map(String::as_str)).flat_map(wrap).collect();
+        let scenario = format!("{:#}", self.scenario);
+        let captions: Vec<_> = scenario
+            .lines()
+            .chain(self.findings.iter().map(String::as_str))
+            .flat_map(wrap)
+            .collect();
 
-        let panels_top = MARGIN + 2.0 * LINE_HEIGHT;
+        let legend_top = if self.overview.is_some() { MARGIN + OVERVIEW_HEIGHT } else { MARGIN };
+        let panels_top = legend_top + 2.0 * LINE_HEIGHT;
         let captions_top = panels_top + PANELS.len() as f64 * PANEL_HEIGHT + LINE_HEIGHT / 2.0;
         let height = captions_top + captions.len() as f64 * LINE_HEIGHT;
 
@@ -61,15 +89,15 @@ impl fmt::Display for Chart<'_> {
             f,
             r#"<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{height}" viewBox="0 0 {WIDTH} {height}" role="img">"#
         )?;
-        writeln!(
-            f,
-            "<title>Failed calls and attempts over time, for the client and the baseline</title>"
-        )?;
-        writeln!(f, "<desc>{}</desc>", escape(&self.summary()))?;
+        writeln!(f, "<title>{}</title>", self.title)?;
+        writeln!(f, "<desc>{}</desc>", escape(&self.description))?;
         writeln!(f, "<style>{STYLE}</style>")?;
         writeln!(f, r#"<rect class="page" width="{WIDTH}" height="{height}"/>"#)?;
 
-        self.write_legend(f)?;
+        if let Some(overview) = &self.overview {
+            self.write_overview(f, overview)?;
+        }
+        self.write_legend(f, legend_top)?;
         for (index, panel) in PANELS.iter().enumerate() {
             self.write_panel(f, panel, panels_top + index as f64 * PANEL_HEIGHT)?;
         }
@@ -82,41 +110,54 @@ impl fmt::Display for Chart<'_> {
 }
 
 impl Chart<'_> {
-    fn summary(&self) -> String {
-        let report = self.0;
-        let client = report.client();
-        format!(
-            "Of {} calls, {} failed with the client and {} with the baseline. Result: {}. Scenario: {}.",
-            client.calls,
-            client.failed,
-            report.baseline().failed,
-            report.findings().join("; "),
-            report.scenario,
-        )
+    fn write_overview(&self, f: &mut fmt::Formatter<'_>, overview: &Overview) -> fmt::Result {
+        let line = |number: usize| MARGIN + number as f64 * LINE_HEIGHT;
+        heading(f, line(0), &format!("All {} scenarios", overview.scenarios))?;
+
+        for (column, panel) in PANELS.iter().chain([&LATENCY]).enumerate() {
+            let left = MARGIN + column as f64 * (WIDTH - 2.0 * MARGIN) / 3.0;
+            let values = overview.totals.map(panel.value);
+            let highest = values.into_iter().fold(f64::MIN_POSITIVE, f64::max);
+            text(f, left, line(1) + 4.0, "start", panel.heading)?;
+
+            for (row, value) in values.into_iter().enumerate() {
+                let x = left + 70.0;
+                let y = line(2 + row) + 4.0;
+                let length = LONGEST_BAR * value / highest;
+                text(f, left, y + 4.0, "start", self.runs[row].0)?;
+                writeln!(
+                    f,
+                    r#"<path class="{}" style="stroke-width:12;stroke-dasharray:none" d="M{x:.1} {y}h{length:.1}"/>"#,
+                    CLASSES[row]
+                )?;
+                text(f, x + length + 6.0, y + 4.0, "start", &format!("{value:.2}{}", panel.unit))?;
+            }
+        }
+
+        heading(f, line(6), "The scenario with the largest difference in failed calls")
     }
 
-    fn write_legend(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let report = self.0;
+    fn write_legend(&self, f: &mut fmt::Formatter<'_>, y: f64) -> fmt::Result {
         let mut x = MARGIN;
 
-        for (class, totals) in [("client", report.client()), ("baseline", report.baseline())] {
-            writeln!(f, r#"<path class="{class}" d="M{x} {MARGIN}h24"/>"#)?;
-            let label = format!("{class}: {:.1}% failed", 100.0 * totals.failure_rate());
-            text(f, x + 30.0, MARGIN + 4.0, "start", &label)?;
+        for (class, (name, run)) in CLASSES.into_iter().zip(self.runs) {
+            writeln!(f, r#"<path class="{class}" d="M{x} {y}h24"/>"#)?;
+            let label = format!("{name}: {:.1}% failed", 100.0 * run.totals().failure_rate());
+            text(f, x + 30.0, y + 4.0, "start", &label)?;
             x += 210.0;
         }
 
         let shades = [
-            ("fault", "fault", !report.scenario.faults.is_empty()),
-            ("neighbor", "noisy neighbor", report.scenario.neighbor.is_some()),
+            ("fault", "fault", !self.scenario.faults.is_empty()),
+            ("neighbor", "noisy neighbor", self.scenario.neighbor.is_some()),
         ];
         for (class, label, _) in shades.into_iter().filter(|&(_, _, is_shown)| is_shown) {
             writeln!(
                 f,
                 r#"<rect class="{class}" x="{x}" y="{}" width="24" height="14"/>"#,
-                MARGIN - 7.0
+                y - 7.0
             )?;
-            text(f, x + 30.0, MARGIN + 4.0, "start", label)?;
+            text(f, x + 30.0, y + 4.0, "start", label)?;
             x += 100.0;
         }
 
@@ -124,20 +165,14 @@ impl Chart<'_> {
     }
 
     fn write_panel(&self, f: &mut fmt::Formatter<'_>, panel: &Panel, y: f64) -> fmt::Result {
-        let report = self.0;
-        let lines = [("baseline", &report.baseline), ("client", &report.client)]
-            .map(|(class, run)| (class, self.points(run, panel)));
+        // The run of interest comes last, so that it lies on top.
+        let lines = [1, 0].map(|index| (CLASSES[index], self.points(self.runs[index].1, panel)));
         let values = lines.iter().flat_map(|(_, points)| points).map(|&(_, value)| value);
         let highest = round_number(values.fold(1.0, f64::max));
 
         let top = y + 12.0;
         let y_of = |value: f64| top + PLOT_HEIGHT * (1.0 - value / highest);
-        writeln!(
-            f,
-            r#"<text class="heading" x="{MARGIN}" y="{}">{}</text>"#,
-            y - 2.0,
-            panel.heading
-        )?;
+        heading(f, y - 2.0, panel.heading)?;
         self.write_trouble(f, top)?;
         self.write_time_axis(f, top + PLOT_HEIGHT)?;
 
@@ -158,7 +193,7 @@ impl Chart<'_> {
     }
 
     fn write_trouble(&self, f: &mut fmt::Formatter<'_>, top: f64) -> fmt::Result {
-        let scenario = &self.0.scenario;
+        let scenario = self.scenario;
         let neighbor = scenario.neighbor.map(|neighbor| ("neighbor", neighbor.time));
         let faults = scenario.faults.iter().map(|fault| ("fault", fault.time));
 
@@ -175,7 +210,7 @@ impl Chart<'_> {
     }
 
     fn write_time_axis(&self, f: &mut fmt::Formatter<'_>, bottom: f64) -> fmt::Result {
-        let end = self.0.scenario.end();
+        let end = self.scenario.end();
         let step = Duration::from_secs_f64(round_number(end.as_secs_f64() / 10.0));
 
         for at in (0..).map(|number| number * step).take_while(|&at| at <= end) {
@@ -186,7 +221,7 @@ impl Chart<'_> {
 
     /// Returns the position and the value of each part of the time that has calls.
     fn points(&self, run: &Run, panel: &Panel) -> Vec<(f64, f64)> {
-        let parts = run.timeline(self.0.scenario.end(), POINTS).into_iter().enumerate();
+        let parts = run.timeline(self.scenario.end(), POINTS).into_iter().enumerate();
         let x_of = |index: usize| PLOT_LEFT + PLOT_WIDTH * (index as f64 + 0.5) / POINTS as f64;
         parts
             .filter(|(_, totals)| totals.calls > 0)
@@ -195,8 +230,12 @@ impl Chart<'_> {
     }
 
     fn x_of(&self, at: Duration) -> f64 {
-        PLOT_LEFT + PLOT_WIDTH * at.div_duration_f64(self.0.scenario.end())
+        PLOT_LEFT + PLOT_WIDTH * at.div_duration_f64(self.scenario.end())
     }
+}
+
+fn heading(f: &mut fmt::Formatter<'_>, y: f64, text: &str) -> fmt::Result {
+    writeln!(f, r#"<text class="heading" x="{MARGIN}" y="{y}">{text}</text>"#)
 }
 
 fn text(f: &mut fmt::Formatter<'_>, x: f64, y: f64, anchor: &str, text: &str) -> fmt::Result {

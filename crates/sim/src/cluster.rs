@@ -1,6 +1,7 @@
 //! The servers as a client sees them, with service discovery.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use std::{fmt, mem};
 
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::call::Call;
 use crate::error::ServerError;
-use crate::membership::{Change, ChangeKind, Member};
+use crate::membership::{Change, ChangeKind, Member, preferred};
 use crate::server::Server;
 use crate::world::World;
 
@@ -26,7 +27,9 @@ pub struct Cluster(Arc<Shared>);
 
 struct Shared {
     world: Arc<World>,
+    members: Mutex<Vec<Member>>,
     rotation: Mutex<Rotation>,
+    has_listed_servers: AtomicBool,
     watchers: Mutex<Vec<Watcher>>,
 }
 
@@ -45,11 +48,18 @@ pub enum ServerChange {
 
 impl Cluster {
     pub(crate) fn new(world: Arc<World>) -> Self {
-        let rotation = Rotation::new(world.scenario.first_members());
-        Self(Arc::new(Shared { world, rotation: Mutex::new(rotation), watchers: Mutex::default() }))
+        let members = world.scenario.first_members();
+        Self(Arc::new(Shared {
+            world,
+            rotation: Mutex::new(Rotation::new(&members)),
+            members: Mutex::new(members),
+            has_listed_servers: AtomicBool::new(false),
+            watchers: Mutex::default(),
+        }))
     }
 
     /// Makes one attempt at the next server, like a proxy with weighted round robin and without health checks.
+    /// So it never fails over to a standby.
     ///
     /// # Errors
     ///
@@ -59,8 +69,12 @@ impl Cluster {
     }
 
     /// Returns the servers that are members now, in the order of their ids. There is at least one.
+    ///
+    /// A client that calls this method counts as one that chooses among servers, so [`Failover`](crate::Property::Failover)
+    /// and [`Avoidance`](crate::Property::Avoidance) apply to it.
     pub fn servers(&self) -> Vec<Server> {
-        self.0.rotation.lock().members.iter().map(|&member| self.server(member)).collect()
+        self.0.has_listed_servers.store(true, Relaxed);
+        self.members()
     }
 
     /// Calls `watcher` for each later change of the servers, at the moment of the change.
@@ -86,6 +100,11 @@ impl Cluster {
         self.0.world.scenario.rate_limit.map(|quota| quota.published)
     }
 
+    /// Returns the number of client processes. They share the [`rate_limit`](Self::rate_limit).
+    pub fn processes(&self) -> u32 {
+        self.0.world.scenario.processes
+    }
+
     /// Returns the zone of the client, which is `"local"`.
     pub fn zone(&self) -> &'static str {
         LOCAL_ZONE
@@ -94,6 +113,10 @@ impl Cluster {
     /// Returns whether [`Call::send`] uses gRPC.
     pub fn is_grpc(&self) -> bool {
         self.0.world.scenario.grpc
+    }
+
+    pub(crate) fn has_listed_servers(&self) -> bool {
+        self.0.has_listed_servers.load(Relaxed)
     }
 
     pub(crate) fn next_server(&self) -> Server {
@@ -110,9 +133,10 @@ impl Cluster {
     /// Applies a membership change, and notifies the watchers.
     pub(crate) fn apply(&self, change: &Change) {
         let world = &self.0.world;
-        let mut members = self.0.rotation.lock().members.clone();
+        let mut members = self.0.members.lock();
         world.scenario.apply(change, &mut members);
-        *self.0.rotation.lock() = Rotation::new(members);
+        *self.0.rotation.lock() = Rotation::new(&members);
+        drop(members);
 
         let member = world.scenario.member(change.server);
         self.notify(&match change.kind {
@@ -129,7 +153,7 @@ impl Cluster {
     }
 
     pub(crate) fn announce_all(&self) {
-        for server in self.servers() {
+        for server in self.members() {
             self.notify(&ServerChange::Announced(server));
         }
     }
@@ -149,6 +173,10 @@ impl Cluster {
         self.0.watchers.lock().splice(..0, watchers);
     }
 
+    fn members(&self) -> Vec<Server> {
+        self.0.members.lock().iter().map(|&member| self.server(member)).collect()
+    }
+
     fn server(&self, member: Member) -> Server {
         Server { world: Arc::clone(&self.0.world), member }
     }
@@ -156,7 +184,7 @@ impl Cluster {
 
 impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cluster").field("servers", &self.servers()).finish_non_exhaustive()
+        f.debug_struct("Cluster").field("servers", &self.members()).finish_non_exhaustive()
     }
 }
 
@@ -169,7 +197,8 @@ struct Rotation {
 }
 
 impl Rotation {
-    fn new(members: Vec<Member>) -> Self {
+    fn new(members: &[Member]) -> Self {
+        let members = preferred(members);
         let total_weight = members.iter().map(|member| member.weight).sum();
         Self { credits: vec![0; members.len()], total_weight, members }
     }

@@ -43,16 +43,17 @@ impl fmt::Debug for CheckError {
 
 /// Returns the next steps for somebody who sees only the output of a failed test.
 fn help(report: &Report) -> String {
-    const PROPERTIES: &str =
-        "help: the documentation of voussoir-sim explains each property, and `allow` skips one";
+    const GENERAL: &str = "\
+        help: the documentation of voussoir-sim explains each property, and `allow` skips one\n\
+        help: the client must use tokio's clock, because `std::time::Instant` stands almost still in a simulation";
 
     // Only a scenario that was generated from a seed has this field. One that was written by hand needs no replay.
     if report.scenario.trouble.is_none() {
-        return PROPERTIES.to_owned();
+        return GENERAL.to_owned();
     }
 
     let seed = report.scenario.seed;
-    format!("{PROPERTIES}\nhelp: to replay only this seed, pass `[{seed}]` to `Simulation::check`")
+    format!("{GENERAL}\nhelp: to replay only this seed, pass `[{seed}]` to `Simulation::check`")
 }
 
 /// The error of one attempt at a simulated server.

@@ -54,6 +54,11 @@ pub enum FaultKind {
     Down,
     /// The server accepts calls and never answers them.
     Hang,
+    /// The server never answers some attempts, and serves the others as usual (a brownout).
+    PartialHang {
+        /// The share of the attempts that hang, from 0.001 to 1.
+        share: f64,
+    },
     /// The server queues its calls, and executes them after the fault.
     Pause,
     /// Calls have a higher latency.
@@ -101,13 +106,13 @@ impl FaultKind {
 
     /// Returns whether a client needs its timeout to notice the fault.
     pub(crate) fn delays_calls(self) -> bool {
-        matches!(self, Self::Hang | Self::Pause | Self::Slow { .. })
+        matches!(self, Self::Hang | Self::PartialHang { .. } | Self::Pause | Self::Slow { .. })
     }
 
     pub(crate) fn fails_all_calls(self) -> bool {
         match self {
             Self::Down | Self::Hang | Self::Crash | Self::BrokenBody => true,
-            Self::Status { share, .. } => share >= 1.0,
+            Self::Status { share, .. } | Self::PartialHang { share } => share >= 1.0,
             _ => false,
         }
     }
@@ -118,6 +123,7 @@ impl fmt::Display for FaultKind {
         match *self {
             Self::Down => f.write_str("down"),
             Self::Hang => f.write_str("hang"),
+            Self::PartialHang { share } => write!(f, "{:.0}% hang", 100.0 * share),
             Self::Pause => f.write_str("pause"),
             Self::Slow { factor } => write!(f, "{factor:.1}x slower"),
             Self::Status { code, retry_after, share } => {

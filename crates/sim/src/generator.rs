@@ -82,7 +82,7 @@ pub(crate) fn draw(facts: &Simulation, seed: u64) -> Scenario {
 
 /// Returns the longest mean service time that a scenario may have.
 pub(crate) fn longest_service_time(facts: &Simulation, timeout: Duration) -> Duration {
-    facts.service_time.unwrap_or((timeout / 5).min(Duration::from_millis(500)))
+    facts.mean_service_time().unwrap_or((timeout / 5).min(Duration::from_millis(500)))
 }
 
 fn draw_rate(random: &mut Random) -> f64 {
@@ -112,11 +112,12 @@ fn draw_capacity(
 
     let longest = longest_service_time(facts, timeout).as_secs_f64();
     let drawn = random.log_uniform(longest / 10.0, longest);
-    let workers = round_up(capacity * facts.service_time.map_or(drawn, |time| time.as_secs_f64()));
+    let workers =
+        round_up(capacity * facts.mean_service_time().map_or(drawn, |time| time.as_secs_f64()));
 
     // The workers are rounded up, so a longer service time restores the utilization.
     let service_time = seconds((workers as f64 / capacity).min(longest));
-    (workers, facts.service_time.unwrap_or(service_time))
+    (workers, facts.mean_service_time().unwrap_or(service_time))
 }
 
 /// Draws one fault that lasts, flaps, or rolls from server to server.

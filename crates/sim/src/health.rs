@@ -1,16 +1,17 @@
 //! What the healthy servers of a scenario could do. The properties ask no more of a client than that.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fault::Fault;
-use crate::membership::{Member, total_weight};
+use crate::membership::{Member, preferred, total_weight};
 use crate::scenario::Scenario;
 use crate::time::{Period, TICK, seconds};
 
 /// The longest time that a breaker may need to notice the end of an outage.
 const LONGEST_GRACE: Duration = Duration::from_secs(5);
 
-/// The members without a fault at one moment.
+/// The members without a fault at one moment. Standbys count only if no primary server is among them.
 pub(crate) struct Healthy {
     pub(crate) members: Vec<Member>,
     pub(crate) are_all: bool,
@@ -55,11 +56,11 @@ impl Scenario {
         })
     }
 
-    /// Returns the time after which round robin has sent this many calls to each server.
+    /// Returns the time after which each process has sent this many calls to each server, by round robin.
     pub(crate) fn time_for_calls_per_server(&self, calls: f64, at: Duration) -> Duration {
-        let members = self.members_at(at);
+        let members = preferred(&self.members_at(at));
         let smallest = members.iter().map(|member| member.weight).min().unwrap_or(1);
-        seconds(calls * total_weight(&members) / f64::from(smallest) / self.rate)
+        seconds(calls * total_weight(&members) / f64::from(smallest) / self.rate_per_process())
     }
 
     /// Returns the calm scenario in which only these servers exist, and none of them is fast.
@@ -69,6 +70,7 @@ impl Scenario {
             weights: members.iter().map(|member| member.weight).collect(),
             remote: (0..members.len()).filter(|&id| members[id].is_remote).collect(),
             unequal_speeds: false,
+            standby: BTreeSet::new(),
             changes: Vec::new(),
             announce_every: None,
             ..self.calm()
@@ -77,19 +79,16 @@ impl Scenario {
 
     fn healthy_at(&self, at: Duration) -> Healthy {
         let mut members = self.members_at(at);
-        let count = members.len();
+        let usual = preferred(&members);
         let faults: Vec<_> = self.faults_at(at).collect();
         members.retain(|member| !faults.iter().any(|fault| fault.hits(member.id)));
+        let members = preferred(&members);
 
         let capacity = members
             .iter()
             .fold(0.0, |sum, member| sum + f64::from(member.weight) / self.slowdown(member.id, at));
 
-        Healthy {
-            are_all: members.len() == count,
-            utilization: self.utilization(capacity),
-            members,
-        }
+        Healthy { are_all: members == usual, utilization: self.utilization(capacity), members }
     }
 
     /// Returns the start of a fault, and the changes of the membership during it.

@@ -11,6 +11,7 @@ use voussoir_core::internal::Random;
 
 use crate::bulkhead::ServerBulkhead;
 use crate::call::CallKind;
+use crate::fault::FaultKind;
 use crate::generator::longest_service_time;
 use crate::limits;
 use crate::membership::ChangeKind;
@@ -47,7 +48,7 @@ pub enum Ingredient {
     ShortPatience,
     /// The service has a rate limit above the usual traffic, as [`Cluster::rate_limit`](crate::Cluster::rate_limit)
     /// tells. In half of these scenarios, it grants only half of that limit. Pass the limit to the `rate_limit` of your
-    /// policy. For a fixed limit, write a scenario with [`Scenario::rate_limit`].
+    /// policy. For a fixed limit, use [`Simulation::rate_limit`].
     RateLimit,
     /// The noisy neighbor adds load: it sends up to three times the capacity of the servers, in calls that cost up to 20
     /// times as much as others. The servers have a long queue, and a [fair bulkhead](ServerBulkhead::ByAccount). Needs a
@@ -65,13 +66,19 @@ pub enum Ingredient {
     /// The noisy neighbor calls a [single resource that answers with status 429](CallKind::LimitedResource), up to 5
     /// times per second. Needs a seed with a neighbor that is not heavy.
     LimitedResource,
+    /// Servers that hang do so for only [10 to 99% of the attempts](FaultKind::PartialHang). Needs a seed with a hang.
+    PartialHang,
+    /// Up to half of the servers are [standbys](Scenario::standby), as [`Server::priority`](crate::Server::priority)
+    /// tells. Without a fault, the others can carry the traffic alone. Needs two or more servers.
+    Standby,
 }
 
 impl Ingredient {
-    /// All ingredients.
+    /// All ingredients, in the order in which a scenario gets them.
     pub const ALL: &[Self] = &[
         Self::Weights,
         Self::Zones,
+        Self::Standby,
         Self::SlowStart,
         Self::Membership,
         Self::Grpc,
@@ -81,6 +88,7 @@ impl Ingredient {
         Self::HeavyNeighbor,
         Self::WorkerPool,
         Self::LimitedResource,
+        Self::PartialHang,
     ];
 
     fn name(self) -> &'static str {
@@ -96,14 +104,17 @@ impl Ingredient {
             Self::HeavyNeighbor => "heavy_neighbor",
             Self::WorkerPool => "worker_pool",
             Self::LimitedResource => "limited_resource",
+            Self::PartialHang => "partial_hang",
+            Self::Standby => "standby",
         }
     }
 
     fn add(self, scenario: &mut Scenario, facts: &Simulation, random: &mut Random) {
         match self {
-            Self::Weights | Self::Zones if scenario.servers == 1 => {}
+            Self::Weights | Self::Zones | Self::Standby if scenario.servers == 1 => {}
             Self::Weights => keeping_utilization(scenario, facts, |it| add_weights(it, random)),
             Self::Zones => keeping_utilization(scenario, facts, |it| add_zones(it, random)),
+            Self::Standby => keeping_utilization(scenario, facts, |it| add_standby(it, random)),
             Self::SlowStart => scenario.warm_up = seconds(random.log_uniform(2.0, 20.0)),
             Self::Membership => add_membership(scenario, random),
             Self::Grpc => scenario.grpc = true,
@@ -113,6 +124,7 @@ impl Ingredient {
             Self::HeavyNeighbor => add_heavy_neighbor(scenario, facts, random),
             Self::WorkerPool => add_worker_pool(scenario, random),
             Self::LimitedResource => add_limited_resource(scenario, random),
+            Self::PartialHang => add_partial_hang(scenario, random),
         }
     }
 
@@ -127,6 +139,7 @@ impl Ingredient {
                 scenario.changes.retain(|change| !is_reweight(change.kind));
             }
             Self::Zones => scenario.remote.clear(),
+            Self::Standby => scenario.standby.clear(),
             Self::SlowStart => scenario.warm_up = Duration::ZERO,
             Self::Membership => {
                 scenario.changes.retain(|change| is_reweight(change.kind));
@@ -143,6 +156,13 @@ impl Ingredient {
             Self::WorkerPool => scenario.worker_pool = None,
             Self::LimitedResource => {
                 scenario.neighbor.take_if(|neighbor| neighbor.kind == CallKind::LimitedResource);
+            }
+            Self::PartialHang => {
+                for fault in &mut scenario.faults {
+                    if matches!(fault.kind, FaultKind::PartialHang { .. }) {
+                        fault.kind = FaultKind::Hang;
+                    }
+                }
             }
         }
 
@@ -171,11 +191,15 @@ impl FromStr for Ingredient {
 
 /// Adds the ingredients that the seed of the scenario has.
 pub(crate) fn add_all(facts: &Simulation, scenario: &mut Scenario) {
-    let mut seeds = random::stream(!scenario.seed);
+    // The streams follow the order of the variants, so a new one at the end changes no other.
+    let mut stream = random::stream(!scenario.seed);
+    let seeds: Vec<_> = Ingredient::ALL.iter().map(|_| stream.next_u64()).collect();
+
     for &ingredient in Ingredient::ALL {
-        let random = &mut Random::seeded(seeds.next_u64());
+        let random = &mut Random::seeded(seeds[ingredient as usize]);
         if random.fraction() < facts.share_of(ingredient) {
             ingredient.add(scenario, facts, random);
+            facts.impose_on(scenario);
         }
     }
 }
@@ -245,6 +269,16 @@ fn add_zones(scenario: &mut Scenario, random: &mut Random) {
     scenario.remote_latency = seconds(random.log_uniform(0.001, 0.01));
 }
 
+fn add_standby(scenario: &mut Scenario, random: &mut Random) {
+    let servers = scenario.servers;
+    let count = (servers / random.one_of(&[2, 3])).max(1);
+
+    // The standbys follow a local server, which stays primary.
+    let local: Vec<_> = (0..servers).filter(|id| !scenario.remote.contains(id)).collect();
+    let primary = random.one_of(&local);
+    scenario.standby = (1..=count).map(|offset| (primary + offset) % servers).collect();
+}
+
 fn add_membership(scenario: &mut Scenario, random: &mut Random) {
     let count = random.one_of(&[0, 1, 1, 2, 3, scenario.servers.min(10)]);
     let mut times: Vec<_> = (0..count).map(|_| draw_time(scenario, random)).collect();
@@ -268,6 +302,9 @@ fn add_membership(scenario: &mut Scenario, random: &mut Random) {
         }
         if old.is_remote {
             scenario.remote.insert(new);
+        }
+        if old.is_standby {
+            scenario.standby.insert(new);
         }
 
         let later = draw_time(scenario, random).max(at);
@@ -307,7 +344,7 @@ fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut 
 
     // No bulkhead can take a worker back, so good callers must have the time to wait for a heavy call.
     let longest_call = scenario.patience.unwrap_or(scenario.timeout) / 10;
-    if facts.service_time.is_none() {
+    if facts.mean_service_time().is_none() {
         shorten_calls(scenario, (longest_call / 2).max(TICK));
     }
     let highest_cost = longest_call.div_duration_f64(scenario.service_time);
@@ -342,6 +379,13 @@ fn add_limited_resource(scenario: &mut Scenario, random: &mut Random) {
     neighbor.kind = CallKind::LimitedResource;
     neighbor.burst = 1;
     neighbor.rate = random.log_uniform(0.1, 5.0);
+}
+
+fn add_partial_hang(scenario: &mut Scenario, random: &mut Random) {
+    let share = random.one_of(&[0.1, 0.3, 0.6, 0.9, 0.99]);
+    for fault in scenario.faults.iter_mut().filter(|fault| fault.kind == FaultKind::Hang) {
+        fault.kind = FaultKind::PartialHang { share };
+    }
 }
 
 /// Limits the service time, and removes workers so that the servers are about as busy as before.

@@ -47,7 +47,7 @@ impl Evidence<'_> {
             unavoidable.and_then(|rate| self.avoidance(rate)),
             self.fail_fast(),
             Some(self.amplification()),
-            Some(self.at_most_once()),
+            self.at_most_once(),
         ];
         checks.into_iter().flatten().filter(|check| is_promised(check.property)).collect()
     }
@@ -105,9 +105,12 @@ impl Evidence<'_> {
     /// Returns the share of calls that fails even if the healthy servers get them all, or `None` if failover is not
     /// expected.
     fn failure_rate_after_failover(&self, healthy: &Healthy) -> Option<f64> {
-        let is_expected = self.scenario.neighbor.is_none() && healthy.utilization <= SPARE_CAPACITY;
+        let is_expected = self.client.chooses_servers
+            && self.scenario.neighbor.is_none()
+            && healthy.utilization <= SPARE_CAPACITY;
         is_expected.then(|| {
-            baseline::play(&self.scenario.with_only(&healthy.members)).totals().failure_rate()
+            let survivors = self.scenario.with_only(&healthy.members);
+            baseline::play(&survivors, self.client).totals().failure_rate()
         })
     }
 
@@ -142,44 +145,49 @@ impl Evidence<'_> {
         let client = self.client.totals_in(period);
         let baseline = self.baseline.totals_in(period);
         let expected = 0.15 * baseline.failed as f64 + unavoidable * client.calls as f64;
-        Some(by_chance(Property::Avoidance, client.failed as f64, expected))
+        (client.calls > 0).then(|| by_chance(Property::Avoidance, client.failed as f64, expected))
     }
 
     fn fail_fast(&self) -> Option<Check> {
-        /// This many callers may wait at any time, as probes.
+        /// This many callers of each process may wait at any time, as probes.
         const PROBES: f64 = 5.0;
 
         let scenario = self.scenario;
         let fault =
             self.only_fault().filter(|it| it.kind == FaultKind::Hang && scenario.is_total(it))?;
         let start = fault.time.start.max(scenario.client_start);
-        let noticed = start + 2 * scenario.timeout + seconds(2.0 + 30.0 / scenario.rate);
+        let noticed =
+            start + 2 * scenario.timeout + seconds(2.0 + 30.0 / scenario.rate_per_process());
         let period = Period { start: noticed, end: fault.time.end };
 
         let in_timeouts = |time: Duration| time.div_duration_f64(scenario.timeout);
         let waited = |run: &Run| in_timeouts(run.totals_in(period).waited);
-        let expected = 0.2 * waited(self.baseline) + PROBES * in_timeouts(period.length());
-        Some(by_chance(Property::FailFast, waited(self.client), expected))
+        let probes = PROBES * f64::from(scenario.processes);
+        let expected = 0.2 * waited(self.baseline) + probes * in_timeouts(period.length());
+        (noticed < period.end).then(|| by_chance(Property::FailFast, waited(self.client), expected))
     }
 
     /// Counts the calls of a noisy neighbor, too, because their retries reach the servers.
     fn amplification(&self) -> Check {
         let trouble = self.scenario.trouble();
-        let records = || self.client.0.iter().filter(|record| trouble.contains(record.at));
+        let records = || self.client.records.iter().filter(|record| trouble.contains(record.at));
         let failed_retries = |record: &Record| {
             let useful = 1 + u32::from(record.answer == Answer::Success);
             f64::from(record.attempts.sent.saturating_sub(useful))
         };
 
         let found = records().map(failed_retries).fold(0.0, |sum, retries| sum + retries);
-        let expected = 0.2 * records().count() as f64 + 100.0 + trouble.length().as_secs_f64();
+        // Each process has a retry budget of its own.
+        let reserves =
+            f64::from(self.scenario.processes) * (100.0 + trouble.length().as_secs_f64());
+        let expected = 0.2 * records().count() as f64 + reserves;
         by_chance(Property::Amplification, found, expected)
     }
 
-    fn at_most_once(&self) -> Check {
-        let is_repeated =
-            |record: &&Record| !record.call.is_idempotent() && record.attempts.executed > 1;
-        never(Property::AtMostOnce, self.client.0.iter().filter(is_repeated).count())
+    fn at_most_once(&self) -> Option<Check> {
+        let writes = || self.client.records.iter().filter(|record| !record.call.is_idempotent());
+        let repeated = writes().filter(|record| record.attempts.executed > 1).count();
+        writes().next().map(|_| never(Property::AtMostOnce, repeated))
     }
 
     /// Returns the fault if nothing else goes wrong.
@@ -195,10 +203,13 @@ impl Evidence<'_> {
     }
 }
 
-/// Allows the expected count, plus three standard deviations of the difference of two such counts, plus 5.
+/// Returns the expected count, plus three standard deviations of the difference of two such counts, plus 5.
+pub(crate) fn most_by_chance(expected: f64) -> f64 {
+    expected + 3.0 * (2.0 * expected).sqrt() + 5.0
+}
+
 fn by_chance(property: Property, found: f64, expected: f64) -> Check {
-    let allowed = expected + 3.0 * (2.0 * expected).sqrt() + 5.0;
-    Check { property, found, allowed, excuse: None }
+    Check { property, found, allowed: most_by_chance(expected), excuse: None }
 }
 
 /// Allows not even one case.

@@ -19,14 +19,17 @@
 //! // State what you know. Each seed chooses the rest, and what goes wrong.
 //! let simulation = Simulation::new().servers(1).rate(20.0).utilization(0.3).timeout(timeout).calls([CallKind::Get]);
 //!
-//! simulation.check(0..5, |database| {
+//! let summary = simulation.check(0..5, |database| {
 //!     let policy = policy.clone().build().unwrap(); // a new client for each run
 //!     async move |call| policy.call_async(|_| database.call(call)).await.is_ok()
 //! })?;
+//!
+//! println!("{summary}"); // failed calls, attempts, and latency beside those of a bare timeout
+//! assert!(summary.client().attempts_per_call() < 1.1);
 //! # Ok::<(), voussoir_sim::CheckError>(())
 //! ```
 //!
-//! The client can use any library that follows tokio's time. If it violates a [property](#properties), the error shows the
+//! The client can also use [other libraries](#other-libraries). If it violates a [property](#properties), the error shows the
 //! simplest outage that was found. This is the report for a loop with three attempts in place of the policy:
 //!
 //! ```text
@@ -56,15 +59,18 @@
 //! | You want to | Use |
 //! |---|---|
 //! | search many outages in a test | [`Simulation::check`] |
+//! | see how much your client helps, and what was not tested | the [`Summary`] of `check`, or of [`Simulation::run`], which does not stop at a violation |
+//! | find out whether a change of your configuration helps | [`Simulation::compare`] |
+//! | use what you know from production | [`Simulation::latency`], [`Simulation::queue`], [`Simulation::rate_limit`], [`Simulation::processes`] |
 //! | replay a seed that failed | [`Simulation::check`] with only that seed, such as `[7]` |
 //! | see the report of any seed, without shrinking | [`Simulation::scenario`], then [`Scenario::run`] |
 //! | write one outage by hand | [`Scenario`], [`Fault`], and [`Neighbor`] |
 //! | test a stack of tower middleware for HTTP or gRPC | [`Call::send`] |
 //! | test a load balancer | [`Cluster::servers`] and [`Cluster::watch`] |
-//! | add weights, zones, slow start, service discovery, gRPC, or a rate limit | [`Simulation::ingredient`] |
+//! | add weights, zones, standbys, slow start, service discovery, gRPC, or a rate limit | [`Simulation::ingredient`] |
 //! | see whether load shedding with a fair bulkhead stops a client that overloads the servers | [`CallKind::Heavy`] and [`Scenario::bulkhead`] |
 //! | skip a property that your client does not promise | [`Simulation::allow`] |
-//! | save a chart | [`Report::to_svg`], even for a [`CheckError`] |
+//! | save a chart | [`Report::to_svg`], even for a [`CheckError`], and [`Comparison::to_svg`] |
 //! | keep a scenario or a simulation in a file | the feature `serde` |
 //!
 //! # Writing a client
@@ -72,12 +78,13 @@
 //! You pass a function that gets the [`Cluster`] and returns the client. The client is an async closure that gets a [`Call`]
 //! and returns whether it succeeded.
 //!
-//! * **Create all state inside the function.** Each scenario is played more than once, and each run needs a new client.
+//! * **Create all state inside the function.** Each scenario is played more than once, and each run needs a new client for
+//!   each process.
 //! * **Use tokio's time.** It is paused, and jumps to the next timer. `std::time::Instant` stands almost still.
 //! * **Seed your jitter.** The random decisions of voussoir's types follow the seed. Those of other crates make a
 //!   replay differ unless you give them a seed, too.
 //! * **Leave out fallbacks and caches.** A call that returns `true` although no server has served it counts as failed,
-//!   unless you set [`Scenario::cache`].
+//!   unless you set [`Simulation::cache`].
 //!
 //! Each run has a thread and a runtime of its own, so a check works in `#[test]` and in `#[tokio::test]`. The client may
 //! spawn tasks. If it panics during a call, that call never ends, which violates [`Property::Recovery`].
@@ -115,32 +122,47 @@
 //! # Ok::<(), voussoir_sim::CheckError>(())
 //! ```
 //!
+//! # Other libraries
+//!
+//! A library must follow tokio's time, and accept the simulator's errors.
+//!
+//! | Library | Can be simulated |
+//! |---|---|
+//! | backon; tower's retries, timeouts, and balancer; your own async code | yes |
+//! | recloser, failsafe, and others that read `std::time::Instant` | no: an open breaker would stay open, which causes false violations |
+//! | reqwest-retry | no: it retries timeouts and resets only as a `reqwest::Error`, which has no constructor. With an adapter, it would pass although it repeats a `POST` over real sockets |
+//!
 //! # Properties
 //!
 //! Each scenario is played three ways:
 //!
 //! * with your **client**;
 //! * with your client in **calm**: without faults and without the noisy neighbor;
-//! * with the **baseline**: one attempt with the timeout T, by round robin or at random, whichever fails more. It gets
-//!   the same calls as your client, follows weights and membership, and uses all zones.
+//! * with the **baseline**: one attempt with the timeout T, by round robin. It gets the same calls as your client, follows
+//!   weights and membership, and uses all zones, but no standby. If your client [chooses among servers](Cluster::servers),
+//!   the baseline also picks at random, and its worse run counts.
 //!
 //! The **trouble** is the time of the faults and the neighbor, until all servers are warm. **Good callers** are all
 //! callers except the noisy neighbor. A count passes if it is at most `e + 3·√(2e) + 5`, where `e` is the expected count.
 //! That margin is for chance. Only the calls of good callers count, except for `Amplification`.
+//!
+//! A success after the caller's [deadline](Scenario::deadline), 10T by default, is a failure. P is the number of client
+//! processes. Standbys count as healthy servers only if no primary server is healthy.
 //!
 //! | [`Property`] | Applies | Count | Expected count `e` |
 //! |---|---|---|---|
 //! | `NoHarm` | always | failures | 1.1 × the baseline's + 1% of the calls in the trouble |
 //! | `Recovery` | always | failures later than 12 s + 3T after the trouble | 1.5 × the calm run's + 0.5% of these calls. A call that never ends always violates it |
 //! | `Isolation` | a neighbor, and no fault | failures | the calm run's or the baseline's, whichever is more, + 0.2% of the calls in the trouble. If the neighbor adds load, only the calm run's |
-//! | `Failover` | a fault, and no neighbor; the healthy servers are at most 70% busy with all calls | failed idempotent calls in the trouble | 2% of these calls + what the baseline loses with only those servers |
-//! | `Avoidance` | the same, with one lasting fault that fails all calls to a server | failures, once 2T and the time of 10 calls per server have passed | 15% of the baseline's + the same loss |
-//! | `FailFast` | all servers hang, and nothing else goes wrong | waiting time in T, once 2T + 2 s and the time of 30 calls have passed | 20% of the baseline's + 5 callers at any time |
-//! | `Amplification` | always | retries in the trouble that did not succeed | 20% of the calls + 100 + 1 per second |
-//! | `AtMostOnce` | always | calls that are not idempotent and may have been executed twice | 0, without a margin |
+//! | `Failover` | a client that chooses among servers; a fault, and no neighbor; the healthy servers are at most 70% busy with all calls | failed idempotent calls in the trouble | 2% of these calls + what the baseline loses with only those servers |
+//! | `Avoidance` | the same, with one lasting fault that fails all calls to a server | failures, once 2T and the time of 10P calls per server have passed | 15% of the baseline's + the same loss |
+//! | `FailFast` | all servers hang, and nothing else goes wrong | waiting time in T, once 2T + 2 s and the time of 30P calls have passed | 20% of the baseline's + 5P callers at any time |
+//! | `Amplification` | always | retries in the trouble that did not succeed | 20% of the calls + 100P + P per second |
+//! | `AtMostOnce` | some calls are not idempotent | those that may have been executed twice | 0, without a margin |
 //!
-//! `Failover`, `Avoidance`, and `FailFast` keep a client that does nothing from passing. If your client has no retries, no
-//! outlier detection, or no breaker on purpose, [`allow`](Simulation::allow) them.
+//! Only `Failover`, `Avoidance`, and `FailFast` ask a client to do better than the baseline, and they apply to few seeds. So a
+//! client that does nothing can pass: read the [`Summary`]. If your client has no retries, no outlier detection, or no breaker
+//! on purpose, [`allow`](Simulation::allow) them.
 //!
 //! There are four exceptions. A report shows the last two as an [`Excuse`]:
 //!
@@ -159,11 +181,11 @@
 //! | Part | Values |
 //! |---|---|
 //! | servers | 1, 2, 3, 5, 10, or 20, each with a fixed number of workers. The queue is unbounded, or bounded with status 503. Canceled calls are finished or dropped |
-//! | service time | up to a fifth of the timeout, with any [`Distribution`]. In a third of the seeds, every second server is three times as fast |
+//! | service time | up to a fifth of the timeout, with a uniform, exponential, or log-normal [`Distribution`]. In a third of the seeds, every second server is three times as fast |
 //! | traffic | 0.2 to 1,000 calls per second, as an open-loop load with Poisson arrivals. The utilization is 10 to 90%, or less if one worker is more than enough |
 //! | calls | one good [`CallKind`], or a mix |
 //! | timeout | 250 ms, 1 s, or 10 s |
-//! | faults | 0 to 2 of any [`FaultKind`], on one, some, or all servers; lasting, flapping, or rolling |
+//! | faults | 0 to 2 of any [`FaultKind`] except `PartialHang`, which is an ingredient, on one, some, or all servers; lasting, flapping, or rolling |
 //! | noisy [`Neighbor`] | in each seed without a fault, and in a sixth of the others; steady or in bursts |
 //! | [`Ingredient`] | only those that you add |
 //!
@@ -176,7 +198,7 @@
 //!
 //! * **The network.** There are no sockets, connection pools, DNS, TLS, or lost packets. A server answers or it does not.
 //! * **Threads.** A run has one thread, and your client takes no CPU time. It finds no data races.
-//! * **Other clients.** Your client is the only one, so there is no thundering herd of clients that retry in step.
+//! * **Other clients.** All [processes](Simulation::processes) run the same client, and nobody else calls the servers.
 //! * **Callers that react.** Calls arrive at the same rate during an outage, unless they come from a
 //!   [worker pool](Scenario::worker_pool). Nobody retries above your client.
 //! * **Servers that degrade.** A long queue does not make a server slower or crash it, and an error costs it no work.
@@ -189,13 +211,15 @@
 //!
 //! | Option | Range |
 //! |---|---|
-//! | `servers`, including those that join; `weights` | 1 to 1,000 |
+//! | `servers`, including those that join; `weights`; `processes` | 1 to 1,000 |
 //! | `workers`, `worker_pool`; `queue` | 1 to 100,000; 0 to 1,000,000 |
 //! | `rate` | 0.001 to 100,000 per second, and at most 1,000,000 calls in a scenario |
 //! | `rate_limit` | 1 or more per second |
 //! | `utilization` | 0.01 to 1 |
 //! | `timeout` | 50 ms to 10 minutes |
-//! | `service_time`, `patience` | 1 ms to 10 minutes. The `service_time` of a [`Simulation`] must be below its `timeout` |
+//! | `service_time`, `patience` | 1 ms to 10 minutes. The `service_time` of a [`Simulation`] must be below its `timeout`, `patience`, and `deadline` |
+//! | `latency` | the same for p50; p99 is 1 to 1,000 times as long |
+//! | `deadline` | 1 ms to 24 hours, or `Duration::MAX` |
 //! | other times | up to 24 hours |
 //!
 //! Time moves in steps of 1 ms. A call counts as never ending 10 minutes after the last call began, or 60T if that is longer.
@@ -214,8 +238,10 @@
 //! | Option | Default | Why |
 //! |---|---|---|
 //! | `servers`, `workers`, `service_time`, `rate` | 1, 10, 50 ms, 100 per second | the server is half busy |
-//! | `calls`, `distribution` | `Get`, `Even` | the simplest traffic, in which nothing fails without a fault |
+//! | `calls`, `distribution` | `Get`, `Uniform` | the simplest traffic, in which nothing fails without a fault |
 //! | `timeout` | 1 s | 20 times the service time |
+//! | `deadline` | ten times the `timeout` | enough for several attempts and their backoff |
+//! | `processes` | 1 | one breaker and one retry budget see all calls |
 //! | `queue`, `finish_canceled` | unbounded, `false` | an async server without load shedding behaves like this |
 //! | `remote_latency` | 2 ms | a round trip between zones of one region |
 //! | `observe_for` | 20 s | long enough to show a metastable failure, which outlasts its cause |
@@ -230,6 +256,7 @@ mod bulkhead;
 mod call;
 mod chart;
 mod cluster;
+mod comparison;
 mod error;
 mod fault;
 mod generator;
@@ -249,12 +276,14 @@ mod scenario;
 mod server;
 mod shrink;
 mod simulation;
+mod summary;
 mod time;
 mod world;
 
 pub use self::bulkhead::ServerBulkhead;
 pub use self::call::{Call, CallKind};
 pub use self::cluster::{Cluster, ServerChange};
+pub use self::comparison::Comparison;
 pub use self::error::{CheckError, ServerError};
 pub use self::fault::{Fault, FaultKind};
 pub use self::http::body::SimBody;
@@ -267,4 +296,5 @@ pub use self::run::Totals;
 pub use self::scenario::Scenario;
 pub use self::server::Server;
 pub use self::simulation::Simulation;
+pub use self::summary::{PropertyCounts, Summary};
 pub use voussoir_core::ConfigError;

@@ -8,11 +8,13 @@ use voussoir_core::ConfigError;
 
 use crate::call::CallKind;
 use crate::fault::FaultKind;
+use crate::random::Distribution;
 use crate::time::TICK;
 
 const TEN_MINUTES: Duration = Duration::from_secs(600);
 
 pub(crate) const SERVERS: RangeInclusive<usize> = 1..=1_000;
+pub(crate) const PROCESSES: RangeInclusive<u32> = 1..=1_000;
 pub(crate) const WORKERS: RangeInclusive<usize> = 1..=100_000;
 pub(crate) const QUEUE: RangeInclusive<usize> = 0..=1_000_000;
 pub(crate) const WEIGHT: RangeInclusive<u32> = 1..=1_000;
@@ -67,10 +69,18 @@ pub(crate) fn check_fault_kind(kind: FaultKind) -> Result<(), ConfigError> {
             part_within("fault", "factor", factor, FACTOR)
         }
         FaultKind::Status { code: 429 | 500..=599, share, .. }
+        | FaultKind::PartialHang { share }
         | FaultKind::SharedLimit { share } => part_within("fault", "share", share, SHARE),
         FaultKind::Status { code, .. } => {
             Err(ConfigError::new("fault", code, "the status 429, or 500 to 599"))
         }
+        _ => Ok(()),
+    }
+}
+
+pub(crate) fn check_distribution(distribution: Distribution) -> Result<(), ConfigError> {
+    match distribution {
+        Distribution::Tail { ratio } => part_within("latency", "p99 / p50", ratio, FACTOR),
         _ => Ok(()),
     }
 }

@@ -32,6 +32,13 @@ pub(crate) struct Member {
     pub(crate) id: usize,
     pub(crate) weight: u32,
     pub(crate) is_remote: bool,
+    pub(crate) is_standby: bool,
+}
+
+/// Returns the primary servers, or the standbys if there is no other.
+pub(crate) fn preferred(members: &[Member]) -> Vec<Member> {
+    let needs_standbys = members.iter().all(|member| member.is_standby);
+    members.iter().copied().filter(|member| member.is_standby == needs_standbys).collect()
 }
 
 pub(crate) fn total_weight<'a>(members: impl IntoIterator<Item = &'a Member>) -> f64 {
@@ -42,7 +49,12 @@ impl Scenario {
     /// Returns a server as it is when it joins.
     pub(crate) fn member(&self, id: usize) -> Member {
         let weight = self.weights.get(id).copied().unwrap_or(1);
-        Member { id, weight, is_remote: self.remote.contains(&id) }
+        Member {
+            id,
+            weight,
+            is_remote: self.remote.contains(&id),
+            is_standby: self.standby.contains(&id),
+        }
     }
 
     /// Returns the number of servers, including those that join later.
@@ -74,9 +86,9 @@ impl Scenario {
         }
     }
 
-    /// Returns the weight that carries the traffic while all is well: that of the first servers in the local zone.
+    /// Returns the weight that carries the traffic while all is well: that of the first primary servers in the local zone.
     pub(crate) fn local_weight(&self) -> f64 {
-        total_weight(self.first_members().iter().filter(|member| !member.is_remote))
+        total_weight(self.first_members().iter().filter(|it| !it.is_remote && !it.is_standby))
     }
 
     /// Returns the times at which a server that `includes` accepts joins or restarts.

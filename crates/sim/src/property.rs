@@ -15,8 +15,12 @@ pub enum Property {
     /// A noisy neighbor does not make the calls of others fail.
     Isolation,
     /// Idempotent calls succeed while the healthy servers have enough capacity. This needs retries.
+    ///
+    /// It applies only to a client that [chooses among servers](crate::Cluster::servers).
     Failover,
     /// A server that fails all calls soon gets hardly any. This needs outlier detection or retries.
+    ///
+    /// It applies only to a client that [chooses among servers](crate::Cluster::servers).
     Avoidance,
     /// If all servers hang, callers soon stop waiting for them. This needs a circuit breaker.
     FailFast,
@@ -38,6 +42,18 @@ impl Property {
         Self::Amplification,
         Self::AtMostOnce,
     ];
+
+    /// Returns what the property needs to apply.
+    pub(crate) fn condition(self) -> &'static str {
+        match self {
+            Self::NoHarm | Self::Recovery | Self::Amplification => "a scenario",
+            Self::Isolation => "a noisy neighbor without a fault",
+            Self::Failover => "a client that chooses among servers, reads, and spare capacity",
+            Self::Avoidance => "a client that chooses among servers, and a broken one",
+            Self::FailFast => "a long hang of all servers",
+            Self::AtMostOnce => "calls that are not idempotent",
+        }
+    }
 
     /// Returns what a check of the property counts.
     fn unit(self) -> &'static str {

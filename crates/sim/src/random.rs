@@ -1,11 +1,17 @@
 //! The random distributions of the model.
 
 use std::f64::consts::TAU;
+use std::time::Duration;
 
 use voussoir_core::internal::Random;
 
+use crate::time::seconds;
+
+/// The 99th percentile of the standard normal distribution.
+const NORMAL_P99: f64 = 2.326_347_874;
+
 /// How service times vary around their mean.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
@@ -16,6 +22,11 @@ pub enum Distribution {
     Exponential,
     /// Log-normal with σ = 1, which has a long tail of latencies: 1% of the calls take more than 6.2 times the mean.
     LogNormal,
+    /// Log-normal with a tail of any length. [`Scenario::latency`](crate::Scenario::latency) derives it from percentiles.
+    Tail {
+        /// The 99th percentile divided by the median, from 1 to 1,000.
+        ratio: f64,
+    },
 }
 
 impl Distribution {
@@ -24,13 +35,47 @@ impl Distribution {
         match self {
             Self::Uniform => 0.8 + 0.4 * random.fraction(),
             Self::Exponential => random.exponential(),
-            Self::LogNormal => {
-                // The Box-Muller transform.
-                let normal = (2.0 * random.exponential()).sqrt() * (TAU * random.fraction()).cos();
-                (normal - 0.5).exp()
-            }
+            Self::LogNormal => log_normal(1.0, random),
+            Self::Tail { ratio } => log_normal(sigma(ratio), random),
         }
     }
+}
+
+/// Service times as two percentiles of a log-normal distribution.
+#[derive(Clone, Copy, Debug, PartialEq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+pub(crate) struct Latency {
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) p50: Duration,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
+    pub(crate) p99: Duration,
+}
+
+impl Latency {
+    pub(crate) fn mean(self) -> Duration {
+        seconds(self.p50.as_secs_f64() * (sigma(self.ratio()).powi(2) / 2.0).exp())
+    }
+
+    pub(crate) fn distribution(self) -> Distribution {
+        Distribution::Tail { ratio: self.ratio() }
+    }
+
+    fn ratio(self) -> f64 {
+        self.p99.div_duration_f64(self.p50)
+    }
+}
+
+/// Returns the σ of the log-normal distribution whose 99th percentile is `ratio` times its median.
+fn sigma(ratio: f64) -> f64 {
+    ratio.ln() / NORMAL_P99
+}
+
+/// Returns a factor whose mean is 1.
+fn log_normal(sigma: f64, random: &mut Random) -> f64 {
+    // The Box-Muller transform.
+    let normal = (2.0 * random.exponential()).sqrt() * (TAU * random.fraction()).cos();
+    (sigma * normal - sigma * sigma / 2.0).exp()
 }
 
 /// Returns a generator whose numbers are unrelated to those of similar seeds.

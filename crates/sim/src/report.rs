@@ -4,13 +4,14 @@ use std::fmt;
 
 use voussoir_core::ConfigError;
 
+use crate::baseline;
+use crate::chart::Chart;
 use crate::judge::Evidence;
 use crate::property::Check;
 use crate::run::{Answer, Run, Totals, part_of};
 use crate::runner::{self, NewClient};
 use crate::scenario::Scenario;
 use crate::time::Period;
-use crate::{baseline, chart};
 
 /// The characters in a timeline.
 const COLUMNS: usize = 60;
@@ -35,7 +36,7 @@ impl Report {
 
         let client = runner::play(&scenario, new_client);
         let calm = runner::play(&scenario.calm(), new_client);
-        let baseline = baseline::play(&scenario);
+        let baseline = baseline::play(&scenario, &client);
 
         let evidence =
             Evidence { scenario: &scenario, client: &client, baseline: &baseline, calm: &calm };
@@ -72,25 +73,36 @@ impl Report {
     ///
     /// The chart follows the light or dark theme of its viewer, and has a text alternative.
     pub fn to_svg(&self) -> String {
-        chart::Chart(self).to_string()
+        let client = self.client();
+        let description = format!(
+            "Of {} calls, {} failed with the client and {} with the baseline. Result: {}. Scenario: {}.",
+            client.calls,
+            client.failed,
+            self.baseline().failed,
+            self.findings().join("; "),
+            self.scenario,
+        );
+
+        let chart = Chart {
+            title: "Failed calls and attempts over time, for the client and the baseline",
+            description,
+            overview: None,
+            scenario: &self.scenario,
+            runs: [("client", &self.client), ("baseline", &self.baseline)],
+            findings: self.findings(),
+        };
+        chart.to_string()
     }
 
     /// Returns a line for each check that is violated or excused, and for each oddity of the client.
-    pub(crate) fn findings(&self) -> Vec<String> {
+    fn findings(&self) -> Vec<String> {
         let exceeded = self.checks.iter().filter(|check| check.found > check.allowed);
         let mut lines: Vec<_> = exceeded.map(ToString::to_string).collect();
         if lines.is_empty() {
             lines.push(format!("all {} properties that apply hold", self.checks.len()));
         }
 
-        let oddities = [
-            (Answer::Missing, "never ended: they have no timeout, or the client panicked"),
-            (
-                Answer::UnfoundedSuccess,
-                "returned true without a server's success, and count as failed",
-            ),
-        ];
-        for (answer, text) in oddities {
+        for (answer, text) in Answer::ODD {
             let count = self.client.count(answer);
             if count > 0 {
                 lines.push(format!("note: {count} calls {text}"));
@@ -109,7 +121,7 @@ impl Report {
             totals.calls,
             totals.failed,
             totals.attempts_per_call(),
-            run.p99_latency().as_secs_f64(),
+            totals.p99_latency.as_secs_f64(),
         )
     }
 

@@ -1,14 +1,19 @@
 //! What happened to each call of one run.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::call::Call;
-use crate::time::Period;
+use crate::time::{Period, nearest_tick, seconds};
 use crate::world::Attempts;
 
-/// The calls in the order of their arrival.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Run(pub(crate) Vec<Record>);
+pub(crate) struct Run {
+    /// The calls in the order of their arrival.
+    pub(crate) records: Vec<Record>,
+    /// Whether the client has asked for the list of servers.
+    pub(crate) chooses_servers: bool,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Record {
@@ -24,40 +29,84 @@ pub(crate) struct Record {
 pub(crate) enum Answer {
     Success,
     Failure,
+    /// The success came after the caller's deadline.
+    LateSuccess,
     /// The client claimed a success that no server has had.
     UnfoundedSuccess,
     /// The call never ended.
     Missing,
 }
 
-/// The totals over the calls of good callers in one run.
+impl Answer {
+    /// The failures that a client does not report as such, each with the end of a sentence about their calls.
+    pub(crate) const ODD: [(Self, &str); 3] = [
+        (Self::LateSuccess, "succeeded after the caller's `deadline`, and count as failed"),
+        (Self::UnfoundedSuccess, "returned true without a server's success, and count as failed"),
+        (Self::Missing, "never ended: they have no timeout, or the client panicked"),
+    ];
+}
+
+/// The totals over the calls of good callers, in one scenario or in several.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Totals {
     /// The number of calls.
     pub calls: u64,
-    /// The number of calls that did not succeed.
+    /// The number of calls that did not succeed within the caller's [deadline](crate::Scenario::deadline).
     pub failed: u64,
     /// The number of attempts that were sent to a server.
     pub attempts: u64,
+    /// The number of calls with more than one such attempt.
+    pub retried: u64,
     /// The sum of the latencies: how long the callers waited in total.
     pub waited: Duration,
+    /// The 99th percentile of the latencies, including those of failed calls, in whole milliseconds.
+    pub p99_latency: Duration,
 }
 
 impl Totals {
-    pub(crate) fn failure_rate(self) -> f64 {
+    /// Returns the share of the calls that failed, from 0 to 1.
+    pub fn failure_rate(self) -> f64 {
         self.failed as f64 / self.calls.max(1) as f64
     }
 
-    pub(crate) fn attempts_per_call(self) -> f64 {
+    /// Returns the mean number of attempts. Retries raise it above 1, and calls that the client rejects lower it.
+    pub fn attempts_per_call(self) -> f64 {
         self.attempts as f64 / self.calls.max(1) as f64
     }
 
-    fn add(&mut self, record: &Record) {
-        self.calls += 1;
-        self.failed += u64::from(record.answer != Answer::Success);
-        self.attempts += u64::from(record.attempts.sent);
-        self.waited += record.latency;
+    /// Returns the mean latency, including that of failed calls.
+    pub fn mean_latency(self) -> Duration {
+        seconds(self.waited.as_secs_f64() / self.calls.max(1) as f64)
+    }
+}
+
+/// Adds up calls. Its memory does not grow with their number.
+#[derive(Clone, Default, PartialEq)]
+pub(crate) struct Tally {
+    sums: Totals,
+    /// The number of calls for each latency in milliseconds.
+    histogram: BTreeMap<u64, u64>,
+}
+
+impl Tally {
+    pub(crate) fn add(&mut self, record: &Record) {
+        self.sums.calls += 1;
+        self.sums.failed += u64::from(record.answer != Answer::Success);
+        self.sums.attempts += u64::from(record.attempts.sent);
+        self.sums.retried += u64::from(record.attempts.sent > 1);
+        self.sums.waited += record.latency;
+
+        *self.histogram.entry(nearest_tick(record.latency).as_millis() as u64).or_default() += 1;
+    }
+
+    pub(crate) fn totals(&self) -> Totals {
+        let mut slowest = 0;
+        let p99 = self.histogram.iter().rev().find_map(|(&latency, calls)| {
+            slowest += calls;
+            (100 * slowest >= self.sums.calls).then_some(latency)
+        });
+        Totals { p99_latency: Duration::from_millis(p99.unwrap_or(0)), ..self.sums }
     }
 }
 
@@ -71,33 +120,28 @@ impl Run {
     }
 
     pub(crate) fn totals_if(&self, condition: impl Fn(&Record) -> bool) -> Totals {
-        let mut totals = Totals::default();
-        self.good().filter(|record| condition(record)).for_each(|record| totals.add(record));
-        totals
+        let mut tally = Tally::default();
+        self.good().filter(|record| condition(record)).for_each(|record| tally.add(record));
+        tally.totals()
     }
 
     /// Returns the totals of `count` equal parts of the time up to `end`.
     pub(crate) fn timeline(&self, end: Duration, count: usize) -> Vec<Totals> {
-        let mut parts = vec![Totals::default(); count];
+        let mut parts = vec![Tally::default(); count];
         for record in self.good() {
             parts[part_of(record.at, end, count)].add(record);
         }
-        parts
-    }
-
-    pub(crate) fn p99_latency(&self) -> Duration {
-        let mut latencies: Vec<_> = self.good().map(|record| record.latency).collect();
-        latencies.sort_unstable();
-        latencies.get(latencies.len() * 99 / 100).copied().unwrap_or_default()
+        parts.iter().map(Tally::totals).collect()
     }
 
     /// Counts the calls with this answer, including those of a noisy neighbor.
     pub(crate) fn count(&self, answer: Answer) -> usize {
-        self.0.iter().filter(|record| record.answer == answer).count()
+        self.records.iter().filter(|record| record.answer == answer).count()
     }
 
-    fn good(&self) -> impl Iterator<Item = &Record> {
-        self.0.iter().filter(|record| record.call.kind.is_good())
+    /// Returns the calls of good callers.
+    pub(crate) fn good(&self) -> impl Iterator<Item = &Record> {
+        self.records.iter().filter(|record| record.call.kind.is_good())
     }
 }
 

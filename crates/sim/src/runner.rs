@@ -19,6 +19,7 @@ use crate::arrivals::{self, Arrival};
 use crate::call::{Call, CallKind};
 use crate::cluster::Cluster;
 use crate::fault::FaultKind;
+use crate::random::{self, Draw};
 use crate::run::{Answer, Record, Run};
 use crate::scenario::Scenario;
 use crate::time::{TICK, nearest_tick};
@@ -76,7 +77,7 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     }
 
     let callers = Rc::new(Callers {
-        client: new_client(cluster.clone()),
+        clients: (0..scenario.processes).map(|_| new_client(cluster.clone())).collect(),
         answers: RefCell::new(vec![None; arrivals.len()]),
         waiting: Cell::new(0),
         pool: scenario.worker_pool.map(Semaphore::new),
@@ -89,7 +90,7 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     // In a task, because the main future is polled less often than the calls.
     join(spawn_local(Rc::clone(&callers).send_all())).await;
     callers.wait_for_answers().await;
-    let run = callers.finish();
+    let run = Run { records: callers.records(), chooses_servers: cluster.has_listed_servers() };
 
     for task in discovery {
         join(task).await;
@@ -153,7 +154,8 @@ async fn join(task: JoinHandle<()>) {
 /// The code that uses the client.
 struct Callers {
     world: Arc<World>,
-    client: Client,
+    /// One for each process.
+    clients: Vec<Client>,
     arrivals: Vec<Arrival>,
     /// For each arrival: whether the client has claimed a success, and when.
     answers: RefCell<Vec<Option<(bool, Duration)>>>,
@@ -183,7 +185,8 @@ impl Callers {
         };
 
         let _worker = self.take_worker(index).await;
-        let result = (self.client)(call);
+        let process = random::stream(call.id as u64).index(self.clients.len());
+        let result = self.clients[process](call);
         let claims_success = match patience {
             Some(patience) => timeout(nearest_tick(patience), result).await == Ok(true),
             None => result.await,
@@ -212,24 +215,30 @@ impl Callers {
         }
     }
 
-    fn finish(&self) -> Run {
+    fn records(&self) -> Vec<Record> {
         let now = self.world.now();
         let answers = self.answers.borrow();
         let has_cache = self.world.scenario.cache;
+        let deadline = self.world.scenario.longest_success();
 
         let records = self.arrivals.iter().enumerate().map(|(index, &Arrival { call, .. })| {
             let at = self.starts[index].get();
             let answer = answers[index];
             let attempts = *self.world.ledger[call.id].lock();
-            let ended_at = answer.map_or(now, |(_, at)| at);
+            let latency = answer.map_or(now, |(_, at)| at).saturating_sub(at);
             let answer = match answer {
-                Some((true, _)) if attempts.has_succeeded || has_cache => Answer::Success,
-                Some((true, _)) => Answer::UnfoundedSuccess,
+                Some((true, _)) if !attempts.has_succeeded && !has_cache => {
+                    Answer::UnfoundedSuccess
+                }
+                Some((true, _)) if call.kind.is_good() && nearest_tick(latency) > deadline => {
+                    Answer::LateSuccess
+                }
+                Some((true, _)) => Answer::Success,
                 Some((false, _)) => Answer::Failure,
                 None => Answer::Missing,
             };
-            Record { call, at, answer, latency: ended_at.saturating_sub(at), attempts }
+            Record { call, at, answer, latency, attempts }
         });
-        Run(records.collect())
+        records.collect()
     }
 }

@@ -11,15 +11,20 @@ use voussoir_core::ConfigError;
 use crate::bulkhead::ServerBulkhead;
 use crate::call::{Call, CallKind};
 use crate::cluster::Cluster;
+use crate::comparison::Comparison;
 use crate::error::CheckError;
 use crate::fault::Fault;
 use crate::membership::{Change, ChangeKind};
 use crate::neighbor::Neighbor;
 use crate::property::Property;
-use crate::random::Distribution;
+use crate::random::{Distribution, Latency};
 use crate::report::Report;
 use crate::runner;
+use crate::summary::Summary;
 use crate::time::Period;
+
+/// The default deadline of callers, in timeouts. It leaves time for several attempts and their backoff.
+const DEADLINE_TIMEOUTS: u32 = 10;
 
 /// One outage: the servers, the traffic, and what goes wrong.
 ///
@@ -28,7 +33,7 @@ use crate::time::Period;
 ///
 /// ```
 /// use std::time::Duration;
-/// use voussoir_sim::{Fault, FaultKind, Property, Scenario};
+/// use voussoir_sim::{Fault, FaultKind, Scenario};
 ///
 /// // One of three servers is down for 30 s.
 /// let time = Duration::from_secs(10)..Duration::from_secs(40);
@@ -36,7 +41,7 @@ use crate::time::Period;
 ///
 /// // This client makes one attempt, so a third of its calls fail during the outage.
 /// let report = outage.run(|cluster| async move |call| cluster.call(call).await.is_ok())?;
-/// assert!(report.violations().any(|check| check.property == Property::Failover));
+/// assert!(report.client().failed > 900);
 /// println!("{report}");
 /// # Ok::<(), voussoir_sim::ConfigError>(())
 /// ```
@@ -64,6 +69,7 @@ pub struct Scenario {
     pub(crate) rate_limit: Option<Quota>,
 
     pub(crate) weights: Vec<u32>,
+    pub(crate) standby: BTreeSet<usize>,
     pub(crate) remote: BTreeSet<usize>,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) remote_latency: Duration,
@@ -75,6 +81,7 @@ pub struct Scenario {
     pub(crate) announce_every: Option<Duration>,
 
     pub(crate) rate: f64,
+    pub(crate) processes: u32,
     pub(crate) worker_pool: Option<usize>,
     pub(crate) calls: Vec<CallKind>,
     pub(crate) grpc: bool,
@@ -82,6 +89,8 @@ pub struct Scenario {
     pub(crate) timeout: Duration,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
     pub(crate) patience: Option<Duration>,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
+    pub(crate) deadline: Option<Duration>,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) client_start: Duration,
     pub(crate) cache: bool,
@@ -119,17 +128,20 @@ impl Default for Scenario {
             unequal_speeds: false,
             rate_limit: None,
             weights: Vec::new(),
+            standby: BTreeSet::new(),
             remote: BTreeSet::new(),
             remote_latency: Duration::from_millis(2),
             warm_up: Duration::ZERO,
             changes: Vec::new(),
             announce_every: None,
             rate: 100.0,
+            processes: 1,
             worker_pool: None,
             calls: vec![CallKind::Get],
             grpc: false,
             timeout: Duration::from_secs(1),
             patience: None,
+            deadline: None,
             client_start: Duration::ZERO,
             cache: false,
             faults: Vec::new(),
@@ -193,6 +205,13 @@ impl Scenario {
         Self { distribution, ..self }
     }
 
+    /// Sets the [`service_time`](Self::service_time) and its [`distribution`](Self::distribution) from the median and the
+    /// 99th percentile of the latency. Queueing adds to them, so measure them at a low load.
+    pub fn latency(self, p50: Duration, p99: Duration) -> Self {
+        let latency = Latency { p50, p99 };
+        self.service_time(latency.mean()).distribution(latency.distribution())
+    }
+
     /// Sets whether the servers with odd ids are three times as fast. The client is not told.
     pub fn unequal_speeds(self, enabled: bool) -> Self {
         Self { unequal_speeds: enabled, ..self }
@@ -210,6 +229,15 @@ impl Scenario {
     /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier calls (open loop).
     pub fn rate(self, per_second: f64) -> Self {
         Self { rate: per_second, ..self }
+    }
+
+    /// Sets the number of client processes. Each has a client of its own, and each call goes to a random one.
+    ///
+    /// The [`rate`](Self::rate) is that of all processes together. Each of them must notice a fault by itself, so some
+    /// [margins](crate#properties) grow with their number.
+    #[doc(alias = "replicas", alias = "instances")]
+    pub fn processes(self, count: u32) -> Self {
+        Self { processes: count, ..self }
     }
 
     /// Sends the calls of good callers from a pool of workers, each of which waits for its own call (closed loop).
@@ -240,6 +268,15 @@ impl Scenario {
         Self { patience: Some(time), ..self }
     }
 
+    /// Sets the caller's deadline: a success that takes longer counts as a failure. `Duration::MAX` turns it off.
+    ///
+    /// The default is ten times the [`timeout`](Self::timeout), or the [`patience`](Self::patience) if that is longer.
+    /// Unlike the patience, the deadline cancels no call. It does not apply to a [`worker_pool`](Self::worker_pool),
+    /// because nobody waits for a single call of a batch.
+    pub fn deadline(self, time: Duration) -> Self {
+        Self { deadline: Some(time), ..self }
+    }
+
     /// Creates the client at this time, for example during a fault. There are no earlier calls.
     pub fn client_start(self, at: Duration) -> Self {
         Self { client_start: at, ..self }
@@ -261,6 +298,12 @@ impl Scenario {
     /// The workers and the queue of a server are proportional to its weight.
     pub fn weights(self, weights: impl IntoIterator<Item = u32>) -> Self {
         Self { weights: weights.into_iter().collect(), ..self }
+    }
+
+    /// Makes the servers with these ids standbys: they have a lower [priority](crate::Server::priority), and are meant to
+    /// get calls only if no primary server works. The baseline never fails over to them.
+    pub fn standby(self, servers: impl IntoIterator<Item = usize>) -> Self {
+        Self { standby: servers.into_iter().collect(), ..self }
     }
 
     /// Moves the servers with these ids to a [zone](crate::Server::zone) other than the client's.
@@ -351,7 +394,7 @@ impl Scenario {
     /// # Errors
     ///
     /// Returns an error if the client violates a property, or if an option is outside its [limits](crate#limits).
-    pub fn check<C>(&self, new_client: impl Fn(Cluster) -> C + Sync) -> Result<(), CheckError>
+    pub fn check<C>(&self, new_client: impl Fn(Cluster) -> C + Sync) -> Result<Summary, CheckError>
     where
         C: AsyncFn(Call) -> bool + 'static,
     {
@@ -359,7 +402,24 @@ impl Scenario {
         if report.violations().next().is_some() {
             return Err(CheckError::Violation(Box::new(report)));
         }
-        Ok(())
+        Ok(Summary::from_iter([report]))
+    }
+
+    /// Plays the scenario with two clients, like [`Simulation::compare`](crate::Simulation::compare).
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if an option is outside its [limits](crate#limits).
+    pub fn compare<C, P>(
+        &self,
+        current: impl Fn(Cluster) -> C + Sync,
+        proposed: impl Fn(Cluster) -> P + Sync,
+    ) -> Result<Comparison, ConfigError>
+    where
+        C: AsyncFn(Call) -> bool + 'static,
+        P: AsyncFn(Call) -> bool + 'static,
+    {
+        Ok(Comparison::new(self.run(current)?, self.run(proposed)?))
     }
 }
 
@@ -387,6 +447,20 @@ impl Scenario {
     /// Returns the time at which calls stop.
     pub(crate) fn end(&self) -> Duration {
         self.recovered_at() + self.observe_for
+    }
+
+    /// Returns the longest latency with which a good call counts as a success.
+    pub(crate) fn longest_success(&self) -> Duration {
+        if self.worker_pool.is_some() {
+            return Duration::MAX;
+        }
+
+        let default = (DEADLINE_TIMEOUTS * self.timeout).max(self.patience.unwrap_or_default());
+        self.deadline.unwrap_or(default)
+    }
+
+    pub(crate) fn rate_per_process(&self) -> f64 {
+        self.rate / f64::from(self.processes)
     }
 
     pub(crate) fn faults_at(&self, at: Duration) -> impl Iterator<Item = &Fault> {

@@ -75,6 +75,11 @@ impl Server {
         if self.member.is_remote { REMOTE_ZONE } else { LOCAL_ZONE }
     }
 
+    /// Returns 0 for a primary server, and 1 for a [standby](crate::Scenario::standby).
+    pub fn priority(&self) -> u8 {
+        self.member.is_standby.into()
+    }
+
     /// Makes one attempt. To cancel it, drop the future.
     ///
     /// A stream succeeds as soon as it begins. The attempt has no timeout, so it can take forever.
@@ -166,7 +171,8 @@ impl Server {
 
         for fault in scenario.faults_at(now).filter(|fault| fault.hits(self.id())) {
             match fault.kind {
-                FaultKind::Hang => {
+                FaultKind::PartialHang { share } if random.fraction() >= share => {}
+                FaultKind::Hang | FaultKind::PartialHang { .. } => {
                     self.count_execution(call);
                     return pending().await;
                 }
@@ -289,6 +295,7 @@ impl fmt::Debug for Server {
             .field("id", &self.id())
             .field("weight", &self.weight())
             .field("zone", &self.zone())
+            .field("priority", &self.priority())
             .finish_non_exhaustive()
     }
 }

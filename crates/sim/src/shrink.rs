@@ -37,6 +37,7 @@ fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
     let mut step = |change: &dyn Fn(&mut Scenario)| {
         let mut simpler = scenario.clone();
         change(&mut simpler);
+        facts.impose_on(&mut simpler);
         forget_servers_that_never_join(&mut simpler);
         if simpler != *scenario && !all.contains(&simpler) {
             all.push(simpler);
@@ -75,4 +76,5 @@ fn forget_servers_that_never_join(scenario: &mut Scenario) {
     let count = scenario.all_servers();
     scenario.weights.truncate(count);
     scenario.remote.retain(|&id| id < count);
+    scenario.standby.retain(|&id| id < count);
 }

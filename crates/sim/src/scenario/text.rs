@@ -36,9 +36,10 @@ impl fmt::Display for Scenario {
 impl Scenario {
     fn describe_servers(&self) -> Vec<String> {
         let distribution = match self.distribution {
-            Distribution::Uniform => "uniform",
-            Distribution::Exponential => "exponential",
-            Distribution::LogNormal => "log-normal",
+            Distribution::Uniform => "uniform".to_owned(),
+            Distribution::Exponential => "exponential".to_owned(),
+            Distribution::LogNormal => "log-normal".to_owned(),
+            Distribution::Tail { ratio } => format!("log-normal (p99 = {ratio:.1} x p50)"),
         };
         let mut facts = vec![
             format!("{} x {} workers", self.servers, self.workers),
@@ -68,6 +69,9 @@ impl Scenario {
         if !self.weights.is_empty() {
             facts.push(format!("weights {:?}", self.weights));
         }
+        if !self.standby.is_empty() {
+            facts.push(format!("standby {:?}", Vec::from_iter(&self.standby)));
+        }
         if !self.remote.is_empty() {
             let latency = milliseconds(self.remote_latency);
             facts.push(format!("remote {:?} +{latency}", Vec::from_iter(&self.remote)));
@@ -90,6 +94,14 @@ impl Scenario {
 
         if let Some(patience) = self.patience {
             facts.push(format!("patience {}", milliseconds(patience)));
+        }
+        match self.deadline {
+            Some(Duration::MAX) => facts.push("no deadline".to_owned()),
+            Some(deadline) => facts.push(format!("deadline {} s", deadline.as_secs_f64())),
+            None => {}
+        }
+        if self.processes > 1 {
+            facts.push(format!("{} processes", self.processes));
         }
         if let Some(workers) = self.worker_pool {
             facts.push(format!("worker pool of {workers}"));

@@ -17,10 +17,14 @@ impl Scenario {
         self.validate_changes()?;
 
         within("rate", self.rate, limits::RATE)?;
+        within("processes", self.processes, limits::PROCESSES)?;
         within("worker_pool", self.worker_pool.unwrap_or(1), limits::WORKERS)?;
         limits::check_mix(&self.calls)?;
         within("timeout", self.timeout, limits::TIMEOUT)?;
         within("patience", self.patience.unwrap_or(self.timeout), limits::SHORT_TIME)?;
+        if let Some(deadline) = self.deadline.filter(|&deadline| deadline != Duration::MAX) {
+            within("deadline", deadline, TICK..=*limits::TIME.end())?;
+        }
         within("observe_for", self.observe_for, Duration::from_secs(1)..=*limits::TIME.end())?;
 
         self.faults.iter().try_for_each(|fault| self.validate_fault(fault))?;
@@ -46,6 +50,7 @@ impl Scenario {
         within("servers", self.all_servers(), limits::SERVERS)?;
         within("workers", self.workers, limits::WORKERS)?;
         within("queue", self.queue.unwrap_or(0), limits::QUEUE)?;
+        limits::check_distribution(self.distribution)?;
         within("service_time", self.service_time, limits::SHORT_TIME)?;
         within("warm_up", self.warm_up, limits::TIME)?;
         within("remote_latency", self.remote_latency, limits::TIME)?;
@@ -68,6 +73,14 @@ impl Scenario {
                 given,
                 "at least one local server at the start",
             ));
+        }
+
+        self.standby
+            .iter()
+            .try_for_each(|&id| within("standby", id, 0..=self.all_servers() - 1))?;
+        if self.local_weight() == 0.0 {
+            let expected = "at least one local primary server at the start";
+            return Err(ConfigError::new("standby", format!("{:?}", self.standby), expected));
         }
 
         Ok(())

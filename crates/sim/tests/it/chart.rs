@@ -1,6 +1,6 @@
 //! A report as SVG.
 
-use voussoir_sim::{CallKind, FaultKind, Neighbor, Scenario};
+use voussoir_sim::{CallKind, FaultKind, Neighbor, Scenario, Simulation};
 
 use crate::common::*;
 
@@ -34,4 +34,23 @@ fn a_run_without_calls_has_a_chart_and_a_table() {
     assert_eq!(report.client().calls, 0);
     assert_well_formed(&report.to_svg());
     assert!(!report.to_string().contains("NaN"), "{report}");
+}
+
+#[test]
+fn the_chart_of_a_comparison_shows_the_totals_and_the_most_different_seed() {
+    let simulation = Simulation::new().servers(1).rate(1.0).utilization(0.1).fault(SOME_ERRORS);
+    let compare = |seeds| simulation.compare(seeds, one_attempt, three_attempts).unwrap();
+    let most_different = (0..3).max_by_key(|&seed| {
+        let comparison = compare(seed..seed + 1);
+        comparison.current().client().failed - comparison.proposed().client().failed
+    });
+
+    let comparison = compare(0..3);
+    let svg = comparison.to_svg();
+    assert_well_formed(&svg);
+    assert!(svg.contains(&format!(">seed {}<", most_different.unwrap())), "{svg}");
+    assert!(
+        svg.contains(&format!(">{:.2}%<", 100.0 * comparison.current().client().failure_rate())),
+        "{svg}"
+    );
 }

@@ -11,6 +11,13 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
+pub(crate) const fn millis(milliseconds: u64) -> Duration {
+    Duration::from_millis(milliseconds)
+}
+
+pub(crate) const SOME_ERRORS: FaultKind =
+    FaultKind::Status { code: 500, retry_after: false, share: 0.1 };
+
 pub(crate) const TROUBLE: Range<Duration> = secs(5)..secs(35);
 
 /// Returns a scenario with about 1,400 calls, whose servers are nearly idle.
@@ -32,6 +39,15 @@ pub(crate) async fn attempt(cluster: &Cluster, call: Call) -> bool {
 
 pub(crate) fn one_attempt(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     async move |call| attempt(&cluster, call).await
+}
+
+/// Chooses the servers in turn, and makes one attempt.
+pub(crate) fn round_robin(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
+    async move |call: Call| {
+        let servers = cluster.servers();
+        let server = &servers[call.key() as usize % servers.len()];
+        timeout(cluster.timeout(), server.call(call)).await == Ok(Ok(()))
+    }
 }
 
 /// Retries every call, without a delay and without a budget.

@@ -23,6 +23,17 @@ fn an_invalid_simulation_names_its_option() {
         ("utilization", new().utilization(0.0)),
         ("service_time", new().service_time(Duration::ZERO)),
         ("timeout", new().timeout(Duration::MAX)),
+        ("latency", new().latency(Duration::ZERO, secs(1))),
+        ("latency", new().latency(secs(2), secs(1))),
+        ("latency", new().latency(millis(1), secs(2))),
+        ("latency", new().latency(secs(1), secs(2)).timeout(secs(1))),
+        ("latency", new().latency(secs(1), secs(2)).service_time(secs(1))),
+        ("service_time", new().service_time(secs(1)).deadline(secs(1))),
+        ("queue", new().queue(usize::MAX)),
+        ("rate_limit", new().rate_limit(1, 0)),
+        ("processes", new().processes(0)),
+        ("patience", new().patience(Duration::ZERO)),
+        ("deadline", new().deadline(Duration::ZERO)),
         ("calls", new().calls([])),
         ("calls", new().calls([CallKind::ErrorPage])),
         ("fault", new().fault(FaultKind::Spike { factor: f64::INFINITY })),
@@ -58,6 +69,9 @@ fn an_invalid_scenario_names_its_option() {
         ("neighbor", new().neighbor(Neighbor::new(CallKind::Heavy, TROUBLE).cost(f64::NAN))),
         ("weights", new().weights([1, 0])),
         ("weights", new().weights([1, 1, 1])),
+        ("latency", new().latency(Duration::ZERO, Duration::ZERO)),
+        ("standby", new().standby([2])),
+        ("standby", new().standby([0]).remote([1])),
         ("remote", new().remote([2])),
         ("remote", new().remote([0, 1])),
         ("join", new().join(secs(1), 1)),
@@ -79,6 +93,8 @@ fn a_search_without_seeds_does_not_pass() {
         panic!()
     };
     assert_eq!(error.to_string(), "invalid seeds []: expected at least one seed");
+    assert_eq!(Simulation::new().run([], one_attempt).unwrap_err(), error);
+    assert_eq!(Simulation::new().compare([], one_attempt, one_attempt).unwrap_err(), error);
 }
 
 #[test]
@@ -102,6 +118,13 @@ fn a_file_can_express_simulations_and_scenarios() {
     let expected = expected.fault(FaultKind::Hang).ingredient(Ingredient::Zones, 0.5);
     assert_eq!(toml::from_str::<Simulation>(text).unwrap(), expected);
     assert!(toml::from_str::<Simulation>("sever = 3").is_err());
+
+    let text = "latency = { p50 = '20ms', p99 = '1s' }\nprocesses = 4\ndeadline = '3s'";
+    let expected = Simulation::new().latency(millis(20), secs(1)).processes(4).deadline(secs(3));
+    assert_eq!(toml::from_str::<Simulation>(text).unwrap(), expected);
+
+    let scenario = expected.deadline(Duration::MAX).scenario(0).unwrap();
+    assert_eq!(toml::from_str::<Scenario>(&toml::to_string(&scenario).unwrap()).unwrap(), scenario);
 
     for seed in 0..100 {
         let scenario = Simulation::new().all_ingredients().scenario(seed).unwrap();
@@ -136,6 +159,7 @@ fn fault_kind() -> impl Strategy<Value = FaultKind> {
         number().prop_map(|factor| Slow { factor }),
         number().prop_map(|factor| Spike { factor }),
         number().prop_map(|share| SharedLimit { share }),
+        number().prop_map(|share| PartialHang { share }),
         (select(&[0, 429, 599][..]), number()).prop_map(|(code, share)| Status {
             code,
             retry_after: true,
@@ -146,7 +170,7 @@ fn fault_kind() -> impl Strategy<Value = FaultKind> {
 
 /// Sets up to three options to the edges of their ranges, or beyond. More would hardly ever be valid together.
 fn scenario() -> impl Strategy<Value = Scenario> {
-    let option = (0..18, count(), count(), time(), period(), number(), fault_kind());
+    let option = (0..22, count(), count(), time(), period(), number(), fault_kind());
     prop::collection::vec(option, 1..4).prop_map(|options| {
         let base = outage(2, first_server(FaultKind::Down)).rate(0.05);
         options.into_iter().fold(base, |it, (option, count, other, time, period, number, kind)| {
@@ -170,6 +194,10 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 14 => it.observe_for(time),
                 15 => it.fault(Fault::new(kind, period)),
                 16 => it.fault(Fault::new(kind, period).on(count..other)),
+                17 => it.standby([count]),
+                18 => it.processes(weight),
+                19 => it.deadline(time),
+                20 => it.latency(period.start, period.end),
                 _ => it.neighbor(
                     Neighbor::new(CallKind::Impatient, period)
                         .burst(count % 7)
@@ -198,7 +226,7 @@ proptest! {
 
     #[test]
     fn no_simulation_panics(
-        options in prop::collection::vec((0..7, count(), number(), time(), fault_kind()), 1..5),
+        options in prop::collection::vec((0..13, count(), number(), time(), fault_kind()), 1..5),
         seed in any::<u64>(),
     ) {
         let always = |simulation: Simulation, &ingredient| simulation.ingredient(ingredient, 1.0);
@@ -210,6 +238,12 @@ proptest! {
             3 => it.service_time(time),
             4 => it.timeout(time),
             5 => it.fault(kind),
+            6 => it.latency(time, time.saturating_mul(count as u32)),
+            7 => it.queue(count),
+            8 => it.patience(time),
+            9 => it.deadline(time),
+            10 => it.processes(count as u32).worker_pool(count),
+            11 => it.rate_limit(count as u32, 1),
             _ => it.ingredient(Ingredient::Weights, number),
         });
         let _ = simulation.scenario(seed);

@@ -15,10 +15,6 @@ use voussoir_tower::PolicyLayer;
 
 use crate::common::*;
 
-const fn millis(milliseconds: u64) -> Duration {
-    Duration::from_millis(milliseconds)
-}
-
 /// Sends all calls to one of the first servers, whatever happens to it.
 fn only(server: usize, cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
     let server = cluster.servers().swap_remove(server);
@@ -57,12 +53,14 @@ fn capacity_follows_a_change_of_the_weight() {
 #[test]
 fn failover_is_expected_only_if_the_healthy_weight_suffices() {
     let applies = |scenario: Scenario| {
-        let report = scenario.fault(first_server(FaultKind::Down)).run(one_attempt).unwrap();
+        let report = scenario.fault(first_server(FaultKind::Down)).run(round_robin).unwrap();
         check_of(&report, Property::Failover).is_some()
     };
 
     assert!(applies(busy().weights([1, 5])));
     assert!(!applies(busy().weights([5, 1])));
+    assert!(applies(busy().weights([5, 5]).standby([1])));
+    assert!(!applies(busy().servers(3).weights([5, 1, 5]).standby([2])));
     assert!(applies(busy().weights([5, 1, 4]).join(secs(1), 2)));
     assert!(!applies(busy().weights([5, 1, 4]).join(secs(1), 2).leave(secs(20), 2)));
     assert!(!applies(busy().weights([5, 1, 4]).join(secs(4), 2).warm_up(secs(10))));
@@ -154,7 +152,7 @@ fn a_breaker_that_ignores_canceled_calls_does_not_fail_fast_for_impatient_caller
 fn a_batch_loses_no_call_to_a_rate_limit_only_if_the_policy_knows_it() {
     // About 1,000 calls arrive within a second.
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
-    let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(50, 25);
+    let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(50, 25).deadline(secs(120));
 
     let run = |knows_limit: bool| {
         let client = |cluster: Cluster| {
@@ -256,6 +254,7 @@ fn an_ingredient_is_off_by_default_and_keeps_the_faults_of_the_seed() {
     let signs = [
         (Ingredient::Weights, "weights"),
         (Ingredient::Zones, "remote"),
+        (Ingredient::Standby, "standby"),
         (Ingredient::SlowStart, "warm-up"),
         (Ingredient::Membership, "changes"),
         (Ingredient::Grpc, "gRPC"),
@@ -297,13 +296,38 @@ fn a_heavy_neighbor_replaces_another_one_and_changes_no_other_seed() {
 }
 
 #[test]
-fn weights_and_zones_do_not_raise_the_utilization() {
+fn weights_zones_and_standbys_do_not_raise_the_utilization() {
     let plain = Simulation::new().utilization(0.8);
-    let changed = plain.ingredient(Ingredient::Weights, 0.7).ingredient(Ingredient::Zones, 0.7);
+    let changed = plain
+        .ingredient(Ingredient::Weights, 0.7)
+        .ingredient(Ingredient::Zones, 0.7)
+        .ingredient(Ingredient::Standby, 0.7);
 
     for seed in 0..500 {
         let text = changed.scenario(seed).unwrap().to_string();
         let percent = text.split_once("utilization ").unwrap().1.split_once('%').unwrap().0;
         assert!(percent.parse::<u32>().unwrap() <= 80, "{text}");
+    }
+}
+
+#[test]
+fn a_partial_hang_lets_its_share_of_the_attempts_time_out() {
+    let run = |kind| outage(1, all_servers(kind)).run(one_attempt).unwrap().client();
+    let partial = run(FaultKind::PartialHang { share: 0.3 });
+
+    let share = partial.failed as f64 / run(FaultKind::Hang).failed as f64;
+    assert!((0.25..0.35).contains(&share), "{share}");
+    assert_eq!(partial.p99_latency, secs(1));
+}
+
+#[test]
+fn a_partial_hang_replaces_each_hang_and_changes_no_other_seed() {
+    let partial = Simulation::new().ingredient(Ingredient::PartialHang, 1.0);
+
+    for seed in 0..50 {
+        let without = Simulation::new().scenario(seed).unwrap().to_string();
+        let with = partial.scenario(seed).unwrap().to_string();
+        assert_eq!(with.matches("% hang").count(), without.matches(" hang").count(), "{with}");
+        assert_eq!(with == without, !without.contains(" hang"));
     }
 }

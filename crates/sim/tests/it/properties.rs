@@ -8,8 +8,6 @@ use voussoir_sim::{
 
 use crate::common::*;
 
-const SOME_ERRORS: FaultKind = FaultKind::Status { code: 500, retry_after: false, share: 0.1 };
-
 #[track_caller]
 fn assert_tells_apart<B, G>(
     property: Property,
@@ -80,13 +78,13 @@ fn only_a_fair_bulkhead_isolates_a_neighbor_that_adds_load() {
 #[test]
 fn one_attempt_does_not_fail_over() {
     let scenario = outage(3, first_server(FaultKind::Down));
-    assert_tells_apart(Property::Failover, &scenario, one_attempt, first_that_works);
+    assert_tells_apart(Property::Failover, &scenario, round_robin, first_that_works);
 }
 
 #[test]
 fn round_robin_does_not_avoid_a_broken_server() {
     let scenario = outage(3, first_server(FaultKind::Crash));
-    assert_tells_apart(Property::Avoidance, &scenario, one_attempt, first_that_works);
+    assert_tells_apart(Property::Avoidance, &scenario, round_robin, first_that_works);
 }
 
 #[test]
@@ -138,7 +136,7 @@ fn failures_just_after_a_total_outage_have_grace() {
 #[test]
 fn failover_is_not_expected_if_no_retry_could_help() {
     let applies = |scenario: Scenario| {
-        check_of(&scenario.run(one_attempt).unwrap(), Property::Failover).is_some()
+        check_of(&scenario.run(round_robin).unwrap(), Property::Failover).is_some()
     };
     let hang = outage(3, first_server(FaultKind::Hang));
 
@@ -177,4 +175,37 @@ fn a_queue_of_canceled_calls_is_excused_as_a_backlog() {
     assert_eq!(excuse(scenario.run(one_attempt).unwrap()), Some(Excuse::Backlog));
     // Retries make the queue longer than that of the baseline.
     assert_violates(&scenario.run(three_attempts).unwrap(), Property::Recovery);
+}
+
+#[test]
+fn a_client_with_one_address_need_not_choose_a_server() {
+    let report = outage(3, first_server(FaultKind::Crash)).run(|cluster| {
+        assert!(format!("{cluster:?}").contains("servers"), "printing them is no choice");
+        one_attempt(cluster)
+    });
+    let report = report.unwrap();
+
+    assert_eq!(check_of(&report, Property::Failover), None);
+    assert_eq!(check_of(&report, Property::Avoidance), None);
+}
+
+#[test]
+fn only_a_client_that_chooses_servers_reaches_a_standby() {
+    let scenario = outage(2, first_server(FaultKind::Down)).standby([1]);
+    let report = scenario.run(first_that_works).unwrap();
+    assert_holds(&report, Property::Failover);
+
+    let alone = outage(1, all_servers(FaultKind::Down)).run(one_attempt).unwrap().client();
+    assert_eq!(report.baseline(), alone);
+    assert_eq!(scenario.run(one_attempt).unwrap().client(), alone);
+}
+
+#[test]
+fn a_fault_that_ends_before_a_client_can_notice_it_tests_no_reaction() {
+    let hang = Fault::new(FaultKind::Hang, secs(5)..secs(6));
+    for (fault, property) in
+        [(hang.clone(), Property::FailFast), (hang.on(0..1), Property::Avoidance)]
+    {
+        assert_eq!(check_of(&outage(2, fault).run(round_robin).unwrap(), property), None);
+    }
 }

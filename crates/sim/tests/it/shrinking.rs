@@ -44,6 +44,18 @@ fn shrinking_keeps_the_stated_facts() {
         crashes().calls([CallKind::Upload]).utilization(0.5).ingredient(Ingredient::Grpc, 1.0);
     let scenario = violation(&simulation).scenario().to_string();
     assert!(scenario.contains("10.0/s upload as gRPC, utilization 50%"), "{scenario}");
+
+    let simulation = crashes()
+        .queue(7)
+        .finish_canceled(true)
+        .latency(millis(10), millis(40))
+        .patience(secs(2))
+        .rate_limit(90, 80);
+    let scenario = violation(&simulation).scenario().to_string();
+    for fact in ["queue 7", "finish canceled", "p99 = 4.0 x p50", "patience 2000 ms", "grants 80/s"]
+    {
+        assert!(scenario.contains(fact), "{scenario}");
+    }
 }
 
 #[test]

@@ -1,0 +1,236 @@
+//! The results of many scenarios, and their table.
+
+use std::cmp::Ordering;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use crate::judge::most_by_chance;
+use crate::property::Property;
+use crate::report::Report;
+use crate::run::{Answer, Tally, Totals};
+
+/// A longer list of seeds is cut off.
+const LISTED_SEEDS: usize = 5;
+
+/// How your client and the baseline did in a number of scenarios, and what these scenarios have tested.
+///
+/// A client that protects nothing does no harm, so it can hold all properties. Print the summary, and assert on the
+/// numbers that you care about. `Display` and `Debug` print the same table.
+///
+/// ```
+/// use tokio::time::timeout;
+/// use voussoir_sim::{FaultKind, Property, Simulation};
+///
+/// let summary = Simulation::new().servers(1).rate(20.0).fault(FaultKind::Down).check(0..2, |cluster| {
+///     async move |call| timeout(cluster.timeout(), cluster.call(call)).await == Ok(Ok(()))
+/// })?;
+/// println!("{summary}");
+///
+/// // A bare timeout passes, but it saves no call, and no server has hung.
+/// assert_eq!(summary.client().failed, summary.baseline().failed);
+/// assert_eq!(summary.property(Property::FailFast).applied, 0);
+/// # Ok::<(), voussoir_sim::CheckError>(())
+/// ```
+///
+/// The table calls a client *better* or *worse* if the numbers of failed calls differ by more than the
+/// [margin for chance](crate#properties).
+#[derive(Clone, Default, PartialEq)]
+pub struct Summary {
+    scenarios: u64,
+    client: Tally,
+    baseline: Tally,
+    properties: BTreeMap<Property, PropertyCounts>,
+    allowed: BTreeSet<Property>,
+    violating_seeds: Vec<u64>,
+    /// The number of calls for each of [`Answer::ODD`].
+    odd_answers: [usize; Answer::ODD.len()],
+}
+
+/// In how many scenarios of a [`Summary`] one [`Property`] was checked, and with which results.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PropertyCounts {
+    /// The number of scenarios to which the property applied. If it is 0, the property was not tested.
+    pub applied: u64,
+    /// The number of scenarios that violated it.
+    pub violated: u64,
+    /// The number of scenarios that passed only with an [`Excuse`](crate::Excuse).
+    pub excused: u64,
+}
+
+impl Summary {
+    /// Adds a scenario. Use it, or `collect`, to sum up reports that you have played yourself.
+    pub fn add(&mut self, report: &Report) {
+        self.scenarios += 1;
+        report.client.good().for_each(|record| self.client.add(record));
+        report.baseline.good().for_each(|record| self.baseline.add(record));
+        for (count, (answer, _)) in self.odd_answers.iter_mut().zip(Answer::ODD) {
+            *count += report.client.count(answer);
+        }
+
+        for check in report.checks() {
+            let counts = self.properties.entry(check.property).or_default();
+            counts.applied += 1;
+            counts.violated += u64::from(check.is_violation());
+            counts.excused += u64::from(check.excuse.is_some());
+        }
+
+        self.allowed.extend(&report.scenario.allow);
+        if report.violations().next().is_some() {
+            self.violating_seeds.push(report.scenario.seed);
+        }
+    }
+
+    /// Returns the number of scenarios.
+    pub fn scenarios(&self) -> u64 {
+        self.scenarios
+    }
+
+    /// Returns the totals for your client, over the calls of all scenarios.
+    pub fn client(&self) -> Totals {
+        self.client.totals()
+    }
+
+    /// Returns the totals for the baseline, which makes one attempt with a timeout.
+    pub fn baseline(&self) -> Totals {
+        self.baseline.totals()
+    }
+
+    /// Returns how often a property applied, and how often it was violated.
+    pub fn property(&self, property: Property) -> PropertyCounts {
+        self.properties.get(&property).copied().unwrap_or_default()
+    }
+
+    /// Returns the seeds that violate a property, in the order in which they were played.
+    pub fn violating_seeds(&self) -> &[u64] {
+        &self.violating_seeds
+    }
+
+    /// Returns a text such as "held in 9 of 10, 1 violated", or `None` if the property never applied.
+    pub(crate) fn result_of(&self, property: Property) -> Option<String> {
+        let PropertyCounts { applied, violated, excused } = self.properties.get(&property)?;
+
+        let mut parts = vec![format!("held in {} of {applied}", applied - violated - excused)];
+        parts.extend((*violated > 0).then(|| format!("{violated} violated")));
+        parts.extend((*excused > 0).then(|| format!("{excused} excused")));
+        Some(parts.join(", "))
+    }
+
+    /// Says why a property never applied.
+    fn why_untested(&self, property: Property) -> String {
+        if self.allowed.contains(&property) {
+            "not tested: skipped with `allow`".to_owned()
+        } else {
+            format!("not tested: needs {}", property.condition())
+        }
+    }
+
+    /// Writes what the numbers do not show. Each note begins a new line.
+    pub(crate) fn write_notes(&self, f: &mut fmt::Formatter<'_>, client: &str) -> fmt::Result {
+        if self.client().retried == 0 {
+            write!(
+                f,
+                "\nnote: {client} never retried, so no retry was tested; a `Policy` needs `Retry::idempotent`"
+            )?;
+        }
+        for (count, (_, text)) in self.odd_answers.into_iter().zip(Answer::ODD) {
+            if count > 0 {
+                write!(f, "\nnote: {count} calls of {client} {text}")?;
+            }
+        }
+        if !self.violating_seeds.is_empty() {
+            write!(f, "\nnote: {client} violates a property in {}", list(&self.violating_seeds))?;
+        }
+        Ok(())
+    }
+}
+
+impl FromIterator<Report> for Summary {
+    fn from_iter<I: IntoIterator<Item = Report>>(reports: I) -> Self {
+        let mut summary = Self::default();
+        for report in reports {
+            summary.add(&report);
+        }
+        summary
+    }
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let client = self.client();
+        let baseline = self.baseline();
+        write_table(f, self.scenarios, &[("client", client), ("baseline", baseline)])?;
+
+        write!(
+            f,
+            "\nin failed calls, the client is {} than the baseline",
+            verdict(client, baseline)
+        )?;
+        if baseline.failed == 0 {
+            f.write_str("\nnote: the baseline failed no call, so no outage was tested")?;
+        }
+        self.write_notes(f, "the client")?;
+        writeln!(f)?;
+
+        for &property in Property::ALL {
+            let result = self.result_of(property).unwrap_or_else(|| self.why_untested(property));
+            write!(f, "\n{property:15}{result}")?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+pub(crate) fn write_table(
+    f: &mut fmt::Formatter<'_>,
+    scenarios: u64,
+    rows: &[(&str, Totals)],
+) -> fmt::Result {
+    let corner = format!("{scenarios} scenario{}", if scenarios == 1 { "" } else { "s" });
+    writeln!(f, "{corner:15}    failed calls  attempts per call  mean latency  p99 latency")?;
+
+    for (name, totals) in rows {
+        writeln!(
+            f,
+            "{name:15}{:8}{:7.1}%{:19.2}{:12.3} s{:11.3} s",
+            totals.failed,
+            100.0 * totals.failure_rate(),
+            totals.attempts_per_call(),
+            totals.mean_latency().as_secs_f64(),
+            totals.p99_latency.as_secs_f64(),
+        )?;
+    }
+    Ok(())
+}
+
+/// Compares the failed calls. They are equal if chance can explain the difference.
+pub(crate) fn compare_failures(one: Totals, other: Totals) -> Ordering {
+    let fewer = one.failed.min(other.failed) as f64;
+    let more = one.failed.max(other.failed) as f64;
+    if more > most_by_chance(fewer) { one.failed.cmp(&other.failed) } else { Ordering::Equal }
+}
+
+pub(crate) fn verdict(client: Totals, reference: Totals) -> &'static str {
+    match compare_failures(client, reference) {
+        Ordering::Less => "BETTER",
+        Ordering::Equal => "NO BETTER",
+        Ordering::Greater => "WORSE",
+    }
+}
+
+/// Returns a text such as "2 seeds (7, 12)".
+pub(crate) fn list(seeds: &[u64]) -> String {
+    let mut first: Vec<_> = seeds.iter().take(LISTED_SEEDS).map(ToString::to_string).collect();
+    first.extend((seeds.len() > LISTED_SEEDS).then(|| "...".to_owned()));
+
+    match seeds {
+        [] => "no seed".to_owned(),
+        [seed] => format!("seed {seed}"),
+        _ => format!("{} seeds ({})", seeds.len(), first.join(", ")),
+    }
+}
