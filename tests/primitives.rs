@@ -24,9 +24,10 @@ fn ratelimit() {
 #[cfg(feature = "breaker")]
 #[test]
 fn breaker() {
-    use voussoir::breaker::{BreakerState, CircuitBreaker};
+    use voussoir::breaker::{BreakerState, CircuitBreaker, ManualClock};
 
-    let breaker = CircuitBreaker::builder().consecutive_failures(1).build().expect("valid");
+    let options = CircuitBreaker::builder().consecutive_failures(1).clock(&ManualClock::new());
+    let breaker = options.build().expect("valid");
     breaker.try_acquire().expect("closed").failure();
     assert_eq!(breaker.state(), BreakerState::Open);
 }

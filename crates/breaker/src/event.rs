@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use voussoir_core::internal;
 
+use crate::circuit_breaker::reason::OpenReason;
 use crate::error::{BulkheadError, CircuitOpen, ErrorClass, RateLimited, StopReason};
 use crate::stats::BreakerState;
 
@@ -40,12 +41,16 @@ use crate::stats::BreakerState;
 #[non_exhaustive]
 pub enum BreakerEvent {
     /// A circuit breaker changed its state. Reported exactly once for each change.
+    ///
+    /// The change from open to half-open is reported with the first call after the open time.
     #[non_exhaustive]
     StateChanged {
         /// The state before the change.
         from: BreakerState,
         /// The state after the change.
         to: BreakerState,
+        /// Why the breaker opened. It is `Some` exactly if `to` is `Open`.
+        reason: Option<OpenReason>,
     },
     /// The last handle of a circuit breaker was dropped while the breaker was not closed. A gauge of open breakers
     /// needs this event.

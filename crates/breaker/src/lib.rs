@@ -66,6 +66,7 @@
 //! | know what happens when a caller drops a call | [cancellation](Policy#cancellation) |
 //! | propagate the deadline of a request | [`Policy::until`] |
 //! | fall back to a default if a call fails | [`Result::unwrap_or`] |
+//! | see why a breaker opened | the [`OpenReason`] in its event and its log line, and [`CircuitBreaker::stats`] |
 //! | report an outcome that is known later | [`CircuitBreaker::try_acquire`] returns a [`Permit`] |
 //! | log or count what happens | [`PolicyBuilder::observer`], and the adapters in [`observe`] |
 //! | see which host is down, or give one host its own options | [`PolicyRegistry::iter`], [`PolicyRegistryBuilder`] |
@@ -131,7 +132,9 @@ pub use self::bulkhead::{Bulkhead, builder::BulkheadBuilder, permit::BulkheadPer
 #[doc(hidden)]
 pub use self::circuit_breaker::permit::BorrowedPermit;
 pub use self::circuit_breaker::permit::Permit;
-pub use self::circuit_breaker::{CircuitBreaker, builder::CircuitBreakerBuilder};
+pub use self::circuit_breaker::{
+    CircuitBreaker, builder::CircuitBreakerBuilder, reason::OpenReason,
+};
 pub use self::deadline::{Deadline, DeadlineExceeded};
 pub use self::error::{
     AttemptError, BulkheadError, CallError, CircuitOpen, ErrorClass, NoResponse, RateLimited,

@@ -23,6 +23,11 @@ impl Period {
     pub(super) fn remaining(&mut self, now: Nanos) -> Duration {
         // If the clock was set back, start again instead of waiting until it has caught up.
         self.start = self.start.min(now);
+        self.remaining_at(now)
+    }
+
+    /// Like [`remaining`](Self::remaining), but never moves the period.
+    pub(super) fn remaining_at(&self, now: Nanos) -> Duration {
         self.length.saturating_sub(now.saturating_duration_since(self.start))
     }
 

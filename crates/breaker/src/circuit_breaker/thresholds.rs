@@ -3,6 +3,7 @@
 use voussoir_core::internal::CallCounts;
 
 use super::builder::CircuitBreakerBuilder;
+use super::reason::OpenReason;
 
 /// At least one of the two thresholds is set.
 #[derive(Clone, Copy, Debug)]
@@ -16,7 +17,7 @@ pub(super) struct Thresholds {
 /// What a call that has ended means for the breaker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Verdict {
-    Open,
+    Open(OpenReason),
     Close,
     Undecided,
 }
@@ -35,10 +36,17 @@ impl Thresholds {
         is_set.then_some(Self { consecutive_failures, failure_rate, min_calls, half_open_calls })
     }
 
-    /// Returns whether a failure opens a closed breaker.
-    pub(super) fn are_reached(&self, consecutive_failures: u32, window: CallCounts) -> bool {
-        let has_enough_calls = window.calls >= u64::from(self.min_calls);
-        self.is_too_long(consecutive_failures) || (has_enough_calls && self.is_too_high(window))
+    /// Judges a closed breaker after a failure.
+    pub(super) fn judge(&self, consecutive_failures: u32, window: CallCounts) -> Verdict {
+        let CallCounts { calls, failures } = window;
+
+        if self.is_too_long(consecutive_failures) {
+            Verdict::Open(OpenReason::ConsecutiveFailures { failures: consecutive_failures })
+        } else if calls >= u64::from(self.min_calls) && self.is_too_high(window) {
+            Verdict::Open(OpenReason::FailureRate { calls, failures })
+        } else {
+            Verdict::Undecided
+        }
     }
 
     /// Returns whether overdue successes may open a closed breaker, after `streak` calls without a success.
@@ -58,7 +66,10 @@ impl Thresholds {
         let possible_failures = planned.saturating_sub(successes);
 
         if rate(probes.failures, planned) >= limit {
-            Verdict::Open
+            Verdict::Open(OpenReason::FailedProbes {
+                probes: probes.calls,
+                failures: probes.failures,
+            })
         } else if rate(possible_failures, planned) < limit {
             Verdict::Close
         } else {

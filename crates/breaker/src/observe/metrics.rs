@@ -96,7 +96,7 @@ impl Source {
     fn record(&self, event: &BreakerEvent) {
         match *event {
             BreakerEvent::BreakerDropped { state } => self.add_breakers(state, -1.0),
-            BreakerEvent::StateChanged { from, to } => {
+            BreakerEvent::StateChanged { from, to, .. } => {
                 self.add_breakers(from, -1.0);
                 self.add_breakers(to, 1.0);
                 let states = [("from", from.name()), ("to", to.name())];

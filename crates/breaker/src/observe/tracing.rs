@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use ::tracing::{debug, info, trace, warn};
 
+use crate::circuit_breaker::reason::OpenReason;
 use crate::event::BreakerEvent;
 use crate::stats::BreakerState;
 
@@ -19,6 +20,8 @@ const TARGET: &str = "voussoir::breaker";
 /// | a change between open and half-open, which happens every few seconds during an outage | `DEBUG` |
 /// | a rejection, a timeout, a retry, the end of all retries, a hedge | `DEBUG` |
 /// | a success after retries, a hedge that answered first | `TRACE` |
+///
+/// Each opening has the field `reason`, such as `20 calls without a success in 1.9 s; usual gap 50 ms`.
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
@@ -44,7 +47,9 @@ pub fn tracing_by_name(
 /// `name` is the name of the policy in its registry.
 fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
     match *event {
-        BreakerEvent::StateChanged { from, to } => log_state_change(source, name, from, to),
+        BreakerEvent::StateChanged { from, to, reason } => {
+            log_state_change(source, name, from, to, reason);
+        }
         BreakerEvent::CircuitOpen(open) => {
             let retry_after_ms = open.retry_after().map(millis);
             debug!(target: TARGET, breaker = source, name, rejected = "open", retry_after_ms);
@@ -82,14 +87,23 @@ fn log(source: &str, name: Option<&str>, event: &BreakerEvent) {
     }
 }
 
-fn log_state_change(breaker: &str, name: Option<&str>, old: BreakerState, new: BreakerState) {
+fn log_state_change(
+    breaker: &str,
+    name: Option<&str>,
+    old: BreakerState,
+    new: BreakerState,
+    reason: Option<OpenReason>,
+) {
     use BreakerState::{Closed, HalfOpen, Open};
 
     let from = old.name();
     let to = new.name();
+    let reason = reason.map(::tracing::field::display);
     match (old, new) {
-        (Closed, Open) => warn!(target: TARGET, breaker, name, from, to),
-        (Open, HalfOpen) | (HalfOpen, Open) => debug!(target: TARGET, breaker, name, from, to),
+        (Closed, Open) => warn!(target: TARGET, breaker, name, from, to, reason),
+        (Open, HalfOpen) | (HalfOpen, Open) => {
+            debug!(target: TARGET, breaker, name, from, to, reason);
+        }
         _ => info!(target: TARGET, breaker, name, from, to),
     }
 }

@@ -46,7 +46,11 @@ proptest! {
                 }
             }
         }
-        prop_assert_eq!(lagging.stats(), exact.stats());
+
+        // The usual gap is no count: it comes from the coarse times of the successes.
+        let mut stats = lagging.stats();
+        stats.usual_gap = exact.stats().usual_gap;
+        prop_assert_eq!(stats, exact.stats());
     }
 }
 

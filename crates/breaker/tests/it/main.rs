@@ -10,6 +10,7 @@ mod coarse_clock;
 mod common;
 mod composition;
 mod errors;
+mod evidence;
 mod fairness;
 mod fast_path;
 mod hedge;

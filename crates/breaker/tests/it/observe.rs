@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 
 use voussoir_breaker::{
-    BreakerEvent, BreakerState, Bulkhead, CircuitBreaker, Hedge, Policy, Retry,
+    BreakerEvent, BreakerState, Bulkhead, CircuitBreaker, Hedge, ManualClock, Policy, Retry,
 };
 
 use crate::common::{Events, MS, SECOND};
@@ -17,6 +17,7 @@ fn a_panic_in_an_observer_does_not_affect_the_call() {
     // A panic drops the permit, and the observer panics again. That must not abort the process.
     let breaker = CircuitBreaker::builder()
         .consecutive_failures(1)
+        .clock(&ManualClock::new())
         .observer(|_| panic!("in the observer"))
         .build()
         .unwrap();
@@ -289,7 +290,10 @@ mod with_tracing {
             two_hosts(voussoir_breaker::observe::tracing_by_name("hosts"));
         });
 
-        assert_eq!(lines[0], r#"WARN breaker="hosts" name="down" from="closed" to="open""#);
+        assert_eq!(
+            lines[0],
+            r#"WARN breaker="hosts" name="down" from="closed" to="open" reason=1 failure"#
+        );
     }
 
     #[test]
@@ -309,9 +313,9 @@ mod with_tracing {
         assert_eq!(
             lines,
             [
-                r#"WARN breaker="shop" from="closed" to="open""#,
+                r#"WARN breaker="shop" from="closed" to="open" reason=1 failure"#,
                 r#"DEBUG breaker="shop" from="open" to="half_open""#,
-                r#"DEBUG breaker="shop" from="half_open" to="open""#,
+                r#"DEBUG breaker="shop" from="half_open" to="open" reason=1 of 1 probes failed"#,
                 r#"DEBUG breaker="shop" from="open" to="half_open""#,
                 r#"INFO breaker="shop" from="half_open" to="closed""#,
             ]
@@ -337,7 +341,7 @@ mod with_tracing {
                 r#"DEBUG policy="shop" attempt=1 class="timed_out" delay_ms=50"#,
                 r#"DEBUG policy="shop" timed_out=1"#,
                 r#"DEBUG policy="shop" attempt=1 class="timed_out" delay_ms=50"#,
-                r#"WARN breaker="shop" from="closed" to="open""#,
+                r#"WARN breaker="shop" from="closed" to="open" reason=3 consecutive failures"#,
                 r#"DEBUG policy="shop" attempts=2 reason="breaker_open""#,
                 r#"DEBUG breaker="shop" rejected="open" retry_after_ms=10000"#,
                 r#"DEBUG policy="shop" attempts=2 reason="breaker_open""#,

@@ -91,6 +91,14 @@ impl Model {
         }
     }
 
+    fn state_for_next_call(&self) -> BreakerState {
+        if self.state() == Open && self.now >= self.open_until() { HalfOpen } else { self.state() }
+    }
+
+    fn open_until(&self) -> u32 {
+        self.openings.last().unwrap() + (1 << self.openings.len().min(3))
+    }
+
     fn tick(&mut self) {
         self.now += 1;
         let Some(probing) = &mut self.probing else { return };
@@ -105,7 +113,7 @@ impl Model {
     /// Admits a call, or returns the ticks to wait.
     fn admit(&mut self, id: usize) -> Result<(), u32> {
         if self.state() == Open {
-            let end = self.openings.last().unwrap() + (1 << self.openings.len().min(3));
+            let end = self.open_until();
             if self.now < end {
                 return Err(end - self.now);
             }
@@ -132,15 +140,16 @@ impl Model {
     }
 
     fn report(&mut self, id: usize, outcome: Outcome) {
+        if !self.counting.contains(&id) {
+            return;
+        }
+
         let now = Nanos::from_duration(self.now * TICK_MILLIS * MS);
         if outcome == Success {
             self.silence.success(now);
             self.overdue_streak = 0;
         }
 
-        if !self.counting.contains(&id) {
-            return;
-        }
         if let Some(probing) = &mut self.probing
             && probing.unreported.contains(&id)
         {
@@ -311,7 +320,7 @@ proptest! {
                     }
                 }
             }
-            prop_assert_eq!(breaker.state(), model.state());
+            prop_assert_eq!(breaker.state(), model.state_for_next_call());
         }
     }
 }

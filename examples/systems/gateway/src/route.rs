@@ -266,8 +266,8 @@ fn observe(route: &str, retries: &Counter) -> impl Fn(&BreakerEvent) + Send + Sy
         BreakerEvent::Retrying { .. } => _ = retries.inc(),
         // During an outage, the breaker changes between open and half-open every few seconds. Log only its beginning
         // and its end.
-        BreakerEvent::StateChanged { from: BreakerState::Closed, to, .. } => {
-            tracing::warn!(route, "the breaker is {}", to.name());
+        BreakerEvent::StateChanged { from: BreakerState::Closed, reason: Some(reason), .. } => {
+            tracing::warn!(route, "the breaker is open: {reason}");
         }
         BreakerEvent::StateChanged { to: BreakerState::Closed, .. } => {
             tracing::info!(route, "the breaker is closed");

@@ -1,0 +1,67 @@
+//! The evidence for an opening.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The rule that opened a [`CircuitBreaker`](crate::CircuitBreaker), with its evidence.
+///
+/// It is a part of [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). `Display` prints a text for a log,
+/// such as "20 calls without a success in 1.9 s; usual gap 50 ms".
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OpenReason {
+    /// The default rule: [successes are overdue](crate::CircuitBreaker#states).
+    #[non_exhaustive]
+    NoSuccess {
+        /// The number of consecutive calls that failed, timed out, or were canceled.
+        calls: u32,
+        /// The time from the end of the first of them to the end of the last.
+        time: Duration,
+        /// The usual time between two successes, or `None` if no call has ever succeeded.
+        usual_gap: Option<Duration>,
+    },
+    /// The threshold [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures) was reached.
+    #[non_exhaustive]
+    ConsecutiveFailures {
+        /// The number of consecutive failures.
+        failures: u32,
+    },
+    /// The threshold [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate) was reached.
+    #[non_exhaustive]
+    FailureRate {
+        /// The number of calls in the window.
+        calls: u64,
+        /// The number of failed calls among them.
+        failures: u64,
+    },
+    /// Too many probes failed for the [thresholds](crate::CircuitBreaker#thresholds) of a half-open breaker.
+    #[non_exhaustive]
+    FailedProbes {
+        /// The number of probes that succeeded or failed.
+        probes: u64,
+        /// The number of failed probes among them.
+        failures: u64,
+    },
+}
+
+impl fmt::Display for OpenReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self::NoSuccess { calls, time, usual_gap } => {
+                write!(f, "{calls} calls without a success in {:.1} s; ", time.as_secs_f64())?;
+                match usual_gap {
+                    Some(gap) => write!(f, "usual gap {:.0} ms", 1e3 * gap.as_secs_f64()),
+                    None => f.write_str("no success so far"),
+                }
+            }
+            Self::ConsecutiveFailures { failures: 1 } => f.write_str("1 failure"),
+            Self::ConsecutiveFailures { failures } => write!(f, "{failures} consecutive failures"),
+            Self::FailureRate { calls, failures } => {
+                write!(f, "{failures} of {calls} calls failed")
+            }
+            Self::FailedProbes { probes, failures } => {
+                write!(f, "{failures} of {probes} probes failed")
+            }
+        }
+    }
+}
