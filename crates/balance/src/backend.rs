@@ -118,7 +118,7 @@ impl<T> fmt::Debug for Backend<T> {
 }
 
 /// The state of a backend at one moment, from [`Balancer::backends`](crate::Balancer::backends).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct BackendStatus {
@@ -138,6 +138,14 @@ pub struct BackendStatus {
     pub in_flight: u64,
     /// The number of calls since the backend was added.
     pub calls: u64,
+    /// The share of about the last eight calls that succeeded, from 0 to 1. It is 1 before the first call, and if the
+    /// balancer [ignores outcomes](crate::EjectionOptions::max_share).
+    pub success_rate: f64,
+    /// The [score](crate::EjectionOptions#rules) of outlier detection: from 0 to
+    /// [`failures`](crate::EjectionOptions::failures), at which the backend is ejected.
+    pub outlier_score: f64,
+    /// The number of consecutive calls that failed, timed out, were refused, or were canceled.
+    pub calls_without_success: u32,
     /// The mean latency, if the algorithm measures it and a call has ended.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
     pub latency: Option<Duration>,

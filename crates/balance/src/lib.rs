@@ -71,6 +71,7 @@
 //! | fail over to standby backends | [`Backend::with_priority`] |
 //! | warm up new backends (slow start) | [`BalancerBuilder::slow_start`] |
 //! | log or count changes | [`BalancerBuilder::observer`], and the module `observe` |
+//! | see why a backend was ejected | [`BalancerEvent::Ejected`], and its [`BackendStatus`] |
 //! | read the options from a configuration file | [`BalancerBuilder`] |
 //!
 //! # What it does not do
@@ -124,6 +125,7 @@ mod error;
 mod event;
 mod handle;
 mod health;
+mod mode;
 #[cfg(any(feature = "tracing", feature = "metrics"))]
 pub mod observe;
 mod options;

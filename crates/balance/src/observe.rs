@@ -10,7 +10,9 @@ use crate::health::Health;
 /// Returns an observer that logs events with the target `voussoir::balance`.
 ///
 /// All events have the field `balancer` with the given name. The ids of backends are in the field
-/// `backend`. Unhealthy backends, ejections, and panic mode are logged at `WARN`, and the other events at `INFO`.
+/// `backend`. Unhealthy backends, ejections, panic mode, and failures on all backends are logged at `WARN`, and the other
+/// events at `INFO`. An ejection has its evidence in the fields `success_rate`, `best_peer_rate`, and
+/// `calls_without_success`.
 ///
 /// ```
 /// # mod voussoir { pub mod balance { pub use voussoir_balance::*; } }
@@ -27,6 +29,7 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
 
     const TARGET: &str = "voussoir::balance";
     let name = name.into();
+    let round = |rate: f64| (100.0 * rate).round() / 100.0;
 
     move |event| {
         let balancer = name.as_str();
@@ -37,9 +40,24 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
             BalancerEvent::HealthChanged { id, health: Health::Healthy } => {
                 info!(target: TARGET, balancer, backend = &**id, "healthy");
             }
-            BalancerEvent::Ejected { id, duration } => {
+            BalancerEvent::Ejected {
+                id,
+                duration,
+                success_rate,
+                best_peer_rate,
+                calls_without_success,
+            } => {
                 let duration = ::tracing::field::display(voussoir_core::duration::text(*duration));
-                warn!(target: TARGET, balancer, backend = &**id, duration, "ejected");
+                warn!(
+                    target: TARGET,
+                    balancer,
+                    backend = &**id,
+                    duration,
+                    success_rate = round(*success_rate),
+                    best_peer_rate = round(*best_peer_rate),
+                    calls_without_success,
+                    "ejected"
+                );
             }
             BalancerEvent::Returned { id } => {
                 info!(target: TARGET, balancer, backend = &**id, "returned");
@@ -49,6 +67,12 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
             }
             BalancerEvent::PanicChanged { panicking: false } => {
                 info!(target: TARGET, balancer, "respecting health");
+            }
+            BalancerEvent::AllFailingChanged { all_failing: true } => {
+                warn!(target: TARGET, balancer, "{event}");
+            }
+            BalancerEvent::AllFailingChanged { .. } | BalancerEvent::SpilloverChanged { .. } => {
+                info!(target: TARGET, balancer, "{event}");
             }
         }
     }
@@ -62,6 +86,8 @@ pub fn tracing(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
 /// | `balance_ejections_total` | counter | `balancer` |
 /// | `balance_returns_total` | counter | `balancer` |
 /// | `balance_panic` | gauge, 1 while health is ignored | `balancer` |
+/// | `balance_all_failing` | gauge, 1 while all backends take turns because most calls fail on each | `balancer` |
+/// | `balance_spillover` | gauge, 1 while calls spill over to other zones | `balancer` |
 ///
 /// The ids of backends are not labels, because a service can have any number of them over time.
 ///
@@ -82,6 +108,8 @@ pub fn metrics(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
     describe_counter!("balance_ejections_total", "Ejections of backends whose calls failed.");
     describe_counter!("balance_returns_total", "Ejections of backends that ended.");
     describe_gauge!("balance_panic", "1 while health is ignored, otherwise 0.");
+    describe_gauge!("balance_all_failing", "1 while most calls fail on each backend, otherwise 0.");
+    describe_gauge!("balance_spillover", "1 while calls spill over to other zones, otherwise 0.");
 
     let name = name.into();
     move |event| {
@@ -102,11 +130,13 @@ pub fn metrics(name: impl Into<String>) -> impl Fn(&BalancerEvent) + Send + Sync
                 counter!("balance_returns_total", "balancer" => balancer).increment(1);
             }
             BalancerEvent::PanicChanged { panicking } => {
-                gauge!("balance_panic", "balancer" => balancer).set(if *panicking {
-                    1.0
-                } else {
-                    0.0
-                });
+                gauge!("balance_panic", "balancer" => balancer).set(f64::from(*panicking));
+            }
+            BalancerEvent::AllFailingChanged { all_failing } => {
+                gauge!("balance_all_failing", "balancer" => balancer).set(f64::from(*all_failing));
+            }
+            BalancerEvent::SpilloverChanged { spilling } => {
+                gauge!("balance_spillover", "balancer" => balancer).set(f64::from(*spilling));
             }
         }
     }

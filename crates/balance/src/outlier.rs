@@ -14,8 +14,8 @@ const NEWEST_CALL: f64 = 1.0 / 8.0;
 /// A backend with at least this success rate works, and so is evidence against one that fails.
 pub(crate) const WORKING_RATE: f64 = 0.5;
 
-/// Two equal backends rarely differ by more than this in their success rates.
-const CLEAR_LEAD: f64 = 0.25;
+/// A peer is idle if its success rate has not changed during this many failures of the backend.
+const IDLE_FAILURES: u32 = 8;
 
 /// An ejection that is younger may be a mistake, so its probes need not wait for the backend's turn.
 const YOUNG_EJECTION: Duration = Duration::from_secs(1);
@@ -45,6 +45,7 @@ pub(crate) struct OutlierState {
     /// Whether the backend seems to be down, regardless of its peers. One client's bad requests do not cause this.
     pub(crate) is_silent: bool,
     silence: Silence,
+    pub(crate) best_peer: BestPeer,
     /// The fallback of the last failed call whose caller chose the backend.
     last_fallback: Option<u64>,
     ejection: Option<Ejection>,
@@ -61,6 +62,32 @@ struct Ejection {
     wait: Duration,
 }
 
+/// The highest success rate among the other backends, at the latest failure.
+#[derive(Clone, Copy)]
+pub(crate) struct BestPeer {
+    pub(crate) rate: f64,
+    /// The number of failures since the rate has changed.
+    age: u32,
+}
+
+impl BestPeer {
+    fn update(&mut self, rate: f64) {
+        let is_unchanged = rate.to_bits() == self.rate.to_bits();
+        self.age = if is_unchanged { self.age.saturating_add(1) } else { 0 };
+        self.rate = rate;
+    }
+
+    /// Returns what a failure adds to the score, from −1 to 1.
+    fn evidence(self) -> f64 {
+        // A standby gets no calls that could correct its old rate, which would block the failover forever. One that
+        // does not work needs no such help, because it gets calls as soon as all backends fail.
+        if self.age >= IDLE_FAILURES && self.rate >= WORKING_RATE {
+            return 1.0;
+        }
+        (self.rate - WORKING_RATE) / (1.0 - WORKING_RATE)
+    }
+}
+
 impl OutlierState {
     pub(crate) fn new() -> Self {
         Self {
@@ -69,6 +96,7 @@ impl OutlierState {
             last_call: Nanos::ZERO,
             is_silent: false,
             silence: Silence::default(),
+            best_peer: BestPeer { rate: 1.0, age: 0 },
             last_fallback: None,
             ejection: None,
             ejected_at: None,
@@ -117,10 +145,8 @@ impl OutlierState {
             Chooser::Balancer => 1,
             Chooser::Caller { fallback } => self.credible_failures(fallback, overdue_failures),
         };
-        let by_peer = (best_peer - WORKING_RATE) / (1.0 - WORKING_RATE);
-        // The best peer may be a standby whose rate is barely working, and stays so because it gets no calls.
-        let by_distance = best_peer - self.success_rate - CLEAR_LEAD;
-        let evidence = if by_peer >= 0.0 { by_peer.max(by_distance) } else { by_peer };
+        self.best_peer.update(best_peer);
+        let evidence = self.best_peer.evidence();
 
         self.success_rate -= self.success_rate * NEWEST_CALL;
         self.score = (self.score + f64::from(calls) * evidence).clamp(0.0, options.failures.into());
@@ -136,6 +162,10 @@ impl OutlierState {
         let is_other_key =
             fallback.is_some() && mem::replace(&mut self.last_fallback, fallback) != fallback;
         overdue_failures.max(is_other_key.into())
+    }
+
+    pub(crate) fn calls_without_success(&self) -> u32 {
+        self.silence.streak_calls()
     }
 
     pub(crate) fn is_outlier(&self, options: &EjectionOptions) -> bool {

@@ -92,9 +92,14 @@ impl Spillover {
         Some(Self { least: missing.min(most), most })
     }
 
-    /// Returns whether a call leaves the zone. `level` is 0 for the least share, and 1 for the largest.
+    /// Returns the least share at `level` 0, and the largest at 1.
+    pub(super) fn share(self, level: f64) -> f64 {
+        self.least + (self.most - self.least) * level
+    }
+
+    /// Returns whether a call leaves the zone.
     pub(super) fn draw(self, level: f64) -> bool {
-        let share = self.least + (self.most - self.least) * level;
+        let share = self.share(level);
         share > 0.0 && Random::from_entropy().fraction() < share
     }
 }

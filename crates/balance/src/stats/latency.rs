@@ -25,35 +25,21 @@ pub(crate) struct Latency {
     mean: AtomicU64,
     /// The time of the last sample, in nanoseconds.
     updated: AtomicU64,
-    /// The time of the last success, in nanoseconds.
-    succeeded: AtomicU64,
 }
 
 impl Latency {
     pub(crate) fn new() -> Self {
-        Self {
-            mean: AtomicU64::new(f64::NAN.to_bits()),
-            updated: AtomicU64::new(0),
-            succeeded: AtomicU64::new(0),
-        }
+        Self { mean: AtomicU64::new(f64::NAN.to_bits()), updated: AtomicU64::new(0) }
     }
 
     /// Counts a call that ended at `now` after `time`. Only a success can lower the mean.
     pub(crate) fn record(&self, outcome: Outcome, time: Duration, now: Nanos) {
-        if outcome == Outcome::Success {
-            self.succeeded.store(now.as_nanos(), Ordering::Relaxed);
-        }
-        let was_overtaken =
-            self.succeeded.load(Ordering::Relaxed) > now.saturating_sub(time).as_nanos();
-
         let time = time.as_secs_f64();
         let last = self.last_mean();
         let kept = self.kept(now);
         let mean = match (outcome, last) {
             (Outcome::Success, Some(mean)) if time < mean => mean * kept + time * (1.0 - kept),
             (Outcome::Success, _) => time,
-            // The backend has answered other calls in the meantime, so this request was slow, not the backend.
-            (Outcome::TimedOut | Outcome::Abandoned, _) if was_overtaken => return,
             // The response would have taken at least this long.
             (Outcome::TimedOut | Outcome::Abandoned, _) if time > last.unwrap_or(0.0) * kept => {
                 time

@@ -114,6 +114,12 @@ pub(crate) fn observed(count: usize) -> (BalancerBuilder<usize>, ManualClock, Ev
     (builder.clock(&clock).observer(events.observer()), clock, events)
 }
 
+/// Like [`observed`], with the remote backend `0` and the local backend `1`.
+pub(crate) fn two_zones() -> (BalancerBuilder<usize>, ManualClock, Events) {
+    let (builder, clock, events) = observed(1);
+    (builder.backend(Backend::new("1", 1).with_zone("here")).zone("here"), clock, events)
+}
+
 pub(crate) fn is_idle<T>(balancer: &Balancer<T>, id: &str) -> bool {
     balancer.backends().iter().any(|backend| &*backend.id == id && backend.in_flight == 0)
 }

@@ -89,7 +89,10 @@ fn probes_get_rarer_and_the_first_success_ends_the_ejection() {
     assert_eq!(available(&balancer), "01");
     assert_eq!(
         events.take(),
-        ["`0` is ejected; first probe in 100ms", "`0` returned from its ejection"]
+        [
+            "`0` is ejected; success rate 51% (5 failed in a row), best peer 100%; first probe in 100ms",
+            "`0` returned from its ejection"
+        ]
     );
 }
 
@@ -425,6 +428,30 @@ proptest! {
 
         traffic(&balancer, &clock, 3000, 10 * MS, |_| false);
         prop_assert!(balancer.backends().iter().all(|backend| backend.available));
+    }
+
+    #[test]
+    fn an_idle_backend_takes_over_at_any_time_after_a_shared_fault(
+        algorithm in prop::sample::select(Algorithm::ALL),
+        is_standby in any::<bool>(),
+        percents in [50..=100_u32, 70..=100_u32],
+        calm_calls in prop::sample::select(vec![0, 1000]),
+        pause in prop::sample::select(vec![1, 20, 60_000]),
+        seed in any::<u64>(),
+    ) {
+        Random::seed_thread(seed);
+        let mut random = Random::seeded(!seed);
+        let clock = ManualClock::new();
+        let idle = Backend::new("1", 1).with_priority(is_standby.into());
+        let builder = Balancer::builder(algorithm).backends([Backend::new("0", 0).with_zone("here"), idle]);
+        let balancer = builder.zone("here").clock(&clock).build().expect("valid");
+
+        traffic(&balancer, &clock, 1000, pause * MS, |_| random.below(100) < percents[0]);
+        traffic(&balancer, &clock, calm_calls, 3600 * MS, |_| false);
+
+        let failed = traffic(&balancer, &clock, 1000, pause * MS, |index| index == 0 && random.below(100) < percents[1]);
+        // Without failover, at least 700 would fail. In a quiet service, 100 are probes, and each lucky one costs more.
+        prop_assert!(failed < 250, "{failed} of 1,000");
     }
 
     /// Good calls fail only at the standby, so they must not go there.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use voussoir_balance::BalancerEvent;
 
-use crate::common::{check, eject, observed, pick_at};
+use crate::common::{check, eject, observed, pick_at, two_zones};
 
 /// Ejects a backend, lets it return, makes both backends unhealthy, and one healthy again.
 fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
@@ -17,6 +17,12 @@ fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     pick_at(&balancer, "0").success();
     check(&balancer, "0", "FFF");
     check(&balancer, "1", "FFFSS");
+}
+
+/// Lets calls spill over, and then fail on all backends.
+fn cause_modes(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
+    let balancer = two_zones().0.observer(observer).build().expect("valid");
+    (0..20).for_each(|_| balancer.pick().expect("a backend").failure());
 }
 
 #[cfg(feature = "metrics")]
@@ -59,6 +65,19 @@ mod metrics_adapter {
     }
 
     #[test]
+    fn each_mode_has_a_gauge() {
+        let recorder = Values::default();
+        metrics::with_local_recorder(&recorder, || {
+            super::cause_modes(voussoir_balance::observe::metrics("shop"));
+        });
+
+        for name in ["balance_all_failing", "balance_spillover"] {
+            let gauge = recorder.value(&Key::from_parts(name, &[("balancer", "shop")]));
+            assert_eq!(gauge.load(Ordering::Relaxed), 1_f64.to_bits(), "{name}");
+        }
+    }
+
+    #[test]
     fn events_are_counted_by_balancer() {
         let recorder = Values::default();
         metrics::with_local_recorder(&recorder, || {
@@ -90,6 +109,17 @@ mod tracing_adapter {
     use test_support::capture_logs;
 
     #[test]
+    fn each_mode_is_logged() {
+        let lines = capture_logs("voussoir::balance", || {
+            super::cause_modes(voussoir_balance::observe::tracing("shop"));
+        });
+
+        for start in ["INFO message=the local zone lacks", "WARN message=most calls fail"] {
+            assert!(lines.iter().any(|line| line.starts_with(start)), "{lines:?}");
+        }
+    }
+
+    #[test]
     fn events_are_logged_with_the_name_of_the_balancer() {
         let lines = capture_logs("voussoir::balance", || {
             super::cause_events(voussoir_balance::observe::tracing("shop"));
@@ -98,7 +128,7 @@ mod tracing_adapter {
         assert_eq!(
             lines,
             [
-                r#"WARN message=ejected balancer="shop" backend="0" duration=100ms"#,
+                r#"WARN message=ejected balancer="shop" backend="0" duration=100ms success_rate=0.51 best_peer_rate=1.0 calls_without_success=5"#,
                 r#"INFO message=returned balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="1""#,

@@ -48,9 +48,18 @@ struct Outlier {
     ejected_at: Option<u64>,
     /// Until this time, no success ends the ejection.
     held_until: u64,
+    /// The success rate of the best peer at each failure.
+    best_peers: Vec<f64>,
 }
 
 impl Outlier {
+    /// Returns what the failure adds to the score.
+    fn count_failure(&mut self, best_peer: f64) -> f64 {
+        let is_idle = self.best_peers.ends_with(&[best_peer; 8]);
+        self.best_peers.push(best_peer);
+        if is_idle && best_peer >= 0.5 { 1.0 } else { 2.0 * best_peer - 1.0 }
+    }
+
     fn take_probe(&mut self, now: u64) -> bool {
         let Some((start, length)) = self.wait else { return true };
         let is_due = now >= start + length;
@@ -238,7 +247,7 @@ proptest! {
         let clock = ManualClock::new();
         let policy = EjectionOptions::default().failures(failures).max_duration(Duration::from_secs(1));
         let balancer = builder(Algorithm::Random, 3).ejection(policy).clock(&clock).build().expect("valid");
-        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None, ejected_at: None, held_until: 0 });
+        let mut model = [(); 3].map(|()| Outlier { success_rate: 1.0, score: 0.0, wait: None, ejected_at: None, held_until: 0, best_peers: Vec::new() });
         let mut all_fail = false;
         let mut running: Vec<Pick<usize>> = Vec::new();
         let mut now = 0;
@@ -266,11 +275,7 @@ proptest! {
                     let own = &mut model[index];
                     let was_ejected = own.wait.is_some();
                     if !success || !was_ejected || now >= own.held_until {
-                        let evidence = match (success, 2.0 * best_peer - 1.0) {
-                            (true, _) => -1.0,
-                            (false, against) if against < 0.0 => against,
-                            (false, against) => against.max(best_peer - own.success_rate - 0.25),
-                        };
+                        let evidence = if success { -1.0 } else { own.count_failure(best_peer) };
                         own.score = (own.score + evidence).clamp(0.0, failures.into());
                         own.success_rate += (f64::from(success) - own.success_rate) / 8.0;
                         own.wait = (own.score >= failures.into()).then(|| own.wait.unwrap_or((now, 100)));
@@ -286,6 +291,9 @@ proptest! {
             let ejected: Vec<_> = balancer.backends().iter().map(|backend| backend.ejected).collect();
             prop_assert_eq!(&ejected, &model.each_ref().map(|own| own.wait.is_some()));
             prop_assert!(ejected.contains(&false), "one backend always stays");
+            for (status, own) in balancer.backends().iter().zip(&model) {
+                prop_assert_eq!((status.success_rate, status.outlier_score), (own.success_rate, own.score));
+            }
         }
     }
 

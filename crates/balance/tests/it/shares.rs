@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use voussoir_balance::{Algorithm, Backend, Balancer, Outcome, Pick};
+use voussoir_balance::{Algorithm, Backend, Balancer, Pick};
 use voussoir_core::ManualClock;
 
 use crate::common::{
@@ -289,24 +289,6 @@ fn a_backend_in_slow_start_helps_out_if_the_others_are_much_busier() {
 
         let _queue: Vec<_> = (0..11).map(|_| pick_at(&balancer, "0")).collect();
         assert_eq!(picked(&balancer, 5), "11111", "{algorithm}");
-    }
-}
-
-#[test]
-fn a_timeout_raises_the_latency_only_if_no_other_call_has_succeeded_meanwhile() {
-    for (is_overtaken, expected) in [(true, 0..10), (false, 1000..1001)] {
-        let clock = ManualClock::new();
-        let balancer = builder(Algorithm::PeakEwma, 1).clock(&clock).build().expect("valid");
-        let slow = pick_at(&balancer, "0");
-        let other = pick_at(&balancer, "0");
-
-        clock.advance(Duration::from_millis(5));
-        other.finish(if is_overtaken { Outcome::Success } else { Outcome::Ignored });
-        clock.advance(Duration::from_millis(995));
-        slow.finish(Outcome::TimedOut);
-
-        let latency = balancer.backends()[0].latency.expect("a call has ended");
-        assert!(expected.contains(&latency.as_millis()), "{latency:?}");
     }
 }
 
