@@ -7,7 +7,7 @@
 
 use axum::{Router, extract::Path, http::StatusCode, routing::get};
 use std::{collections::HashMap, time::Duration};
-use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
+use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::{cache::Cache, tower::RateLimitLayer};
 
@@ -21,12 +21,13 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         accounts.get(key).map(|&account| account.into())
     });
 
-    // A query gets up to 3 attempts, and fails fast while the database is down.
+    // A query gets up to 3 attempts. It fails fast if the database is down or has 100 queries.
     let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
     let database = Policy::builder()
         .attempt_timeout(Duration::from_secs(1))
         .retry(Retry::new(backoff).idempotent())
         .breaker(CircuitBreaker::builder())
+        .bulkhead(Bulkhead::builder(100))
         .build()?;
 
     // Concurrent requests for the same user share one query (single flight).

@@ -8,10 +8,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{env, fs};
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 use voussoir::ConfigError;
-use voussoir::breaker::{Backoff, CircuitBreaker, Policy, Retry};
-use voussoir_sim::{CallKind, CheckError, Simulation};
+use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, PolicyBuilder, Retry};
+use voussoir_sim::{Call, CallKind, CheckError, Cluster, Fault, FaultKind, Scenario, Simulation};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -34,6 +34,7 @@ policy_of_the_example! { database:
         .attempt_timeout(Duration::from_secs(1))
         .retry(Retry::new(backoff).idempotent())
         .breaker(CircuitBreaker::builder())
+        .bulkhead(Bulkhead::builder(100))
         .build()?;
 }
 
@@ -45,31 +46,129 @@ fn the_readme_and_the_example_have_this_policy() {
     }
 }
 
-/// `VOUSSOIR_WRITE_CHART=1 cargo test --features axum --test readme` generates the chart.
+const README: &str = include_str!("../README.md");
+const GUIDE: &str = include_str!("../src/guide/simulation.md");
+
+fn simulation() -> Simulation {
+    Simulation::new().servers(1).rate(20.0).utilization(0.3).timeout(SECOND).calls([CallKind::Get])
+}
+
+fn retry() -> Retry {
+    Retry::new(Backoff::exponential(50 * MS).jitter())
+}
+
+fn without_bulkhead() -> PolicyBuilder {
+    Policy::builder()
+        .attempt_timeout(SECOND)
+        .retry(retry().idempotent())
+        .breaker(CircuitBreaker::builder())
+}
+
+fn options() -> PolicyBuilder {
+    without_bulkhead().bulkhead(Bulkhead::builder(100))
+}
+
+fn client(options: PolicyBuilder, database: Cluster) -> impl AsyncFn(Call) -> bool {
+    let policy = options.build().unwrap();
+    async move |call| policy.call_async(|_| database.call(call)).await.is_ok()
+}
+
+#[track_caller]
+fn assert_shows(page: &str, text: &str) {
+    for line in text.lines() {
+        assert!(page.contains(line.trim_end()), "the page lacks a line of:\n{text}");
+    }
+}
+
+/// `VOUSSOIR_WRITE_CHART=1 cargo test --features axum --test readme` generates the charts.
+fn assert_chart_is_current(name: &str, svg: &str) {
+    let chart = format!("{}/docs/{name}", env!("CARGO_MANIFEST_DIR"));
+    if env::var_os("VOUSSOIR_WRITE_CHART").is_some() {
+        fs::write(&chart, svg).unwrap();
+    }
+    assert!(fs::read_to_string(&chart).unwrap() == svg, "{chart} is out of date");
+}
+
 #[test]
 fn the_readme_shows_the_report_and_the_chart_of_its_simulation() {
-    let policy = Policy::builder()
-        .attempt_timeout(SECOND)
-        .retry(Retry::new(Backoff::exponential(50 * MS).jitter()).idempotent())
-        .breaker(CircuitBreaker::builder().open_for(60 * SECOND));
-
-    let simulation = Simulation::new().servers(1).rate(20.0).utilization(0.3).timeout(SECOND);
-    let result = simulation.calls([CallKind::Get]).check(0..10, |database| {
-        let policy = policy.clone().build().unwrap();
-        async move |call| policy.call_async(|_| database.call(call)).await.is_ok()
-    });
+    let cautious = options().breaker(CircuitBreaker::builder().open_for(60 * SECOND));
+    let result = simulation().check(0..10, |database| client(cautious.clone(), database));
     let Err(CheckError::Violation(report)) = result else { panic!("no violation: {result:?}") };
 
-    let readme = include_str!("../README.md");
-    for line in report.to_string().lines() {
-        assert!(readme.contains(line.trim_end()), "the README lacks a line of:\n{report}");
-    }
+    assert_chart_is_current("simulation.svg", &report.to_svg());
+    assert_shows(README, &report.to_string());
+    assert_shows(GUIDE, &report.to_string());
+}
 
-    let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/simulation.svg");
-    if env::var_os("VOUSSOIR_WRITE_CHART").is_some() {
-        fs::write(chart, report.to_svg()).unwrap();
-    }
-    assert!(fs::read_to_string(chart).unwrap() == report.to_svg(), "{chart} is out of date");
+#[test]
+fn the_simulation_passes_with_the_default_breaker_and_the_pages_show_its_summary() {
+    let summary = simulation().check(0..10, |database| client(options(), database));
+    let summary = summary.unwrap().to_string();
+
+    assert_shows(GUIDE, &summary);
+    assert_shows(README, summary.split_once("\n\n").unwrap().0);
+}
+
+#[test]
+fn the_simulation_fails_if_each_call_takes_a_minute_longer() {
+    let result = simulation().check(0..10, |database| {
+        let client = client(options(), database);
+        async move |call| {
+            sleep(60 * SECOND).await;
+            client(call).await
+        }
+    });
+
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains("violated: NoHarm") && error.contains("deadline"), "{error}");
+}
+
+#[test]
+fn the_summary_exposes_retries_that_never_happen() {
+    let summary = simulation().check(0..10, |database| client(options().retry(retry()), database));
+    let text = summary.unwrap().to_string();
+    println!("{text}");
+    assert!(text.contains("is NO BETTER") && text.contains("never retried"), "{text}");
+}
+
+#[test]
+fn the_guide_shows_the_table_and_the_chart_of_its_comparison() {
+    let client = |attempts, service| {
+        client(without_bulkhead().retry(retry().max_attempts(attempts).idempotent()), service)
+    };
+    let service =
+        Simulation::new().servers(3).rate(20.0).utilization(0.3).latency(20 * MS, 200 * MS);
+    let service = service.timeout(SECOND).calls([CallKind::Get]);
+    let comparison = service.compare(0..20, |it| client(3, it), |it| client(5, it)).unwrap();
+
+    assert_chart_is_current("comparison.svg", &comparison.to_svg());
+    assert_shows(GUIDE, comparison.to_string().rsplit_once("\n\n").unwrap().0);
+}
+
+#[test]
+fn the_page_of_the_breaker_shows_how_many_callers_wait_in_a_brownout() {
+    let by_rate = without_bulkhead().breaker(CircuitBreaker::builder().failure_rate(0.9));
+    let rows = [
+        (100, "the default breaker", without_bulkhead()),
+        (99, "no breaker", Policy::builder().attempt_timeout(SECOND).retry(retry().idempotent())),
+        (99, "the default breaker", without_bulkhead()),
+        (
+            99,
+            "the default breaker, and a bulkhead of 30",
+            without_bulkhead().bulkhead(Bulkhead::builder(30)),
+        ),
+        (99, "`failure_rate(0.9)`", by_rate),
+    ];
+
+    let rows = rows.map(|(percent, name, options)| {
+        let kind = FaultKind::PartialHang { share: f64::from(percent) / 100.0 };
+        let outage = Scenario::new().service_time(5 * MS).rate(200.0).observe_for(SECOND);
+        let outage = outage.fault(Fault::new(kind, 5 * SECOND..65 * SECOND));
+
+        let totals = outage.run(|database| client(options.clone(), database)).unwrap().client();
+        format!("| {percent}% | {name} | {:.0} |", totals.waited.div_duration_f64(60 * SECOND))
+    });
+    assert_shows(include_str!("../crates/breaker/src/circuit_breaker.rs"), &rows.join("\n"));
 }
 
 /// Serves 200 queries per second, in the order of their arrival.

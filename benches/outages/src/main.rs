@@ -10,16 +10,18 @@ mod stack;
 mod with_backon;
 mod with_tower;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::panic::resume_unwind;
 use std::thread;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use tower::Layer;
 use voussoir::balance::Algorithm;
 use voussoir::breaker::CircuitBreaker;
-use voussoir_sim::{ConfigError, Ingredient, Property, Report, Scenario, Simulation};
+use voussoir_sim::{
+    Call, ConfigError, Ingredient, Property, Report, Scenario, Simulation, Summary,
+};
 
 use self::stack::Stack;
 
@@ -43,90 +45,92 @@ const CLIENTS: &[(&str, Play)] = &[
             async move |call| timeout(cluster.timeout(), cluster.call(call)).await == Ok(Ok(()))
         })
     }),
-    ("backon + recloser", |scenario| scenario.run(with_backon::client)),
+    ("backon", |scenario| scenario.run(with_backon::alone)),
+    ("backon + recloser", |scenario| scenario.run(with_backon::with_recloser)),
     ("tower", |scenario| scenario.run(|cluster| with_tower::client(&cluster))),
     ("voussoir", |scenario| scenario.run(|cluster| VOUSSOIR.client(&cluster))),
+    ("voussoir, no balancer", |scenario| {
+        scenario.run(|cluster| {
+            let service = VOUSSOIR.layer(&cluster, CircuitBreaker::builder()).layer(cluster);
+            async move |call: Call| call.send(service.clone()).await
+        })
+    }),
+    ("voussoir, failure rate", |scenario| {
+        let breaker = CircuitBreaker::builder().failure_rate(0.5);
+        scenario.run(|cluster| VOUSSOIR.client_with(&cluster, breaker.clone()))
+    }),
     ("voussoir, classic breaker", |scenario| {
         let breaker = CircuitBreaker::builder().failure_rate(0.5).open_for(Duration::from_secs(60));
         scenario.run(|cluster| VOUSSOIR.client_with(&cluster, breaker.clone()))
     }),
 ];
 
-/// The sums of one client over all seeds.
-#[derive(Debug, Default, PartialEq)]
-struct Column {
-    calls: u64,
-    failed: u64,
-    attempts: u64,
-    waited: Duration,
-    applies: BTreeMap<Property, u32>,
-    violated: BTreeMap<Property, u32>,
-    violating_seeds: u32,
-}
+/// The other clients know no quotas, batches, or priorities.
+const LEFT_OUT: [Ingredient; 4] = [
+    Ingredient::RateLimit,
+    Ingredient::WorkerPool,
+    Ingredient::LimitedResource,
+    Ingredient::Standby,
+];
 
-impl Column {
-    fn measure(play: Play, seeds: Range<u64>) -> Result<Self, ConfigError> {
-        // These ingredients are about quotas and batches, and the other clients have no rate limit of their own.
-        let simulation = Simulation::new()
-            .all_ingredients()
-            .ingredient(Ingredient::RateLimit, 0.0)
-            .ingredient(Ingredient::WorkerPool, 0.0)
-            .ingredient(Ingredient::LimitedResource, 0.0);
-        let mut column = Self::default();
-        for seed in seeds {
-            column.add(&play(&simulation.scenario(seed)?)?);
-        }
-        Ok(column)
+fn measure(play: Play, seeds: Range<u64>) -> Result<Summary, ConfigError> {
+    // backon's default delays do not depend on the timeout, so a deadline of ten timeouts would count against it.
+    let mut simulation = Simulation::new().all_ingredients().deadline(Duration::MAX);
+    for ingredient in LEFT_OUT {
+        simulation = simulation.ingredient(ingredient, 0.0);
     }
 
-    fn add(&mut self, report: &Report) {
-        let totals = report.client();
-        self.calls += totals.calls;
-        self.failed += totals.failed;
-        self.attempts += totals.attempts;
-        self.waited += totals.waited;
-
-        for check in report.checks() {
-            *self.applies.entry(check.property).or_default() += 1;
-            *self.violated.entry(check.property).or_default() += u32::from(check.is_violation());
-        }
-        self.violating_seeds += u32::from(report.violations().next().is_some());
-    }
-
-    fn per_call(&self, sum: f64) -> f64 {
-        sum / self.calls as f64
-    }
+    seeds.map(|seed| play(&simulation.scenario(seed)?)).collect()
 }
 
 fn main() -> Result<(), ConfigError> {
-    let columns = thread::scope(|scope| {
-        let threads: Vec<_> = CLIENTS
-            .iter()
-            .map(|&(_, play)| scope.spawn(move || Column::measure(play, SEEDS)))
-            .collect();
+    let summaries = thread::scope(|scope| {
+        let threads: Vec<_> =
+            CLIENTS.iter().map(|&(_, play)| scope.spawn(move || measure(play, SEEDS))).collect();
         let results =
             threads.into_iter().map(|it| it.join().unwrap_or_else(|panic| resume_unwind(panic)));
         results.collect::<Result<Vec<_>, _>>()
     })?;
 
-    let row = |name: &str, cell: &dyn Fn(&Column) -> String| {
-        println!("| {name} | {} |", columns.iter().map(cell).collect::<Vec<_>>().join(" | "));
+    print_totals(&summaries);
+    println!();
+    print_violations(&summaries);
+    Ok(())
+}
+
+fn print_totals(summaries: &[Summary]) {
+    println!(
+        "| Client | Failed calls | Attempts per call | Mean latency | p99 latency | Seeds with a violation |"
+    );
+    println!("|---|---|---|---|---|---|");
+
+    for ((name, _), summary) in CLIENTS.iter().zip(summaries) {
+        let totals = summary.client();
+        println!(
+            "| {name} | {:.1}% | {:.2} | {} ms | {:.1} s | {} |",
+            100.0 * totals.failure_rate(),
+            totals.attempts_per_call(),
+            totals.mean_latency().as_millis(),
+            totals.p99_latency.as_secs_f64(),
+            summary.violating_seeds().len(),
+        );
+    }
+}
+
+fn print_violations(summaries: &[Summary]) {
+    let row = |name: &str, cell: &dyn Fn(Property) -> String| {
+        let cells: Vec<_> = Property::ALL.iter().copied().map(cell).collect();
+        println!("| {name} | {} |", cells.join(" | "));
     };
 
-    let names: Vec<_> = CLIENTS.iter().map(|&(name, _)| name).collect();
-    println!("| | {} |", names.join(" | "));
-    println!("|---|{}", "---|".repeat(names.len()));
-    row("failed calls", &|it| format!("{:.1}%", 100.0 * it.per_call(it.failed as f64)));
-    row("attempts per call", &|it| format!("{:.2}", it.per_call(it.attempts as f64)));
-    row("mean latency", &|it| format!("{:.0} ms", 1e3 * it.per_call(it.waited.as_secs_f64())));
-
-    let name = format!("seeds that violate any property, of {}", SEEDS.count());
-    row(&name, &|it| it.violating_seeds.to_string());
-    // Only the scenario decides whether a property applies, so the count is the same in each column.
-    for (property, applies) in &columns[0].applies {
-        row(&format!("`{property}`, of {applies}"), &|it| it.violated[property].to_string());
+    row("Client", &|property| format!("`{property}`"));
+    println!("|---|{}", "---|".repeat(Property::ALL.len()));
+    for ((name, _), summary) in CLIENTS.iter().zip(summaries) {
+        row(name, &|property| match summary.property(property) {
+            counts if counts.applied == 0 => "n/a".to_owned(),
+            counts => format!("{}/{}", counts.violated, counts.applied),
+        });
     }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -136,7 +140,7 @@ mod tests {
     #[test]
     fn each_client_gives_the_same_figures_each_time() {
         for &(name, play) in CLIENTS {
-            let measure = || Column::measure(play, 0..2).unwrap();
+            let measure = || measure(play, 0..2).unwrap();
             assert_eq!(measure(), measure(), "{name}");
         }
     }

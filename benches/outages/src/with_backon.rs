@@ -1,4 +1,4 @@
-//! backon's retries around recloser's breaker, both with the defaults that their first examples use.
+//! backon's retries, alone or around recloser's breaker. Both have the defaults that their first examples use.
 //!
 //! Neither crate has a load balancer, so attempts go to the servers by weighted round robin.
 
@@ -14,23 +14,35 @@ enum Failure {
     Server(ServerError),
 }
 
-pub(crate) fn client(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
+impl Failure {
+    fn allows_retry(&self, call: Call) -> bool {
+        call.is_idempotent() || matches!(self, Self::Server(error) if error.is_refusal())
+    }
+}
+
+pub(crate) fn alone(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
+    async move |call: Call| {
+        let attempt = || attempt(&cluster, call);
+        let can_retry = |failure: &Failure| failure.allows_retry(call);
+        attempt.retry(ExponentialBuilder::default()).when(can_retry).await.is_ok()
+    }
+}
+
+pub(crate) fn with_recloser(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     let breaker = SimulatedRecloser::new();
 
     async move |call: Call| {
-        let attempt = || {
-            breaker.call(async {
-                let result = timeout(cluster.timeout(), cluster.call(call)).await;
-                result.map_err(|_| Failure::TimedOut)?.map_err(Failure::Server)
-            })
-        };
-
+        let attempt = || breaker.call(attempt(&cluster, call));
         let can_retry = |error: &Error<Failure>| match error {
             Error::Rejected => false,
-            Error::Inner(Failure::Server(error)) if error.is_refusal() => true,
-            Error::Inner(_) => call.is_idempotent(),
+            Error::Inner(failure) => failure.allows_retry(call),
         };
 
         attempt.retry(ExponentialBuilder::default()).when(can_retry).await.is_ok()
     }
+}
+
+async fn attempt(cluster: &Cluster, call: Call) -> Result<(), Failure> {
+    let result = timeout(cluster.timeout(), cluster.call(call)).await;
+    result.map_err(|_| Failure::TimedOut)?.map_err(Failure::Server)
 }
