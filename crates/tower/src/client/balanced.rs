@@ -87,8 +87,8 @@ use crate::response_future::ResponseFuture;
 ///
 /// Each attempt without a success does, including refusals and attempts that the caller cancels. It does not matter
 /// whose fault that was: all backends get the same kinds of requests, and the balancer compares them with each other.
-/// [`Outcome`] lists the cases. If untrusted clients choose the requests, as in a proxy, use
-/// [`map_outcomes`](Self::map_outcomes) to ignore the failures that one of them can cause.
+/// [`Outcome`] lists the cases. In a proxy, one client can therefore eject a healthy backend. That is cheap: the other
+/// backends take its requests, and it returns with its first successful probe.
 ///
 /// A request is in flight until its [response body](TrackedBody) has ended, but it hardly counts as load after the
 /// response headers. The balancer ignores backpressure when it picks a backend: if that service is not ready, the
@@ -100,7 +100,6 @@ pub struct Balanced<S> {
     has_untried: HasUntried,
     classifier: Arc<dyn Classify>,
     pick: Arc<PickFn<S>>,
-    report: Arc<ReportFn<S>>,
     /// The tasks that follow DNS names. They end with the last clone.
     dns_tasks: Vec<Arc<DnsTask>>,
 }
@@ -108,10 +107,6 @@ pub struct Balanced<S> {
 /// Picks a backend for a request. The strings are the ids of the backends that earlier attempts used.
 type PickFn<S> =
     dyn Fn(&Balancer<S>, &Parts, &[String]) -> Result<Pick<S>, NoBackend> + Send + Sync;
-
-/// Creates the report of an attempt. Only this function knows the type of its recipient, which saves an allocation.
-type ReportFn<S> =
-    dyn Fn(Pick<S>, &Parts, Arc<AttemptProgress>, Arc<dyn Classify>) -> Box<Report> + Send + Sync;
 
 impl<S: Send + Sync + 'static> Balanced<S> {
     /// Distributes requests among the services of this balancer. Keep a clone of the balancer to change
@@ -122,7 +117,6 @@ impl<S: Send + Sync + 'static> Balanced<S> {
             has_untried: Arc::new(move |tried| has_untried(&balancer, tried)),
             classifier: Arc::new(DefaultClassifier),
             pick: Arc::new(pick_untried),
-            report: Arc::new(|pick, _, attempt, classifier| Report::new(attempt, classifier, pick)),
             dns_tasks: Vec::new(),
         }
     }
@@ -146,41 +140,6 @@ impl<S: Send + Sync + 'static> Balanced<S> {
         + 'static,
     ) -> Self {
         Self { pick: Arc::new(pick), ..self }
-    }
-
-    /// Changes the outcomes of attempts before the balancer counts them. Unlike a [classifier](Self::classify), the
-    /// change can depend on the request and the backend, and it also applies to timeouts and cancellations.
-    ///
-    /// `for_attempt` runs when an attempt begins, and returns the function that maps its outcome. That function runs after
-    /// the future of the backend is gone, and a second time if a [long body](TrackedBody) fails after it has counted as a
-    /// success.
-    ///
-    /// ```
-    /// # mod voussoir { pub use voussoir_balance as balance; pub mod tower { pub use voussoir_tower::*; } }
-    /// use voussoir::balance::{Algorithm, Balancer, Outcome};
-    /// use voussoir::tower::Balanced;
-    ///
-    /// # let balancer: Balancer<()> = Balancer::builder(Algorithm::RoundRobin).build()?;
-    /// // The requests of anonymous clients never eject a backend.
-    /// let users = Balanced::new(balancer).map_outcomes(|_backend, request| {
-    ///     let is_known = request.headers.contains_key("x-user");
-    ///     move |outcome| if is_known { outcome } else { Outcome::Ignored }
-    /// });
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    #[must_use]
-    pub fn map_outcomes<M>(
-        self,
-        for_attempt: impl Fn(&Backend<S>, &Parts) -> M + Send + Sync + 'static,
-    ) -> Self
-    where
-        M: Fn(Outcome) -> Outcome + Send + Sync + 'static,
-    {
-        let report = move |pick: Pick<S>, request: &Parts, attempt, classifier| {
-            let map = for_attempt(pick.backend(), request);
-            Report::new(attempt, classifier, MappedPick { pick, map })
-        };
-        Self { report: Arc::new(report), ..self }
     }
 
     /// Takes the backends from the addresses of a DNS name, such as a Kubernetes headless service. `service` creates
@@ -317,7 +276,7 @@ where
         };
 
         let service = pick.value().clone();
-        let mut report = (self.report)(pick, &parts, attempt, Arc::clone(&self.classifier));
+        let mut report = Report::new(attempt, Arc::clone(&self.classifier), pick);
         let response = Oneshot::new(service, Request::from_parts(parts, body));
 
         ResponseFuture::new(async move {
@@ -344,22 +303,6 @@ impl<S: Send + Sync> Recipient for Pick<S> {
 
     fn report(&mut self, outcome: Outcome, latency: Duration) {
         Self::report(self, outcome, latency);
-    }
-}
-
-/// A pick whose outcomes pass through a function.
-struct MappedPick<S, M> {
-    pick: Pick<S>,
-    map: M,
-}
-
-impl<S: Send + Sync, M: Fn(Outcome) -> Outcome + Send + Sync> Recipient for MappedPick<S, M> {
-    fn responded(&mut self) {
-        self.pick.responded();
-    }
-
-    fn report(&mut self, outcome: Outcome, latency: Duration) {
-        self.pick.report((self.map)(outcome), latency);
     }
 }
 

@@ -241,6 +241,7 @@ impl PolicyLayer {
             hedge_if: Arc::new(|request| request.method.is_safe()),
             body_timeout: BodyTimeoutOptions::default(),
             hold_through_body: false,
+            waits_for_uploads: false,
             replay_up_to: 64 * 1024,
             timeout_header: None,
         };
@@ -302,6 +303,13 @@ impl PolicyLayer {
     #[must_use]
     pub fn no_event_stream_timeout(self) -> Self {
         self.set(|options| options.body_timeout.exempts_event_streams = true)
+    }
+
+    /// Keeps an attempt from timing out while it waits for the next part of the request body. Use it in a proxy that
+    /// limits the pauses of its clients itself. The policy's `timeout` for the whole call still applies.
+    #[must_use]
+    pub fn no_upload_timeout(self) -> Self {
+        self.set(|options| options.waits_for_uploads = true)
     }
 
     /// Keeps the permit of the policy's bulkhead until the response body has been read to its end, fails, times out, or

@@ -6,12 +6,12 @@ mod fetch;
 mod flights;
 mod key;
 mod miss;
-mod quota;
 mod rules;
 mod stats;
 mod store;
 mod stored;
 
+use std::fmt;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,7 +21,8 @@ use http::header::{
     AUTHORIZATION, CONTENT_LENGTH, CONTENT_LOCATION, IF_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE,
     LOCATION, RANGE, UPGRADE,
 };
-use http::{Extensions, Method, Request, Response, StatusCode};
+use http::request::Parts;
+use http::{Method, Request, Response, StatusCode};
 use http_body::Body;
 use tower::util::Oneshot;
 use tower::{Layer, Service};
@@ -29,10 +30,10 @@ use voussoir_core::Clock;
 
 pub use self::body::CachedBody;
 use self::miss::Miss;
-use self::quota::CopyQuota;
 pub use self::stats::CacheLayerStats;
 use self::store::Store;
 use self::stored::Grace;
+use crate::request_fn::RequestFn;
 use crate::response_future::ResponseFuture;
 use crate::service::Layered;
 
@@ -86,7 +87,7 @@ use crate::service::Layered;
 ///
 /// **All other responses with a `max-age` are shared**, even if the request has a cookie or an API key in another
 /// header. If a response depends on such a header or on the client's address, name the header in `Vary`, or send
-/// `private`.
+/// `private`, or keep such requests away from the cache with [`bypass_if`](Self::bypass_if).
 ///
 /// # Headers of clients
 ///
@@ -123,7 +124,7 @@ use crate::service::Layered;
 ///
 /// Services with different paths can share a cache, even if axum's `nest` removes the prefixes of the paths and the
 /// feature `axum` is enabled. If another layer rewrites paths, each service needs its own cache.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[doc(alias = "coalescing", alias = "proxy_cache_lock")]
 #[doc(alias = "stampede", alias = "single flight", alias = "thundering herd", alias = "HTTP cache")]
 pub struct CacheLayer {
@@ -132,7 +133,7 @@ pub struct CacheLayer {
     soft_timeout: Option<Duration>,
     max_wait: Option<Duration>,
     collapses_new_urls: bool,
-    copy_quota: Option<CopyQuota>,
+    bypass: Option<RequestFn<bool>>,
     clock: Clock,
 }
 
@@ -141,8 +142,7 @@ impl CacheLayer {
     ///
     /// Bodies are copied while they are sent. These copies hold up to 64 KiB each, plus `capacity` bytes for all of
     /// them together. A body that does not fit is sent without being stored. A body that is read ahead for waiting
-    /// requests counts as a second copy until its client has read it. To give each client a share, use
-    /// [`charge_copies`](Self::charge_copies).
+    /// requests counts as a second copy until its client has read it.
     pub fn new(capacity: u64) -> Self {
         Self {
             store: Arc::new(Store::new(capacity)),
@@ -150,7 +150,7 @@ impl CacheLayer {
             soft_timeout: None,
             max_wait: None,
             collapses_new_urls: false,
-            copy_quota: None,
+            bypass: None,
             clock: Clock::system(),
         }
     }
@@ -214,34 +214,19 @@ impl CacheLayer {
         Self { collapses_new_urls: true, ..self }
     }
 
-    /// Charges the copies of bodies to the clients that cause them, so that one client cannot take the memory for all copies.
-    ///
-    /// Before a copy grows beyond 64 KiB, `charge` gets the extensions of its request and a number of further bytes. It returns a
-    /// guard, which is dropped when the copy is stored or discarded. If it returns `None`, the body is sent without being
-    /// stored.
+    /// Sends the requests for which `condition` returns `true` to the service, like those with `Authorization`. Their
+    /// responses are not stored, but a successful write still invalidates its URL.
     ///
     /// ```
     /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
-    /// use std::sync::Arc;
-    ///
-    /// use tokio::sync::Semaphore;
     /// use voussoir::tower::CacheLayer;
     ///
-    /// /// The remaining bytes of a client. An earlier layer adds it to each request.
-    /// #[derive(Clone)]
-    /// struct Quota(Arc<Semaphore>);
-    ///
-    /// let cache = CacheLayer::new(64 << 20).charge_copies(|request, bytes| {
-    ///     let Quota(left) = request.get::<Quota>()?.clone();
-    ///     left.try_acquire_many_owned(bytes.try_into().ok()?).ok()
-    /// });
+    /// let cache = CacheLayer::new(64 << 20).bypass_if(|request| request.headers.contains_key("cookie"));
     /// ```
     #[must_use]
-    pub fn charge_copies<G: Send + Sync + 'static>(
-        self,
-        charge: impl Fn(&Extensions, u64) -> Option<G> + Send + Sync + 'static,
-    ) -> Self {
-        Self { copy_quota: Some(CopyQuota::new(charge)), ..self }
+    #[doc(alias = "proxy_cache_bypass", alias = "proxy_no_cache")]
+    pub fn bypass_if(self, condition: impl Fn(&Parts) -> bool + Send + Sync + 'static) -> Self {
+        Self { bypass: Some(Arc::new(condition)), ..self }
     }
 
     /// Sets the clock by which responses age and requests wait. With [`Clock::wall`], they also age while the machine is suspended.
@@ -288,6 +273,12 @@ impl CacheLayer {
     }
 }
 
+impl fmt::Debug for CacheLayer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("CacheLayer").field("store", &self.store).finish_non_exhaustive()
+    }
+}
+
 type Answer<B, E> = Result<Response<CachedBody<B>>, E>;
 
 impl<S> Layer<S> for CacheLayer {
@@ -318,7 +309,11 @@ where
     fn call(&mut self, request: Request<A>) -> Self::Future {
         let Self { layer, inner } = self;
         let counters = &layer.store.counters;
-        if !is_shareable(&request) {
+
+        let (head, body) = request.into_parts();
+        let is_bypassed = layer.bypass.as_ref().is_some_and(|condition| condition(&head));
+        let request = Request::from_parts(head, body);
+        if is_bypassed || !is_shareable(&request) {
             counters.bypassed.increment();
             return ResponseFuture::new(layer.clone().pass(inner.clone(), request));
         }

@@ -48,6 +48,7 @@ pub(super) struct Options {
     pub(super) hedge_if: RequestFn<bool>,
     pub(super) body_timeout: BodyTimeoutOptions,
     pub(super) hold_through_body: bool,
+    pub(super) waits_for_uploads: bool,
     pub(super) replay_up_to: usize,
     pub(super) timeout_header: Option<HeaderName>,
 }
@@ -324,7 +325,11 @@ impl<S, A, B> Caller<Failure<B>> for PolicyCall<S, A> {
     }
 
     fn since_upload(&self) -> Option<Duration> {
-        Some(self.progress.upload().last_part?.elapsed())
+        let upload = self.progress.upload();
+        if upload.is_stalled && self.options.waits_for_uploads {
+            return Some(Duration::ZERO);
+        }
+        Some(upload.last_part?.elapsed())
     }
 
     fn own_timeout(&self) -> Option<Duration> {

@@ -54,9 +54,7 @@ enum Waited {
 }
 
 impl Miss {
-    pub(super) fn new<A>(layer: CacheLayer, mut lookup: Lookup, request: &Request<A>) -> Self {
-        lookup.quota = layer.copy_quota.as_ref().map(|it| it.of_request(request.extensions()));
-
+    pub(super) fn new<A>(layer: CacheLayer, lookup: Lookup, request: &Request<A>) -> Self {
         let arrived = layer.clock.now();
         let time_left = request.extensions().get().map(Deadline::remaining);
         let latency = lookup.forecast().map_or(Duration::ZERO, |forecast| forecast.latency);

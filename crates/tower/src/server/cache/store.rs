@@ -15,7 +15,6 @@ use voussoir_cache::Cache;
 
 use super::flights::Flights;
 use super::key;
-use super::quota::{Charge, ClientQuota};
 use super::rules::{directive, is_about_page};
 use super::stats::{CacheLayerStats, Counters};
 use super::stored::{Forecast, StoredResponse};
@@ -89,7 +88,6 @@ impl Store {
             site: key::site(request),
             request: 0,
             found: None,
-            quota: None,
         };
 
         lookup.renew(request.headers());
@@ -143,7 +141,6 @@ pub(super) struct Lookup {
     request: u64,
     /// The stored response at the time of the lookup, however old it is.
     pub(super) found: Option<Arc<StoredResponse>>,
-    pub(super) quota: Option<ClientQuota>,
 }
 
 impl Lookup {
@@ -225,8 +222,7 @@ impl Lookup {
 
     /// Returns an empty part of the memory for copies of bodies.
     pub(super) fn budget(&self) -> Budget {
-        let charge = self.quota.clone().map(Charge::new);
-        Budget { store: Arc::clone(&self.store), bytes: 0, charge }
+        Budget { store: Arc::clone(&self.store), bytes: 0 }
     }
 
     /// Lets the next requests call the service without waiting, until a response is stored again.
@@ -313,19 +309,16 @@ impl Insertion {
 pub(super) struct Budget {
     store: Arc<Store>,
     bytes: u64,
-    /// The same bytes in the quota of the client.
-    charge: Option<Charge>,
 }
 
 impl Budget {
     /// Returns whether there is capacity for a copy that has grown to `length` bytes.
     pub(super) fn reserve(&mut self, length: u64) -> bool {
-        let Self { store, bytes, charge } = self;
+        let Self { store, bytes } = self;
         let capacity = store.entries.capacity();
         let more = length.saturating_sub(FREE_COPY_BYTES + *bytes);
         let add = |used: u64| used.checked_add(more).filter(|&sum| sum <= capacity);
         let fits = length <= capacity / 16
-            && charge.as_mut().is_none_or(|charge| charge.grow_to(*bytes + more))
             && store.copied_bytes.fetch_update(Relaxed, Relaxed, add).is_ok();
 
         if fits {

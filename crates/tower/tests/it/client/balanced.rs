@@ -247,22 +247,3 @@ async fn a_replaced_backend_costs_no_request() {
         client.call(Request::new(())).await.unwrap();
     }
 }
-
-#[tokio::test]
-async fn the_balancer_counts_the_mapped_outcome() {
-    let broken = TestServer::start(vec![Reply::Status(500); 100]).await;
-    let healthy = TestServer::start([]).await;
-    let balancer = balancer(&[&broken, &healthy], &hyper());
-    let mapping = Balanced::new(balancer.clone()).map_outcomes(|_, request| {
-        let counts = request.uri == "/counts";
-        move |outcome| if counts { outcome } else { Outcome::Ignored }
-    });
-    let client = PolicyLayer::new(retry(1).build().unwrap()).layer(mapping);
-
-    for (path, is_ejected) in [("/ignored", false), ("/counts", true)] {
-        for _ in 0..20 {
-            client.clone().oneshot(get(path)).await.unwrap();
-        }
-        assert_eq!(balancer.backends()[0].ejected, is_ejected, "{path}");
-    }
-}

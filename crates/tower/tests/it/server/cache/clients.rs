@@ -1,13 +1,11 @@
 //! The failures, the slowness, and the headers of one client never change what others get.
 
 use std::future::pending;
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use futures_util::future::join_all;
 use http::Method;
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, advance, sleep, timeout};
 use voussoir_tower::CacheLayer;
 
@@ -88,25 +86,19 @@ async fn stalled_downloads_share_a_budget_that_small_responses_do_not_need() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn copies_hold_the_quota_of_their_client_until_they_end() {
-    let quota = Arc::new(Semaphore::new(1_000_000));
-    let layer = CacheLayer::new(16 << 20).charge_copies({
-        let quota = Arc::clone(&quota);
-        move |_, bytes| Arc::clone(&quota).try_acquire_many_owned(bytes.try_into().ok()?).ok()
+async fn a_bypassing_request_neither_reads_nor_fills_the_cache_but_invalidates_it() {
+    let layer =
+        CacheLayer::new(1 << 20).bypass_if(|request| request.headers.contains_key("cookie"));
+    let origin = Origin::with_layer(layer, |_, number| async move {
+        Ok(reply(200, "cache-control: max-age=60", number.to_string()))
     });
-    let origin = Origin::with_layer(layer, |_, _| async {
-        Ok(reply(200, "cache-control: max-age=60", vec![b'x'; 500_000]))
-    });
-    let is_stored = async || {
-        assert_eq!(origin.get("").await.body.len(), 500_000);
-        origin.get("").await.headers.contains_key("age")
-    };
 
-    let stalled = join_all(["/1", "/2"].map(|url| origin.send(Method::GET, url, ""))).await;
-    assert!(!is_stored().await);
-    drop(stalled);
-    assert!(is_stored().await);
-    assert_eq!(quota.available_permits(), 1_000_000);
+    for (headers, body) in [("cookie: a", "1"), ("", "2"), ("cookie: a", "3"), ("", "2")] {
+        assert_eq!(origin.get(headers).await.body, body);
+    }
+
+    origin.send(Method::PUT, URL, "cookie: a").await.unwrap();
+    assert_eq!(origin.get("").await.body, "5");
 }
 
 #[tokio::test(start_paused = true)]
