@@ -5,9 +5,10 @@ mod commands;
 pub(crate) mod dashboard;
 pub(crate) mod registration;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use axum::extract::{self, Request};
+use axum::extract::{self, ConnectInfo, Request};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use common::origin;
@@ -40,7 +41,12 @@ pub(crate) fn app(state: Arc<State>) -> Routes {
 }
 
 /// Middleware that rejects unknown host names, cross-site commands, and commands without their token.
-async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Next) -> Response {
+async fn authorize(
+    state: extract::State<Arc<State>>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+    next: Next,
+) -> Response {
     let console = &state.console;
     if !origin::has_known_host(request.headers(), &console.hosts) {
         let message =
@@ -60,6 +66,13 @@ async fn authorize(state: extract::State<Arc<State>>, request: Request, next: Ne
     // The paths of requests can contain secrets.
     let is_private = !request.method().is_safe() || request.uri().path().starts_with("/requests/");
     if is_private && !token.is_some_and(|token| has_token(request.headers(), &token)) {
+        let reason = format_args!(
+            "the console has rejected {:.16} {:.100}",
+            request.method().as_str(),
+            request.uri().path()
+        );
+        state.connection_failed("wrong-token", peer.ip().to_canonical(), reason);
+
         let message = "wrong or missing token: expected the header `Authorization: Bearer TOKEN`";
         let challenge = [(WWW_AUTHENTICATE, "Bearer")];
         return (challenge, refuse(StatusCode::UNAUTHORIZED, message)).into_response();

@@ -84,6 +84,7 @@ fn run_with(options: &Options) -> Result<(), common::Error> {
         let listeners: Vec<_> = [config.listen].into_iter().chain(config.tls.listen).collect();
         loops::check_config(&config, &listeners)?;
         config.expired.map_or(Ok(()), Err)?;
+        config.bounds.check_temp_directory()?;
         println!("the configuration is valid");
         return Ok(());
     }
@@ -130,6 +131,9 @@ async fn serve(mut config: Config, options: &Options) -> Result<(), common::Erro
     let token =
         if shows_token { format!("#token={}", gateway.console_token()) } else { String::new() };
     println!("console  http://{}/{token}", gateway.console_address());
+    if let Some(address) = gateway.tls_address() {
+        println!("tls      https://{address}/");
+    }
 
     #[cfg(unix)]
     let restarting = restarts.run(&gateway);

@@ -13,6 +13,8 @@
 //!
 //! # The source
 //!
+//! To learn how the library fits together, read `examples/proxy.rs` first, and then `route.rs`.
+//!
 //! Each directory imports only those below it.
 //!
 //! | Directory | Contents |
@@ -20,14 +22,14 @@
 //! | `cli` | The command line |
 //! | `server` | Listeners, the connections of clients, shutdown, and restarts |
 //! | `admin` | The console: the dashboard, metrics, commands, and the registration of servers |
-//! | `proxy` | The path of one request from its headers to the end of its response. **Start here.** |
+//! | `proxy` | The path of one request from its headers to the end of its response |
 //! | `demo` | The servers and clients of the demo |
 //! | `route` | The router, and the middleware of a route: rate limits, cache, retries, and traffic splitting |
 //! | `transcode` | The translation of JSON to gRPC |
 //! | `auth` | API keys and JSON Web Tokens |
 //! | `upstream` | Clusters, load balancing, health checks, and connection pools |
 //! | `telemetry` | Metrics and logs |
-//! | `body` | Buffering in memory and temporary files, and the bound on the bytes of each client |
+//! | `body` | Buffering in memory and temporary files, and the bounds on their bytes |
 //! | `protocol` | The rules of HTTP, TLS, and gRPC, and the gateway's error responses |
 //! | `config` | The options, their defaults, and their validation |
 

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, ok};
 use http::header::{CACHE_CONTROL, CONNECTION};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
+use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
@@ -27,9 +28,10 @@ use self::response_body::{Content, ResponseBody};
 use self::response_transform::ResponseTransform;
 use self::state::State;
 use crate::auth;
-use crate::body::budget::{Account, Charge, Priority, Resource};
+use crate::body::budget::Account;
 use crate::body::read_ahead::{Overflow, is_stream};
 use crate::body::request::RequestBody;
+use crate::body::spool::BLOCK;
 use crate::protocol::client::{ClientKey, Peer};
 use crate::protocol::error_page;
 use crate::protocol::grpc;
@@ -42,7 +44,6 @@ use crate::route::snapshot::Snapshot;
 use crate::route::{Route, RouteBody, RouteFuture};
 use crate::telemetry::log_entry::Texts;
 use crate::transcode;
-use crate::upstream::blame;
 use crate::upstream::context::RequestContext;
 
 /// The next result that a request waits for.
@@ -72,29 +73,30 @@ pub(crate) fn answer(
     // Behind a trusted proxy, each client has its own account.
     let forwarded = (address != peer.address).then(|| state.budget.account(network.clone()));
     let account = forwarded.as_ref().unwrap_or_else(|| slot.account());
-    let admitted = slot.begin_request(account, memory_costs::request(&request));
+    let mut running = slot.begin_request(account);
+    let admitted = running.admit(memory_costs::request(&request));
+    let running = Arc::new(running);
     let mut request =
         RequestBody::from_client(request, snapshot.bounds.body, account, || slot.window());
-    let response_memory = account.empty_charge(Resource::Memory);
 
     let id = assign_id(state, request.headers_mut());
     let is_head = request.method() == Method::HEAD;
     let wants_page = error_page::is_wanted(request.headers());
-    let is_idempotent = request.method().is_idempotent();
 
     let mut record = RequestRecord::new(Arc::clone(state), Texts::of(&request), address);
+    record.running = Some(Arc::clone(&running));
     let mut finish = None;
     let mut is_transcoded = false;
     let mut buffers_responses = true;
-    let download_rate = snapshot.bounds.download_rate;
 
-    let next = admitted.and_then(|running| {
-        let running = Arc::new(running);
-        record.running = Some(Arc::clone(&running));
+    let next = admitted.and_then(|()| {
         request.body_mut().reserve()?;
         check_head(&request, snapshot.bounds.head)?;
 
         let is_trusted = snapshot.addresses.trusts(peer);
+        if !is_trusted && request.headers().contains_key(headers::FORWARDED_FOR) {
+            state.warnings.unknown_proxy(peer.address);
+        }
         let websocket = rewrite::prepare(&state.own_host, peer, is_trusted, &mut request)?;
         if let Some(response) = snapshot.direct_responses.find(&request) {
             return Ok((Next::Response(Box::pin(ok(response))), None));
@@ -106,7 +108,6 @@ pub(crate) fn answer(
         is_transcoded = route.config.transcode.is_some() && !is_grpc;
         finish = ResponseTransform::new(&route.config, &request)
             .map(|finish| (finish, Arc::clone(route)));
-        running.memory.add(memory_costs::upstream_window(route), Priority::New)?;
 
         let next = if route.config.cors.is_some() && headers::preflight(&request).is_some() {
             Next::Response(Box::pin(ok(Response::default())))
@@ -118,10 +119,8 @@ pub(crate) fn answer(
         Ok((next, websocket))
     });
 
-    record.running.get_or_insert_with(|| Arc::new(slot.begin_rejection()));
-
     async move {
-        let account = response_memory.account();
+        let account = running.account();
         let forward = async {
             let (next, websocket) = next?;
             let response = match next {
@@ -134,8 +133,7 @@ pub(crate) fn answer(
 
             let response = response.await?;
             record.entry.cached = cache::is_stored(&response);
-            charge_response(&response_memory, &response, is_idempotent)?;
-            accept(response, websocket)
+            accept(response, account, websocket)
         };
 
         // If the client disconnects here, the attempts are dropped before the record, so the record contains them.
@@ -183,7 +181,7 @@ pub(crate) fn answer(
             *response.body_mut() = Content::default();
         }
 
-        read_ahead(response, response_memory, buffers_responses, download_rate, record)
+        read_ahead(response, account, buffers_responses, record)
     }
 }
 
@@ -199,9 +197,8 @@ fn assign_id(state: &State, headers: &mut HeaderMap) -> HeaderValue {
 /// Begins to read the body of a response, so that its server need not wait for the client.
 fn read_ahead(
     response: Response<Content>,
-    memory: Charge,
+    account: &Account,
     route_buffers: bool,
-    download_rate: u32,
     record: Box<RequestRecord>,
 ) -> Response<ResponseBody> {
     let (head, content) = response.into_parts();
@@ -209,25 +206,14 @@ fn read_ahead(
     let is_cached = record.entry.cached;
     let overflow = || {
         if is_cached || (route_buffers && !is_stream(&head.headers)) {
-            Overflow::Spill { min_rate: download_rate }
+            Overflow::Spill
         } else {
             Overflow::Backpressure
         }
     };
 
-    let body = ResponseBody::new(content, memory, overflow, record);
+    let body = ResponseBody::new(content, account, overflow, record);
     Response::from_parts(head, body)
-}
-
-/// Charges a response while the gateway can still send an error instead.
-fn charge_response(
-    memory: &Charge,
-    response: &Response<RouteBody>,
-    is_idempotent: bool,
-) -> Result<(), Problem> {
-    let charged = memory.grow_to(memory_costs::response(response));
-    // Status 429 or 503 would tell the client to send the request again.
-    charged.map_err(|problem| if is_idempotent { problem } else { Problem::ResponseDropped })
 }
 
 /// Checks the size of the request headers. With HTTP/1.1, the parser has already done so.
@@ -259,7 +245,6 @@ fn send(
 
     let context = Arc::new(RequestContext {
         address,
-        network: blame::hash(&network),
         client: match &identity {
             Some(identity) => ClientKey::Name(Arc::clone(&identity.name)),
             None => network,
@@ -279,6 +264,7 @@ fn send(
 /// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.
 fn accept(
     mut response: Response<RouteBody>,
+    account: &Account,
     websocket: Option<OnUpgrade>,
 ) -> Result<(Response<Content>, Option<OnUpgrade>), Problem> {
     // The gateway speaks its own version of HTTP, whatever the upstream speaks (RFC 9110 §6.2).
@@ -287,6 +273,19 @@ fn accept(
 
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let tunnel = is_upgrade.then(|| websocket.ok_or(Problem::BadResponse)).transpose()?;
+
+    // A large cache hit keeps its whole body alive, even after an eviction. No server has worked for it, so it can still
+    // be rejected.
+    let stored = if response.body().get_ref().is_none() { response.size_hint().lower() } else { 0 };
+    if stored > BLOCK as u64 {
+        let memory = account.charge(stored)?;
+        let keep_charge = move |error| {
+            let _memory = &memory;
+            error
+        };
+        return Ok((response.map(|body| Content::boxed(body.map_err(keep_charge))), tunnel));
+    }
+
     Ok((response.map(Content::Route), tunnel))
 }
 

@@ -22,10 +22,9 @@ use prometheus_client::metrics::counter::Counter;
 use tokio::sync::Semaphore;
 use tower::{Layer, Service, ServiceBuilder, ServiceExt, service_fn};
 use voussoir::breaker::{BreakerEvent, BreakerState, ConfigError, Policy, PolicyBuilder};
-use voussoir::tower::{Balanced, CachedBody, PolicyLayer, ReplayBody};
+use voussoir::tower::{Balanced, CacheLayer, CachedBody, PolicyLayer, ReplayBody};
 
 use self::buffering::Buffering;
-use self::cache::RouteCache;
 use self::rate_limits::RateLimits;
 use self::split::{Split, balanced, split};
 use self::stack::Stack;
@@ -54,7 +53,6 @@ pub(crate) struct Route {
     pub(crate) config: config::Route,
     pub(crate) limits: Arc<RateLimits>,
     pub(crate) metrics: Arc<RequestMetrics>,
-    pub(crate) has_http2_upstreams: bool,
     policy_config: PolicyBuilder,
     pub(crate) policy: Policy,
     stack: Stack,
@@ -121,7 +119,8 @@ impl Route {
             .idempotent(|request| request.method.is_idempotent())
             .key(|request| RequestContext::of(request).map(|context| context.client.clone()))
             .body_timeout(config.timeouts.response_body)
-            .no_event_stream_timeout();
+            .no_event_stream_timeout()
+            .no_upload_timeout();
 
         Ok(Self {
             stack: stack(
@@ -131,15 +130,11 @@ impl Route {
                 policy_layer,
                 split,
                 mirror,
-                RouteCache::new(route),
+                route.cache.then(|| cache::layer(route)),
             ),
             config: route.clone(),
             limits,
             metrics: metrics.routes.get(&route.name),
-            has_http2_upstreams: config
-                .upstreams
-                .iter()
-                .any(|it| it.http2 && route.to.contains_key(&it.cluster)),
             policy_config,
             policy,
         })
@@ -189,7 +184,7 @@ fn stack(
     policy: PolicyLayer,
     split: Split,
     mirror: Option<Arc<Balanced<Upstream>>>,
-    cache: Option<RouteCache>,
+    cache: Option<CacheLayer>,
 ) -> Stack {
     let policy = if transcoder.is_some() { transcode::repeat_like_rest(policy) } else { policy };
     let layers = ServiceBuilder::new()

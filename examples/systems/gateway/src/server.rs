@@ -1,7 +1,6 @@
 //! Starts and stops a gateway.
 
 mod connection;
-mod http2_violations;
 pub(crate) mod listener;
 mod metered;
 #[cfg(unix)]

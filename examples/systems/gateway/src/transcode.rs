@@ -11,7 +11,7 @@
 //! | `request`, `fields` | The request message, from the body, the query, and the path |
 //! | `messages`, `response`, `status` | The server's messages and status, and their JSON |
 //! | `json`, `raw_body` | The two formats of bodies |
-//! | `offload`, `wire` | Threads for large messages, and the memory that they need |
+//! | `offload` | Threads for large messages |
 
 mod api;
 mod fields;
@@ -24,7 +24,6 @@ mod response;
 mod status;
 mod template;
 mod update_mask;
-mod wire;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,10 +48,10 @@ use self::offload::offload;
 use self::request::Input;
 pub(crate) use self::response::TranscodedBody;
 pub(crate) use self::status::Status;
-use crate::body::budget::{Charge, Resource, attach};
+use crate::body::budget::{Charge, attach};
 use crate::body::min_rate::MinRate;
 use crate::body::request::RequestBody;
-use crate::body::spool::memory_for;
+use crate::body::spool::BODY_MEMORY;
 use crate::config::error::InvalidOption;
 use crate::config::{Config, Transcode};
 use crate::protocol::grpc::{self, RestRequest};
@@ -72,8 +71,6 @@ pub(crate) struct Transcoder {
     response_timeout: Duration,
     longest_pause: Duration,
     upload_rate: u32,
-    /// The most memory for decoding one response. The rest of the client's bound is for its buffers.
-    max_decoded: u64,
 }
 
 impl Transcoder {
@@ -90,7 +87,6 @@ impl Transcoder {
             response_timeout: config.timeouts.response,
             longest_pause: config.timeouts.request_body,
             upload_rate: config.bounds.upload_rate,
-            max_decoded: config.bounds.memory_per_client / 2,
         })
     }
 
@@ -192,7 +188,6 @@ struct Call {
     transcoder: Arc<Transcoder>,
     index: usize,
     context: Arc<RequestContext>,
-    is_idempotent: bool,
     /// From the client's `Grpc-Timeout`. The policy enforces it until the response headers arrive.
     deadline: Option<Instant>,
 }
@@ -208,13 +203,7 @@ impl Call {
 
         let context = head.extensions.get().cloned().expect("each request of a route has one");
         let deadline = grpc::timeout(&head.headers)?.and_then(|it| Instant::now().checked_add(it));
-        Ok(Self {
-            transcoder,
-            index,
-            context,
-            is_idempotent: head.method.is_idempotent(),
-            deadline,
-        })
+        Ok(Self { transcoder, index, context, deadline })
     }
 
     fn binding(&self) -> &Binding {
@@ -244,8 +233,7 @@ impl Call {
 
             let frame = messages::frame(&message, options.max_message).ok_or(Problem::TooLarge)?;
             // The policy keeps a copy of its start for retries.
-            let memory =
-                call.charge(BUFFER_COST * frame.len() + memory_for(frame.len() as u64) as usize)?;
+            let memory = call.charge(BUFFER_COST * frame.len() + BODY_MEMORY as usize)?;
             Ok(attach(frame, memory))
         })
         .await?
@@ -264,7 +252,7 @@ impl Call {
                 return Err(Problem::TooLarge);
             }
             memory.grow_to(length.saturating_mul(BUFFER_COST as u64))?;
-            data.reserve_exact(length as usize - data.len());
+            data.reserve(length as usize - data.len());
 
             let Some(frame) = body.frame().await else { return Ok(attach(data.into(), memory)) };
             data.extend_from_slice(&frame?.into_data().unwrap_or_default());
@@ -272,18 +260,7 @@ impl Call {
     }
 
     fn charge(&self, bytes: usize) -> Result<Charge, Problem> {
-        self.context.account.charge(Resource::Memory, bytes as u64)
-    }
-
-    /// Like `charge`, after the server has run the call. The request was charged for a small response in advance.
-    fn charge_response(&self, bytes: usize) -> Result<Charge, Problem> {
-        self.charge(if bytes > offload::SMALL { bytes } else { 0 })
-            .map_err(|it| self.after_call(it))
-    }
-
-    /// Status 429 and 503 would tell the client to retry a call that has run.
-    fn after_call(&self, problem: Problem) -> Problem {
-        if self.is_idempotent { problem } else { Problem::ResponseDropped }
+        self.context.account.charge(bytes as u64)
     }
 }
 
@@ -298,6 +275,9 @@ fn into_call(head: &mut Parts, binding: &Binding) {
     headers::remove_if(&mut head.headers, |name| {
         name.starts_with("grpc-") && name != grpc::TIMEOUT
     });
+    // HTTP allows more names than gRPC, and servers fail a call with such metadata.
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    headers::remove_if(&mut head.headers, |name| !name.bytes().all(is_allowed));
     for name in [ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING] {
         head.headers.remove(name);
     }

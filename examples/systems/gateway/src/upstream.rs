@@ -2,7 +2,6 @@
 
 mod affinity;
 mod attempt;
-pub(crate) mod blame;
 pub(crate) mod classifier;
 pub(crate) mod cluster;
 mod cluster_observer;
@@ -30,14 +29,13 @@ use voussoir::tower::ReplayBody;
 
 use self::affinity::Affinity;
 use self::attempt::RunningAttempt;
-use self::blame::Evidence;
 use self::context::RequestContext;
 use self::pool::{Body, Lane, Pool};
 use self::response_body::UpstreamBody;
 use self::waiting::Waiting;
 use crate::body::request::RequestBody;
 use crate::config::{self, Timeouts};
-use crate::protocol::problem::Problem;
+use crate::protocol::problem::{NoResponse, Problem};
 use crate::telemetry::request_metrics::RequestMetrics;
 use crate::telemetry::upstream_status::UpstreamStatus;
 
@@ -52,8 +50,8 @@ struct Server {
     pool: Arc<Pool>,
     metrics: Arc<RequestMetrics>,
     last_check: Mutex<String>,
-    evidence: Mutex<Evidence>,
-    waiting: Waiting,
+    /// Only HTTP/2 needs it, to choose a [`Lane`].
+    waiting: Option<Box<Waiting>>,
     removed: CancellationToken,
 }
 
@@ -70,8 +68,7 @@ impl Upstream {
             pool: Arc::new(Pool::new(config, timeouts)?),
             metrics,
             last_check: Mutex::default(),
-            evidence: Mutex::default(),
-            waiting: Waiting::default(),
+            waiting: config.http2.then(Box::default),
             removed: CancellationToken::new(),
         })))
     }
@@ -129,10 +126,10 @@ impl Upstream {
 
 impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
     type Response = Response<UpstreamBody>;
-    type Error = Problem;
-    type Future = BoxFuture<'static, Result<Self::Response, Problem>>;
+    type Error = NoResponse;
+    type Future = BoxFuture<'static, Result<Self::Response, NoResponse>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Problem>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), NoResponse>> {
         Poll::Ready(Ok(()))
     }
 
@@ -141,7 +138,10 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
         let context = request.extensions_mut().remove::<Arc<RequestContext>>();
         // A retry only returns to an upstream if there is no other one.
         if context.as_ref().is_some_and(|context| context.has_timed_out_at(self.id())) {
-            return Box::pin(ready(Err(Problem::AlreadyTimedOut)));
+            return Box::pin(ready(Err(NoResponse {
+                problem: Problem::AlreadyTimedOut,
+                is_stale: false,
+            })));
         }
 
         let cookie = affinity.as_ref().and_then(|it| it.new_cookie(self.id(), request.headers()));
@@ -161,9 +161,9 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
                     Ok(UpstreamBody::of(response, connection, Arc::clone(&server.metrics)))
                 }
                 Err(failure) => {
-                    let problem = failure.problem;
+                    let error = NoResponse { problem: failure.problem, is_stale: attempt.is_stale };
                     attempt.finish(Err(failure));
-                    Err(problem)
+                    Err(error)
                 }
             }
         })

@@ -8,8 +8,8 @@ use axum::response::IntoResponse;
 use clap::ValueEnum;
 use common::Problem;
 use common::metrics::OPEN_METRICS;
-use http::StatusCode;
-use http::header::CONTENT_TYPE;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -17,14 +17,23 @@ use tokio::task::spawn_blocking;
 use crate::demo::Traffic;
 use crate::proxy::state::State;
 use crate::telemetry::log_entry::LogEntry;
+use crate::telemetry::metrics::{PROMETHEUS_TEXT, to_prometheus_text};
 use crate::telemetry::upstream_status::UpstreamStatus;
 
 pub(crate) async fn metrics(
     state: extract::State<Arc<State>>,
+    headers: HeaderMap,
 ) -> Result<impl IntoResponse, Problem> {
     let connections = state.shutdown.connections.len();
     let text = state.metrics.text(state.snapshot.load().clients(), connections, &state.statuses());
-    Ok(([(CONTENT_TYPE, OPEN_METRICS)], text.map_err(Problem::unavailable)?))
+    let text = text.map_err(Problem::unavailable)?;
+
+    let accepted = headers.get(ACCEPT).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    Ok(if accepted.contains("application/openmetrics-text") {
+        ([(CONTENT_TYPE, OPEN_METRICS)], text)
+    } else {
+        ([(CONTENT_TYPE, PROMETHEUS_TEXT)], to_prometheus_text(&text))
+    })
 }
 
 pub(crate) async fn upstreams(state: extract::State<Arc<State>>) -> Json<Vec<UpstreamStatus>> {

@@ -2,6 +2,9 @@
 //!
 //! Limits on the number of connections and requests are not enough, because one request can cost 4 kB or 700 kB. So
 //! whatever holds memory or disk space for a client also holds a [`Charge`] on that client's [`Account`].
+//!
+//! Memory is charged at admission, for the worst case, so that a request that has begun can finish. Disk space is charged
+//! as a file grows, because a body can do without it.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -31,27 +34,6 @@ pub(crate) enum Resource {
     Disk,
 }
 
-/// How much of a bound a charge may use. The tiers let work that has begun finish, and leave capacity for rejections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Priority {
-    /// Work that can be skipped, such as compression: three quarters.
-    Optional,
-    /// New requests: seven eighths.
-    New,
-    /// Work that has begun, connections, and rejections: all.
-    Running,
-}
-
-impl Priority {
-    fn part_of(self, bound: u64) -> u64 {
-        match self {
-            Self::Optional => bound - bound / 4,
-            Self::New => bound - bound / 8,
-            Self::Running => bound,
-        }
-    }
-}
-
 /// Frees memory by closing an idle connection of this client, or of any client. Returns whether there was one.
 type Reclaim = Box<dyn Fn(Option<&ClientKey>) -> bool + Send + Sync>;
 
@@ -61,6 +43,8 @@ pub(crate) struct Budget {
     pub(crate) disk: Total,
     /// The number of temporary files that were created.
     pub(crate) files: Counter,
+    /// The number of bodies that got no more disk space.
+    pub(crate) full_spools: Counter,
     pub(super) directory: ArcSwap<PathBuf>,
     accounts: Mutex<HashMap<ClientKey, Weak<Usage>>>,
     reclaim: Reclaim,
@@ -83,6 +67,7 @@ impl Budget {
             memory: Total::default(),
             disk: Total::default(),
             files: Counter::default(),
+            full_spools: Counter::default(),
             directory: ArcSwap::default(),
             accounts: Mutex::default(),
             reclaim: Box::new(reclaim),
@@ -98,6 +83,10 @@ impl Budget {
         self.disk.bound.store(bounds.disk, Relaxed);
         self.disk.bound_per_client.store(bounds.disk_per_client, Relaxed);
         self.directory.store(Arc::new(bounds.temp_directory()));
+
+        if let Err(error) = bounds.check_temp_directory() {
+            tracing::warn!("{error}; without it, servers wait for slow clients");
+        }
     }
 
     /// Returns the account of a client.
@@ -157,18 +146,17 @@ enum Exceeded {
 }
 
 impl Account {
-    /// Charges bytes for work that has begun.
-    pub(crate) fn charge(&self, resource: Resource, bytes: u64) -> Result<Charge, Problem> {
-        let charge = self.empty_charge(resource);
-        charge.grow_to(bytes)?;
+    /// Charges memory. Closes idle connections if that makes it fit.
+    pub(crate) fn charge(&self, bytes: u64) -> Result<Charge, Problem> {
+        let charge = self.empty_charge(Resource::Memory);
+        charge.add(bytes)?;
         Ok(charge)
     }
 
-    /// Charges memory for work that can be skipped.
+    /// Charges memory for work that can be skipped, and is not worth closing a connection.
     pub(crate) fn charge_optional(&self, bytes: u64) -> Option<Charge> {
-        let charge = self.empty_charge(Resource::Memory);
-        charge.add(bytes, Priority::Optional).ok()?;
-        Some(charge)
+        self.try_take(Resource::Memory, bytes).ok()?;
+        Some(Charge { account: self.clone(), resource: Resource::Memory, bytes: bytes.into() })
     }
 
     pub(crate) fn empty_charge(&self, resource: Resource) -> Charge {
@@ -197,22 +185,13 @@ impl Account {
         self.counters(resource).0.load(Relaxed)
     }
 
-    /// Returns the most that the client can ever hold.
-    pub(super) fn bound(&self, resource: Resource) -> u64 {
-        let (_, total) = self.counters(resource);
-        total.bound_per_client.load(Relaxed).min(total.bound.load(Relaxed))
-    }
-
-    fn take(&self, resource: Resource, bytes: u64, priority: Priority) -> Result<(), Problem> {
-        let may_reclaim = resource == Resource::Memory && priority != Priority::Optional;
-
-        while let Err(exceeded) = self.try_take(resource, bytes, priority) {
-            let (owner, problem) = match (exceeded, resource) {
-                (Exceeded::Client, _) => (self.0.client.as_ref(), Problem::TooManyBytes),
-                (Exceeded::Total, Resource::Memory) => (None, Problem::Overloaded),
-                (Exceeded::Total, Resource::Disk) => (None, Problem::DiskFull),
+    fn take(&self, resource: Resource, bytes: u64) -> Result<(), Problem> {
+        while let Err(exceeded) = self.try_take(resource, bytes) {
+            let (owner, problem) = match exceeded {
+                Exceeded::Client => (self.0.client.as_ref(), Problem::TooManyBytes),
+                Exceeded::Total => (None, Problem::Overloaded),
             };
-            if !may_reclaim || !(self.0.budget.reclaim)(owner) {
+            if resource == Resource::Disk || !(self.0.budget.reclaim)(owner) {
                 return Err(problem);
             }
         }
@@ -220,27 +199,29 @@ impl Account {
         Ok(())
     }
 
-    fn try_take(&self, resource: Resource, bytes: u64, priority: Priority) -> Result<(), Exceeded> {
+    fn try_take(&self, resource: Resource, bytes: u64) -> Result<(), Exceeded> {
         let (own, total) = self.counters(resource);
-        let add = |counter: &AtomicU64, bound: u64| {
-            let sum =
-                |used: u64| used.checked_add(bytes).filter(|sum| *sum <= priority.part_of(bound));
-            counter.fetch_update(Relaxed, Relaxed, sum).map(|used| used + bytes)
-        };
-
+        let held = own.load(Relaxed).saturating_add(bytes);
+        let bound = total.bound.load(Relaxed);
         let share = total.bound_per_client.load(Relaxed);
-        let is_proxy = self.0.client.is_none();
-        let held =
-            add(own, if is_proxy { u64::MAX } else { share }).map_err(|_| Exceeded::Client)?;
 
         // The last quarter is for clients that hold little, so that a few greedy ones cannot lock them out.
-        let bound = total.bound.load(Relaxed);
-        let is_modest = held <= share / 16;
-        if add(total.used.inner(), if is_modest { bound } else { bound - bound / 4 }).is_err() {
-            own.fetch_sub(bytes, Relaxed);
-            return Err(Exceeded::Total);
-        }
+        let scarce_from = bound - bound / 4;
+        let little = match resource {
+            Resource::Memory => share.min(scarce_from),
+            Resource::Disk => share / 16,
+        };
+        let (limit, exceeded) = if held <= little || self.0.client.is_none() {
+            (bound, Exceeded::Total)
+        } else if resource == Resource::Disk && held > share {
+            return Err(Exceeded::Client);
+        } else {
+            (scarce_from, Exceeded::Client)
+        };
 
+        let add = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= limit);
+        total.used.inner().fetch_update(Relaxed, Relaxed, add).map_err(|_| exceeded)?;
+        own.fetch_add(bytes, Relaxed);
         Ok(())
     }
 
@@ -282,25 +263,18 @@ impl Charge {
         self.bytes.load(Relaxed)
     }
 
-    /// Adds bytes, or fails immediately. A wait would keep a server occupied until the client frees something.
-    pub(crate) fn add(&self, bytes: u64, priority: Priority) -> Result<(), Problem> {
+    /// Adds bytes, or fails immediately.
+    pub(crate) fn add(&self, bytes: u64) -> Result<(), Problem> {
         if bytes > 0 {
-            self.account.take(self.resource, bytes, priority)?;
+            self.account.take(self.resource, bytes)?;
             self.bytes.fetch_add(bytes, Relaxed);
         }
         Ok(())
     }
 
-    /// Raises the charge to at least `bytes`, for work that has begun.
+    /// Raises the charge to at least `bytes`.
     pub(crate) fn grow_to(&self, bytes: u64) -> Result<(), Problem> {
-        self.add(bytes.saturating_sub(self.bytes.load(Relaxed)), Priority::Running)
-    }
-
-    /// Takes over the bytes of another charge, unless that one is on another account.
-    pub(crate) fn absorb(&self, other: &Self) {
-        if Arc::ptr_eq(&self.account.0, &other.account.0) && self.resource == other.resource {
-            self.bytes.fetch_add(other.bytes.swap(0, Relaxed), Relaxed);
-        }
+        self.add(bytes.saturating_sub(self.bytes.load(Relaxed)))
     }
 
     /// Sets the charge back to zero.

@@ -1,11 +1,10 @@
-//! Reads a response at the speed of its server, whatever the speed of its client.
+//! Reads a response at the speed of its server, for as long as its buffer has space.
 //!
 //! hyper does not poll a body while it waits for the client. So a task moves the body into a spool, from which hyper takes
 //! each part as soon as it has arrived.
 
 use std::mem::{replace, take};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -19,10 +18,9 @@ use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout};
 use tower::BoxError;
 
-use crate::body::budget::Charge;
-use crate::body::spool::{End, SpoolReader, SpoolWriter, spool};
+use crate::body::budget::Account;
+use crate::body::spool::{BLOCK, End, SpoolReader, SpoolWriter, spool};
 use crate::protocol::grpc;
-use crate::protocol::problem::Problem;
 
 /// The content types of responses that may never end.
 const STREAMS: [&str; 2] = ["text/event-stream", grpc::MEDIA_TYPE];
@@ -33,14 +31,11 @@ const FAST_CLIENT: u32 = 100_000_000;
 /// The extra time that a fast client gets, so that its task can start running.
 const FAST_HEAD_START: Duration = Duration::from_millis(5);
 
-/// The extra time that a client gets if there is no disk space, so that TCP can speed up or retransmit a packet.
-const HEAD_START: Duration = Duration::from_secs(1);
-
 /// What happens to the bytes that do not fit into memory.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Overflow {
-    /// They go to a temporary file. If that is full too, the client must read `min_rate` bytes per second.
-    Spill { min_rate: u32 },
+    /// They go to a temporary file. If that is full too, the server waits.
+    Spill,
     /// The server waits for the client.
     Backpressure,
 }
@@ -60,7 +55,7 @@ pub(crate) fn is_stream(response: &HeaderMap) -> bool {
 #[derive(Debug)]
 pub(crate) enum ReadAhead {
     /// The whole body has arrived with the headers, as most do. They need no task.
-    Complete(Bytes, Charge),
+    Complete(Bytes),
     Spooled(SpoolReader, ReadTask),
 }
 
@@ -74,10 +69,10 @@ impl Drop for ReadTask {
     }
 }
 
-/// Begins to read a body. `memory` is the charge for its buffers.
+/// Begins to read a body. Its file is charged to `account`.
 pub(crate) fn read_ahead<B>(
     mut body: B,
-    memory: Charge,
+    account: &Account,
     overflow: impl FnOnce() -> Overflow,
 ) -> ReadAhead
 where
@@ -90,23 +85,21 @@ where
         _ => None,
     };
 
-    // Without a spool, the charge only covers a length that was announced.
     let is_last = body.is_end_stream();
     let data = match data {
-        Some(data) if is_last && length.is_some() => {
-            return ReadAhead::Complete(take(data), memory);
+        Some(data) if is_last && length.is_some() && data.len() <= BLOCK => {
+            return ReadAhead::Complete(take(data));
         }
         data => data,
     };
 
-    let (mut writer, reader) = spool(Arc::new(memory), length);
+    let (mut writer, reader) = spool(account.clone(), length);
     if let Some(data) = data {
-        // So the first data leaves in one packet with the headers. After an error, the task tries again and reports it.
-        let _ = writer.push(data, is_last);
+        // So the first data leaves in one packet with the headers.
+        writer.push(data, is_last);
     }
 
-    let mut pump =
-        Pump { writer, overflow: overflow(), waited: Duration::ZERO, disk_failure: None };
+    let mut pump = Pump { writer, overflow: overflow(), waited: Duration::ZERO };
     let task = tokio::spawn(async move {
         let end = pump.run(body, first).await;
         pump.writer.finish(end.unwrap_or_else(End::Error));
@@ -119,7 +112,6 @@ struct Pump {
     overflow: Overflow,
     /// How long the server has waited for the client, in total.
     waited: Duration,
-    disk_failure: Option<Problem>,
 }
 
 impl Pump {
@@ -140,10 +132,10 @@ impl Pump {
             };
 
             let is_last = body.is_end_stream();
-            self.writer.push(&mut data, is_last)?;
+            self.writer.push(&mut data, is_last);
             while !data.is_empty() {
-                self.make_space().await?;
-                self.writer.push(&mut data, is_last)?;
+                self.make_space().await;
+                self.writer.push(&mut data, is_last);
             }
             if is_last {
                 return Ok(End::Nothing);
@@ -155,44 +147,18 @@ impl Pump {
     }
 
     /// Returns when it is worth trying again to append to the spool.
-    async fn make_space(&mut self) -> Result<(), Problem> {
-        let Overflow::Spill { min_rate } = self.overflow else {
+    async fn make_space(&mut self) {
+        let has_space = self.overflow == Overflow::Spill
+            && (self.client_is_fast().await || self.writer.spill().await);
+        if !has_space {
             self.writer.until_read().await;
-            return Ok(());
-        };
-
-        if self.client_keeps_up(FAST_CLIENT, FAST_HEAD_START).await {
-            return Ok(());
-        }
-        let Err(problem) = self.spill().await else { return Ok(()) };
-
-        // Otherwise, a client could turn buffering off by filling its share with other bodies.
-        let is_large = self.writer.file_length() >= self.writer.disk_bound() / 4;
-        let may_wait = problem != Problem::TooManyBytes || is_large || min_rate == 0;
-        if may_wait && self.client_keeps_up(min_rate, HEAD_START).await {
-            Ok(())
-        } else {
-            Err(problem)
         }
     }
 
-    async fn spill(&mut self) -> Result<(), Problem> {
-        // A disk that hangs must not delay each block by its timeout.
-        if let Some(problem) = self.disk_failure {
-            return Err(problem);
-        }
-
-        // A huge download leaves half of the share to the other requests of its client.
-        let spilled = self.writer.spill(self.writer.disk_bound() / 2).await;
-        self.disk_failure = spilled.err().filter(|it| matches!(it, Problem::DiskFailed(_)));
-        spilled
-    }
-
-    /// Waits for the client to read. The total wait is limited to the time that the bytes read so far take at this `rate`.
-    async fn client_keeps_up(&mut self, rate: u32, head_start: Duration) -> bool {
-        let earned = Duration::from_secs(self.writer.bytes_read()).checked_div(rate);
-        let left =
-            earned.unwrap_or(Duration::MAX).saturating_add(head_start).saturating_sub(self.waited);
+    /// Waits for the client to read. The total wait is limited to what a [`FAST_CLIENT`] needs for the bytes read so far.
+    async fn client_is_fast(&mut self) -> bool {
+        let earned = Duration::from_secs(self.writer.bytes_read()) / FAST_CLIENT;
+        let left = (earned + FAST_HEAD_START).saturating_sub(self.waited);
         if left.is_zero() {
             return false;
         }

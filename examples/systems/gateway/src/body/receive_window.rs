@@ -18,16 +18,22 @@ use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 
-use crate::body::budget::{Account, Charge, Priority, Resource, attach};
+use crate::body::budget::{Account, Charge, Resource, attach};
 use crate::protocol::problem::Problem;
 
-/// The data that a client may send over an HTTP/2 connection before the gateway asks for it.
-pub(crate) const SIZE: u32 = 512 << 10;
+/// The data that a client may send on one stream before the gateway asks for it, as in nginx.
+pub(crate) const STREAM: u32 = 64 << 10;
 
-/// The memory for a full window, with the headers of its frames.
-const FULL_WINDOW: u64 = SIZE as u64 / 8 * 9;
+/// The same for a whole connection. Uploads that wait for their servers block the others only if they fill it.
+pub(crate) const CONNECTION: u32 = 32 * STREAM;
 
-/// The most that unread uploads may keep alive beyond that.
+/// The memory for the full window of a stream, with the headers of its frames. Each upload is charged for it.
+pub(super) const FULL_STREAM: u64 = STREAM as u64 / 8 * 9;
+
+/// The memory that h2 allows for the bookkeeping of tiny frames.
+const FRAME_OVERHEAD: u64 = CONNECTION as u64 / 2;
+
+/// The most that unread uploads may keep alive beyond their charges.
 const MAX_EXCESS: u64 = 4 << 20;
 
 /// The number of received bytes between two checks.
@@ -46,9 +52,9 @@ pub(crate) struct ReceiveWindow {
     /// The number of bytes that the connection has received.
     received: AtomicU64,
     uploads: Mutex<Vec<Weak<Mutex<Queue>>>>,
-    /// Nothing, or [`FULL_WINDOW`].
+    /// Nothing, or [`FRAME_OVERHEAD`].
     reserved: Charge,
-    excess: Charge,
+    excess: Mutex<Option<Charge>>,
 }
 
 impl ReceiveWindow {
@@ -57,7 +63,7 @@ impl ReceiveWindow {
             received: 0.into(),
             uploads: Mutex::default(),
             reserved: account.empty_charge(Resource::Memory),
-            excess: account.empty_charge(Resource::Memory),
+            excess: Mutex::default(),
         }
     }
 
@@ -72,10 +78,15 @@ impl ReceiveWindow {
         let uploads: Vec<_> = self.uploads.lock().iter().filter_map(Weak::upgrade).collect();
         let oldest = uploads.iter().map(|upload| upload.lock().emptied_at).min();
         let held = received - oldest.unwrap_or(received);
-        let excess = held.saturating_sub(self.reserved.bytes());
+        let charged = self.reserved.bytes() + FULL_STREAM * uploads.len() as u64;
+        let excess = held.saturating_sub(charged);
 
-        self.excess.release();
-        if excess > MAX_EXCESS || self.excess.add(excess, Priority::Optional).is_err() {
+        let mut charge = self.excess.lock();
+        *charge = None;
+        if (1..=MAX_EXCESS).contains(&excess) {
+            *charge = self.reserved.account().charge_optional(excess);
+        }
+        if excess > 0 && charge.is_none() {
             for upload in uploads {
                 upload.lock().copy_frames(received);
             }
@@ -116,11 +127,11 @@ impl Http2Body {
         Self { queue, window }
     }
 
-    /// Begins to watch the body of an admitted request. Unless it `is_small`, charges the whole window.
+    /// Begins to watch the body of an admitted request. Unless it `is_small`, charges the connection for its frames.
     pub(super) fn reserve(&self, is_small: bool) -> Result<(), Problem> {
         let ReceiveWindow { received, uploads, reserved, .. } = &*self.window;
         if !is_small {
-            reserved.add(FULL_WINDOW - reserved.bytes(), Priority::New)?;
+            reserved.grow_to(FRAME_OVERHEAD)?;
         }
         // Nobody has counted the bytes around the frames that have already arrived.
         self.queue.lock().copy_frames(received.load(Relaxed));

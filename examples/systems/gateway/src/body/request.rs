@@ -1,4 +1,5 @@
-//! Request bodies. Unless its route streams them, the gateway reads a whole body before it chooses an upstream.
+//! Request bodies. Unless its route streams them, the gateway reads a whole body before it chooses an upstream, or
+//! as much of it as it has disk space for.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,10 +16,10 @@ use hyper::body::Incoming;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::body::budget::{Account, Charge, Priority, Resource};
+use crate::body::budget::{Account, Charge, Resource};
 use crate::body::min_rate::MinRate;
-use crate::body::receive_window::{BROKE_OFF, Http2Body, ReceiveWindow};
-use crate::body::spool::{BLOCK, End, SpoolReader, memory_for, spool};
+use crate::body::receive_window::{BROKE_OFF, FULL_STREAM, Http2Body, ReceiveWindow};
+use crate::body::spool::{BLOCK, BODY_MEMORY, End, SpoolReader, spool};
 use crate::body::upload_progress::UploadProgress;
 use crate::protocol::headers;
 use crate::protocol::problem::Problem;
@@ -41,19 +42,24 @@ enum Source {
     #[default]
     Empty,
     Client(Box<Upload>),
-    Buffered(Box<Buffered>),
     Memory(Bytes),
 }
 
-/// A body that the client is sending.
+/// A body that the client is sending, or has sent.
 #[derive(Debug)]
 struct Upload {
+    /// The part that was read in advance, which precedes the rest of the `body`.
+    buffered: Option<SpoolReader>,
     body: ClientBody,
     progress: Arc<UploadProgress>,
     received: u64,
     max_length: u64,
-    memory: Arc<Charge>,
+    /// `None` if the route streams its requests.
+    min_rate: Option<MinRate>,
+    /// It also covers the copy that the policy keeps for retries.
+    memory: Charge,
     is_reserved: bool,
+    has_ended: bool,
     /// Whether the client is waiting for `100 Continue`, which reading the body would send.
     needs_permission: bool,
 }
@@ -63,15 +69,6 @@ struct Upload {
 enum ClientBody {
     Http1(Incoming),
     Http2(Http2Body),
-}
-
-/// A body that has arrived completely.
-#[derive(Debug)]
-struct Buffered {
-    spool: SpoolReader,
-    progress: Arc<UploadProgress>,
-    /// It also covers the copy that the policy keeps for retries.
-    _memory: Arc<Charge>,
 }
 
 type Polled = Poll<Option<Result<Frame<Bytes>, Problem>>>;
@@ -96,12 +93,15 @@ impl RequestBody {
         };
 
         let upload = Upload {
+            buffered: None,
             body,
             progress: Arc::default(),
             received: 0,
             max_length,
-            memory: Arc::new(account.empty_charge(Resource::Memory)),
+            min_rate: None,
+            memory: account.empty_charge(Resource::Memory),
             is_reserved: false,
+            has_ended: false,
             needs_permission: parts.headers.contains_key(EXPECT),
         };
 
@@ -113,9 +113,10 @@ impl RequestBody {
     pub(crate) fn reserve(&mut self) -> Result<(), Problem> {
         let Source::Client(upload) = &mut self.0 else { return Ok(()) };
         let length = upload.body.size_hint();
-        upload.memory.add(memory_for(length.lower()), Priority::New)?;
+        upload.memory.add(BODY_MEMORY)?;
 
         if let ClientBody::Http2(body) = &upload.body {
+            upload.memory.add(FULL_STREAM)?;
             body.reserve(length.upper().is_some_and(|length| length <= BLOCK as u64))?;
         }
 
@@ -128,16 +129,14 @@ impl RequestBody {
         matches!(&self.0, Source::Client(upload) if upload.is_too_large())
     }
 
-    /// Reads the whole body into memory and a temporary file.
+    /// Reads the body into memory and a temporary file. If these are full, the rest streams later, at the same `min_rate`.
     pub(crate) async fn buffer(&mut self, min_rate: MinRate) -> Result<(), Problem> {
-        let Source::Client(upload) = &mut self.0 else { return Ok(()) };
-
-        let buffered = Buffered {
-            spool: upload.read_to_end(min_rate).await?,
-            progress: Arc::clone(&upload.progress),
-            _memory: Arc::clone(&upload.memory),
-        };
-        self.0 = Source::Buffered(Box::new(buffered));
+        if let Source::Client(upload) = &mut self.0
+            && upload.buffered.is_none()
+        {
+            upload.min_rate = Some(min_rate);
+            upload.buffered = Some(upload.read_ahead().await?);
+        }
         Ok(())
     }
 }
@@ -153,17 +152,14 @@ impl Upload {
         self.body.size_hint().lower() > self.max_length
     }
 
-    async fn read_to_end(&mut self, mut min_rate: MinRate) -> Result<SpoolReader, Problem> {
-        // A longer body would never fit, so the client should not try again.
-        let capacity = self.memory.account().bound(Resource::Disk).saturating_add(BLOCK as u64);
-        self.max_length = self.max_length.min(capacity - capacity % BLOCK as u64);
-        if self.is_too_large() {
-            return Err(Problem::TooLarge);
-        }
+    async fn read_ahead(&mut self) -> Result<SpoolReader, Problem> {
+        let (mut writer, reader) = spool(self.memory.account().clone(), None);
+        let mut data = Bytes::new();
 
-        let (mut writer, reader) = spool(Arc::clone(&self.memory), None);
-        while let Some(frame) = poll_fn(|cx| self.poll_in_time(cx, &mut min_rate)).await {
-            let mut data = match frame?.into_data() {
+        while data.is_empty()
+            && let Some(frame) = poll_fn(|cx| self.poll_client(cx)).await
+        {
+            data = match frame?.into_data() {
                 Ok(data) => data,
                 Err(frame) => {
                     // The length stays unknown, because HTTP/1.1 needs chunks for trailers.
@@ -172,36 +168,32 @@ impl Upload {
                 }
             };
 
-            min_rate.note_bytes(data.len());
-            writer.push(&mut data, false)?;
-            while !data.is_empty() {
-                writer.spill(u64::MAX).await?;
-                writer.push(&mut data, false)?;
+            writer.push(&mut data, false);
+            while !data.is_empty() && writer.spill().await {
+                writer.push(&mut data, false);
             }
         }
 
-        writer.set_length(Some(self.received));
-        writer.finish(End::Nothing);
+        writer.finish_with(&data, self.received);
         Ok(reader)
     }
 
-    fn poll_in_time(&mut self, cx: &mut Context<'_>, min_rate: &mut MinRate) -> Polled {
-        match self.poll_frame(cx) {
-            Poll::Pending if min_rate.is_late(cx) => {
-                Poll::Ready(Some(Err(self.progress.fail(Problem::RequestTimeout))))
-            }
-            polled => polled,
+    fn poll_client(&mut self, cx: &mut Context<'_>) -> Polled {
+        if self.has_ended {
+            return Poll::Ready(None);
         }
-    }
 
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
         self.needs_permission = false;
         let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
             self.progress.note_wait();
+            if self.min_rate.as_mut().is_some_and(|min_rate| min_rate.is_late(cx)) {
+                return Poll::Ready(Some(Err(self.progress.fail(Problem::RequestTimeout))));
+            }
             return Poll::Pending;
         };
 
         self.progress.note_part();
+        self.has_ended = frame.is_none();
         Poll::Ready(frame.map(|frame| self.accept(frame).map_err(|it| self.progress.fail(it))))
     }
 
@@ -211,21 +203,31 @@ impl Upload {
         if let Some(trailers) = frame.trailers_mut() {
             // Some servers add trailers to the headers.
             headers::remove_if(trailers, |name| headers::is_forged(name, false));
-            self.memory.add(headers::memory(trailers), Priority::Running)?;
+            if headers::memory(trailers) > BLOCK as u64 {
+                return Err(Problem::TooLarge);
+            }
+            self.has_ended = true;
         }
 
-        self.received = self.received.saturating_add(frame.data_ref().map_or(0, Bytes::len) as u64);
+        let length = frame.data_ref().map_or(0, Bytes::len);
+        self.received = self.received.saturating_add(length as u64);
         if self.received > self.max_length {
             return Err(Problem::TooLarge);
         }
 
-        self.memory.grow_to(memory_for(self.received))?;
+        if let Some(min_rate) = &mut self.min_rate {
+            min_rate.note_bytes(length);
+        }
         Ok(frame)
+    }
+
+    fn has_arrived(&self) -> bool {
+        self.has_ended || self.body.is_end_stream()
     }
 
     /// Returns whether the client is probably still sending, and the gateway can afford to read the rest.
     fn is_worth_discarding(&self) -> bool {
-        !self.body.is_end_stream()
+        !self.has_arrived()
             && !self.needs_permission
             && (self.is_reserved || matches!(self.body, ClientBody::Http1(_)))
             && !matches!(
@@ -261,16 +263,36 @@ impl Body for ClientBody {
     }
 }
 
-impl Buffered {
-    fn poll_frame(&mut self, cx: &mut Context<'_>) -> Polled {
-        let frame = ready!(Pin::new(&mut self.spool).poll_frame(cx));
-        // The timeout for the response begins when the upstream has taken the last part.
-        self.progress.note_part();
+impl Body for Upload {
+    type Data = Bytes;
+    type Error = Problem;
 
-        Poll::Ready(frame).map_err(|error| {
-            let problem = error.downcast_ref().copied();
-            self.progress.fail(problem.unwrap_or(Problem::DiskFailed(std::io::ErrorKind::Other)))
-        })
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
+        if let Some(buffered) = &mut self.buffered
+            && let Some(frame) = ready!(Pin::new(buffered).poll_frame(cx))
+        {
+            // The timeout for the response begins when the upstream has taken the last part.
+            self.progress.note_part();
+            return Poll::Ready(Some(frame)).map_err(|error| {
+                let problem = error.downcast_ref().copied();
+                self.progress
+                    .fail(problem.unwrap_or(Problem::DiskFailed(std::io::ErrorKind::Other)))
+            });
+        }
+
+        self.buffered = None;
+        self.poll_client(cx)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.buffered.as_ref().is_none_or(Body::is_end_stream) && self.has_arrived()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let buffered = self.buffered.as_ref().map_or(Some(0), |it| it.size_hint().exact());
+        let rest = if self.has_ended { Some(0) } else { self.body.size_hint().exact() };
+        let length = buffered.zip(rest).and_then(|(buffered, rest)| buffered.checked_add(rest));
+        length.map(SizeHint::with_exact).unwrap_or_default()
     }
 }
 
@@ -281,8 +303,7 @@ impl Body for RequestBody {
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
         match &mut self.0 {
             Source::Empty => Poll::Ready(None),
-            Source::Client(upload) => upload.poll_frame(cx),
-            Source::Buffered(buffered) => buffered.poll_frame(cx),
+            Source::Client(upload) => Pin::new(upload).poll_frame(cx),
             Source::Memory(data) => {
                 let frame = Frame::data(std::mem::take(data));
                 self.0 = Source::Empty;
@@ -294,8 +315,7 @@ impl Body for RequestBody {
     fn is_end_stream(&self) -> bool {
         match &self.0 {
             Source::Empty => true,
-            Source::Client(upload) => upload.body.is_end_stream(),
-            Source::Buffered(buffered) => buffered.spool.is_end_stream(),
+            Source::Client(upload) => upload.is_end_stream(),
             Source::Memory(_) => false,
         }
     }
@@ -303,8 +323,7 @@ impl Body for RequestBody {
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
             Source::Empty => SizeHint::with_exact(0),
-            Source::Client(upload) => upload.body.size_hint(),
-            Source::Buffered(buffered) => buffered.spool.size_hint(),
+            Source::Client(upload) => upload.size_hint(),
             Source::Memory(data) => SizeHint::with_exact(data.len() as u64),
         }
     }
@@ -316,6 +335,7 @@ impl Drop for RequestBody {
             && upload.is_worth_discarding()
             && let Ok(runtime) = Handle::try_current()
         {
+            upload.buffered = None;
             runtime.spawn(async move {
                 discard(&mut upload.body).await;
                 drop(upload);

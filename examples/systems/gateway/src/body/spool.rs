@@ -5,8 +5,9 @@
 //! so the file is only as large as the reader has ever been behind.
 
 use std::collections::VecDeque;
+use std::io::{self, ErrorKind};
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, Waker, ready};
 use std::{fmt, mem};
 
@@ -17,32 +18,40 @@ use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tower::BoxError;
+use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
-use crate::body::budget::{Charge, Resource, attach};
+use crate::body::budget::Account;
 use crate::body::temp_file::TempFile;
 use crate::protocol::problem::Problem;
 
 /// The size of a block. A body up to this size never touches the disk.
 pub(crate) const BLOCK: usize = 64 << 10;
 
-/// Returns the memory for a body of this length. Besides the block in the spool, hyper holds about one on the side that
-/// reads and two on the side that writes.
-pub(crate) fn memory_for(length: u64) -> u64 {
-    4 * length.min(BLOCK as u64)
-}
+/// The memory for a body. Besides the block in the spool, hyper holds about one on the side that reads and two on the side
+/// that writes.
+pub(crate) const BODY_MEMORY: u64 = 4 * BLOCK as u64;
 
-/// Creates a spool. `memory` grows with its content. `length` is that of the whole body, if it is known.
-pub(crate) fn spool(memory: Arc<Charge>, length: Option<u64>) -> (SpoolWriter, SpoolReader) {
+/// A disk that fails does so for each large body.
+static WARNINGS: LazyLock<RateLimiter> =
+    LazyLock::new(|| RateLimiter::new(TokenBucket::per_minute(1)));
+
+/// Creates a spool whose file is charged to `account`. `length` is that of the whole body, if it is known.
+pub(crate) fn spool(account: Account, length: Option<u64>) -> (SpoolWriter, SpoolReader) {
     let state = Mutex::new(State { length, ..State::default() });
-    let shared = Arc::new(Shared { state, memory, has_read: Notify::new() });
+    let shared = Arc::new(Shared { state, has_read: Notify::new() });
 
-    let writer = SpoolWriter { shared: Arc::clone(&shared), file_length: 0, has_ended: false };
+    let writer = SpoolWriter {
+        shared: Arc::clone(&shared),
+        account,
+        file_length: 0,
+        disk_error: None,
+        has_ended: false,
+    };
     (writer, SpoolReader { shared, loading: None })
 }
 
 struct Shared {
     state: Mutex<State>,
-    memory: Arc<Charge>,
     has_read: Notify,
 }
 
@@ -61,6 +70,13 @@ struct State {
     reader: Option<Waker>,
 }
 
+impl State {
+    fn deliver(&mut self, data: Bytes) -> Frame<Bytes> {
+        self.bytes_read += data.len() as u64;
+        Frame::data(data)
+    }
+}
+
 /// What follows the data.
 #[derive(Debug, Default)]
 pub(crate) enum End {
@@ -74,18 +90,20 @@ pub(crate) enum End {
 /// The writing half of a spool.
 pub(crate) struct SpoolWriter {
     shared: Arc<Shared>,
+    account: Account,
     file_length: u64,
+    /// Why a block last stayed in memory.
+    disk_error: Option<ErrorKind>,
     has_ended: bool,
 }
 
 impl SpoolWriter {
     /// Moves as much of `data` into memory as fits there. `is_last` says that the body ends with it, because a server
     /// does not poll a body again after its announced length.
-    pub(crate) fn push(&mut self, data: &mut Bytes, is_last: bool) -> Result<(), Problem> {
+    pub(crate) fn push(&mut self, data: &mut Bytes, is_last: bool) {
         // Only the reader can change the length meanwhile, and it only shortens it.
         let length = self.shared.state.lock().newest.len();
         let count = data.len().min(BLOCK - length);
-        self.shared.memory.grow_to(memory_for((length + count) as u64))?;
         self.has_ended = is_last && count == data.len();
 
         self.change(|state| {
@@ -101,24 +119,40 @@ impl SpoolWriter {
         });
 
         data.advance(count);
-        Ok(())
     }
 
-    /// Moves the block in memory to the file, if it is full. After an error, the block is still in memory.
-    pub(crate) async fn spill(&mut self, max_file_length: u64) -> Result<(), Problem> {
+    /// Moves the block in memory to the file, if it is full. Returns `false` if it must stay in memory.
+    pub(crate) async fn spill(&mut self) -> bool {
+        // A disk that hangs must not delay each block by its timeout. And a write that has timed out may still happen, and
+        // would then destroy another block.
+        let is_full = |error| matches!(error, ErrorKind::QuotaExceeded | ErrorKind::StorageFull);
+        if !self.disk_error.is_none_or(is_full) {
+            return false;
+        }
+
+        let Err(error) = self.write_block().await else { return true };
+        if self.disk_error.replace(error.kind()).is_none() {
+            self.account.budget().full_spools.inc();
+            if WARNINGS.check(&error.kind()).is_allowed() {
+                tracing::warn!(
+                    "cannot buffer a body on disk, so its server waits for the client: {error}"
+                );
+            }
+        }
+        false
+    }
+
+    async fn write_block(&mut self) -> io::Result<()> {
         let file = {
             let state = self.shared.state.lock();
             if state.newest.len() < BLOCK {
                 return Ok(());
             }
-            if state.free.is_empty() && self.file_length + BLOCK as u64 > max_file_length {
-                return Err(Problem::TooManyBytes);
-            }
             state.file.clone()
         };
         let file = match file {
             Some(file) => file,
-            None => TempFile::create(self.shared.memory.account()).await?,
+            None => TempFile::create(&self.account).await?,
         };
 
         let (block, offset) = {
@@ -132,8 +166,7 @@ impl SpoolWriter {
 
         let offset = offset.unwrap_or(self.file_length);
         let written = file.write(offset, block.clone()).await;
-        // A write that has timed out may still happen, and would then destroy another block.
-        if written.is_ok() || matches!(written, Err(Problem::DiskFailed(_))) {
+        if written.is_ok() {
             self.file_length = self.file_length.max(offset + BLOCK as u64);
         }
 
@@ -154,18 +187,14 @@ impl SpoolWriter {
         self.shared.state.lock().bytes_read
     }
 
-    pub(crate) fn file_length(&self) -> u64 {
-        self.file_length
-    }
-
-    /// Returns the most disk space that the client can ever hold.
-    pub(crate) fn disk_bound(&self) -> u64 {
-        self.shared.memory.account().bound(Resource::Disk)
-    }
-
-    /// Sets the length of the whole body.
-    pub(crate) fn set_length(&self, length: Option<u64>) {
-        self.shared.state.lock().length = length;
+    /// Ends the body with `data`, even if that exceeds the block. `length` is that of the whole body.
+    pub(crate) fn finish_with(mut self, data: &[u8], length: u64) {
+        self.change(|state| {
+            state.newest.reserve_exact(data.len());
+            state.newest.extend_from_slice(data);
+            state.length = Some(length);
+        });
+        self.finish(End::Nothing);
     }
 
     /// Ends the body, unless it has ended.
@@ -200,7 +229,7 @@ impl Drop for SpoolWriter {
 pub(crate) struct SpoolReader {
     shared: Arc<Shared>,
     /// The offset and the future content of the block that is being read from the file.
-    loading: Option<(u64, BoxFuture<'static, Result<Bytes, Problem>>)>,
+    loading: Option<(u64, BoxFuture<'static, io::Result<Bytes>>)>,
 }
 
 type Polled = Poll<Option<Result<Frame<Bytes>, BoxError>>>;
@@ -214,19 +243,15 @@ impl SpoolReader {
         }
     }
 
-    fn deliver(&self, state: &mut State, data: Bytes) -> Frame<Bytes> {
-        state.bytes_read += data.len() as u64;
-        Frame::data(attach(data, Arc::clone(&self.shared.memory)))
-    }
-
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Polled {
         loop {
             if let Some((offset, block)) = &mut self.loading {
-                let block = ready!(block.poll_unpin(cx));
+                let block =
+                    ready!(block.poll_unpin(cx)).map_err(|it| Problem::DiskFailed(it.kind()));
                 let mut state = self.shared.state.lock();
                 state.free.push(*offset);
                 self.loading = None;
-                return Poll::Ready(Some(Ok(self.deliver(&mut state, block?))));
+                return Poll::Ready(Some(Ok(state.deliver(block?))));
             }
 
             let mut state = self.shared.state.lock();
@@ -236,7 +261,7 @@ impl SpoolReader {
             }
             if !state.newest.is_empty() {
                 let data = mem::take(&mut state.newest).into();
-                return Poll::Ready(Some(Ok(self.deliver(&mut state, data))));
+                return Poll::Ready(Some(Ok(state.deliver(data))));
             }
 
             return match mem::replace(&mut state.end, End::Nothing) {

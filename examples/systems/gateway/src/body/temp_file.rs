@@ -14,7 +14,6 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use crate::body::budget::{Account, Charge, Resource};
-use crate::protocol::problem::Problem;
 
 /// Limits the threads that wait for the disk. Otherwise, a slow disk would take those that DNS lookups and logs need.
 static THREADS: Semaphore = Semaphore::const_new(16);
@@ -34,7 +33,7 @@ struct Shared {
 }
 
 impl TempFile {
-    pub(super) async fn create(account: &Account) -> Result<Self, Problem> {
+    pub(super) async fn create(account: &Account) -> io::Result<Self> {
         let directory = account.budget().directory.load_full();
         let length = account.empty_charge(Resource::Disk);
 
@@ -46,8 +45,8 @@ impl TempFile {
         .await
     }
 
-    pub(super) async fn write(&self, offset: u64, data: Bytes) -> Result<(), Problem> {
-        self.length().grow_to(offset + data.len() as u64)?;
+    pub(super) async fn write(&self, offset: u64, data: Bytes) -> io::Result<()> {
+        self.length().grow_to(offset + data.len() as u64).map_err(|_| ErrorKind::QuotaExceeded)?;
 
         let this = self.clone();
         on_thread(self.length().account(), move || {
@@ -63,7 +62,7 @@ impl TempFile {
         .await
     }
 
-    pub(super) async fn read(self, offset: u64, length: usize) -> Result<Bytes, Problem> {
+    pub(super) async fn read(self, offset: u64, length: usize) -> io::Result<Bytes> {
         // Allocated here, so that the allocator does not keep a heap of such buffers for each thread.
         let mut data = vec![0; length];
         let account = self.length().account().clone();
@@ -103,7 +102,7 @@ async fn wait_for_thread(account: &Account) -> impl Send + use<> {
 async fn on_thread<T: Send + 'static>(
     account: &Account,
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
-) -> Result<T, Problem> {
+) -> io::Result<T> {
     let done = timeout(DISK_TIMEOUT, async {
         let thread = wait_for_thread(account).await;
         spawn_blocking(move || {
@@ -113,10 +112,7 @@ async fn on_thread<T: Send + 'static>(
         .await?
     });
 
-    done.await.unwrap_or_else(|late| Err(late.into())).map_err(|error| match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Problem::DiskFull,
-        kind => Problem::DiskFailed(kind),
-    })
+    done.await?
 }
 
 #[cfg(unix)]

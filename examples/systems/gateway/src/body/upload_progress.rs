@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::config::Timeouts;
 use crate::protocol::problem::Problem;
 
 #[derive(Debug, Default)]
@@ -38,10 +39,21 @@ impl UploadProgress {
         self.problem.get().copied()
     }
 
-    /// Returns the remainder of a timeout that started with the last part, or the error for the side that is late.
-    pub(crate) fn time_left(&self, timeout: Duration) -> Result<Duration, Problem> {
+    /// Returns how long to wait for the response before asking again, or the error for the side that is late. The time
+    /// counts from the last part, or from the `start` of the wait.
+    pub(crate) fn time_left(
+        &self,
+        start: Instant,
+        timeouts: &Timeouts,
+    ) -> Result<Duration, Problem> {
         let Progress { last_part, is_stalled } = *self.progress.lock();
-        let left = last_part.and_then(|last_part| timeout.checked_sub(last_part.elapsed()));
-        left.ok_or(if is_stalled { Problem::RequestTimeout } else { Problem::ResponseTimeout })
+        let (limit, problem) = if is_stalled {
+            (timeouts.request_body.max(timeouts.response), Problem::RequestTimeout)
+        } else {
+            (timeouts.response, Problem::ResponseTimeout)
+        };
+
+        let left = limit.checked_sub(last_part.unwrap_or(start).elapsed()).ok_or(problem)?;
+        Ok(left.min(timeouts.response))
     }
 }

@@ -20,7 +20,7 @@ pub struct Route {
     pub path: PathPattern,
     /// Whether `path` is case-insensitive.
     pub ignore_case: bool,
-    /// Whether paths may contain `%2F` and `%5C`.
+    /// Whether paths may contain `%2F` and `%5C`, and whether upstreams get `//` unchanged.
     pub encoded_slashes: bool,
     /// The host name. By default, all.
     pub host: Option<String>,
@@ -61,7 +61,8 @@ pub struct Route {
     #[serde(default)]
     pub scopes: Vec<String>,
     /// Whether the whole body of a request is read before an upstream is chosen. Otherwise, it streams at any speed.
-    pub buffer_requests: bool,
+    /// By default, it is read unless all upstreams of the route speak HTTP/2.
+    pub buffer_requests: Option<bool>,
     /// Whether the unread part of a response goes to a temporary file. Otherwise, the upstream waits for the client.
     pub buffer_responses: bool,
     /// Transcodes JSON requests into gRPC calls.
@@ -86,6 +87,11 @@ pub struct Cors {
 impl Route {
     pub(crate) fn needs_identity(&self) -> bool {
         self.auth || !self.scopes.is_empty()
+    }
+
+    /// Returns whether the upstream gets the empty segments of a path. With `transcode`, no server reads the path.
+    pub(crate) fn keeps_slashes(&self) -> bool {
+        self.encoded_slashes && self.transcode.is_none()
     }
 
     /// `GET` includes `HEAD`, because servers handle both with the same code.

@@ -8,6 +8,7 @@ use http::Uri;
 use serde::Deserialize;
 use voussoir::duration;
 
+use super::error::InvalidOption;
 use super::value;
 
 /// `[health]`: the active health checks.
@@ -98,19 +99,34 @@ pub struct Bounds {
     pub body: u64,
     /// The bytes in memory for all clients together.
     pub memory: u64,
-    /// The bytes in memory for one address.
+    /// The bytes in memory for one address, while more than three quarters of `memory` are in use.
     pub memory_per_client: u64,
     /// The bytes in temporary files for all clients together.
     pub disk: u64,
     /// The bytes in temporary files for one address.
     pub disk_per_client: u64,
-    /// The minimum rate of a response that fits into no temporary file, in bytes per second.
-    pub download_rate: u32,
     /// The directory for temporary files. By default, `TMPDIR`, or else `/var/tmp` or `/tmp`.
     pub temp_directory: Option<PathBuf>,
 }
 
 impl Bounds {
+    /// Checks that a temporary file can be created, unless the bounds allow none.
+    pub(crate) fn check_temp_directory(&self) -> Result<(), InvalidOption> {
+        if self.disk == 0 || self.disk_per_client == 0 {
+            return Ok(());
+        }
+
+        let directory = self.temp_directory();
+        tempfile::tempfile_in(&directory).map(drop).map_err(|error| {
+            let message = format!(
+                "cannot create a temporary file in `{}`: {}: expected a writable directory",
+                directory.display(),
+                error.kind()
+            );
+            InvalidOption::new("bounds.temp_directory", message)
+        })
+    }
+
     pub(crate) fn temp_directory(&self) -> PathBuf {
         self.temp_directory.clone().unwrap_or_else(|| {
             // Many systems keep `/tmp` in memory.

@@ -11,7 +11,7 @@ use crate::config::{Bounds, Cluster, Config, NAME_PREFIX, Route};
 /// The smallest `bounds.head` that hyper allows.
 const MIN_HEAD: usize = 8192;
 
-/// The smallest bound on memory, which serves one upload and one download over HTTP/2.
+/// The smallest bound on memory, which serves one small upload and its response over HTTP/2.
 const MIN_MEMORY: u64 = 2 << 20;
 
 /// The methods of HTTP, of `WebDAV`, and of caches.
@@ -45,7 +45,7 @@ pub(crate) fn validate(config: &Config) -> Result<(), InvalidOption> {
     let head = config.bounds.head;
     require!(head >= MIN_HEAD, "bounds.head", "invalid size {head}: expected {MIN_HEAD} or more");
     require!(config.bounds.connections > 0, "bounds.connections", "expected 1 or more");
-    check_memory_and_disk(&config.bounds)?;
+    check_memory(&config.bounds)?;
 
     let are_used = tls.certificates.is_empty() || tls.listen.is_some();
     require!(are_used, "tls.certificate.0", "unused certificate: expected `tls.listen`");
@@ -88,7 +88,7 @@ fn check_clusters(Config { clusters, console, .. }: &Config) -> Result<(), Inval
     Ok(())
 }
 
-fn check_memory_and_disk(bounds: &Bounds) -> Result<(), InvalidOption> {
+fn check_memory(bounds: &Bounds) -> Result<(), InvalidOption> {
     for (option, size) in
         [("memory", bounds.memory), ("memory_per_client", bounds.memory_per_client)]
     {
@@ -99,8 +99,6 @@ fn check_memory_and_disk(bounds: &Bounds) -> Result<(), InvalidOption> {
         );
     }
 
-    let exists = bounds.temp_directory.as_deref().is_none_or(Path::is_dir);
-    require!(exists, "bounds.temp_directory", "invalid path: expected a directory that exists");
     Ok(())
 }
 

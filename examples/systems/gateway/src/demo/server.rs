@@ -55,7 +55,8 @@ impl Server {
     async fn run(&self) -> Result<SocketAddr, Error> {
         let shutdown = Shutdown::default();
         // The gateway limits the clients.
-        let server = common::Server::new(&ServerOptions::unlimited());
+        let trust = vec!["127.0.0.1/32".parse()?];
+        let server = common::Server::new(&ServerOptions { trust, ..ServerOptions::unlimited() });
         let running = server.start(self.address, self.app.clone(), shutdown.clone()).await?;
         *self.running.lock() = Some(shutdown);
         Ok(running.address())

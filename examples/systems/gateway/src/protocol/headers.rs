@@ -14,7 +14,7 @@ use http_body::Body;
 use crate::protocol::client::Peer;
 use crate::protocol::request_id::REQUEST_ID;
 
-const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+pub(crate) const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 pub(crate) const FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 pub(crate) const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 pub(crate) const API_KEY: HeaderName = HeaderName::from_static("x-api-key");

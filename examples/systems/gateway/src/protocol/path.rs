@@ -9,7 +9,7 @@ use crate::protocol::problem::Problem;
 
 const ENCODED_SLASHES: [&str; 4] = ["%2F", "%2f", "%5C", "%5c"];
 
-/// Removes empty and `.` segments, and decodes the characters that need no escape (RFC 3986 §6.2.2).
+/// Removes `.` segments, and decodes the characters that need no escape (RFC 3986 §6.2.2).
 ///
 /// Rejects `..` and `\`. Browsers never send them, and servers disagree about their meaning.
 pub(crate) fn normalize(uri: &mut Uri) -> Result<(), Problem> {
@@ -25,15 +25,21 @@ pub(crate) fn normalize(uri: &mut Uri) -> Result<(), Problem> {
         return Err(Problem::BadRequest("The path contains `..` or a backslash."));
     }
 
-    if !path.contains("//") && !path.contains("/.") {
-        return replace(uri, path);
-    }
+    replace(uri, if path.contains("/.") { remove_segments(&path, ".") } else { path })
+}
 
-    let is_empty = |segment: &&str| matches!(*segment, "" | ".");
-    let mut segments: Vec<_> = path.split('/').filter(|segment| !is_empty(segment)).collect();
+/// Returns a path without empty segments. Routes match it, and most upstreams get it.
+pub(crate) fn merge_slashes(path: &str) -> Cow<'_, str> {
+    if path.contains("//") { remove_segments(path, "").into() } else { path.into() }
+}
+
+fn remove_segments(path: &str, unwanted: &str) -> String {
+    let mut segments: Vec<_> = path.split('/').skip(1).filter(|it| *it != unwanted).collect();
     // A trailing slash stays, because servers redirect to it.
-    segments.extend(path.rsplit('/').next().filter(is_empty).map(|_| ""));
-    replace(uri, format!("/{}", segments.join("/")))
+    if path.rsplit('/').next() == Some(unwanted) {
+        segments.push("");
+    }
+    format!("/{}", segments.join("/"))
 }
 
 pub(crate) fn has_encoded_slash(path: &str) -> bool {
@@ -47,8 +53,10 @@ pub(crate) fn readings(path: &str) -> Result<impl Iterator<Item = Cow<'_, str>>,
 
 /// Replaces the segments of a normalized path that `old` has matched.
 pub(crate) fn replace_prefix(uri: &mut Uri, old: &str, new: &str) -> Result<(), Problem> {
-    let skipped = old.split('/').count();
-    let rest = uri.path().splitn(skipped + 1, '/').nth(skipped).unwrap_or_default();
+    let mut rest = uri.path().strip_prefix('/').unwrap_or_default();
+    for _ in old.matches('/') {
+        rest = rest.trim_start_matches('/').split_once('/').unwrap_or_default().1;
+    }
     replace(uri, format!("{}/{rest}", new.trim_end_matches('/')))
 }
 

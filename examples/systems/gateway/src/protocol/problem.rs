@@ -33,15 +33,9 @@ pub(crate) enum Problem {
     PathTooLong,
     #[error("This address has too many running requests.")]
     TooManyAtOnce,
-    #[error("The gateway already holds too many bytes for this address.")]
+    #[error("The gateway is short of memory, and this address has more than its share.")]
     TooManyBytes,
-    #[error(
-        "The upstream has processed the request, but the gateway has no memory for its response."
-    )]
-    ResponseDropped,
-    #[error("The gateway has no disk space for the body.")]
-    DiskFull,
-    #[error("The gateway cannot keep the body in a temporary file: {0}.")]
+    #[error("The gateway cannot read the body from its temporary file: {0}.")]
     DiskFailed(std::io::ErrorKind),
     #[error("{0}")]
     Unsupported(&'static str),
@@ -92,8 +86,6 @@ impl Problem {
             Self::PathTooLong => ("path-too-long", StatusCode::URI_TOO_LONG),
             Self::TooManyAtOnce => ("too-many-at-once", StatusCode::TOO_MANY_REQUESTS),
             Self::TooManyBytes => ("too-many-bytes", StatusCode::TOO_MANY_REQUESTS),
-            Self::ResponseDropped => ("response-dropped", StatusCode::BAD_GATEWAY),
-            Self::DiskFull => ("disk-full", StatusCode::INSUFFICIENT_STORAGE),
             Self::DiskFailed(_) => ("disk-failed", StatusCode::INSUFFICIENT_STORAGE),
             Self::Unsupported(_) => ("unsupported", StatusCode::NOT_IMPLEMENTED),
             Self::NoRoute => ("no-route", StatusCode::NOT_FOUND),
@@ -116,10 +108,7 @@ impl Problem {
     /// Returns whether the failure is in the client's request body, and not in an upstream.
     pub(crate) fn is_of_client(self) -> bool {
         matches!(self, Self::BadRequest(_) | Self::RequestTimeout | Self::TooLarge)
-            || matches!(
-                self,
-                Self::TooManyBytes | Self::Overloaded | Self::DiskFull | Self::DiskFailed(_)
-            )
+            || matches!(self, Self::TooManyBytes | Self::Overloaded | Self::DiskFailed(_))
     }
 
     /// Returns the name for logs and metrics.
@@ -161,6 +150,15 @@ impl Problem {
     }
 }
 
+/// The error of an upstream, as the middleware of its route sees it.
+#[derive(Clone, Copy, Debug, Error)]
+#[error("{problem}")]
+pub(crate) struct NoResponse {
+    pub(crate) problem: Problem,
+    /// Whether a stale connection can explain it.
+    pub(crate) is_stale: bool,
+}
+
 /// Returns the reason why the middleware of a route did not get a response.
 impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
@@ -169,7 +167,7 @@ impl From<RequestError> for Problem {
             AttemptError::Open(_) => Self::BreakerOpen,
             AttemptError::Inner(cause) if cause.is::<NoBackend>() => Self::NoUpstream,
             AttemptError::Inner(cause) => {
-                cause.downcast_ref().copied().unwrap_or(Self::BadResponse)
+                cause.downcast_ref().map_or(Self::BadResponse, |it: &NoResponse| it.problem)
             }
             _ => Self::Overloaded,
         }

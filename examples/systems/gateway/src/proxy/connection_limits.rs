@@ -9,12 +9,11 @@ use std::time::{Duration, Instant};
 use futures_util::future::AbortHandle;
 use parking_lot::Mutex;
 
-use crate::body::budget::{Account, Charge, Priority, Resource};
+use crate::body::budget::{Account, Charge, Resource};
 use crate::body::receive_window::ReceiveWindow;
 use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
-use crate::proxy::memory_costs;
 
 /// The open connections of all clients.
 #[derive(Clone, Debug, Default)]
@@ -53,11 +52,8 @@ pub(crate) struct Slot {
     activity: Arc<Activity>,
     requests_of_client: Arc<AtomicUsize>,
     max_requests: usize,
-    /// The memory of the requests that have ended while the connection was blocked. Their responses wait in hyper.
-    backlog: Charge,
     /// With HTTP/2, the running uploads share one receive window.
     window: Mutex<Weak<ReceiveWindow>>,
-    is_over_budget: AtomicBool,
     /// The requests that have ended, except that HTTP/2 has not sent their last frames.
     ended_requests: AtomicUsize,
     speaks_http10: AtomicBool,
@@ -67,7 +63,7 @@ pub(crate) struct Slot {
 #[derive(Debug)]
 pub(crate) struct Running {
     slot: Arc<Slot>,
-    pub(crate) memory: Charge,
+    memory: Charge,
     /// Whether it counts toward `bounds.per_client`, which a rejection does not.
     is_admitted: bool,
     has_ended: AtomicBool,
@@ -112,12 +108,10 @@ impl Connections {
 
         Some(Arc::new(Slot {
             all: self.clone(),
-            backlog: activity.memory.account().empty_charge(Resource::Memory),
             activity,
             requests_of_client: Arc::clone(&own.requests),
             max_requests,
             window: Mutex::default(),
-            is_over_budget: false.into(),
             ended_requests: 0.into(),
             speaks_http10: false.into(),
         }))
@@ -167,50 +161,21 @@ impl Activity {
 impl Slot {
     /// Returns the account of the other end, which may be a trusted proxy.
     pub(crate) fn account(&self) -> &Account {
-        self.backlog.account()
+        self.activity.memory.account()
     }
 
-    /// Admits a request, and charges its `memory` to the `account` of its client.
-    pub(crate) fn begin_request(
-        self: &Arc<Self>,
-        account: &Account,
-        memory: u64,
-    ) -> Result<Running, Problem> {
-        let mut running = self.occupy(account);
-        running.is_admitted = true;
-        if self.requests_of_client.fetch_add(1, Relaxed) >= self.max_requests {
-            return Err(Problem::TooManyAtOnce);
-        }
-
-        running.memory.add(memory, Priority::New)?;
-        Ok(running)
-    }
-
-    /// Charges the response for a request that was not admitted. A client that reads nothing could otherwise fill the
-    /// memory with rejections. If not even that fits, closes the connection.
-    pub(crate) fn begin_rejection(self: &Arc<Self>) -> Running {
-        let running = self.occupy(self.account());
-        if running.memory.grow_to(memory_costs::REJECTION).is_err() {
-            self.close_over_budget();
-        }
-        running
-    }
-
-    fn occupy(self: &Arc<Self>, account: &Account) -> Running {
+    /// Begins a request of the client with this `account`. Even one that is not admitted keeps the connection busy.
+    pub(crate) fn begin_request(self: &Arc<Self>, account: &Account) -> Running {
         self.activity.requests.fetch_add(1, Relaxed);
         let memory = account.empty_charge(Resource::Memory);
         Running { slot: Arc::clone(self), memory, is_admitted: false, has_ended: false.into() }
     }
 
-    /// Charges more memory for the connection itself. If it does not fit, closes the connection and returns `false`.
+    /// Charges more memory for a connection that has had no request yet. Returns whether it fits.
     pub(crate) fn grow(&self, bytes: u64) -> bool {
         let Activity { memory, task, .. } = &*self.activity;
         // An idle connection may have been closed to free the memory for itself.
-        let fits = memory.add(bytes, Priority::Running).is_ok() && !task.is_aborted();
-        if !fits {
-            self.close_over_budget();
-        }
-        fits
+        memory.add(bytes).is_ok() && !task.is_aborted()
     }
 
     /// Returns the receive window of an HTTP/2 connection.
@@ -242,7 +207,6 @@ impl Slot {
             *self.activity.last_use.lock() = Instant::now();
             self.activity.is_blocked.store(false, Relaxed);
         }
-        self.backlog.release();
     }
 
     pub(crate) fn note_http10(&self) {
@@ -251,10 +215,6 @@ impl Slot {
 
     pub(crate) fn speaks_http10(&self) -> bool {
         self.speaks_http10.load(Relaxed)
-    }
-
-    pub(crate) fn is_idle(&self) -> bool {
-        self.activity.is_idle()
     }
 
     /// Waits until the connection has been idle for this time. Last frames that the client does not accept do not count,
@@ -275,16 +235,6 @@ impl Slot {
             tokio::time::sleep(left).await;
         }
     }
-
-    /// Returns whether the connection was closed because its client holds too much memory.
-    pub(crate) fn is_over_budget(&self) -> bool {
-        self.is_over_budget.load(Relaxed)
-    }
-
-    fn close_over_budget(&self) {
-        self.is_over_budget.store(true, Relaxed);
-        self.activity.task.abort();
-    }
 }
 
 impl Drop for Slot {
@@ -294,6 +244,24 @@ impl Drop for Slot {
 }
 
 impl Running {
+    /// Admits the request, and charges its `memory`.
+    pub(crate) fn admit(&mut self, memory: u64) -> Result<(), Problem> {
+        let Slot { requests_of_client, max_requests, .. } = &*self.slot;
+        let has_capacity = requests_of_client.fetch_add(1, Relaxed) < *max_requests;
+        let admitted =
+            if has_capacity { self.memory.add(memory) } else { Err(Problem::TooManyAtOnce) };
+
+        self.is_admitted = admitted.is_ok();
+        if !self.is_admitted {
+            requests_of_client.fetch_sub(1, Relaxed);
+        }
+        admitted
+    }
+
+    pub(crate) fn account(&self) -> &Account {
+        self.memory.account()
+    }
+
     /// Records that the response has ended. Call it only once.
     pub(crate) fn note_end(&self, now: Instant) {
         *self.slot.activity.last_use.lock() = now;
@@ -304,11 +272,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let Slot { activity, backlog, requests_of_client, ended_requests, .. } = &*self.slot;
-        if activity.is_blocked.load(Relaxed) {
-            backlog.absorb(&self.memory);
-        }
-
+        let Slot { activity, requests_of_client, ended_requests, .. } = &*self.slot;
         if *self.has_ended.get_mut() {
             ended_requests.fetch_sub(1, Relaxed);
         }

@@ -68,7 +68,7 @@ impl RequestRecord {
 
     /// Records that the response body ended prematurely.
     pub(crate) fn note_broken_body(&mut self, error: &(dyn Error + 'static)) {
-        // The gateway has ended it, because it could not keep what the client had not read.
+        // The gateway has ended it, because it could not read its temporary file.
         if let Some(problem) = error.downcast_ref::<Problem>() {
             self.entry.problem = Some(problem.name());
             self.entry.reason = Some(problem.to_string());

@@ -11,7 +11,7 @@ use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use tower::BoxError;
 
-use crate::body::budget::{Charge, attach};
+use crate::body::budget::{Account, attach};
 use crate::body::read_ahead::{Overflow, ReadAhead, ReadTask, read_ahead};
 use crate::body::spool::SpoolReader;
 use crate::proxy::request_record::RequestRecord;
@@ -99,27 +99,24 @@ impl Default for Source {
 }
 
 impl ResponseBody {
-    /// Begins to read the content. `memory` is the charge for its buffers.
+    /// Begins to read the content. Its file is charged to `account`.
     pub(crate) fn new(
         content: Content,
-        memory: Charge,
+        account: &Account,
         overflow: impl FnOnce() -> Overflow,
         mut record: Box<RequestRecord>,
     ) -> Self {
         let ahead = match content {
-            Content::Complete(data) => ReadAhead::Complete(data, memory),
-            content if content.is_end_stream() => ReadAhead::Complete(Bytes::new(), memory),
-            content => read_ahead(content, memory, overflow),
+            Content::Complete(data) => ReadAhead::Complete(data),
+            content if content.is_end_stream() => ReadAhead::Complete(Bytes::new()),
+            content => read_ahead(content, account, overflow),
         };
 
         let source = match ahead {
             ReadAhead::Spooled(spool, task) => Source::Spooled { spool, _task: task },
-            ReadAhead::Complete(data, memory) => {
+            ReadAhead::Complete(data) => {
                 if data.is_empty() {
                     record.entry.end = End::Complete;
-                }
-                if let Some(running) = &record.running {
-                    running.memory.absorb(&memory);
                 }
                 Source::Complete(data)
             }

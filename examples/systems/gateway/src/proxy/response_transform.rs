@@ -90,7 +90,7 @@ fn cors_layer(Cors { origins, credentials }: &Cors) -> CorsLayer {
 }
 
 async fn compress(request: Request<()>, response: Answer, account: &Account) -> Answer {
-    // A client that already holds much memory gets the response as it is.
+    // While memory is scarce, a client above its share gets the response as it is.
     let memory = account.charge_optional(memory_costs::COMPRESSOR);
     let is_affordable = memory.is_some();
     let is_wanted = move |_: StatusCode, _: Version, headers: &HeaderMap, _: &Extensions| {

@@ -26,9 +26,13 @@ pub(crate) struct Buffering {
 
 impl Buffering {
     pub(crate) fn new(route: &config::Route, config: &Config) -> Result<Self, ConfigError> {
+        // Servers with HTTP/2 have no worker that a slow client could hold, and the streams of gRPC would never arrive.
+        let http1 = config.upstreams.iter().filter(|it| !it.http2).map(|it| &it.cluster);
+        let has_http1 = http1.chain(config.open_clusters()).any(|name| route.to.contains_key(name));
+
         Ok(Self {
             faults: route.faults.map(Faults::checked).transpose()?,
-            buffers_requests: route.buffer_requests,
+            buffers_requests: route.buffer_requests.unwrap_or(has_http1),
             longest_pause: config.timeouts.request_body,
             upload_rate: config.bounds.upload_rate,
         })

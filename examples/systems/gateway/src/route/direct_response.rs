@@ -7,6 +7,7 @@ use http::{Request, Response, StatusCode};
 
 use crate::config::Config;
 use crate::protocol::headers::{self, FORWARDED_PROTO};
+use crate::protocol::path::merge_slashes;
 
 /// Certbot and others prove with these paths that they own a host, before it has a certificate.
 const ACME: &str = "/.well-known/acme-challenge/";
@@ -27,7 +28,7 @@ impl DirectResponses {
         let uri = request.uri();
         let all = request.headers();
 
-        if self.health_page.as_ref().is_some_and(|page| page == uri.path()) {
+        if self.health_page.as_ref().is_some_and(|page| *page == merge_slashes(uri.path())) {
             return Some(Response::default());
         }
 

@@ -1,5 +1,7 @@
 //! Turns a client's request into a request to an upstream.
 
+use std::borrow::Cow;
+
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::uri::Uri;
 use http::{HeaderValue, Method, Request, Version};
@@ -69,8 +71,14 @@ pub(crate) fn prepare(
     Ok(websocket)
 }
 
-/// Applies `replace_prefix` and `request_headers` of a route.
+/// Applies `encoded_slashes`, `replace_prefix`, and `request_headers` of a route.
 pub(crate) fn apply_route<B>(route: &Route, request: &mut Request<B>) -> Result<(), Problem> {
+    if !route.keeps_slashes()
+        && let Cow::Owned(merged) = path::merge_slashes(request.uri().path())
+    {
+        path::replace(request.uri_mut(), merged)?;
+    }
+
     if let Some(new) = &route.replace_prefix {
         let pattern = route.path.to_string();
         let old = pattern.split(['*', '{']).next().unwrap_or_default().trim_end_matches('/');

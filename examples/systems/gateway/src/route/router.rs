@@ -1,5 +1,7 @@
 //! Finds the route of a request whose path and host are normalized.
 
+use std::cell::LazyCell;
+
 use http::Request;
 use http_body::Body;
 use voussoir::tower::PathPattern;
@@ -20,7 +22,7 @@ impl Router {
 
     /// Returns the index of the first route that matches a request.
     pub(crate) fn find(&self, request: &Request<impl Body>) -> Result<usize, Problem> {
-        let path = request.uri().path();
+        let path = &*path::merge_slashes(request.uri().path());
         let index = self.first(request, path, false).ok_or(Problem::NoRoute)?;
 
         // With `transcode`, no server reads the path.
@@ -44,6 +46,7 @@ impl Router {
             let others = [false, true].map(|any_case| self.first(request, reading, any_case));
             others.into_iter().flatten().any(|other| other != index && is_guarded(&self.0[other].0))
         };
+        let path = if self.0[index].0.keeps_slashes() { request.uri().path() } else { path };
         // A transcoder reads `/admin:reset` as a call for `/admin`.
         let without_verb = path.rsplit_once(':').filter(|_| transcode.is_some());
         let mut readings = path::readings(path)?.chain(
@@ -57,9 +60,10 @@ impl Router {
     }
 
     fn first(&self, request: &Request<impl Body>, path: &str, any_case: bool) -> Option<usize> {
+        let lowercase_path = LazyCell::new(|| path.to_ascii_lowercase());
         self.0.iter().position(|(route, lowercase)| {
             let has_path = route.path.matches(path)
-                || (any_case || route.ignore_case) && lowercase.matches(&path.to_ascii_lowercase());
+                || (any_case || route.ignore_case) && lowercase.matches(&lowercase_path);
             has_path && meets_other_conditions(route, request)
         })
     }

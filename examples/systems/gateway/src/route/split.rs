@@ -5,25 +5,23 @@ use std::task::{Context, Poll};
 
 use http::{Request, Response};
 use tower::Service;
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionOptions};
+use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::tower::{Balanced, ReplayBody, RequestError, ResponseFuture, TrackedBody};
 
 use crate::body::request::RequestBody;
 use crate::config;
 use crate::config::error::InvalidOption;
+use crate::upstream::Upstream;
 use crate::upstream::classifier::Classifier;
 use crate::upstream::cluster::Cluster;
 use crate::upstream::response_body::UpstreamBody;
-use crate::upstream::{Upstream, blame};
 
 pub(super) fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
     let for_picks = Arc::clone(cluster);
-    let for_outcomes = Arc::clone(cluster);
 
     Balanced::new(cluster.balancer.clone())
         .classify(Classifier::Balancer)
         .pick_by(move |_, request, tried| for_picks.pick(request, tried))
-        .map_outcomes(move |backend, request| blame::judge(&for_outcomes, backend.value(), request))
 }
 
 /// Distributes requests among clusters by their shares.
@@ -43,9 +41,7 @@ pub(super) fn split(
         let shares = route.to.iter().enumerate();
         let shares = shares
             .map(|(index, (name, share))| Backend::new(name.as_str(), index).with_weight(*share));
-        // The picks are dropped without an outcome, so outlier detection would eject the cluster with the most requests.
-        let no_ejection = EjectionOptions::default().max_share(0.0);
-        Balancer::builder(Algorithm::RoundRobin).backends(shares).ejection(no_ejection).build()
+        Balancer::builder(Algorithm::RoundRobin).backends(shares).build()
     });
     let shares = shares.transpose().map_err(|error| InvalidOption::option(path, &error))?;
 
@@ -76,7 +72,10 @@ impl Service<Request<ReplayBody<RequestBody>>> for Split {
         let kept = self.clusters.iter().position(|(cluster, _)| cluster.keeps(request.headers()));
         let index = kept.filter(is_usable).or_else(|| {
             let pick = shares.pick_if(|share| is_usable(share.value()));
-            pick.or_else(|_| shares.pick()).ok().map(|pick| *pick.value())
+            let pick = pick.or_else(|_| shares.pick()).ok()?;
+            let index = *pick.value();
+            pick.ignore();
+            Some(index)
         });
 
         self.clusters[index.unwrap_or(0)].1.clone().call(request)

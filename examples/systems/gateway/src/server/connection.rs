@@ -1,7 +1,7 @@
 //! The connections of clients.
 
 use std::convert::Infallible;
-use std::future::pending;
+use std::error::Error as _;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
@@ -21,7 +21,6 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
-use crate::body::budget::Resource;
 use crate::body::receive_window;
 use crate::config::Timeouts;
 use crate::protocol::client::Peer;
@@ -35,7 +34,6 @@ use crate::proxy::request_record::RequestRecord;
 use crate::proxy::response_body::ResponseBody;
 use crate::proxy::send_timeout::SendTimeout;
 use crate::proxy::state::State;
-use crate::server::http2_violations::WatchedStream;
 use crate::server::metered::Metered;
 use crate::telemetry::log_entry::{End, Texts};
 
@@ -48,7 +46,7 @@ const STREAMS: u32 = 100;
 /// The encrypted data that rustls keeps for a client that reads nothing, in bytes.
 const TLS_SEND_BUFFER: usize = 24 << 10;
 
-const OVER_BUDGET: &str = "closed it: see `bounds.memory` and `bounds.memory_per_client`";
+const OVER_BUDGET: &str = "closed a new one: see `bounds.memory` and `bounds.memory_per_client`";
 
 /// The connection of a client. It does not keep the snapshot, whose health checks would then run for as long as the
 /// client stays.
@@ -76,7 +74,9 @@ pub(crate) async fn serve(
     let account =
         if is_proxy { state.budget.proxy_account() } else { state.budget.account(client.clone()) };
     let tls_memory = if scheme == "http" { 0 } else { memory_costs::TLS };
-    let Ok(memory) = account.charge(Resource::Memory, memory_costs::CONNECTION + tls_memory) else {
+    let memory =
+        (memory_costs::CONNECTION + tls_memory).saturating_add(snapshot.bounds.head as u64);
+    let Ok(memory) = account.charge(memory) else {
         return state.connection_failed(Problem::TooManyBytes.name(), peer.address, OVER_BUDGET);
     };
 
@@ -98,14 +98,6 @@ pub(crate) async fn serve(
     drop(snapshot);
 
     let _ = Abortable::new(inbound.run(stream, tls), abort).await;
-
-    if inbound.slot.is_over_budget() {
-        inbound.state.connection_failed(
-            Problem::TooManyBytes.name(),
-            from.ip().to_canonical(),
-            OVER_BUDGET,
-        );
-    }
 }
 
 impl Inbound {
@@ -156,15 +148,7 @@ impl Inbound {
             .with_upgrades();
 
         let finish = http1::UpgradeableConnection::graceful_shutdown;
-
-        // Unlike the timeout of hyper, this one needs no new timer for each request.
-        let result = tokio::select! {
-            biased;
-            result = self.drive(connection, finish, pending()) => result,
-            () = when_woken(self.slot.idle_for(self.state.timeouts.request_head)) => return,
-        };
-
-        if let Err(error) = result
+        if let Err(error) = self.drive(connection, finish, Duration::ZERO).await
             && error.is_parse()
         {
             self.record_unreadable(&error);
@@ -173,14 +157,14 @@ impl Inbound {
 
     async fn serve_http2(&self, stream: Metered) {
         if !self.slot.grow(memory_costs::HTTP2) {
-            return;
+            return self.state.connection_failed(
+                Problem::TooManyBytes.name(),
+                self.peer.address,
+                OVER_BUDGET,
+            );
         }
 
         let Timeouts { request_head, send, .. } = self.state.timeouts;
-        let stream = WatchedStream::new(stream, |reason| {
-            self.state.connection_failed("http2-violation", self.peer.address, reason);
-        });
-
         let connection = http2::Builder::new(SendTimeout(send))
             .timer(TokioTimer::new())
             // hyper rejects larger headers without reporting it, so `proxy` checks the exact limit.
@@ -189,19 +173,20 @@ impl Inbound {
             )
             .max_concurrent_streams(STREAMS)
             .max_local_error_reset_streams(2 * STREAMS as usize)
-            .initial_connection_window_size(receive_window::SIZE)
-            .initial_stream_window_size(receive_window::SIZE / 2)
+            .initial_connection_window_size(receive_window::CONNECTION)
+            .initial_stream_window_size(receive_window::STREAM)
             .max_send_buf_size(BUFFER as usize)
             // Closes connections whose client is gone.
             .keep_alive_interval(request_head)
             .serve_connection(TokioIo::new(stream), service_fn(|request| self.answer(request)));
 
         let finish = http2::Connection::graceful_shutdown;
-        tokio::select! {
-            // The requests report their errors themselves.
-            _ = self.drive(connection, finish, self.slot.idle_for(request_head)) => {}
-            // The client ignores the request to close the connection.
-            () = self.slot.idle_for(request_head.saturating_add(send)) => {}
+        // The requests report all other errors themselves.
+        if let Err(error) = self.drive(connection, finish, send).await
+            && let Some(error) = error.source().and_then(|it| it.downcast_ref::<h2::Error>())
+            && error.is_library()
+        {
+            self.state.connection_failed("http2-violation", self.peer.address, error);
         }
     }
 
@@ -215,25 +200,33 @@ impl Inbound {
         proxy::answer(&self.state, &self.peer, &self.slot, request).map(Ok)
     }
 
-    /// Runs a connection. When it is `idle` or the gateway stops, asks it to `finish` after its in-flight requests.
+    /// Runs a connection. When it is idle or the gateway stops, asks it to `finish` after its in-flight requests.
+    /// An idle client has the time `grace` to close it.
     async fn drive<C: Future<Output = hyper::Result<()>>>(
         &self,
         connection: C,
         finish: impl FnOnce(Pin<&mut C>),
-        idle: impl Future<Output = ()>,
+        grace: Duration,
     ) -> hyper::Result<()> {
         let mut connection = pin!(connection);
         let shutdown = &self.state.shutdown;
+        let max_idle = self.state.timeouts.request_head;
 
+        // Unlike the timeout of hyper, this one needs no new timer for each request.
+        let is_over = shutdown.draining.run_until_cancelled(self.slot.idle_for(max_idle));
         tokio::select! {
             biased;
             result = &mut connection => return result,
-            () = when_woken(shutdown.draining.cancelled()) => {}
-            () = idle => {}
+            () = when_woken(is_over) => {}
         }
 
         finish(connection.as_mut());
-        shutdown.canceled.run_until_cancelled(connection).await.unwrap_or(Ok(()))
+        tokio::select! {
+            biased;
+            result = connection => result,
+            () = shutdown.canceled.cancelled() => Ok(()),
+            () = self.slot.idle_for(max_idle.saturating_add(grace)) => Ok(()),
+        }
     }
 
     /// Records a request that hyper has rejected.
@@ -255,6 +248,6 @@ impl Inbound {
 }
 
 /// Polls a future only if its own waker was called. Otherwise, each request would poll it twice, with a lock.
-async fn when_woken(future: impl Future<Output = ()>) {
+async fn when_woken(future: impl Future) {
     FuturesUnordered::from_iter([future]).next().await;
 }

@@ -1,4 +1,4 @@
-//! Watches the socket of a client for memory that hyper holds outside of any request.
+//! Watches the socket of a client for what hyper does not report.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,20 +11,16 @@ use tokio_util::either::Either;
 use crate::protocol::tls::Stream;
 use crate::proxy::connection_limits::Slot;
 
-/// A stream that tells its [`Slot`] how large hyper's read buffer is, how much has arrived, and whether responses are piling up.
+/// A stream that tells its [`Slot`] how much has arrived, and whether responses are piling up.
 pub(super) struct Metered {
     stream: Stream,
     slot: Arc<Slot>,
-    /// The most free space that the read buffer has had.
-    largest_read: usize,
-    /// The part of it that has been charged.
-    charged: usize,
     is_shut_down: bool,
 }
 
 impl Metered {
     pub(super) fn new(stream: Stream, slot: Arc<Slot>) -> Self {
-        Self { stream, slot, largest_read: 0, charged: 0, is_shut_down: false }
+        Self { stream, slot, is_shut_down: false }
     }
 
     fn note_write<T>(&self, polled: Poll<T>) -> Poll<T> {
@@ -54,18 +50,6 @@ impl AsyncRead for Metered {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.largest_read = self.largest_read.max(buffer.remaining());
-
-        // During a request, the charge for its body covers the buffer.
-        if self.largest_read > self.charged && self.slot.is_idle() {
-            // A buffer doubles when it is full, so it is at most twice as large as its free space has been.
-            let growth = 2 * (self.largest_read - self.charged);
-            self.charged = self.largest_read;
-            if !self.slot.grow(growth as u64) {
-                return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
-            }
-        }
-
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         self.slot.note_read(buffer.filled().len() - before);

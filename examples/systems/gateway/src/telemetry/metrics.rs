@@ -19,6 +19,9 @@ use crate::telemetry::log_entry::unix_time;
 use crate::telemetry::request_metrics::RequestFamilies;
 use crate::telemetry::upstream_status::{STATES, UpstreamStatus};
 
+/// The content type of the format that precedes `OpenMetrics`.
+pub(crate) const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
+
 /// The names and values of `N` labels.
 type Labels<const N: usize> = [(&'static str, String); N];
 
@@ -98,6 +101,11 @@ impl Metrics {
             "Bodies that did not fit into memory",
             budget.files.clone(),
         );
+        all.register(
+            "full_buffers",
+            "Bodies that streamed because they got no more disk space",
+            budget.full_spools.clone(),
+        );
     }
 
     pub(crate) fn count_problem(&self, name: &'static str) {
@@ -139,4 +147,28 @@ impl Metrics {
         encode(&mut text, &self.registry)?;
         Ok(text)
     }
+}
+
+/// Converts `OpenMetrics` to the older format, which `promtool` expects. There, a family has the name of its samples.
+pub(crate) fn to_prometheus_text(open_metrics: &str) -> String {
+    let mut text = String::new();
+    let mut help = "";
+
+    for line in open_metrics.lines() {
+        match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
+            ["#", "HELP", _, description] => help = description,
+            ["#", "TYPE", name, kind] => {
+                let (suffix, kind) = match kind {
+                    "counter" => ("_total", kind),
+                    "info" => ("_info", "gauge"),
+                    _ => ("", kind),
+                };
+                text.extend(["# HELP ", name, suffix, " ", help, "\n"]);
+                text.extend(["# TYPE ", name, suffix, " ", kind, "\n"]);
+            }
+            ["#", ..] => {}
+            _ => text.extend([line, "\n"]),
+        }
+    }
+    text
 }

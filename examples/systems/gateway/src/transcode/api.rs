@@ -167,9 +167,24 @@ fn read_types(descriptor_set: &[u8]) -> Result<DescriptorPool, BoxError> {
         files: Vec<Bytes>,
     }
 
+    #[derive(Message)]
+    struct FileHeader {
+        #[prost(string, tag = "1")]
+        name: String,
+        #[prost(string, tag = "12")]
+        syntax: String,
+    }
+
     // It begins with the well-known types, which the details of an error need.
     let mut types = DescriptorPool::global();
     for file in FileDescriptorSet::decode(descriptor_set)?.files {
+        let FileHeader { name, syntax } = FileHeader::decode(&*file)?;
+        if syntax == "editions" {
+            return Err(format!(
+                "`{name}` uses editions, but only proto2 and proto3 are supported"
+            )
+            .into());
+        }
         types.decode_file_descriptor_proto(file)?;
     }
     Ok(types)
@@ -213,7 +228,8 @@ fn bindings(
     bindings.sort_by(|one, other| one.precedence().cmp(&other.precedence()));
     match bindings.windows(2).find(|pair| pair[0].precedence() == pair[1].precedence()) {
         Some([one, other]) => Err(format!(
-            "`{}` and `{}` have the same HTTP method and path",
+            "`{}` and `{}` have the same HTTP method and path: \
+             change one, or leave its service out of `transcode.services`",
             one.rpc.full_name(),
             other.rpc.full_name()
         )),

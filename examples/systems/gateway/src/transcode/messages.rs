@@ -9,9 +9,7 @@ use prost_reflect::DynamicMessage;
 use tower::BoxError;
 
 use super::status::Status;
-use crate::body::budget::attach;
 use crate::protocol::grpc::code;
-use crate::protocol::problem::Problem;
 
 const PREFIX: usize = 5;
 
@@ -51,12 +49,8 @@ impl Messages {
         Self { body, unread: Bytes::new(), trailers: HeaderMap::new(), max_length }
     }
 
-    /// Waits for the next part. `charge` gets the length of a message before it is read, and returns a guard that the
-    /// message keeps. If you drop the future, you must also drop the reader.
-    pub(super) async fn next<G: Send + 'static>(
-        &mut self,
-        charge: impl FnOnce(usize) -> Result<G, Problem>,
-    ) -> Result<Event, Status> {
+    /// Waits for the next part. If you drop the future, you must also drop the reader.
+    pub(super) async fn next(&mut self) -> Result<Event, Status> {
         if !self.fill().await? {
             return Ok(Event::End(std::mem::take(&mut self.trailers)));
         }
@@ -71,8 +65,7 @@ impl Messages {
             return Err(Status::bad_response(code::RESOURCE_EXHAUSTED, reason));
         }
 
-        let memory = charge(length)?;
-        Ok(Event::Message(attach(self.take(length).await?, memory)))
+        Ok(Event::Message(self.take(length).await?))
     }
 
     async fn take(&mut self, length: usize) -> Result<Bytes, Status> {
@@ -133,7 +126,7 @@ mod tests {
 
             let mut received = Vec::new();
             let end = loop {
-                match messages.next(Ok).now_or_never().unwrap() {
+                match messages.next().now_or_never().unwrap() {
                     Ok(Event::Message(message)) => received.push(message),
                     end => break end,
                 }

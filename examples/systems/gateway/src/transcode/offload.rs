@@ -13,13 +13,14 @@ use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
 
 /// Up to this many bytes, another thread is not worth its cost.
-pub(super) const SMALL: usize = 8 << 10;
+const SMALL: usize = 8 << 10;
 
-/// One client translates only one large message at a time.
+/// One client translates only one large message at a time. The queue sheds no load: admission has bounded it, and the
+/// server has already worked for a response.
 static THREADS: LazyLock<Bulkhead> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
     let bulkhead = Bulkhead::builder(cores.max(2)).max_per_key(1);
-    bulkhead.queue(10_000, Duration::from_secs(20)).build()
+    bulkhead.queue(u32::MAX, Duration::from_hours(1)).build()
 });
 
 /// Runs `translate` for a message of `size` bytes.

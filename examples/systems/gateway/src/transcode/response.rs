@@ -18,8 +18,7 @@ use super::api::Part;
 use super::messages::{BoxBody, Event, Messages};
 use super::offload::offload;
 use super::status::{JSON, Status};
-use super::{BUFFER_COST, Call, raw_body, wire};
-use crate::body::budget::attach;
+use super::{Call, raw_body};
 use crate::protocol::grpc::{self, code};
 use crate::protocol::headers;
 use crate::protocol::problem::Problem;
@@ -172,7 +171,7 @@ impl Reader {
     /// Returns the next message, or `None` if the call has succeeded.
     async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let deadline = self.call.deadline;
-        let event = self.messages.next(|length| self.call.charge_response(BUFFER_COST * length));
+        let event = self.messages.next();
         let event = match deadline {
             Some(deadline) => timeout_at(deadline, event).await.ok(),
             None => Some(event.await),
@@ -199,22 +198,12 @@ async fn decode(
     finish: fn(Vec<u8>) -> Vec<u8>,
 ) -> Result<Payload, Status> {
     let owned = call.clone();
-    let payload = offload(&call.context.client, message.len(), move || {
-        let call = owned;
-        let memory = wire::memory(&call.binding().rpc.output(), &message);
-        if memory as u64 > call.transcoder.max_decoded {
-            let reason = "a message has too many values for `bounds.memory_per_client`";
-            return Err(Status::bad_response(code::RESOURCE_EXHAUSTED, reason));
-        }
-        let _decoded = call.charge_response(memory)?;
+    let payload =
+        offload(&call.context.client, message.len(), move || to_payload(&owned, message, finish));
 
-        let payload = to_payload(&call, message, finish);
-        let Payload { content_type, data } =
-            payload.map_err(|error| Status::bad_response(code::INTERNAL, error))?;
-        let memory = call.charge_response(BUFFER_COST * data.len())?;
-        Ok(Payload { content_type, data: attach(data, memory) })
-    });
-    payload.await.map_err(|problem| call.after_call(problem))?
+    // Status 503 would tell the client to retry a call that has run.
+    let payload = payload.await.unwrap_or_else(|problem| Err(problem.into()));
+    payload.map_err(|error| Status::bad_response(code::INTERNAL, error))
 }
 
 fn to_payload(

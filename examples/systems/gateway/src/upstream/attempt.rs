@@ -18,7 +18,7 @@ pub(crate) struct RunningAttempt {
     /// Mirrored requests have none.
     context: Option<Arc<RequestContext>>,
     started: Instant,
-    /// How many requests of its client were waiting for the upstream at its start, including itself.
+    /// With HTTP/2, how many requests of its client were waiting for the upstream at its start, including itself.
     pub(crate) of_client: u32,
     /// Whether a stale connection can explain why there is no response.
     pub(crate) is_stale: bool,
@@ -26,7 +26,8 @@ pub(crate) struct RunningAttempt {
 
 impl RunningAttempt {
     pub(crate) fn start(upstream: Upstream, context: Option<Arc<RequestContext>>) -> Self {
-        let of_client = context.as_ref().map_or(0, |context| upstream.0.waiting.add(context));
+        let waiting = upstream.0.waiting.as_ref().zip(context.as_ref());
+        let of_client = waiting.map_or(0, |(waiting, context)| waiting.add(context));
         let started = Instant::now();
         Self { result: None, upstream, context, started, of_client, is_stale: false }
     }
@@ -57,7 +58,9 @@ impl Drop for RunningAttempt {
         }
 
         if let Some(context) = &self.context {
-            self.upstream.0.waiting.remove(context);
+            if let Some(waiting) = &self.upstream.0.waiting {
+                waiting.remove(context);
+            }
 
             let upstream = Arc::clone(&metrics.name);
             let ms = millis(time);

@@ -8,7 +8,7 @@ use voussoir::breaker::ErrorClass;
 use voussoir::tower::{Classify, DefaultClassifier, RequestError};
 
 use crate::protocol::grpc::{self, code};
-use crate::protocol::problem::Problem;
+use crate::protocol::problem::{NoResponse, Problem};
 
 /// Decides which responses and problems are failures of an upstream.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +38,17 @@ impl Classify for Classifier {
     }
 
     fn error(&self, error: &(dyn Error + 'static)) -> ErrorClass {
-        let problem = match error.downcast_ref::<RequestError>() {
-            Some(error) => RequestError::downcast_ref(error),
+        let error: Option<&NoResponse> = match error.downcast_ref::<RequestError>() {
+            Some(error) => error.downcast_ref(),
             _ => error.downcast_ref(),
         };
 
-        match problem {
+        // A stale connection says nothing about its server, and the balancer ignores this class.
+        if matches!(self, Self::Balancer) && error.is_some_and(|error| error.is_stale) {
+            return ErrorClass::Permanent;
+        }
+
+        match error.map(|error| error.problem) {
             Some(Problem::ConnectFailed | Problem::ConnectTimeout) => ErrorClass::Unsent,
             Some(Problem::ResponseTimeout) => ErrorClass::TimedOut,
             Some(Problem::BadResponse) => ErrorClass::Transient,

@@ -40,7 +40,7 @@ pub(crate) struct Options {
     pub(crate) balance: Balance,
     pub(crate) health: config::Health,
     ejection: EjectionOptions,
-    pub(super) timeouts: Timeouts,
+    timeouts: Timeouts,
 }
 
 impl Cluster {
@@ -116,6 +116,7 @@ impl Cluster {
     pub(crate) fn add(
         &self,
         server: &config::Upstream,
+        is_draining: bool,
         metrics: &Metrics,
     ) -> Result<Upstream, Error> {
         let timeouts = &self.options.timeouts;
@@ -123,6 +124,9 @@ impl Cluster {
         let upstream = Upstream::new(server, timeouts, self.affinity.clone(), metrics)?;
         self.change(|upstreams| upstreams.push(upstream.clone()))?;
         self.balancer.insert(backend(&upstream));
+        if is_draining {
+            self.balancer.drain(&server.id)?;
+        }
         Ok(upstream)
     }
 
@@ -217,20 +221,6 @@ impl Cluster {
 
         (self.balancer.is_healthy() || self.balancer.backends().iter().any(is_healthy))
             && self.members.load().upstreams.iter().any(accepts_connections)
-    }
-
-    /// Returns the other upstreams in service that have the same preference as this one.
-    pub(crate) fn equals_in_service(&self, upstream: &Upstream) -> Vec<Upstream> {
-        let zone = self.options.balance.zone.as_ref();
-        let rank = |it: &Upstream| {
-            (it.config().priority, zone.is_some() && it.config().zone.as_ref() == zone)
-        };
-
-        let members = self.members.load();
-        let backends = self.balancer.backends();
-        let others = backends.iter().filter(|it| it.available && *it.id != *upstream.id());
-        let others = others.filter_map(|backend| members.find(&backend.id));
-        others.filter(|other| rank(other) == rank(upstream)).cloned().collect()
     }
 
     /// Returns whether the client has a cookie for an upstream of this cluster.

@@ -16,8 +16,6 @@ use crate::telemetry::log_entry::Attempt;
 pub(crate) struct RequestContext {
     /// The address of the client.
     pub(crate) address: IpAddr,
-    /// The hash of the address, or of its network for IPv6.
-    pub(crate) network: u64,
     /// The client whose rate limit applies.
     pub(crate) client: ClientKey,
     /// The memory and disk space of the address.

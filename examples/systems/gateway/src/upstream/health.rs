@@ -1,7 +1,6 @@
 //! Active health checks: requests to each upstream at regular intervals.
 
 use std::sync::Arc;
-use std::time::Instant;
 
 use common::{Error, Shutdown};
 use futures_util::FutureExt;
@@ -12,8 +11,8 @@ use voussoir::{Outcome, duration};
 
 use crate::config::{CheckType, Health};
 use crate::protocol::grpc;
+use crate::upstream::Upstream;
 use crate::upstream::cluster::Cluster;
-use crate::upstream::{Upstream, blame};
 
 /// The method of the gRPC health checking protocol, its request for the whole server, and the healthy response.
 const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
@@ -36,16 +35,10 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
     let removed = upstream.removed().clone();
 
     let task = removed.run_until_cancelled_owned(async move {
-        let mut last_passed = Instant::now();
         loop {
             checks.tick().await;
             let Some(cluster) = cluster.upgrade() else { return };
-            let outcome = check(&cluster, &upstream, last_passed).await;
-            match outcome {
-                Outcome::Ignored => continue,
-                Outcome::Success => last_passed = Instant::now(),
-                _ => {}
-            }
+            let outcome = check(&upstream, &cluster.options.health).await;
 
             // Fails if the upstream has just left.
             let _ = cluster.balancer.report(upstream.id(), outcome);
@@ -56,8 +49,7 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
 }
 
 /// Checks an upstream once, and records the request and its result for operators.
-async fn check(cluster: &Cluster, upstream: &Upstream, last_passed: Instant) -> Outcome {
-    let config = &cluster.options.health;
+async fn check(upstream: &Upstream, config: &Health) -> Outcome {
     let mut is_stale = false;
     let mut answer = timeout(config.timeout, ask(upstream, config, true, &mut is_stale)).await;
     if is_stale {
@@ -69,9 +61,6 @@ async fn check(cluster: &Cluster, upstream: &Upstream, last_passed: Instant) -> 
     let (outcome, answer) = match answer {
         Ok(Ok(answer)) => (Outcome::Success, answer),
         Ok(Err(error)) => (Outcome::Failure, error.to_string()),
-        Err(_) if blame::one_client_explains_timeout(cluster, upstream, last_passed) => {
-            (Outcome::Ignored, format!("{}, but one client keeps the server busy", late()))
-        }
         Err(_) => (Outcome::Failure, late()),
     };
 

@@ -16,12 +16,13 @@ mod http2;
 use std::pin::{Pin, pin};
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::Instant;
 
 use bytes::Bytes;
 use common::Error;
+use http::header::CONTENT_LENGTH;
 use http::request::Builder;
-use http::{Request, Response, Version};
+use http::{Method, Request, Response, Version};
 use http_body::Body as _;
 use http_body_util::{BodyExt, Collected, Full, Limited};
 use hyper::body::Incoming;
@@ -78,6 +79,13 @@ impl Pool {
         let is_from_client = matches!(request.body(), Body::Left(_));
         *request.version_mut() = Version::HTTP_11;
 
+        // hyper announces no length for an empty body, to which some servers answer with status 411.
+        if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH)
+            && request.is_end_stream()
+        {
+            request.headers_mut().insert(CONTENT_LENGTH, 0.into());
+        }
+
         // An `async fn` would store the request twice.
         async move {
             if self.connector.speaks_http2 {
@@ -90,8 +98,7 @@ impl Pool {
                 let response = pin!(connection.send(request));
 
                 let watch = connection.watch_for_silence(is_stale);
-                let result =
-                    wait_for(response, upload.as_deref(), self.timeouts().response).await?;
+                let result = wait_for(response, upload.as_deref(), self.timeouts()).await?;
                 watch.end();
 
                 let mut error = match result {
@@ -189,18 +196,19 @@ fn repeatable_copy(request: &Request<Body>) -> Option<Request<Body>> {
     })
 }
 
-/// Waits for a response for at most `patience` after the client has sent the last part of its body.
+/// Waits for a response for at most `timeouts.response` after the client has sent the last part of its body.
 async fn wait_for<F: Future>(
     mut response: Pin<&mut F>,
     upload: Option<&UploadProgress>,
-    patience: Duration,
+    timeouts: &Timeouts,
 ) -> Result<F::Output, Problem> {
-    let mut left = patience;
+    let upload = upload.map(|upload| (upload, Instant::now()));
+    let mut left = timeouts.response;
     loop {
         if let Ok(response) = timeout(left, response.as_mut()).await {
             return Ok(response);
         }
-        let upload = upload.ok_or(Problem::ResponseTimeout)?;
-        left = upload.time_left(patience)?;
+        let (upload, start) = upload.ok_or(Problem::ResponseTimeout)?;
+        left = upload.time_left(start, timeouts)?;
     }
 }

@@ -1,11 +1,12 @@
 //! Counts the requests that wait for the response of one upstream, for each client.
 
 use std::array;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::context::RequestContext;
 
-/// Clients share this many counters by the hashes of their networks, so counting needs no lock and no allocation.
+/// Clients share this many counters by their hashes, so counting needs no lock and no allocation.
 const COUNTERS: usize = 128;
 
 #[derive(Debug)]
@@ -21,15 +22,9 @@ impl Waiting {
         self.counter(request).fetch_sub(1, Relaxed);
     }
 
-    /// Returns whether one client has more than half of the requests, or `None` if there are none.
-    pub(super) fn has_majority(&self) -> Option<bool> {
-        let counts = self.0.each_ref().map(|counter| counter.load(Relaxed));
-        let total: u32 = counts.iter().sum();
-        (total > 0).then(|| counts.iter().any(|count| *count > total / 2))
-    }
-
     fn counter(&self, request: &RequestContext) -> &AtomicU32 {
-        &self.0[request.network as usize % COUNTERS]
+        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(&request.client);
+        &self.0[hash as usize % COUNTERS]
     }
 }
 

@@ -1,4 +1,4 @@
-//! A client never decides how long a server is occupied, and the bodies arrive unchanged.
+//! Slow clients occupy no server while their bodies fit into the buffers, and the bodies always arrive unchanged.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -17,15 +17,14 @@ use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use rand::prelude::*;
-use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::fairness;
-use crate::observe::{Process, assert_fields, metric, until_metric, why};
-use crate::support::{Body, ONLY_CALLS, Upstream, full, gateway, read, until};
+use crate::observe::{Process, metric, until_metric};
+use crate::support::{Body, ONLY_CALLS, STRICT, Upstream, full, gateway, until};
 
 /// The largest body that stays in memory.
 const SMALL: usize = 64 << 10;
@@ -193,7 +192,7 @@ impl Client {
     }
 }
 
-/// Runs a case, and returns whether it was served. Whatever arrives must be right, and must not look complete unless it is.
+/// Runs a case, and returns whether it was served. A response that has begun must be right and complete.
 ///
 /// With a `server`, no other case runs, and the server must be free whenever the client is slow.
 async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool {
@@ -232,7 +231,7 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
     let mut download = response.into_body();
     let mut received = 0;
     while let Some(frame) = download.frame().await {
-        let Ok(frame) = frame else { return false };
+        let frame = frame.unwrap_or_else(|error| panic!("{error} at {received}: {case:?}"));
         let data = frame.into_data().unwrap();
         assert!(CONTENT[received..].starts_with(&data), "wrong data at {received}: {case:?}");
         received += data.len();
@@ -296,21 +295,19 @@ async fn small_bodies_never_touch_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_any_bound_a_body_is_right_or_fails_and_all_charges_end() {
+async fn at_any_bound_a_request_is_rejected_or_complete_and_all_charges_end() {
     for bounds in [
-        "",
         "memory_per_client = 3000000",
-        "memory = 3000000",
+        "memory = 8000000",
         "disk_per_client = 500000",
-        "disk = 0\ndownload_rate = 0",
+        "disk = 0",
+        "temp_directory = 'missing'",
     ] {
         let (gateway, _server) = start(&format!("[bounds]\n{bounds}")).await;
         for cases in cases(&SIZES, 24).chunks(24) {
             let served = join_all(cases.iter().map(|case| play(&gateway, *case, None))).await;
             for (case, is_served) in cases.iter().zip(served) {
-                let needs_disk = case.upload.max(case.download) > SMALL;
-                let may_fail =
-                    bounds.starts_with("memory") || (bounds.starts_with("disk") && needs_disk);
+                let may_fail = bounds.starts_with("memory =");
                 assert!(is_served || may_fail, "{bounds}: {case:?}");
             }
             until_nothing_is_held(&gateway).await;
@@ -341,27 +338,22 @@ async fn only_the_route_or_the_server_exempts_a_response() {
 }
 
 #[tokio::test]
-async fn a_client_that_has_used_up_its_disk_space_holds_no_server_and_harms_no_other() {
-    let (gateway, _server) = start("[bounds]\ndisk_per_client = 1000000").await;
-    let to = gateway.address();
-    let mut greedy = Client::default();
-    let unread = greedy.begin(to, Case { is_http2: true, ..Case::new(0, LARGE) }).await;
-    until(&gateway, "a", "in_flight", 0).await;
-
-    let rejected = read(greedy.begin(to, Case::new(900_000, 0)).await).await;
-    assert_eq!(rejected.status, 429);
-    assert!(rejected.body.contains("too-many-bytes"), "{}", rejected.body);
+async fn a_server_waits_only_for_a_client_that_has_used_up_its_disk_space() {
+    let (gateway, _server) = start(&format!("[bounds]\ndisk_per_client = {LARGE}")).await;
+    let download = Case { is_http2: true, ..Case::new(0, LARGE) };
+    let mut heavy = Client::default();
     let mut other = Client { host: 1, ..Client::default() };
-    assert_eq!(other.begin(to, Case::new(900_000, 0)).await.status(), 200);
-    assert_eq!(other.begin(to, Case::new(LARGE, 0)).await.status(), 413);
 
-    let id = unread.headers()["x-request-id"].to_str().unwrap().to_owned();
-    assert!(unread.collect().await.is_err());
-    assert_fields(
-        &why(&gateway, &id).await,
-        &json!({ "problem": "too-many-bytes", "end": "client" }),
-    );
-    assert_eq!(metric(&gateway, "gateway_upstream_unanswered_total{upstream=\"a\"}").await, 0);
+    let buffered = heavy.begin(gateway.address(), download).await;
+    until(&gateway, "a", "in_flight", 0).await;
+    let streamed = heavy.begin(gateway.address(), download).await;
+    until_metric(&gateway, "gateway_full_buffers_total 1").await;
+    let of_other = other.begin(gateway.address(), download).await;
+    until(&gateway, "a", "in_flight", 1).await;
+
+    for response in [streamed, buffered, of_other] {
+        assert!(response.collect().await.unwrap().to_bytes() == *CONTENT);
+    }
 }
 
 /// Sends most of an upload, which then holds this many blocks of disk space.
@@ -379,26 +371,16 @@ async fn hold_disk(gateway: &Gateway, host: u8, blocks: usize) -> TcpStream {
 }
 
 #[tokio::test]
-async fn a_client_cannot_turn_buffering_off_by_filling_its_disk_space() {
-    let bounds = format!("[bounds]\ndisk_per_client = {}\ndownload_rate = 1", 16 * SMALL);
-    let (gateway, _server) = start(&bounds).await;
-    let _upload = hold_disk(&gateway, 0, 16).await;
-
-    let mut client = Client::default();
-    let _unread = client.begin(gateway.address(), Case::new(0, LARGE)).await;
-    until(&gateway, "a", "in_flight", 0).await;
-}
-
-#[tokio::test]
 async fn greedy_clients_leave_disk_space_for_modest_ones() {
     let bounds = format!("[bounds]\ndisk = {}\ndisk_per_client = {}", 32 * SMALL, 32 * SMALL);
     let (gateway, _server) = start(&bounds).await;
     let _uploads = (hold_disk(&gateway, 1, 12).await, hold_disk(&gateway, 2, 12).await);
 
-    for (host, blocks, status) in [(3, 3, 200), (4, 4, 507)] {
+    for (host, blocks, full) in [(3, 3, 0), (4, 4, 1)] {
         let mut client = Client { host, ..Client::default() };
         let response = client.begin(gateway.address(), Case::new(blocks * SMALL, 0)).await;
-        assert_eq!(response.status(), status);
+        assert_eq!(response.status(), 200);
+        assert_eq!(metric(&gateway, "gateway_full_buffers_total").await, full);
     }
 }
 
@@ -432,15 +414,36 @@ async fn the_last_frame_of_a_stream_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn a_client_that_keeps_the_minimum_rate_needs_no_disk() {
-    let (gateway, _server) = start("[bounds]\ndisk = 0\ndownload_rate = 1000").await;
-    let case = Case { client: Behavior::ReadsSlowly, ..Case::new(0, LARGE) };
-    assert!(play(&gateway, case, None).await);
+async fn only_the_timeout_of_the_client_applies_to_a_pause_in_an_upload() {
+    let cases = [
+        ("[bounds]\ndisk = 0", "1m", 200),
+        ("[bounds]\ndisk = 0", "100ms", 408),
+        ("[[route]]\nbuffer_requests = false", "1m", 200),
+    ];
+
+    join_all(cases.map(async |(streams, longest_pause, status)| {
+        let server = server().await;
+        let options = format!(
+            "{STRICT}{streams}\n[policy]\nattempt_timeout = '1500ms'\n\
+             [timeouts]\nresponse = '1500ms'\nrequest_body = '{longest_pause}'"
+        );
+        let gateway = gateway(&options, &[server.address]).await;
+
+        let pause = stream::once(sleep(Duration::from_secs(2)));
+        let end = pause.map(|()| CONTENT.slice(2 * SMALL..3 * SMALL));
+        let upload = body(frames(CONTENT.slice(..2 * SMALL), SMALL).chain(end));
+        let request = Case::new(3 * SMALL, 0).request(Arc::default()).map(|_| upload);
+
+        let response = Client::default().send(gateway.address(), false, request).await.unwrap();
+        assert_eq!(response.status(), status, "{options}");
+        assert_eq!(metric(&gateway, "gateway_ejections_total").await, 0, "{options}");
+    }))
+    .await;
 }
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_full_disk_fails_only_the_request_that_needs_it() {
+async fn a_full_disk_fails_no_request() {
     let tried = std::process::Command::new("unshare").args(["-Urm", "true"]).status();
     if !testing::require(tried.is_ok_and(|status| status.success()), "`unshare -Urm` fails") {
         return;
@@ -455,18 +458,12 @@ async fn a_full_disk_fails_only_the_request_that_needs_it() {
     let mut client = Client::default();
 
     for is_http2 in [false, true] {
-        let case = Case { is_http2, ..Case::new(LARGE, 0) };
-        let failed = read(client.begin(process.address, case).await).await;
-        assert_eq!(failed.status, 507);
-        assert!(failed.body.contains("disk-full"), "{}", failed.body);
-
-        testing::until("space", || async {
-            process.metric("gateway_client_disk_bytes").await < 1.0
-        })
-        .await;
-        assert_eq!(client.begin(process.address, Case::new(300_000, 0)).await.status(), 200);
+        let response =
+            client.begin(process.address, Case { is_http2, ..Case::new(LARGE, LARGE) }).await;
+        assert_eq!(response.headers()["x-upload"], LARGE.to_string());
+        assert!(response.collect().await.unwrap().to_bytes() == *CONTENT);
     }
-    assert_eq!(server.requests(), 2);
+    assert!(process.metric("gateway_full_buffers_total").await >= 2.0);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! `--check`, `--explain`, and the README.
+//! `--check`, `--explain`, and the documentation.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,7 @@ use gateway::Config;
 use crate::lifecycle::{UPSTREAM, refuses};
 use crate::support::KEY;
 
-const README: &str = include_str!("../../README.md");
+const PAGES: &str = concat!(include_str!("../../README.md"), include_str!("../../MANUAL.md"));
 
 #[test]
 fn options_that_cannot_work_are_refused_with_their_line() {
@@ -90,25 +90,37 @@ fn an_upstream_that_is_the_gateway_fails_the_check() {
     run(directory.path(), config, &["--check", "--listen", "0.0.0.0:8081"]).unwrap();
 }
 
+#[test]
+fn a_temporary_directory_that_is_needed_and_not_writable_fails_the_check() {
+    let directory = tempfile::tempdir().unwrap();
+    let check = |more| {
+        let config = format!("bounds.temp_directory = 'missing'\n{more}\n{UPSTREAM}");
+        run(directory.path(), &config, &["--check"])
+    };
+
+    assert!(check("").unwrap_err().contains("expected a writable directory"));
+    check("bounds.disk = 0").unwrap();
+}
+
 fn examples() -> impl Iterator<Item = &'static str> {
-    README.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next())
+    PAGES.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next())
 }
 
 #[test]
-fn explain_prints_what_the_readme_shows() {
+fn explain_prints_what_the_manual_shows() {
     let directory = tempfile::tempdir().unwrap();
     let config = examples().find(|example| example.contains("orders-next")).unwrap();
     let explain = |line| run(directory.path(), config, &["--explain", line, "Accept: */*"]);
 
     let text = explain("GET /orders/1").unwrap();
-    assert!(README.contains(&format!("```text\n{text}```")), "{text}");
+    assert!(PAGES.contains(&format!("```text\n{text}```")), "{text}");
     assert!(explain("GET https://a.test/").unwrap().contains("auth    none"));
     assert!(explain("GET /ORDERS/1").unwrap().starts_with("answer  400"));
     assert!(explain("/orders").unwrap_err().contains("expected 'GET /path'"));
 }
 
 #[test]
-fn the_examples_of_the_readme_are_valid() {
+fn the_examples_of_the_manual_are_valid() {
     let directory = tempfile::tempdir().unwrap();
     crate::tls::certificate(directory.path(), "shop");
     let file = directory.path().join("gateway.toml").display().to_string();
@@ -120,8 +132,8 @@ fn the_examples_of_the_readme_are_valid() {
 }
 
 #[test]
-fn each_demand_in_the_readme_names_a_test() {
-    let table = README.split("| Demand |").nth(1).unwrap().split("\n\n").next().unwrap();
+fn each_demand_in_the_manual_names_a_test() {
+    let table = PAGES.split("| Demand |").nth(1).unwrap().split("\n\n").next().unwrap();
     assert_eq!(table.lines().skip(2).count(), 26);
     for row in table.lines().skip(2) {
         let (file, test) = row.rsplit('`').nth(1).unwrap().split_once("::").unwrap();

@@ -1,5 +1,7 @@
 //! The gateway in the conformance suite, with one route for each group of options, and with its console.
 
+mod failing_servers;
+mod heavy_clients;
 mod servers;
 
 use std::fs;
@@ -22,7 +24,7 @@ use testing::conformance::{
 use testing::ensure;
 use tokio::runtime::Runtime;
 
-use crate::grpc_server::{self, compile, googleapis, readme_block};
+use crate::grpc_server::{self, compile, googleapis, manual_block};
 
 const CONFIG: &str = include_str!("conformance/gateway.toml");
 const CONSOLE: &str = "--console";
@@ -30,9 +32,13 @@ const CONSOLE: &str = "--console";
 /// One key for each scene that revokes one.
 const KEYS: [&str; 2] = ["key-1", "key-2"];
 
+/// Each part floods the machine or judges time, so they take turns.
+static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 #[test]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
 fn passes_the_suite() {
+    let _alone = ALONE.blocking_lock();
     let directory = TempDir::new().unwrap();
     if compile(directory.path(), &["--include_imports", "echo.proto"]).is_none() {
         return;
@@ -111,9 +117,9 @@ impl Gateway {
         Ok(format!("Bearer {}", encode(&Header::new(Algorithm::ES256), &claims, &self.issuer)?))
     }
 
-    /// Creates the files that the README shows. Its servers become loopback addresses.
+    /// Creates the files that the manual shows. Its servers become loopback addresses.
     fn readme_setup(&self) -> String {
-        let blocks = ["[[upstream]]\nid = \"orders-1\"", "[cluster.shortener]"].map(readme_block);
+        let blocks = ["[[upstream]]\nid = \"orders-1\"", "[cluster.shortener]"].map(manual_block);
         let files = [
             (
                 "my-gateway.toml",
@@ -123,9 +129,9 @@ impl Gateway {
             ),
             (
                 "library.toml",
-                readme_block("# library.toml").replace("127.0.0.1:50051", &self.grpc.to_string()),
+                manual_block("# library.toml").replace("127.0.0.1:50051", &self.grpc.to_string()),
             ),
-            ("library.proto", readme_block("// library.proto").to_owned()),
+            ("library.proto", manual_block("// library.proto").to_owned()),
         ];
         let files = files.map(|(name, text)| format!("cat >{name} <<'END'\n{text}END\n")).concat();
         format!("{files}ln -s '{}' googleapis", googleapis().unwrap().display())
@@ -143,6 +149,8 @@ impl System for Gateway {
                 .low_rate_limit(&["--config", &file("low-limit.toml")])
                 .env("GATEWAY_TOKEN", "the-token-of-the-console")
                 .depends_on(Dependency::Redis, "redis_available")
+                // Up to three quarters of the total are open to one client. `memory.rs` attacks a total that is small.
+                .memory(Config::default().bounds.memory / 4 * 3)
                 .routes(proxy_routes())
                 .routes(console_routes())
                 .readme_setup(&self.readme_setup());

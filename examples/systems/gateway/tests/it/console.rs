@@ -86,7 +86,7 @@ async fn metrics_count_requests() {
     }
 
     let metrics = console(&gateway, "/metrics").await;
-    assert!(metrics.header("content-type").unwrap().starts_with("application/openmetrics-text"));
+    assert!(metrics.header("content-type").unwrap().starts_with("text/plain"));
     for line in [
         "gateway_requests_allowed_total 3\n",
         "gateway_requests_denied_total 2\n",
@@ -97,10 +97,15 @@ async fn metrics_count_requests() {
         "gateway_upstream_state{upstream=\"a\",state=\"healthy\"} 1\n",
         "gateway_upstream_state{upstream=\"a\",state=\"ejected\"} 0\n",
         "gateway_clients 1\n",
-        "# EOF\n",
+        "# TYPE gateway_requests_allowed_total counter\n",
+        "# TYPE gateway_build_info gauge\n",
     ] {
         assert!(metrics.body.contains(line), "{line:?} is missing in:\n{}", metrics.body);
     }
+
+    let scrape =
+        console_request("GET", "/metrics").header("accept", "application/openmetrics-text");
+    assert!(send_to_console(&gateway, scrape).await.body.ends_with("# EOF\n"));
 }
 
 #[tokio::test]

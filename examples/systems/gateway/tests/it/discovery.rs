@@ -20,8 +20,8 @@ use crate::lifecycle::refuses;
 use crate::observe::until_metric;
 use crate::reload::{Configured, config};
 use crate::support::{
-    Answer, Upstream, console, console_request, free_address, full, get, read, send_from, text,
-    upstream,
+    Answer, Upstream, command, console, console_request, free_address, full, get, read, send_from,
+    text, upstream,
 };
 
 pub(crate) const TOKEN: &str = "the-token-of-default";
@@ -283,4 +283,15 @@ fn options_for_discovery_that_cannot_work_are_refused() {
     ] {
         refuses(text, text.lines().count(), text.lines().last().unwrap(), hint);
     }
+}
+
+#[tokio::test]
+async fn a_drained_server_stays_drained_at_a_new_port() {
+    let configured = Configured::start(&config(OPEN, &[])).await;
+    let gateway = &configured.gateway;
+    register(gateway, "a", 1).await;
+    command(gateway, "/upstreams/default.a/drain").await;
+
+    assert_eq!(register(gateway, "a", 2).await, 201);
+    assert_eq!(upstream(gateway, "default.a").await["state"], "draining");
 }

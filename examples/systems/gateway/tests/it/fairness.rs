@@ -13,8 +13,9 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use crate::observe::{Process, until_metric, why};
+use crate::observe::{Process, metric, until_metric, why};
 use crate::slow_readers;
 use crate::support::{Body, Upstream, full, gateway, get, read, request, send_from, text, until};
 
@@ -246,4 +247,55 @@ async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
     assert_eq!(server.requests(), 1);
     let each = (memory().await - before) / 50.0;
     assert!(each < 1_000_000.0, "{each} bytes for each client");
+}
+
+#[tokio::test]
+async fn the_share_of_memory_applies_only_while_memory_is_scarce_and_only_at_admission() {
+    let release = CancellationToken::new();
+    let released = release.clone();
+    let server = Upstream::start(move |request| {
+        let released = released.clone();
+        async move {
+            if request.uri() == "/late" {
+                released.cancelled().await;
+            }
+            Response::new(full(vec![b'x'; 100_000]))
+        }
+    })
+    .await;
+    let bounds = "[bounds]\nmemory = 16_000_000\nmemory_per_client = 2_100_000";
+    let gateway = gateway(bounds, &[server.address]).await;
+
+    let mut client = http2(gateway.address()).await;
+    let responses: Vec<_> = (0..60).map(|_| client.send_request(target("/late"))).collect();
+    let rejected = || metric(&gateway, "gateway_requests_denied_total");
+    testing::until("all have arrived", async || rejected().await + server.requests() == 60).await;
+    // The share alone would allow 4.
+    let admitted = server.requests();
+    assert!((30..40).contains(&admitted), "{admitted}");
+
+    let other = request("/").body(full("")).unwrap();
+    assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
+
+    release.cancel();
+    let mut complete = 0;
+    for response in responses {
+        complete += u64::from(read(response.await.unwrap()).await.body.len() == 100_000);
+    }
+    assert_eq!(complete, admitted);
+}
+
+#[tokio::test]
+async fn uploads_that_wait_do_not_block_the_others_of_their_connection() {
+    let server = counting().await;
+    let options = "[[route]]\nname = 'late'\npath = '/late'\n\
+        faults = { delay_rate = 1, min_delay = '1h', max_delay = '1h' }\n[[route]]";
+    let gateway = gateway(options, &[server.address]).await;
+    let mut client = http2(gateway.address()).await;
+    let mut upload =
+        |url| client.send_request(Request::put(url).body(full(vec![0; 500_000])).unwrap());
+
+    let _waiting: Vec<_> = (0..20).map(|_| upload("http://a/late")).collect();
+    until_metric(&gateway, "gateway_route_in_flight{route=\"late\"} 20").await;
+    assert_eq!(read(upload("http://a/").await.unwrap()).await.body, "500000");
 }

@@ -191,3 +191,32 @@ async fn a_path_without_a_wildcard_is_replaced_as_a_whole() {
     let (gateway, _server) = echo("[[route]]\npath = '/feed'\nreplace_prefix = '/feed.xml'").await;
     assert_eq!(get(&gateway, "/feed?a").await.body, "/feed.xml?a");
 }
+
+#[tokio::test]
+async fn encoded_slashes_keeps_empty_segments_but_routes_match_without_them() {
+    let images = "[[route]]\nname = 'images'\npath = '/v1/images/*'\nreplace_prefix = '/resize'";
+    let (gateway, _server) =
+        echo(&format!("[all_routes]\nencoded_slashes = true\n{images}{ROUTES}")).await;
+
+    for (sent, seen) in [
+        ("/300x200/https://example.com/a.jpg", "/300x200/https://example.com/a.jpg"),
+        ("//a/.//%62//?q=//", "//a//b//?q=//"),
+        ("//v1//images//https://a.test/", "/resize//https://a.test/"),
+    ] {
+        assert_eq!(get(&gateway, sent).await.body, seen);
+    }
+
+    assert_eq!(get(&gateway, "//admin//x").await.status, 401);
+    // URL parsers read `x` as a host.
+    assert_eq!(get(&gateway, "//x/admin").await.status, 400);
+}
+
+#[tokio::test]
+async fn an_empty_upload_has_a_length() {
+    let (gateway, _server) = echo("").await;
+    for rest in ["\r\n", "transfer-encoding: chunked\r\n\r\n0\r\n\r\n"] {
+        let request = format!("PUT / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{rest}");
+        let answer = send_raw(&gateway, &request).await;
+        assert!(answer.contains("seen-content-length: 0\r"), "{answer}");
+    }
+}

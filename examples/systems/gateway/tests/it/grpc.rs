@@ -85,7 +85,7 @@ async fn unary_calls_return_messages_and_statuses() {
 
 #[tokio::test]
 async fn streams_run_in_both_directions_and_may_pause() {
-    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'\n[[route]]\nbuffer_requests = false";
+    let options = "[timeouts]\nrequest_body = '50ms'\nresponse_body = '50ms'";
     let (_gateway, channel) = start(Server::builder(), options).await;
 
     let (sender, mut receiver) = tokio::sync::mpsc::channel(1);

@@ -1,4 +1,4 @@
-//! A tonic server with two annotated APIs: the library of the README, and `transcode/echo.proto`.
+//! A tonic server with two annotated APIs: the library of the manual, and `transcode/echo.proto`.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -46,9 +46,9 @@ pub(crate) fn compile(directory: &Path, arguments: &[&str]) -> Option<PathBuf> {
     Some(output)
 }
 
-/// Returns the code block of the README that begins with this text.
-pub(crate) fn readme_block(start: &str) -> &'static str {
-    let blocks = include_str!("../../README.md").split("```").skip(1).step_by(2);
+/// Returns the code block of the manual that begins with this text.
+pub(crate) fn manual_block(start: &str) -> &'static str {
+    let blocks = include_str!("../../MANUAL.md").split("```").skip(1).step_by(2);
     blocks
         .filter_map(|block| Some(block.split_once('\n')?.1))
         .find(|it| it.starts_with(start))

@@ -30,14 +30,20 @@ async fn gunicorn(address: SocketAddr) -> Site {
     start(command.arg(address.to_string()).current_dir(SITES), address).await
 }
 
-async fn nginx(directory: &Path, address: SocketAddr, upstream: SocketAddr) -> Site {
+/// Starts nginx as a proxy with its default buffers and timeouts. `protocol` is empty, or `http2`.
+pub(crate) async fn nginx(
+    directory: &Path,
+    address: SocketAddr,
+    protocol: &str,
+    upstream: SocketAddr,
+) -> Site {
     let config = format!(
         "daemon off; master_process off; pid nginx.pid;
-         events {{}}
+         events {{ worker_connections 4096; }}
          http {{
-             access_log off; client_max_body_size 100m;
+             access_log off; client_max_body_size 0; proxy_http_version 1.1;
              client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
-             server {{ listen {address}; location / {{ proxy_pass http://{upstream}; }} }}
+             server {{ listen {address} {protocol}; location / {{ proxy_pass http://{upstream}; }} }}
          }}"
     );
     std::fs::write(directory.join("nginx.conf"), config).unwrap();
@@ -101,7 +107,7 @@ async fn slow_clients_delay_others_no_more_than_behind_nginx() {
     let directory = tempfile::tempdir().unwrap();
     let [ours, theirs, peer] = [45, 46, 47].map(free_address);
     let _servers = join_all([ours, theirs].map(gunicorn)).await;
-    let _nginx = nginx(directory.path(), peer, theirs).await;
+    let _nginx = nginx(directory.path(), peer, "", theirs).await;
     let gateway = Process::start(&[], directory.path(), "", ours);
 
     let proxies = [gateway.address, peer];

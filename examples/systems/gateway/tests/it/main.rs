@@ -26,7 +26,7 @@ mod loops;
 mod memory;
 mod no_silence;
 mod observe;
-mod own_faults;
+mod outliers;
 mod pool;
 mod proxy;
 #[path = "../../../../../crates/tower/tests/it/raw_codec.rs"]

@@ -1,4 +1,4 @@
-//! With the default bounds, no client raises the memory of the process by more than 100 MB.
+//! Whatever a client does, the process stays within `bounds.memory`, and serves others.
 
 use std::future::pending;
 use std::time::Duration;
@@ -15,10 +15,13 @@ use tokio::time::{sleep, timeout};
 use crate::observe::Process;
 use crate::support::{Upstream, full, text};
 
-/// As many as `bounds.per_client` allows.
+/// `bounds.memory`, in megabytes. It is small, so that the attacks reach it.
+const TOTAL: u64 = 100;
+
+/// Nearly as many as `bounds.per_client` allows.
 const CONNECTIONS: usize = 1000;
 
-/// A name, options of the gateway, the megabytes of its cache, and the bytes that the client sends on each connection.
+/// A name, options of the gateway, the megabytes of its caches and their copies, and the bytes that the client sends on each connection.
 /// It never reads.
 type Attack = (&'static str, &'static str, u64, fn(usize) -> Vec<u8>);
 
@@ -32,18 +35,21 @@ const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
     faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' } }, { name = 'b' }]";
 
 /// The gate runs the first three.
-const ATTACKS: [Attack; 21] = [
+const ATTACKS: [Attack; 22] = [
     ("tiny frames between ignored ones", UNREAD, 0, |number| {
-        if number % 50 != 0 {
+        if number % 20 != 0 {
             return Vec::new();
         }
-        // The large window only applies after the client has acknowledged the settings.
         let start = [frame(4, 1, 0, &[]), frame(1, 4, 1, &head("POST", "/hang"))].concat();
         let pair = [frame(0, 0, 1, &[0; 256]), frame(0xff, 0, 0, &[0; 16_000])].concat();
-        [http2(0, |_| Vec::new()), start, pair.repeat(1000)].concat()
+        [http2(0, |_| Vec::new()), start, pair.repeat(250)].concat()
     }),
     ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
     ("incomplete uploads", "", 0, |_| upload(1_000_000)),
+    ("frames of one byte", UNREAD, 0, |_| {
+        let upload = [frame(1, 4, 1, &head("POST", "/hang")), frame(0, 0, 1, &[0]).repeat(4000)];
+        [http2(0, |_| Vec::new()), upload.concat()].concat()
+    }),
     ("unread responses", "", 0, |_| http1("GET /large", "")),
     ("incomplete headers", "", 0, |_| format!("GET / HTTP/1.1\r\nx: {}", long(64_000)).into()),
     ("large headers", "", 0, |_| http1("GET /hang", &format!("x: {}\r\n", long(64_000)))),
@@ -76,8 +82,10 @@ const ATTACKS: [Attack; 21] = [
     }),
     ("compression", COMPRESS, 0, |_| http2(0, |id| request(id, "GET", "/large", &[0x90]))),
     ("stored responses", CACHE, 0, |_| http1("GET /large", "")),
-    ("new responses for the cache", CACHE, 67, |number| http1(&format!("GET /large?{number}"), "")),
-    ("stalled copies for three caches", CACHES, 0, |number| {
+    ("new responses for the cache", CACHE, 2 * 67, |number| {
+        http1(&format!("GET /large?{number}"), "")
+    }),
+    ("stalled copies for three caches", CACHES, 3 * 67, |number| {
         http1(&format!("GET /{}/stall?{number}", number % 3), "")
     }),
 ];
@@ -181,7 +189,7 @@ async fn until_steady(process: &Process) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_takes_more_than_100_megabytes() {
+async fn no_attack_exceeds_the_total_or_locks_others_out() {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
     let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..3] };
     let mut failed = Vec::new();
@@ -189,7 +197,8 @@ async fn no_client_takes_more_than_100_megabytes() {
     for (name, options, cache, bytes) in attacks {
         let server = server().await;
         let directory = tempfile::tempdir().unwrap();
-        let process = Process::start(&[], directory.path(), options, server.address);
+        let options = format!("bounds.memory = {TOTAL}_000_000\n{options}");
+        let process = Process::start(&[], directory.path(), &options, server.address);
         process.get("/").await;
         let before = peak_memory(&process);
 
@@ -201,7 +210,7 @@ async fn no_client_takes_more_than_100_megabytes() {
 
         let growth = peak_memory(&process) - before;
         println!("{name}: {growth} MB");
-        if growth > 100 + cache {
+        if growth > TOTAL + cache {
             failed.push((name, growth));
         }
 

@@ -156,23 +156,13 @@ async fn requests_that_the_parser_refuses_are_counted() {
 }
 
 #[tokio::test]
-async fn violations_of_http2_are_counted() {
+async fn violations_of_http2_that_end_a_connection_are_counted() {
     const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    // The first ends only its stream, and the others end the connection.
-    let without_method: &[u8] = &[0, 0, 2, 1, 5, 0, 0, 0, 1, 0x86, 0x84];
     let data_on_stream_0: &[u8] = &[0, 0, 1, 0, 0, 0, 0, 0, 0, 0];
     let invalid_hpack: &[u8] = &[0, 0, 1, 1, 5, 0, 0, 0, 1, 0x80];
 
-    // Data that looks like `RST_STREAM` does not count.
-    let lookalike = [0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 1].repeat(20_000);
-    let server =
-        Upstream::start(move |_| std::future::ready(Response::new(full(lookalike.clone()))));
-    let server = server.await;
-    let gateway = gateway("", &[server.address]).await;
-    let mut client = crate::fairness::http2(gateway.address()).await;
-    read(client.send_request(crate::fairness::target("/")).await.unwrap()).await;
-
-    for (count, frame) in (1..).zip([without_method, data_on_stream_0, invalid_hpack]) {
+    let gateway = gateway("", &[closed_port()]).await;
+    for (count, frame) in (1..).zip([data_on_stream_0, invalid_hpack]) {
         let mut stream = TcpStream::connect(gateway.address()).await.unwrap();
         stream.write_all(&[PREFACE, frame].concat()).await.unwrap();
         let line = format!("gateway_problems_total{{type=\"http2-violation\"}} {count}");
@@ -293,4 +283,33 @@ async fn the_gateway_serves_and_stops_if_nobody_reads_the_log() {
     };
 
     timeout(Duration::from_secs(60), work).await.expect("the gateway stands still");
+}
+
+#[test]
+fn the_log_warns_of_mistakes_in_the_setup() {
+    use std::io::{Read, Write};
+
+    let directory = tempfile::tempdir().unwrap();
+    let options = "console.token = 'the-token'\nbounds.temp_directory = 'buffers'";
+    let buffers = directory.path().join("buffers");
+    std::fs::create_dir(&buffers).unwrap();
+    let mut process = Process::start(&[], directory.path(), options, closed_port());
+    std::fs::remove_dir(buffers).unwrap();
+
+    for (to, header) in [
+        (process.address, "x-forwarded-for: 192.0.2.1"),
+        (process.address, "x-forwarded-for: 192.0.2.2"),
+        (process.console, "authorization: Bearer a-guess"),
+        (process.console, "authorization: Bearer the-token"),
+    ] {
+        let mut stream = std::net::TcpStream::connect(to).unwrap();
+        write!(stream, "POST /reload HTTP/1.1\r\nhost: localhost\r\n{header}\r\n\r\n").unwrap();
+        stream.read_exact(&mut [0]).unwrap();
+    }
+
+    process.terminate();
+    let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
+    for warning in ["client.trusted_proxies", "wrong-token", "bounds.temp_directory"] {
+        assert_eq!(log.matches(warning).count(), 1, "{warning} in {log}");
+    }
 }

@@ -47,7 +47,7 @@ pub(crate) async fn metric(gateway: &Gateway, name: &str) -> u64 {
 pub(crate) struct Process {
     pub(crate) child: Child,
     pub(crate) address: SocketAddr,
-    console: SocketAddr,
+    pub(crate) console: SocketAddr,
 }
 
 impl Process {
@@ -59,7 +59,7 @@ impl Process {
         upstream: impl std::fmt::Display,
     ) -> Self {
         let config = format!(
-            "console.listen = '127.0.0.1:0'\nlimit.enabled = false\ntimeouts.connect = '20s'\n{options}\n\
+            "console.listen = '127.0.0.1:0'\nlimit.enabled = false\n{options}\n\
              [[upstream]]\nid = 'a'\nurl = 'http://{upstream}'"
         );
         std::fs::write(directory.join("gateway.toml"), config).unwrap();

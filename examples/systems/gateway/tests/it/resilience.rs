@@ -245,11 +245,11 @@ async fn stalled_uploads_eject_no_upstream() {
         text("complete")
     })
     .await;
-    let options =
-        format!("{STRICT}[[route]]\nbuffer_requests = false\n[timeouts]\nresponse = '100ms'\n");
+    let options = format!(
+        "{STRICT}[[route]]\nbuffer_requests = false\n[timeouts]\nresponse = '50ms'\nrequest_body = '100ms'\n"
+    );
     let gateway = gateway(&options, &[reader.address]).await;
 
-    // The failures of a single client would not count in any case.
     for client in 1..=6 {
         let stalled = StreamBody::new(futures_util::stream::pending()).boxed();
         let upload = request("/").method("POST").body(stalled).unwrap();

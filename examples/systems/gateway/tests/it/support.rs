@@ -50,6 +50,8 @@ impl Upstream {
         F: Future<Output = Response<Body>> + Send + 'static,
     {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+        // A longer backlog, for bursts of connections.
+        socket2::SockRef::from(&listener).listen(2048).unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(AtomicU64::new(0));
         let answer = Arc::new(answer);

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::grpc_server::{self, State, compile, readme_block};
+use crate::grpc_server::{self, State, compile, manual_block};
 use crate::observe::{assert_fields, why};
 use crate::raw_codec::Raw;
 use crate::support::{Answer, KEY, ask, command, full, gateway, read, request, send, until};
@@ -87,7 +87,7 @@ fn lines(answer: &Answer) -> Vec<Value> {
 #[tokio::test]
 async fn a_tonic_server_with_an_annotated_api_answers_curl() {
     let directory = TempDir::new().unwrap();
-    fs::write(directory.path().join("library.proto"), readme_block("// library.proto")).unwrap();
+    fs::write(directory.path().join("library.proto"), manual_block("// library.proto")).unwrap();
     let Some(descriptor_set) = compile(directory.path(), &["--include_imports", "library.proto"])
     else {
         return;
@@ -97,13 +97,13 @@ async fn a_tonic_server_with_an_annotated_api_answers_curl() {
     }
 
     let (address, _) = grpc_server::start().await;
-    let config = readme_block("# library.toml")
+    let config = manual_block("# library.toml")
         .replace("127.0.0.1:50051", &address.to_string())
         .replace("\"library.pb\"", &format!("'{}'", descriptor_set.display()));
     let gateway = gateway(&format!("[timeouts]\nconnect = '20s'\n{config}"), &[]).await;
 
-    let commands = readme_block("curl localhost:8080/v1/shelves").lines();
-    let outputs = readme_block(r#"{"name":"shelves/1/books/1""#).lines();
+    let commands = manual_block("curl localhost:8080/v1/shelves").lines();
+    let outputs = manual_block(r#"{"name":"shelves/1/books/1""#).lines();
     assert_eq!((commands.clone().count(), outputs.clone().count()), (4, 4));
     for (command, shown) in commands.zip(outputs) {
         let command = command.replace("localhost:8080", &gateway.address().to_string());
@@ -364,9 +364,6 @@ async fn sizes_and_recursion_have_bounds() {
         let body = json!({ "reply": BASE64_STANDARD.encode(reply) });
         assert_eq!(post(body.to_string()).await, (502, json!(13)));
     }
-    // Each child takes 4 bytes on the wire, and about 800 in memory.
-    let children = BASE64_STANDARD.encode([0x4a, 2, 0x10, 1].repeat(100_000));
-    assert_eq!(post(json!({ "reply": children }).to_string()).await, (502, json!(8)));
     assert_eq!(post(json!({ "padding": 1_000_001 }).to_string()).await, (502, json!(8)));
 }
 
@@ -511,4 +508,37 @@ async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
     assert_error("expected `http2 = true` in `a`");
     write("gateway.toml", &config.replace("'api.pb'", "'api.pb', services = ['T']"));
     assert_error("unknown service `T`");
+}
+
+#[tokio::test]
+async fn only_its_length_bounds_a_response() {
+    let Some(echo) = Echo::start("", "[bounds]\nmemory_per_client = 2097152").await else { return };
+
+    // Each child takes 4 bytes on the wire, and about 800 in memory.
+    let children = BASE64_STANDARD.encode([0x4a, 2, 0x10, 1].repeat(5000));
+    let post =
+        request("/items").method("POST").body(full(json!({ "reply": children }).to_string()));
+    let answer = read(send(&echo.gateway, post.unwrap()).await).await;
+    assert_eq!(parse(&answer.body)["children"].as_array().map(Vec::len), Some(5000));
+}
+
+#[tokio::test]
+async fn a_header_whose_name_grpc_forbids_is_dropped() {
+    let Some(echo) = Echo::start("", "").await else { return };
+    ask(&echo.gateway, "GET /any", &[("x$y", "1"), ("x_y", "1")]).await;
+
+    let metadata = echo.server.metadata.lock();
+    assert!(metadata.contains_key("x_y") && !metadata.contains_key("x$y"));
+}
+
+#[test]
+fn the_error_for_a_file_with_editions_names_them() {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("api.pb"), b"\x0a\x0d\x0a\x01a\x62\x08editions").unwrap();
+
+    let file = directory.path().join("gateway.toml").display().to_string();
+    let text = "upstream = [{ id = 'a', url = 'http://a', http2 = true }]\n\
+        route = [{ transcode.descriptor_set = 'api.pb' }]";
+    let error = gateway::Config::parse(&file, text).unwrap_err().to_string();
+    assert!(error.contains("`a` uses editions"), "{error}");
 }

@@ -28,7 +28,12 @@ const SERVERS: [(Dependency, &str); 3] = [
 const TASKS: [&str; 3] = ["--backup", "--check", "--explain"];
 
 pub(super) fn play(description: &Description) -> Result<String> {
-    let readme = fs::read_to_string(description.directory.join("README.md"))?;
+    let mut readme = fs::read_to_string(description.directory.join("README.md"))?;
+    let manual = description.directory.join("MANUAL.md");
+    if manual.exists() {
+        readme += &fs::read_to_string(manual)?;
+    }
+
     let steps = readme::steps(&readme, &description.name);
     ensure!(!steps.is_empty(), "the README has no commands");
 

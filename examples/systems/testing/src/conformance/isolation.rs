@@ -21,9 +21,6 @@ const LATENCY: Duration = Duration::from_millis(300);
 /// and on a busy machine, even the requests within a client's rate limit take all of its CPU time.
 const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(10);
 
-/// By how many bytes the memory of a node may grow, beyond its caches.
-const MEMORY: u64 = 100_000_000;
-
 /// The minimum number of times that the probe runs during an attack, and the pause after each.
 const ROUNDS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(150);
@@ -184,7 +181,7 @@ impl Memory {
     /// `cache` is the size of a cache that only the attacked route fills.
     fn of(deployment: &Deployment<'_, impl System>, cache: u64) -> Result<Self> {
         let before = deployment.nodes.iter().map(|node| node.process().memory("VmRSS"));
-        let bar = MEMORY + deployment.description.caches + cache;
+        let bar = deployment.description.memory + deployment.description.caches + cache;
         Ok(Self { before: before.collect::<Result<_>>()?, bar })
     }
 

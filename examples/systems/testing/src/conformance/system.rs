@@ -83,6 +83,7 @@ pub struct Description {
     pub(super) http2_port: Option<&'static str>,
     pub(super) deadline: Duration,
     pub(super) lease: Duration,
+    pub(super) memory: u64,
     pub(super) caches: u64,
     pub(super) quota: u64,
     pub(super) readme_setup: String,
@@ -115,6 +116,7 @@ impl Description {
             http2_port: None,
             deadline: Duration::from_secs(30),
             lease: Duration::ZERO,
+            memory: 100_000_000,
             caches: 0,
             quota: 1_000_000,
             readme_setup: String::new(),
@@ -197,7 +199,13 @@ impl Description {
         self
     }
 
-    /// Sets the size of the configured caches in bytes, by which memory may grow in addition to 100 MB.
+    /// Sets by how many bytes one client may raise the memory of a node, beyond its caches. The default is 100 MB.
+    pub fn memory(mut self, bytes: u64) -> Self {
+        self.memory = bytes;
+        self
+    }
+
+    /// Sets the size of the configured caches in bytes, by which memory may grow in addition.
     pub fn caches(mut self, bytes: u64) -> Self {
         self.caches = bytes;
         self

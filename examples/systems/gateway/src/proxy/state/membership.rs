@@ -67,8 +67,10 @@ impl State {
 
         let cluster = self.cluster_named(&server.cluster)?;
         let replaced = leases.insert(server, config, Instant::now())?;
+        let is_draining = replaced.iter().any(|old| old.id == server.id)
+            && cluster.balancer.backends().iter().any(|it| it.draining && *it.id == server.id);
         replaced.iter().try_for_each(|old| cluster.remove(&old.id))?;
-        health::watch(&cluster, cluster.add(server, &self.metrics)?, &self.shutdown);
+        health::watch(&cluster, cluster.add(server, is_draining, &self.metrics)?, &self.shutdown);
 
         sources.tell_successor(Change::registered(server, &sources.config));
         Ok(true)

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use futures_util::future::{BoxFuture, FutureExt, Shared};
 use tokio::time::timeout;
-use tokio_util::sync::{CancellationToken, DropGuard};
-use voussoir::balance::{Algorithm, Backend, Balancer, EjectionOptions};
+use voussoir::balance::{Algorithm, Backend, Balancer};
 use voussoir::tower::Balanced;
 
 use super::connector::Connector;
@@ -22,31 +22,22 @@ pub(super) struct Addresses {
     endpoints: Balancer<Arc<Endpoint>>,
     /// The only endpoint, if the host is an IP address.
     fixed: Option<Arc<Endpoint>>,
-    /// Canceled when the wait for the first addresses is over.
-    resolved: CancellationToken,
-    _stop_lookups: DropGuard,
+    lookups: Option<Lookups>,
 }
+
+/// Ready when the wait for the first addresses is over. The lookups continue until it is dropped.
+type Lookups = Shared<BoxFuture<'static, Option<Balanced<Arc<Endpoint>>>>>;
 
 impl Addresses {
     /// Follows the addresses of the host until the result is dropped.
     pub(super) fn follow(connector: Arc<Connector>) -> Self {
-        // Each endpoint finds out itself when it is reachable again, so no request has to serve as a probe.
-        let no_ejection = EjectionOptions::default().max_share(0.0);
-        let endpoints = Balancer::builder(Algorithm::RoundRobin).ejection(no_ejection).build();
-        let endpoints = endpoints.expect("valid options");
-        let resolved = CancellationToken::new();
-        let stop = CancellationToken::new();
-
+        let endpoints = Balancer::builder(Algorithm::RoundRobin).build().expect("valid options");
         let address = connector.host.parse().ok().map(|ip| SocketAddr::new(ip, connector.port));
         let fixed = address.map(|address| Endpoint::start(address, Arc::clone(&connector)));
-        if fixed.is_some() {
-            resolved.cancel();
-        } else {
-            let lookups = follow_name(Arc::clone(&connector), endpoints.clone(), resolved.clone());
-            tokio::spawn(stop.clone().run_until_cancelled_owned(lookups));
-        }
+        let lookups =
+            fixed.is_none().then(|| follow_name(Arc::clone(&connector), endpoints.clone()));
 
-        Self { connector, endpoints, fixed, resolved, _stop_lookups: stop.drop_guard() }
+        Self { connector, endpoints, fixed, lookups }
     }
 
     /// Returns the endpoint whose turn it is, except for those that were `tried`. Unreachable ones come last.
@@ -58,7 +49,10 @@ impl Addresses {
         let is_new = |it: &Backend<Arc<Endpoint>>| !tried.contains(&it.value().address);
         let reachable = self.endpoints.pick_if(|it| is_new(it) && !it.value().is_down());
         let pick = reachable.or_else(|_| self.endpoints.pick_if(is_new)).ok()?;
-        Some(Arc::clone(pick.value()))
+        let endpoint = Arc::clone(pick.value());
+        // Each endpoint finds out itself when it is reachable again, so no request has to serve as a probe.
+        pick.ignore();
+        Some(endpoint)
     }
 
     /// Calls `connect` with one endpoint after the other, until it succeeds.
@@ -67,9 +61,9 @@ impl Addresses {
         mut first: Option<Arc<Endpoint>>,
         connect: impl Fn(Arc<Endpoint>) -> F,
     ) -> Result<T, AttemptError> {
-        if first.is_none() {
+        if let (None, Some(lookups)) = (&first, &self.lookups) {
             // After the timeout, there is no endpoint to try.
-            let _ = timeout(self.connector.timeouts.connect, self.resolved.cancelled()).await;
+            let _ = timeout(self.connector.timeouts.connect, lookups.clone()).await;
         }
 
         let mut tried = Vec::new();
@@ -94,19 +88,9 @@ impl Addresses {
     }
 }
 
-async fn follow_name(
-    connector: Arc<Connector>,
-    endpoints: Balancer<Arc<Endpoint>>,
-    resolved: CancellationToken,
-) {
+fn follow_name(connector: Arc<Connector>, endpoints: Balancer<Arc<Endpoint>>) -> Lookups {
     let name = format!("{}:{}", connector.host, connector.port);
     let endpoint = move |address| Endpoint::start(address, Arc::clone(&connector));
-    let following = Balanced::new(endpoints).follow_dns(name, endpoint).await;
-    resolved.cancel();
-
-    match following {
-        // Dropping the service would end the lookups.
-        Ok(_service) => std::future::pending().await,
-        Err(error) => tracing::error!("{error}"),
-    }
+    let first_lookup = tokio::spawn(Balanced::new(endpoints).follow_dns(name, endpoint));
+    first_lookup.map(|started| started.ok()?.ok()).boxed().shared()
 }

@@ -1,4 +1,4 @@
-//! Only a server's own faults move traffic: neither the requests of one client, nor stale connections.
+//! Outlier detection: each failure counts unless a stale connection explains it, and a wrong ejection is cheap.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -30,8 +30,7 @@ use tokio::time::timeout;
 
 use crate::observe::until_metric;
 use crate::support::{
-    Body, KEY, closed_port, console, full, gateway, get, read, request, send, send_from, until,
-    upstream,
+    Body, closed_port, console, full, gateway, get, read, request, send, send_from, upstream,
 };
 
 /// The ways in which a request can fail at a server that is healthy. The header `x-fail` chooses one.
@@ -52,17 +51,15 @@ const TOPOLOGIES: [(&str, &[(&str, &str)]); 6] = [
 const PATIENT: &str = "[health]\ntimeout = '1m'\n[timeouts]\nconnect = '1m'\nshutdown = '0s'\n";
 
 /// A server that responds with its name, unless the request asks for a failure.
-struct Server {
+pub(crate) struct Server {
     name: &'static str,
     address: SocketAddr,
     /// The ids of the `POST` requests that have arrived, and whether one of them has come twice.
     posts: Arc<Mutex<BTreeSet<String>>>,
     got_post_twice: AtomicBool,
     /// The way in which all requests fail, except for health checks.
-    fault: Mutex<Option<&'static str>>,
+    pub(crate) fault: Mutex<Option<&'static str>>,
     hanging: AtomicU32,
-    /// With this many hanging requests, health checks hang, too.
-    workers: AtomicU32,
     checks: AtomicU32,
     /// Holds the requests for `/together` until all have arrived, so that each needs a connection.
     together: Barrier,
@@ -76,7 +73,11 @@ const TOGETHER: usize = 20;
 type Reply = Result<Response<BoxBody<Bytes, &'static str>>, &'static str>;
 
 impl Server {
-    async fn start(name: &'static str, has_http2: bool, peer: Option<&Self>) -> Arc<Self> {
+    pub(crate) async fn start(
+        name: &'static str,
+        has_http2: bool,
+        peer: Option<&Self>,
+    ) -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Arc::new(Self {
             name,
@@ -85,7 +86,6 @@ impl Server {
             got_post_twice: false.into(),
             fault: Mutex::new(None),
             hanging: 0.into(),
-            workers: u32::MAX.into(),
             checks: 0.into(),
             together: Barrier::new(TOGETHER),
             reset: Notify::new(),
@@ -138,9 +138,6 @@ impl Server {
 
         let is_check = head.uri.path() == "/healthz";
         self.checks.fetch_add(is_check.into(), SeqCst);
-        if is_check && self.hanging.load(SeqCst) >= self.workers.load(SeqCst) {
-            pending::<()>().await;
-        }
 
         let fault = self.fault.lock().filter(|_| !is_check);
         let response = Response::builder();
@@ -167,7 +164,7 @@ impl Server {
         Ok(response.body(full(self.name).map_err(|_| "never").boxed()).unwrap())
     }
 
-    fn config(&self, has_http2: bool, more: &str) -> String {
+    pub(crate) fn config(&self, has_http2: bool, more: &str) -> String {
         let Self { name, address, .. } = self;
         format!(
             "[[upstream]]\nid = '{name}'\nurl = 'http://{address}'\nhttp2 = {has_http2}\n{more}\n"
@@ -177,7 +174,6 @@ impl Server {
 
 /// One combination of a client's behavior and the gateway's options.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent choices")]
 struct Case {
     failure: &'static str,
     topology: (&'static str, &'static [(&'static str, &'static str)]),
@@ -190,8 +186,6 @@ struct Case {
     is_warm: bool,
     /// Whether the client alternates between bad requests and good ones.
     alternates: bool,
-    /// Whether the client tries to look like two, by sending its key only sometimes.
-    has_key: bool,
 }
 
 impl Case {
@@ -233,7 +227,6 @@ impl Case {
             has_http2: random.random(),
             is_warm: random.random(),
             alternates: random.random(),
-            has_key: random.random(),
         }
     }
 
@@ -242,7 +235,7 @@ impl Case {
         let timeout =
             if self.failure == "timeout" { "policy.attempt_timeout = '20ms'" } else { "" };
         let mut options = format!(
-            "{PATIENT}{KEY}[balance]\n{balance}\n\
+            "{PATIENT}[balance]\n{balance}\n\
              [[route]]\nname = 'bad'\npath = '/bad/*'\n{to}\n{route}\n{policy}\n{timeout}\n\
              [[route]]\n{to}\n"
         );
@@ -265,9 +258,6 @@ impl Case {
             .method(self.method)
             .header("x-fail", self.failure)
             .header("idempotency-key", number);
-        if self.has_key && number.is_multiple_of(2) {
-            bad = bad.header("x-api-key", "ada-key");
-        }
         if self.balance.contains("cookie") {
             bad = bad.header("cookie", "server=a");
         }
@@ -311,9 +301,8 @@ impl Case {
         }
         until_metric(&gateway, "gateway_route_in_flight{route=\"bad\"} 0").await;
 
-        assert_eq!(ejections(&gateway).await, 0, "{self:?}");
         let allowed = usize::from(!self.topology.0.is_empty());
-        assert!(visit(&gateway).await <= allowed, "after: {self:?}");
+        testing::until(&format!("{self:?}"), async || visit(&gateway).await <= allowed).await;
         assert!(!servers.iter().any(|server| server.got_post_twice.load(SeqCst)), "{self:?}");
         gateway.stop().await;
     }
@@ -324,7 +313,7 @@ fn unfinished_upload() -> Body {
     BodyExt::boxed(StreamBody::new(start.chain(stream::pending())))
 }
 
-async fn get_from(client: u8, gateway: &Gateway, path: &str) -> (StatusCode, String) {
+pub(crate) async fn get_from(client: u8, gateway: &Gateway, path: &str) -> (StatusCode, String) {
     let visit = request(path).body(full("")).unwrap();
     let answer = read(send_from([127, 0, 1, client], gateway.address(), visit).await).await;
     (answer.status, answer.body)
@@ -341,14 +330,14 @@ async fn visit(gateway: &Gateway) -> usize {
     moved
 }
 
-async fn ejections(gateway: &Gateway) -> u32 {
+pub(crate) async fn ejections(gateway: &Gateway) -> u32 {
     let metrics = console(gateway, "/metrics").await.body;
     let count = metrics.lines().find_map(|line| line.strip_prefix("gateway_ejections_total "));
     count.unwrap().parse().unwrap()
 }
 
 #[tokio::test]
-async fn no_client_moves_the_traffic_of_others() {
+async fn the_bad_requests_of_one_client_fail_no_others_and_move_them_only_briefly() {
     for seed in 0..if testing::is_long() { 10 } else { 1 } {
         println!("seed {seed}");
         let mut random = StdRng::seed_from_u64(seed);
@@ -362,76 +351,8 @@ async fn no_client_moves_the_traffic_of_others() {
 }
 
 #[tokio::test]
-async fn a_client_cannot_aim_at_a_server_that_works_for_others() {
-    let a = Server::start("a", false, None).await;
-    let b = Server::start("b", false, None).await;
-    let options = format!("{PATIENT}[balance]\nalgorithm = 'round_robin'\n");
-    let gateway = gateway(&options, &[a.address, b.address]).await;
-
-    // The servers take turns, so one gets all bad requests, which differ from the good ones only in a header.
-    for round in 0..30 {
-        if round % 10 == 0 {
-            visit(&gateway).await;
-        }
-        send(&gateway, request("/").header("x-fail", "500").body(full("")).unwrap()).await;
-        get(&gateway, "/").await;
-    }
-    assert_eq!(ejections(&gateway).await, 0);
-}
-
-#[tokio::test]
-async fn a_client_cannot_aim_at_a_server_that_has_no_recent_witness() {
-    let a = Server::start("a", false, None).await;
-    let b = Server::start("b", false, None).await;
-    let options = format!("{PATIENT}[balance]\nalgorithm = 'round_robin'\n");
-    let gateway = gateway(&options, &[a.address, b.address]).await;
-
-    // Only one server sees another client, and the other one gets all bad requests.
-    get_from(1, &gateway, "/").await;
-    if testing::is_long() {
-        tokio::time::sleep(Duration::from_secs(11)).await;
-    }
-    for _ in 0..30 {
-        send(&gateway, request("/").header("x-fail", "500").body(full("")).unwrap()).await;
-        get(&gateway, "/").await;
-    }
-    assert_eq!(ejections(&gateway).await, 0);
-}
-
-#[tokio::test]
-async fn health_checks_that_time_out_count_unless_one_client_occupies_the_workers() {
-    let a = Server::start("a", false, None).await;
-    let standby = Server::start("standby", false, None).await;
-    let options = "[health]\ninterval = '50ms'\ntimeout = '100ms'\n[timeouts]\nresponse = '10m'\n"
-        .to_owned()
-        + &standby.config(false, "priority = 1");
-    let gateway = gateway(&options, &[a.address]).await;
-    a.workers.store(2, SeqCst);
-
-    let address = gateway.address();
-    let occupy = |client| {
-        let slow = request("/").header("x-fail", "cancel").body(full("")).unwrap();
-        tokio::spawn(send_from([127, 0, 1, client], address, slow));
-    };
-    let stays_healthy = async |hanging| {
-        testing::until("the requests hang", async || a.hanging.load(SeqCst) == hanging).await;
-        let before = a.checks.load(SeqCst);
-        testing::until("more checks", async || a.checks.load(SeqCst) > before + 6).await;
-        assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
-    };
-
-    [1, 1].into_iter().for_each(occupy);
-    stays_healthy(2).await;
-    occupy(2);
-    stays_healthy(3).await;
-
-    [3, 4].into_iter().for_each(occupy);
-    until(&gateway, "a", "state", "unhealthy").await;
-}
-
-#[tokio::test]
 async fn a_server_that_fails_for_everybody_loses_its_traffic_until_it_recovers() {
-    for (other, clients) in [("priority = 1", 2), ("", 2), ("", 1)] {
+    for (other, clients) in [("priority = 1", 2), ("priority = 1", 1), ("", 2), ("", 1)] {
         let a = Server::start("a", false, None).await;
         let b = Server::start("b", false, None).await;
         let servers = a.config(false, "") + &b.config(false, other);
@@ -504,7 +425,7 @@ async fn with_full_pool(has_http2: bool, options: &str) -> (Gateway, Arc<Server>
     let a = Server::start("a", has_http2, None).await;
     let standby = Server::start("standby", has_http2, Some(&a)).await;
     let servers = a.config(has_http2, "") + &standby.config(has_http2, "priority = 1");
-    let options = format!("{options}[timeouts]\nconnect = '1m'\n{servers}");
+    let options = format!("{options}{servers}");
 
     let gateway = gateway(&options, &[]).await;
     join_all((0..TOGETHER).map(|_| get(&gateway, "/together"))).await;
@@ -552,26 +473,18 @@ async fn connections_that_are_reset_fail_only_the_posts_in_flight() {
 }
 
 #[tokio::test]
-async fn silent_connections_do_not_count_against_their_server() {
-    for has_http2 in [false, true] {
-        let (gateway, a) = with_full_pool(has_http2, UNAIDED).await;
+async fn timeouts_on_silent_connections_do_not_count_against_their_server() {
+    join_all([false, true].map(async |has_http2| {
+        let options = format!("{UNAIDED}[timeouts]\nresponse = '2s'\n");
+        let (gateway, a) = with_full_pool(has_http2, &options).await;
         a.silence.notify_waiters();
 
-        let waiting = join_all((1..=10).map(|client| get_from(client, &gateway, "/")));
-        let impatience = async {
-            until(&gateway, "a", "in_flight", 10).await;
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        };
-        tokio::select! {
-            _ = waiting => unreachable!("the connections are silent"),
-            () = impatience => {}
-        }
-        until(&gateway, "a", "in_flight", 0).await;
-
-        assert_eq!(upstream(&gateway, "a").await["state"], "healthy");
-        let moved = timeout(Duration::from_secs(20), visit(&gateway)).await;
-        assert_eq!(moved.expect("the other old connections are closed"), 0);
-    }
+        let answers = join_all((1..=8).map(|client| get_from(client, &gateway, "/"))).await;
+        assert!(answers.iter().all(|(status, _)| *status == 504), "{answers:?}");
+        assert_eq!(ejections(&gateway).await, 0);
+        assert_eq!(visit(&gateway).await, 0);
+    }))
+    .await;
 }
 
 #[tokio::test]
@@ -605,18 +518,6 @@ async fn a_cluster_that_refuses_connections_loses_its_share() {
 
     let gateway = gateway(&options, &[closed_port()]).await;
     assert_eq!(visit(&gateway).await, 20);
-}
-
-#[tokio::test]
-async fn two_addresses_do_not_eject_a_server_that_works_for_others() {
-    let (gateway, _a) = with_full_pool(false, UNAIDED).await;
-    visit(&gateway).await;
-
-    for number in 0..20 {
-        let bad = request("/").header("x-fail", "500").body(full("")).unwrap();
-        send_from([127, 0, 2, 1 + number % 2], gateway.address(), bad).await;
-    }
-    assert_eq!(ejections(&gateway).await, 0);
 }
 
 #[tokio::test]
