@@ -25,7 +25,7 @@ pub use clients::{client, has_clients, has_python, installed, program, python, r
 pub use faults::{FakeClock, SmallDisk};
 pub use load::{Load, load};
 pub use program::{Data, Program};
-pub use release::is_optimized;
+pub use release::{executable, is_optimized};
 pub use requests::{answer, ok, status};
 
 /// Returns whether `VOUSSOIR_LONG` asks for large runs and benchmarks.

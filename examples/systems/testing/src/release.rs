@@ -11,7 +11,7 @@ pub fn is_optimized() -> bool {
 }
 
 /// Returns the path of the program to run: the one of the same name in the directory `VOUSSOIR_RELEASE`, or else `path`.
-pub(crate) fn executable(path: &str) -> String {
+pub fn executable(path: &str) -> String {
     let Some(directory) = env::var_os("VOUSSOIR_RELEASE") else {
         return path.to_owned();
     };

@@ -6,6 +6,10 @@ use std::net::{SocketAddr, TcpListener};
 
 use listenfd::ListenFd;
 use parking_lot::Mutex;
+use socket2::SockRef;
+
+/// The number of connections that may wait to be accepted. With tokio's 128, the kernel resets some of a burst.
+const BACKLOG: i32 = 4096;
 
 /// The listeners that the process got at its start and has not used yet.
 static INHERITED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
@@ -36,8 +40,11 @@ pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
         index.map(|index| all.swap_remove(index))
     };
 
-    match inherited {
-        Some(listener) => listener.set_nonblocking(true).map(|()| listener),
-        None => tokio::net::TcpListener::bind(address).await?.into_std(),
+    if let Some(listener) = inherited {
+        return listener.set_nonblocking(true).map(|()| listener);
     }
+
+    let listener = tokio::net::TcpListener::bind(address).await?;
+    SockRef::from(&listener).listen(BACKLOG)?;
+    listener.into_std()
 }

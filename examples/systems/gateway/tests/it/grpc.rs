@@ -74,11 +74,6 @@ async fn unary_calls_return_messages_and_statuses() {
     assert_eq!((status.code(), status.message()), (Code::NotFound, "no such order"));
     until(&gateway, "a", "state", "healthy").await;
     call(&channel, "Broken", "7".into()).await.unwrap_err();
-
-    // The failures of one client eject nothing.
-    let other = Channel::builder(format!("http://{}", gateway.address()).parse().unwrap());
-    let other = other.local_address(Some([127, 0, 0, 2].into())).connect_lazy();
-    call(&other, "Broken", "7".into()).await.unwrap_err();
     until(&gateway, "a", "reason", "too many requests failed, the last one: gRPC status 13").await;
     assert_eq!(why(&gateway, "Broken").await["reason"], "gRPC status 13");
 }

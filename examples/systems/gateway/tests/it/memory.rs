@@ -25,6 +25,10 @@ const CONNECTIONS: usize = 1000;
 /// It never reads.
 type Attack = (&'static str, &'static str, u64, fn(usize) -> Vec<u8>);
 
+/// The megabytes of a cache, and of the copies that it is making, whose buffers grow by doubling.
+const STORED: u64 = 67;
+const COPIES: u64 = 2 * STORED;
+
 const COMPRESS: &str = "all_routes.compress = true";
 const CACHE: &str = "all_routes.cache = true";
 const STREAM: &str = "all_routes = { buffer_requests = false, buffer_responses = false }";
@@ -82,10 +86,10 @@ const ATTACKS: [Attack; 22] = [
     }),
     ("compression", COMPRESS, 0, |_| http2(0, |id| request(id, "GET", "/large", &[0x90]))),
     ("stored responses", CACHE, 0, |_| http1("GET /large", "")),
-    ("new responses for the cache", CACHE, 2 * 67, |number| {
+    ("new responses for the cache", CACHE, STORED + COPIES, |number| {
         http1(&format!("GET /large?{number}"), "")
     }),
-    ("stalled copies for three caches", CACHES, 3 * 67, |number| {
+    ("stalled copies for three caches", CACHES, 3 * COPIES, |number| {
         http1(&format!("GET /{}/stall?{number}", number % 3), "")
     }),
 ];

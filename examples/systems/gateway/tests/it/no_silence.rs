@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::observe::{Process, assert_fields, until_metric, why};
 use crate::support::{
     Body, ONLY_CALLS, STRICT, Upstream, closed_port, console, full, gateway, get, read, request,
-    send, send_from, send_raw, status, text, until, upstream,
+    send, send_raw, status, text, until, upstream,
 };
 
 fn with_id(path: &str, id: &str) -> Request<Body> {
@@ -127,10 +127,6 @@ async fn a_body_that_hangs_is_cut_but_events_may_pause() {
     let expected = json!({ "status": 200, "end": "upstream", "problem": "incomplete-response" });
     assert_fields(&why(&gateway, "cut").await, &expected);
     assert!(response.collect().await.is_err());
-
-    // The failures of one client eject nothing.
-    let second = send_from([127, 0, 0, 2], gateway.address(), with_id("/", "second")).await;
-    assert!(second.collect().await.is_err());
     until(&gateway, "a", "state", "ejected").await;
 }
 

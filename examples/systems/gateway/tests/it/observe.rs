@@ -66,7 +66,7 @@ impl Process {
 
         let mut child = Command::new("env")
             .args(wrapper)
-            .arg(env!("CARGO_BIN_EXE_gateway"))
+            .arg(testing::executable(env!("CARGO_BIN_EXE_gateway")))
             .args("--config gateway.toml --listen 127.0.0.1:0 --workers 1".split(' '))
             .current_dir(directory)
             .stdout(Stdio::piped())

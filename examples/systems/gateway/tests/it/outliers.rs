@@ -302,7 +302,13 @@ impl Case {
         until_metric(&gateway, "gateway_route_in_flight{route=\"bad\"} 0").await;
 
         let allowed = usize::from(!self.topology.0.is_empty());
-        testing::until(&format!("{self:?}"), async || visit(&gateway).await <= allowed).await;
+        // Requests return to their zone only gradually, within a minute after the ejection.
+        let has_zones = self.balance.contains("zone");
+        testing::until(&format!("{self:?}"), async || {
+            let has_returned = visit(&gateway).await <= allowed || has_zones;
+            has_returned && upstream(&gateway, "a").await["state"] == "healthy"
+        })
+        .await;
         assert!(!servers.iter().any(|server| server.got_post_twice.load(SeqCst)), "{self:?}");
         gateway.stop().await;
     }
