@@ -4,10 +4,9 @@
 //! use common::routes::{Routes, get};
 //! use common::accounts::{self, Account, AccountOptions, Accounts};
 //! use common::{Error, Options, Page, Running, Server, Shutdown};
-//! use common::db::Db;
 //!
 //! async fn start(options: Options, users: AccountOptions) -> Result<Running, Error> {
-//!     let db = Db::open(&options.store("hello")?, &[accounts::SCHEMA]).await?;
+//!     let db = options.open_db("hello", &[accounts::SCHEMA]).await?;
 //!     let accounts = Accounts::new(db, "hello")?;
 //!     let welcome = accounts.set_up(&users).await?;
 //!     let script = "const { name } = await signedIn; document.body.append(`Hello, ${name}`);";
@@ -85,38 +84,7 @@ pub use tokens::random_token;
 use crate::db::Schema;
 
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: Schema = Schema::new("accounts", &[TABLES, REVOCATIONS, SECRETS]);
-
-const TABLES: &str = "
-create table accounts(name text primary key, role text not null, password text);
-create table account_tokens(
-    hash text primary key,
-    account text not null,
-    purpose text not null,
-    issued bigint not null,
-    expires bigint
-);
-create index account_tokens_account on account_tokens(account, issued);
-";
-
-const REVOCATIONS: &str = "
-update accounts set role = 'user' where role = 'person';
-alter table accounts add column generation bigint not null default 0;
-alter table accounts add column disabled bigint not null default 0;
-alter table account_tokens add column grantor text;
-alter table account_tokens add column parent text;
-create index account_tokens_grantor on account_tokens(grantor);
-create index account_tokens_parent on account_tokens(parent);
-create table account_devices(
-    account text not null,
-    hash text not null,
-    is_browser bigint not null,
-    expires bigint not null,
-    primary key (account, hash)
-);
-";
-
-const SECRETS: &str = "create table account_secrets(name text primary key, value text not null);";
+pub const SCHEMA: Schema = Schema::new("accounts", &[include_str!("accounts/migrations/1.sql")]);
 
 /// Tags for [`Page::with_head`](crate::Page::with_head) that ask for name and password if necessary, and add
 /// buttons for changing the password and for signing out to the `<header>`. In the script of the page, `await signedIn`

@@ -6,6 +6,7 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use crate::problem::within_limit;
 use crate::{ClientInfo, Problem};
 
+/// Enough for an operator with a wrong key in a script, and far too few to find a key.
 const GUESSES_PER_MINUTE: u32 = 30;
 
 /// An API key, with brute-force protection: a node accepts 30 wrong keys per minute from each network.

@@ -173,9 +173,13 @@ async fn check_objects(
     original: &Database,
     report: &mut Report,
 ) -> Result<(), Error> {
-    let missing: Vec<_> = names.iter().filter(|name| !has_content(&directory.join(name))).collect();
-    writeln!(report.text, "objects: {} of {}, checked", names.len() - missing.len(), names.len())?;
-    if missing.is_empty() {
+    let (present, missing): (Vec<_>, Vec<_>) =
+        names.iter().partition(|name| has_content(&directory.join(name)));
+    writeln!(report.text, "objects: {} of {}, checked", present.len(), names.len())?;
+
+    let prefixes: Vec<_> =
+        present.into_iter().filter(|name| directory.join(name).is_dir()).collect();
+    if missing.is_empty() && prefixes.is_empty() {
         return Ok(());
     }
 
@@ -187,6 +191,11 @@ async fn check_objects(
         } else {
             writeln!(report.text, "left out: the object {name}, deleted during the backup")?;
         }
+    }
+
+    // The copy may have met a prefix whose deletion was half done.
+    for name in prefixes.into_iter().filter(|name| !still_needed.contains(*name)) {
+        writeln!(report.text, "left out: possibly a part of {name}, deleted during the backup")?;
     }
     Ok(())
 }

@@ -51,15 +51,18 @@
 //!
 //! # Fairness
 //!
-//! Reads and writes have separate connections, so writes that wait for a lock never delay a read. Each pool is behind a
-//! fair [`Bulkhead`](voussoir::breaker::Bulkhead), whose key is the [current client](crate::client): the client that
+//! Reads and writes have separate shares of the connections, so writes that wait for a lock delay no read. Each share is a
+//! fair [`Bulkhead`], whose key is the [current client](crate::client): the client that
 //! has used the connections for the least time goes next. A statement runs in a task that holds the permit, so a
 //! client that disconnects still pays for the work that it has started.
 //!
 //! | | reads | writes |
 //! |---|---|---|
 //! | SQLite | 4 connections | 1 connection, with group commit |
-//! | PostgreSQL | 8 connections | 8 connections |
+//! | PostgreSQL | half of `--store-connections`: 8 by default | the other half |
+//!
+//! If PostgreSQL has no free connection, reads and writes wait in one line for those that the pool already has. So do not
+//! use the `Db` while you hold a [`Tx`]. The pool closes connections that were idle for 30 s, except for one.
 //!
 //! With SQLite, writes that grow the file leave a [reserve](crate::disk) of disk space.
 //!
@@ -76,6 +79,12 @@
 //!
 //! The lock timeout is shorter than the timeout of an idle transaction. So if a node freezes, its waiting transactions
 //! end before the one that has the lock, and the other nodes wait for one timeout instead of one per transaction.
+//!
+//! # Query plans
+//!
+//! Each connection to PostgreSQL sets `enable_seqscan = off`, because a statement that was planned for an empty job queue
+//! would otherwise read all rows of a full one. That is a crude remedy. It suits these systems, whose frequent queries all
+//! have an index, but do not copy it into a service that runs reports.
 //!
 //! # Metrics
 //!
@@ -104,6 +113,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use voussoir::breaker::Bulkhead;
 
 pub use self::batcher::Batcher;
 use self::connection::Connector;
@@ -131,6 +141,9 @@ use crate::{Error, disk};
 /// The default statement timeout.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The default size of the pool for PostgreSQL. Five nodes fit into the server's default limit of 100 connections.
+pub(crate) const POOL_SIZE: u16 = 16;
+
 /// A database. Cloning is cheap.
 ///
 /// A single statement needs no transaction, and takes one round trip. Reads see every write that has returned, and a
@@ -143,7 +156,8 @@ pub struct Db {
 
 struct Shared {
     connector: Arc<Connector>,
-    reads: Arc<Pool>,
+    pool: Arc<Pool>,
+    reads: Bulkhead,
     writes: Writes,
     health: Arc<Health>,
     identity: Mutex<Identity>,
@@ -154,7 +168,7 @@ struct Shared {
 
 enum Writes {
     Sqlite(Arc<Writer>),
-    Postgres(Arc<Pool>),
+    Postgres(Bulkhead),
 }
 
 /// The options of one handle.
@@ -170,22 +184,44 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database is not available within 10 s, rejects a step, or is newer than a schema.
+    /// Returns an error if the database is not available within 10 s, rejects a step, is newer than a schema, or has
+    /// another format.
     pub async fn open(url: &str, schemas: &[Schema]) -> Result<Self, DbError> {
+        Self::open_with_pool_size(url, schemas, POOL_SIZE).await
+    }
+
+    /// Like [`open`](Self::open), but with up to `size` pooled connections to PostgreSQL instead of 16. Half of them are
+    /// for writes. SQLite ignores the size.
+    ///
+    /// # Errors
+    ///
+    /// Also returns an error if `size` is less than 2.
+    pub async fn open_with_pool_size(
+        url: &str,
+        schemas: &[Schema],
+        size: u16,
+    ) -> Result<Self, DbError> {
+        if size < 2 {
+            return Err(DbError::invalid(format!("invalid pool size {size}: expected 2 or more")));
+        }
+
         let connector = Arc::new(Connector::new(url)?);
         let first = connector.connect_at_start().await?;
 
+        let pool = Pool::new(&connector);
+        let size = u32::from(size);
         let (readers, writes) = match connector.dialect() {
             Dialect::Sqlite => (4, Writes::Sqlite(Writer::new(&connector))),
-            Dialect::Postgres => (8, Writes::Postgres(Pool::new(&connector, 8))),
+            Dialect::Postgres => (size.div_ceil(2), Writes::Postgres(work::turns(size / 2))),
         };
 
         let disk_reserve = connector.file().map_or(0, disk::reserve_of);
         let closed = CancellationToken::new();
         let shared = Shared {
-            reads: Pool::new(&connector, readers),
+            reads: work::turns(readers),
             writes,
-            health: Health::watch(&connector, first, &closed),
+            health: Health::watch(&pool, first, &closed),
+            pool,
             connector,
             identity: Mutex::default(),
             _close_on_drop: closed.clone().drop_guard(),
@@ -340,8 +376,8 @@ impl Db {
     ///
     /// Returns an error if a conflicting node still runs after 8 s, or if the database is not available.
     pub async fn join_nodes(&self, has_redis: bool) -> Result<(), Error> {
-        let Shared { connector, health, closed, .. } = &*self.shared;
-        nodes::join(connector, health, has_redis, closed).await
+        let Shared { pool, health, closed, .. } = &*self.shared;
+        nodes::join(pool, health, has_redis, closed).await
     }
 
     fn dialect(&self) -> Dialect {
@@ -354,7 +390,8 @@ impl Db {
 
     async fn run(&self, statement: Statement) -> Result<Output, DbError> {
         if statement.is_read() {
-            return self.shared.reads.start(Work::Statement(statement), self.limits).await?.await;
+            let Shared { pool, reads, .. } = &*self.shared;
+            return pool.start(reads, Work::Statement(statement), self.limits).await?.await;
         }
         self.start(Work::Statement(statement)).await?.await
     }
@@ -367,7 +404,7 @@ impl Db {
 
         match &self.shared.writes {
             Writes::Sqlite(writer) => writer.start(work, self.limits).await,
-            Writes::Postgres(pool) => pool.start(work, self.limits).await,
+            Writes::Postgres(turns) => self.shared.pool.start(turns, work, self.limits).await,
         }
     }
 }

@@ -85,14 +85,7 @@ use crate::db::{Db, Schema};
 use crate::{Shutdown, disk};
 
 /// The tables of this module. Add them to the schema of the system.
-pub const SCHEMA: Schema = Schema::new(
-    "jobs",
-    &[
-        include_str!("jobs/migrations/1-jobs.sql"),
-        include_str!("jobs/migrations/2-keys.sql"),
-        include_str!("jobs/migrations/3-turns.sql"),
-    ],
-);
+pub const SCHEMA: Schema = Schema::new("jobs", &[include_str!("jobs/migrations/1.sql")]);
 
 /// A kind of work. It is stored as JSON, so a new version of the type must still read the old form.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {

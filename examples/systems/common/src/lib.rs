@@ -1,4 +1,8 @@
-//! The code that the example systems share. It is not a framework: a system may ignore any module.
+//! The small framework of the example systems. It owns their `main`, their HTTP server, their router, and their SQL dialect.
+//! It is not published, and you do not need it to use voussoir.
+//!
+//! Three task-local values accompany a request: the [`client`], the [`trace`], and the access to the [`disk`] reserve.
+//! `tokio::spawn` loses them, unless you use [`client::inherit`] and [`trace::within`].
 //!
 //! | module | task |
 //! |---|---|

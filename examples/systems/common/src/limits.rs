@@ -19,7 +19,7 @@ use crate::Error;
 ///
 /// # Errors
 ///
-/// Returns an error if the URL, the password, or the ACL is wrong.
+/// Returns an error if the URL, the certificate, the password, or the ACL is wrong.
 pub async fn connect(url: &str) -> Result<Redis, Error> {
     let redis = match Redis::connect(url).await {
         Ok(redis) => redis,

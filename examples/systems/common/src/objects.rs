@@ -10,9 +10,9 @@
 //!
 //! | The location | [`Options::open`] |
 //! |---|---|
-//! | is empty | marks it |
-//! | has no mark, is the default directory, and holds only names of the layout | marks it if an older version has used the database, and fails otherwise |
-//! | has any other content and no mark | fails |
+//! | is empty, and the database has no location yet | marks it, and the database remembers it |
+//! | is not the one that the database remembers, such as an empty mount point | fails |
+//! | has content, but no mark | fails |
 //! | belongs to another system or database | fails |
 //! | belongs to the database of which this one is a restored backup or a copy | reads and adds objects, but deletes and replaces none |
 //! | is the copy within a backup | marks it |

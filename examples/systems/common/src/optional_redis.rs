@@ -19,8 +19,8 @@ impl OptionalRedis {
     ///
     /// # Errors
     ///
-    /// Returns an error if the URL, the password, or the ACL is wrong, or if this program was built without the feature
-    /// `redis`.
+    /// Returns an error if the URL, the certificate, the password, or the ACL is wrong, or if this program was built
+    /// without the feature `redis`.
     #[cfg_attr(not(feature = "redis"), expect(clippy::unused_async))]
     pub async fn connect(url: Option<&str>) -> Result<Self, Error> {
         match url {
@@ -33,6 +33,16 @@ impl OptionalRedis {
                 redis: None,
             }),
         }
+    }
+
+    /// Finds a wrong setup at startup. It is for a system that only has a [`Broadcast`](crate::Broadcast), which connects in
+    /// the background.
+    ///
+    /// # Errors
+    ///
+    /// Returns the errors of [`connect`](Self::connect).
+    pub async fn check(url: Option<&str>) -> Result<(), Error> {
+        Self::connect(url).await.map(drop)
     }
 
     /// Returns the connection, if there is one.

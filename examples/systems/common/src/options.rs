@@ -7,6 +7,8 @@ use std::process::ExitCode;
 
 use clap::{ArgMatches, Args, Command, FromArgMatches, Parser};
 
+#[cfg(feature = "store")]
+use crate::db::{Db, POOL_SIZE, Schema};
 use crate::server::{ServerOptions, Signal};
 use crate::{Error, Registration, Running, server, start_log};
 
@@ -20,10 +22,13 @@ pub struct Options {
     /// Directory for the data
     #[arg(long, value_name = "DIRECTORY", default_value = "data")]
     pub data: PathBuf,
-    /// Database, such as `postgres://user@host/name` [default: a SQLite file]
+    /// Database, such as `postgres://user@host/name?sslmode=verify-full` [default: a SQLite file]
     #[arg(long, value_name = "URL")]
     pub store: Option<String>,
-    /// Redis, which connects several nodes, such as `redis://host`
+    /// Size of this node's pool of connections to PostgreSQL. A node needs up to two more [default: 16]
+    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(2..))]
+    pub store_connections: Option<u16>,
+    /// Redis, which connects several nodes, such as `redis://host`, or `rediss://host` for TLS
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
     /// Copy the data to a new directory and exit. The system may be running
@@ -41,19 +46,21 @@ impl Options {
         self.listen.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, default_port).into())
     }
 
-    /// Returns the database: the given one, or the SQLite file `name.db` in the data directory, which it
-    /// creates.
+    /// Opens the database: the given one, or the SQLite file `name.db` in the data directory, which it creates.
     ///
     /// # Errors
     ///
-    /// Returns an error if the data directory cannot be created, or is an incomplete backup.
+    /// Returns an error if the data directory cannot be created or is an incomplete backup, and the errors of
+    /// [`Db::open`].
     #[cfg(feature = "store")]
-    pub fn store(&self, name: &str) -> Result<String, Error> {
+    pub async fn open_db(&self, name: &str, schemas: &[Schema]) -> Result<Db, Error> {
         if self.store.is_none() {
             std::fs::create_dir_all(&self.data)
                 .map_err(|error| format!("cannot create {}: {error}", self.data.display()))?;
         }
-        self.store_url(name)
+
+        let size = self.store_connections.unwrap_or(POOL_SIZE);
+        Ok(Db::open_with_pool_size(&self.store_url(name)?, schemas, size).await?)
     }
 
     /// Fails unless the database exists, and creates nothing. Call it before a command that only inspects the data,
@@ -64,7 +71,7 @@ impl Options {
     /// Returns an error if the database is missing, has no tables, or is not available.
     #[cfg(feature = "store")]
     pub async fn require_store(&self, name: &str) -> Result<(), Error> {
-        if crate::Db::exists(&self.store_url(name)?).await? {
+        if Db::exists(&self.store_url(name)?).await? {
             return Ok(());
         }
         Err(format!("there is no database of {name}: check `--data` and `--store`").into())
@@ -125,7 +132,7 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 ///
 /// Prints `ready on http://ADDRESS` when the system serves requests. Adds the options of [`Registration`]. With
 /// the feature `store`, it also handles `--backup`, and leaves the SQLite database as one complete file. Both expect that the
-/// command has the name that the system gives to `Options::store`.
+/// command has the name that the system gives to `Options::open_db`.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
 where
     O: Parser,

@@ -18,8 +18,8 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; connect-src
                       img-src 'self' data: blob:; media-src 'self' blob:; \
                       base-uri 'none'; frame-ancestors 'none'; script-src";
 
-/// The start of the shared header. In the arcade, a link replaces it.
-const BRAND: &str = "<span class=\"brand\">voussoir</span>";
+/// The name of a type of voussoir, and a file that uses it.
+type Primitive = (&'static str, &'static str);
 
 /// A page. Cloning it is cheap, so a route can be `get(async || page)`.
 ///
@@ -29,6 +29,7 @@ const BRAND: &str = "<span class=\"brand\">voussoir</span>";
 pub struct Page {
     html: Bytes,
     policy: String,
+    primitives: &'static [Primitive],
 }
 
 impl Page {
@@ -43,7 +44,7 @@ impl Page {
              <body>\n{body}<script type=\"module\">{script}</script>\n</body>\n</html>\n"
         );
 
-        let mut page = Self { html: html.into(), policy: POLICY.to_owned() };
+        let mut page = Self { html: html.into(), policy: POLICY.to_owned(), primitives: &[] };
         page.allow(HELPERS);
         page.allow(script);
         page
@@ -66,24 +67,27 @@ impl Page {
     }
 
     /// Adds the header that all systems share. It names the primitives that the page shows, each with the file in
-    /// `examples/systems` that uses it, such as `("Cache", "shortener/src/cache.rs")`. In the arcade, it also links back.
+    /// `examples/systems` that uses it, such as `("Cache", "shortener/src/cache.rs")`. In the arcade, it links to these
+    /// files, and back.
     #[must_use]
-    pub fn with_primitives(mut self, primitives: &[(&'static str, &'static str)]) -> Self {
-        let mut header = format!("<body>\n<div id=\"tour\" role=\"navigation\">{BRAND}");
-        for (name, file) in primitives {
-            header.extend([
-                "<span class=\"primitive\">",
-                name,
-                " <small>",
-                file,
-                "</small></span>",
-            ]);
-        }
-        header.push_str("</div>");
+    pub fn with_primitives(self, primitives: &'static [Primitive]) -> Self {
+        Self { primitives, ..self }
+    }
 
-        let html = String::from_utf8_lossy(&self.html);
-        self.html = html.replacen("<body>", &header, 1).into();
-        self
+    fn header(&self) -> String {
+        let arcade = arcade::url();
+        let item = |class: &str, path: &str, content: &str| match &arcade {
+            Some(url) => format!("<a class=\"{class}\" href=\"{url}{path}\">{content}</a>"),
+            None => format!("<span class=\"{class}\">{content}</span>"),
+        };
+
+        let mut items =
+            item("brand", "", if arcade.is_some() { "← voussoir arcade" } else { "voussoir" });
+        for (name, file) in self.primitives {
+            let content = format!("{name} <small>{file}</small>");
+            items += &item("primitive", &format!("source/{file}"), &content);
+        }
+        format!("<div id=\"tour\" role=\"navigation\">{items}</div>")
     }
 
     fn allow(&mut self, script: &str) {
@@ -96,9 +100,9 @@ impl Page {
 impl IntoResponse for Page {
     fn into_response(mut self) -> Response {
         // Not earlier, because the arcade only has an address after its gateway has created its page.
-        if let Some(url) = arcade::url() {
-            let link = format!("<a class=\"brand\" href=\"{url}\">← voussoir arcade</a>");
-            self.html = String::from_utf8_lossy(&self.html).replacen(BRAND, &link, 1).into();
+        if !self.primitives.is_empty() {
+            let start = format!("<body>\n{}", self.header());
+            self.html = String::from_utf8_lossy(&self.html).replacen("<body>", &start, 1).into();
         }
 
         let policy = [(CONTENT_SECURITY_POLICY, self.policy)];

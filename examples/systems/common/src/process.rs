@@ -33,7 +33,7 @@ pub fn registry() -> Registry {
     all
 }
 
-/// Adds the tasks and, on Linux, the CPU time, memory, and open files.
+/// Adds the tasks, the dropped log lines, and, on Linux, the CPU time, memory, and open files.
 pub fn register_usage(all: &mut Registry) {
     all.sub_registry_with_prefix("process").register_collector(Box::new(Usage));
 }
@@ -51,6 +51,9 @@ impl Collector for Usage {
             let tasks = runtime.metrics().num_alive_tasks() as u64;
             encode("tasks", "Tasks of tokio", &ConstGauge::new(tasks))?;
         }
+
+        let dropped = ConstCounter::new(crate::log::dropped_lines());
+        encode("dropped_log_lines", "Lines that the output was too slow for", &dropped)?;
 
         let Some((seconds, bytes, files)) = read_usage() else { return Ok(()) };
         encode("cpu_seconds", "CPU time", &ConstCounter::new(seconds))?;

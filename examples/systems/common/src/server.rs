@@ -18,6 +18,18 @@
 //!
 //! A handler runs to completion even if its client disconnects, and keeps its permits until then. Otherwise, a client
 //! could start any amount of work. If work outlives the handler, move the `Extension<RequestPermit>` into it.
+//!
+//! # Why not `BulkheadLayer` and `TimeoutLayer`?
+//!
+//! For short requests, use those layers, as `suggest/src/api/load_shedding.rs` does. This server uses
+//! [`Bulkhead`](voussoir::breaker::Bulkhead) directly, because it must also fit uploads, streams, and long writes:
+//!
+//! | The layers | This server | Why |
+//! |---|---|---|
+//! | the timeout includes the upload | the deadline leaves it out, and the body has a minimum speed | a large file can take hours |
+//! | a disconnect cancels the handler, and frees its permit | the handler finishes with its permit | a write has steps after its commit, such as invalidating a cache |
+//! | a permit ends with the response at the latest | a permit can last as long as an upgraded connection | WebSockets need a limit |
+//! | each rejection by the bulkhead has status 503 | a client that has used up its share gets 429 | the service is healthy, so a proxy must not count a failure |
 
 mod admission;
 mod body;

@@ -67,7 +67,6 @@ impl Account {
 pub enum Role {
     /// Acts only for itself.
     #[default]
-    #[serde(alias = "person")]
     User,
     /// Also acts for other accounts.
     Service,

@@ -53,8 +53,11 @@ impl Guesses {
     pub(super) fn new() -> Self {
         let limiter = |guesses| RateLimiter::new(TokenBucket::per_minute(guesses));
         Self {
+            // More typos than a user makes.
             pairs: limiter(10),
+            // An office shares one address.
             networks: limiter(60),
+            // More than one network may guess, so it cannot lock an account alone.
             accounts: limiter(100),
             warnings: limiter(1),
         }

@@ -129,8 +129,11 @@ impl Passwords {
         getrandom::fill(&mut secret)?;
 
         Ok(Self {
+            // A hash occupies a core and megabytes of memory. One client gets only one of the two threads, and a longer
+            // queue would hardly drain within the wait.
             threads: Bulkhead::builder(2).max_per_key(1).queue(128, MAX_WAIT).build(),
             guesses: Guesses::new(),
+            // More than two threads can hash before the first entry expires.
             matches: Cache::builder(10_000).ttl(CACHED_FOR).build()?,
             secret,
         })

@@ -25,7 +25,7 @@ use crate::{Error, Shutdown};
 
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The timeout for calls to Redis.
+/// The timeout for calls to Redis. No request waits for them, and a false alarm makes all readers poll, so it is long.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The backoff after a failure.

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 use voussoir::breaker::CircuitBreaker;
 
 use super::dialect::tokens;
-use super::{DbError, Dialect, FromRow, FromSql, Row, TIMEOUT, Type, Value, metrics};
+use super::{DbError, Dialect, FromRow, FromSql, Row, TIMEOUT, Type, Value, metrics, schema};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -124,8 +124,11 @@ impl Connector {
         };
 
         let breaker = CircuitBreaker::builder()
+            // A pool connects too rarely for a rule that needs many calls.
             .consecutive_failures(3)
+            // A probe is cheap, and each second of waiting prolongs the outage.
             .open_for(Duration::from_secs(1))
+            // One connection proves that the server is back.
             .half_open_calls(1)
             .build()
             .map_err(DbError::invalid)?;
@@ -152,24 +155,36 @@ impl Connector {
             self.breaker.try_acquire().map_err(|open| DbError::unavailable(open).counted())?;
 
         let connection = self.connect_anyway().await;
-        match connection {
-            Ok(_) => permit.success(),
-            Err(_) => permit.failure(),
+        match &connection {
+            Err(error) if !error.is_connection_limit() => permit.failure(),
+            _ => permit.success(),
         }
         connection
     }
 
-    /// Opens the first connection.
+    /// Opens the first connection, and checks the format of the database.
     pub(super) async fn connect_at_start(self: &Arc<Self>) -> Result<Connection, DbError> {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
-            match self.connect_anyway().await {
+            match self.connect_and_prepare().await {
+                Err(error) if error.is_tls() => return Err(error),
                 Err(DbError::Unavailable(_) | DbError::Timeout) if Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
                 result => return result,
             }
         }
+    }
+
+    async fn connect_and_prepare(self: &Arc<Self>) -> Result<Connection, DbError> {
+        let mut connection = self.connect_anyway().await?;
+        schema::check_format(&mut connection, self.dialect()).await?;
+
+        // After the check, because the mode is stored in the file.
+        if self.dialect() == Dialect::Sqlite {
+            connection.script("pragma journal_mode = wal").await?;
+        }
+        Ok(connection)
     }
 
     /// Opens a connection, even if the circuit breaker is open.
@@ -196,8 +211,8 @@ impl Connector {
 
                 // Without `secure_delete`, deleted rows stay readable in the file. Without the size limit, one large
                 // write would leave a large write-ahead log behind permanently.
-                let settings = "pragma journal_mode = wal; pragma synchronous = full; \
-                                pragma secure_delete = on; pragma journal_size_limit = 8388608";
+                let settings = "pragma synchronous = full; pragma secure_delete = on; \
+                                pragma journal_size_limit = 8388608";
                 connection.execute(settings).await?;
 
                 let deadline = Arc::new(Mutex::new(Instant::now()));

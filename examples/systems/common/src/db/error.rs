@@ -1,5 +1,6 @@
 //! Database errors, classified by how a caller should react.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use thiserror::Error;
@@ -68,6 +69,24 @@ impl DbError {
         let is_invalid_value =
             cause.code().is_some_and(|code| code.len() == 5 && code.starts_with("22"));
         violates_constraint || is_invalid_value
+    }
+
+    /// Returns whether PostgreSQL has no free connection for the server, the database, or the role.
+    pub(super) fn is_connection_limit(&self) -> bool {
+        let Self::Unavailable(cause) = self else { return false };
+        let Some(sqlx::Error::Database(cause)) = cause.downcast_ref() else { return false };
+        cause.code().is_some_and(|code| code == "53300")
+    }
+
+    /// Returns whether the server has no TLS or a wrong certificate.
+    pub(super) fn is_tls(&self) -> bool {
+        let Self::Unavailable(cause) = self else { return false };
+        match cause.downcast_ref() {
+            Some(sqlx::Error::Tls(_)) => true,
+            // rustls reports a failed handshake in this way.
+            Some(sqlx::Error::Io(error)) => error.kind() == ErrorKind::InvalidData,
+            _ => false,
+        }
     }
 
     /// Counts the error in the metrics.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Connector};
+use super::connection::Connection;
+use super::pool::Pool;
 use super::{DbError, Dialect, Statement};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
@@ -41,9 +42,9 @@ pub(super) struct Health {
 }
 
 impl Health {
-    /// Checks PostgreSQL on `connection` and its successors, until `closed` is canceled.
+    /// Checks PostgreSQL on `connection` and its successors, and shrinks the pool, until `closed` is canceled.
     pub(super) fn watch(
-        connector: &Arc<Connector>,
+        pool: &Arc<Pool>,
         connection: Connection,
         closed: &CancellationToken,
     ) -> Arc<Self> {
@@ -51,8 +52,8 @@ impl Health {
             Arc::new(Self { is_up: true.into(), nodes: 1.into(), is_displaced: false.into() });
         ALL.lock().push(Arc::downgrade(&health));
 
-        if connector.dialect() == Dialect::Postgres {
-            let checks = Arc::clone(&health).keep_checking(Arc::clone(connector), connection);
+        if pool.connector.dialect() == Dialect::Postgres {
+            let checks = Arc::clone(&health).keep_checking(Arc::clone(pool), connection);
             tokio::spawn(closed.clone().run_until_cancelled_owned(checks));
         }
         health
@@ -76,11 +77,11 @@ impl Health {
         self.is_displaced.swap(is_displaced, Ordering::Relaxed)
     }
 
-    async fn keep_checking(self: Arc<Self>, connector: Arc<Connector>, first: Connection) {
+    async fn keep_checking(self: Arc<Self>, pool: Arc<Pool>, first: Connection) {
         let mut connection = Ok(first);
         loop {
             let error = match connection {
-                Ok(connection) => self.check_until_error(connection).await,
+                Ok(connection) => self.check_until_error(&pool, connection).await,
                 Err(error) => error,
             };
             if self.is_up.swap(false, Ordering::Relaxed) {
@@ -88,11 +89,11 @@ impl Health {
             }
 
             tokio::time::sleep(INTERVAL / 4).await;
-            connection = connector.connect_anyway().await;
+            connection = pool.dedicated().await;
         }
     }
 
-    async fn check_until_error(&self, mut connection: Connection) -> DbError {
+    async fn check_until_error(&self, pool: &Pool, mut connection: Connection) -> DbError {
         let announce = format!("set application_name = 'health check'; {END_IF_SILENT}");
         if let Err(error) = connection.check(Statement::script(announce)).await {
             return error;
@@ -107,6 +108,7 @@ impl Health {
                 tracing::info!("the database is up again");
             }
 
+            pool.shrink();
             tokio::time::sleep(INTERVAL).await;
         }
     }

@@ -2,15 +2,13 @@
 
 use super::{Db, DbError, Schema, sql};
 
-/// A backup keeps the row of `identity`, and omits the row of `epoch`.
+/// A backup keeps the row of `identity`, and omits the row of `epoch`. `object_locations` has the id of the place in which
+/// each system stores its objects.
 pub(super) const SCHEMA: Schema = Schema::new(
-    "epoch",
-    &[
-        "create table epoch(id bigint primary key, name text not null)",
-        "create table identity(id bigint primary key, name text not null)",
-        // This schema is the first to run, so the table stays empty in a new database.
-        "create table older_schemas as select name from schemas",
-    ],
+    "identity",
+    &["create table identity(id bigint primary key, name text not null);
+       create table epoch(id bigint primary key, name text not null);
+       create table object_locations(system text primary key, location text not null)"],
 );
 
 /// The names of a database, from [`Db::identity`].
@@ -50,14 +48,6 @@ pub(super) async fn load(db: &Db) -> Result<Identity, DbError> {
 
 pub(super) async fn renew_epoch(db: &Db) -> Result<String, DbError> {
     db.one(sql!("update epoch set name = :name returning name", name = random_name()?)).await
-}
-
-#[cfg(feature = "objects")]
-impl Db {
-    /// Returns whether a version that did not mark its objects has created this schema here.
-    pub(crate) async fn predates_marks(&self, schema: &str) -> Result<bool, DbError> {
-        self.one(sql!("select count(*) from older_schemas where name = :schema", schema)).await
-    }
 }
 
 async fn place(db: &Db) -> Result<String, DbError> {

@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::connection::{Connection, Connector};
+use super::connection::Connection;
 use super::health::{END_IF_SILENT, Health, INTERVAL};
+use super::pool::Pool;
 use super::{DbError, Statement};
 use crate::Error;
 
@@ -28,27 +29,27 @@ enum Claim {
 }
 
 pub(super) async fn join(
-    connector: &Arc<Connector>,
+    pool: &Arc<Pool>,
     health: &Arc<Health>,
     has_redis: bool,
     closed: &CancellationToken,
 ) -> Result<(), Error> {
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let claim = loop {
-        match try_claim(connector, has_redis).await? {
+        match try_claim(pool, has_redis).await? {
             Some(claim) => break claim,
             None if Instant::now() < deadline => sleep(INTERVAL / 4).await,
             None => return Err(CONFLICT.into()),
         }
     };
 
-    let keep = keep(claim, Arc::clone(connector), Arc::clone(health), has_redis);
+    let keep = keep(claim, Arc::clone(pool), Arc::clone(health), has_redis);
     tokio::spawn(closed.clone().run_until_cancelled_owned(keep));
     Ok(())
 }
 
 /// Holds the claim, and takes it again if its connection breaks.
-async fn keep(claim: Claim, connector: Arc<Connector>, health: Arc<Health>, has_redis: bool) {
+async fn keep(claim: Claim, pool: Arc<Pool>, health: Arc<Health>, has_redis: bool) {
     let mut claim = Some(claim);
     loop {
         match &mut claim {
@@ -63,7 +64,7 @@ async fn keep(claim: Claim, connector: Arc<Connector>, health: Arc<Health>, has_
         drop(claim.take());
 
         // An error says nothing about other nodes.
-        if let Ok(new) = try_claim(&connector, has_redis).await {
+        if let Ok(new) = try_claim(&pool, has_redis).await {
             claim = new;
             let was_displaced = health.set_displaced(claim.is_none());
             if claim.is_none() && !was_displaced {
@@ -73,12 +74,12 @@ async fn keep(claim: Claim, connector: Arc<Connector>, health: Arc<Health>, has_
     }
 }
 
-async fn try_claim(connector: &Arc<Connector>, has_redis: bool) -> Result<Option<Claim>, DbError> {
-    if let Some(database) = connector.file() {
+async fn try_claim(pool: &Arc<Pool>, has_redis: bool) -> Result<Option<Claim>, DbError> {
+    if let Some(database) = pool.connector.file() {
         return lock_file(database, has_redis).map_err(DbError::unavailable);
     }
 
-    let mut connection = connector.connect_anyway().await?;
+    let mut connection = pool.dedicated().await?;
     connection.check(Statement::script(END_IF_SILENT)).await?;
 
     // Locks with two keys never collide with those of `Tx::lock`.

@@ -3,10 +3,18 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use super::connection::Connection;
 use super::{Db, DbError, Dialect, Statement, sql};
 
 /// A step may rewrite a large table, and other starting nodes wait for it.
 const STEP_TIMEOUT: Duration = Duration::from_hours(1);
+
+/// The version of the row `format` in `schemas`. Raise it if steps are ever merged or rewritten, because their number then
+/// no longer says which tables a database has.
+const FORMAT: i64 = 1;
+
+const OTHER_FORMAT: &str = "Nothing was changed. Use the program that wrote it, \
+                            or choose an empty database with `--data` or `--store`";
 
 const VERSIONS: &str = "select name, version from schemas";
 
@@ -29,7 +37,7 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// Creates a schema. Its name must be unique in the database. A step may have several statements.
+    /// Creates a schema. Its name must be unique in the database, and not `format`. A step may have several statements.
     pub const fn new(name: &'static str, steps: &'static [&'static str]) -> Self {
         Self { name, steps }
     }
@@ -52,6 +60,27 @@ impl Schema {
     }
 }
 
+/// Fails if the steps of this program do not apply to the database. Only reads.
+pub(super) async fn check_format(
+    connection: &mut Connection,
+    dialect: Dialect,
+) -> Result<(), DbError> {
+    if !connection.ask::<bool>(has_versions(dialect)).await? {
+        return Ok(());
+    }
+
+    let select = "select coalesce(max(version), 0) from schemas where name = 'format'";
+    let format: i64 = connection.ask(select).await?;
+    if format == FORMAT {
+        return Ok(());
+    }
+
+    let age = if format < FORMAT { "an older" } else { "a newer" };
+    Err(DbError::invalid(format!(
+        "it has {age} format ({format}), expected format {FORMAT}. {OTHER_FORMAT}"
+    )))
+}
+
 /// Runs the missing steps of all schemas in one transaction.
 pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> {
     if is_current(db, schemas).await? {
@@ -65,11 +94,14 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
     let create =
         "create table if not exists schemas(name text primary key, version bigint not null)";
     tx.execute(sql!(create)).await?;
+    let mark =
+        "insert into schemas(name, version) values ('format', :format) on conflict do nothing";
+    tx.execute(sql!(mark, format = FORMAT)).await?;
 
     for schema in schemas {
         let versions = tx.all(sql!(VERSIONS)).await?.into_iter().collect();
         for &step in schema.missing(&versions)? {
-            tx.run(Statement::script(step)).await?;
+            tx.run(Statement::script(step)).await.map_err(explain_collision)?;
         }
 
         let update = "insert into schemas(name, version) values (:name, :version) \
@@ -78,6 +110,18 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
     }
 
     tx.commit().await
+}
+
+/// A database can also have tables that no step has recorded.
+fn explain_collision(error: DbError) -> DbError {
+    match error {
+        DbError::Invalid(cause) if cause.to_string().contains("already exists") => {
+            DbError::invalid(format!(
+                "it has tables of an older format or of another program ({cause}). {OTHER_FORMAT}"
+            ))
+        }
+        error => error,
+    }
 }
 
 /// Only reads, so that an ordinary start waits for no lock.

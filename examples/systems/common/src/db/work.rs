@@ -85,6 +85,7 @@ impl Finished {
 
 /// Creates the queue for a number of connections.
 pub(super) fn turns(connections: u32) -> Bulkhead {
+    // As long as the server's queue, so that the wait sheds load, and a burst does not.
     Bulkhead::builder(connections).queue(4096, MAX_WAIT).build()
 }
 

@@ -31,6 +31,7 @@ pub struct QueueOptions {
 
 impl Default for QueueOptions {
     fn default() -> Self {
+        // The first retry covers a hiccup, and the last one a restart of a dependency.
         let pauses = [1, 5, 30, 300].map(Duration::from_secs);
         Self {
             queue: None,

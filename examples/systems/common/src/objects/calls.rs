@@ -57,6 +57,7 @@ pub(super) struct Calls {
 
 impl Calls {
     pub(super) fn new(system: &'static str, timeout: Duration) -> Result<Self, ConfigError> {
+        // A quiet node has too few calls for the default rule. Probes are cheap, so the breaker opens only briefly.
         let breaker =
             CircuitBreaker::builder().consecutive_failures(5).open_for(Duration::from_secs(1));
         let policy = Policy::builder().timeout(timeout).breaker(breaker).build()?;

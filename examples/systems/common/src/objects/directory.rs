@@ -35,13 +35,13 @@ pub(super) fn delete_unfinished(root: &Path, layout: Layout, age: Duration) -> R
     Ok(())
 }
 
-/// Returns the name of a file for which `is_wanted` is true. A half-written file counts as the object that it was to be.
-pub(super) fn find(root: &Path, is_wanted: impl Fn(&str) -> bool) -> Result<Option<String>> {
+/// Returns the name of any file other than the mark.
+pub(super) fn any_file(root: &Path) -> Result<Option<String>> {
     let found = walk(root, "", &mut |name, _| {
-        Ok(if final_name(name) != MARK && is_wanted(final_name(name)) {
-            ControlFlow::Break(name.to_owned())
-        } else {
+        Ok(if final_name(name) == MARK {
             ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(name.to_owned())
         })
     });
     Ok(found?.break_value())

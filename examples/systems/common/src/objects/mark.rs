@@ -2,6 +2,8 @@
 //!
 //! A system deletes the objects that its database does not refer to. That is only safe for one database: a restored
 //! backup knows nothing of the files that the running system has stored since.
+//!
+//! The database also remembers its location. Otherwise, it would take an empty mount point for a first start.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
@@ -17,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::calls::OWNED;
 use super::{ObjectError, Objects, Result, Shared, blocking, directory};
 use crate::Error;
-use crate::db::Identity;
+use crate::db::{Db, DbError, Identity, sql};
 
 /// The name of the mark. No method of [`Objects`] reads, lists, or changes it.
 pub const MARK: &str = ".owner.json";
@@ -29,10 +31,22 @@ const UNMARKED: &str = "unmarked";
 struct Mark {
     /// The value of `--take-over-objects`. It changes with each owner, so an option that stays in a script is harmless.
     id: String,
+    /// The random id by which the database knows this location. It stays the same if the objects are moved or restored.
+    location: String,
     system: String,
     database: String,
     /// `None` in a backup, whose objects belong to the first database that is restored with them.
     owner: Option<Owner>,
+}
+
+impl Mark {
+    fn parse(json: &[u8]) -> io::Result<Self> {
+        serde_json::from_slice(json).map_err(|error| {
+            io::Error::other(format!(
+                "{MARK} is damaged or has an older format ({error}). Choose an empty location, or restore that file"
+            ))
+        })
+    }
 }
 
 /// One copy of a database.
@@ -65,11 +79,11 @@ impl Owner {
 /// Returns an error if the mark cannot be read or written.
 pub fn release_copy(directory: &Path) -> io::Result<()> {
     let path = directory.join(MARK);
-    let mark: Mark = match std::fs::read(&path) {
+    let mark = match std::fs::read(&path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
             return Ok(());
         }
-        json => serde_json::from_slice(&json?)?,
+        json => Mark::parse(&json?)?,
     };
 
     let mut file = std::fs::File::create(path)?;
@@ -79,55 +93,59 @@ pub fn release_copy(directory: &Path) -> io::Result<()> {
 
 impl Objects {
     /// Marks the location if this database may own it, and fails if it may not use it at all.
-    ///
-    /// `is_upgrade` says that the location is the system's own directory within the data directory, and that an older
-    /// version has used this database. A newer database cannot have stored anything without a mark.
-    pub(super) async fn claim(
-        &self,
-        database: &Identity,
-        take_over: Option<&str>,
-        is_upgrade: bool,
-    ) -> Result<(), Error> {
+    pub(super) async fn claim(&self, db: &Db, take_over: Option<&str>) -> Result<(), Error> {
         let Shared { layout, owner, .. } = &*self.0;
-        let own = Mark {
-            id: format!("{:016x}", RandomState::new().hash_one(())),
+        let mut own = Mark {
+            id: random_id(),
+            location: random_id(),
             system: layout.system.to_owned(),
-            database: database.id.clone(),
+            database: db.identity().id,
             owner: owner.clone(),
         };
 
-        if self.read_mark().await?.is_none() {
-            let obstacle =
-                if take_over == Some(UNMARKED) { None } else { self.obstacle(is_upgrade).await? };
-
-            // Another node may have marked the location and stored that object just now.
-            if let Some(name) = obstacle
+        let is_unmarked = self.read_mark().await?.is_none();
+        if is_unmarked {
+            // Another node may have marked the location and caused the objection just now.
+            if let Err(objection) = self.check_unmarked(db, take_over).await
                 && self.read_mark().await?.is_none()
             {
-                return Err(format!(
-                    "it contains {name:?}, but no mark. Check --data and --store, or choose an empty location. If it \
-                     holds the objects of this database, start once with `--take-over-objects {UNMARKED}`"
-                )
-                .into());
+                return Err(objection);
             }
             self.write_mark(&own, PutMode::Create).await?;
+        } else if take_over == Some(UNMARKED) {
+            tracing::warn!(
+                "remove `--take-over-objects {UNMARKED}`: with it, a disk that is not mounted goes unnoticed"
+            );
         }
 
         let mark = self.read_mark().await?.ok_or("its mark has disappeared")?;
-        let is_same_database = mark.database == own.database;
-        let is_released = is_same_database && mark.owner.is_none();
+        let is_taken_over = take_over == Some(&mark.id);
         let option = format!("--take-over-objects {}", mark.id);
-
         if mark.system != own.system {
-            return Err(format!("it belongs to the system {:?}", mark.system).into());
-        } else if is_released || take_over == Some(&mark.id) {
-            self.write_mark(&own, PutMode::Overwrite).await?;
-        } else if !is_same_database {
+            return Err(
+                format!("it belongs to the system {:?}. Check --objects", mark.system).into()
+            );
+        }
+        if mark.database != own.database && !is_taken_over {
             return Err(format!(
-                "it belongs to another database. Check --data and --store. If that database is permanently gone, start \
-                 once with `{option}`"
+                "it belongs to another database. Check --objects, --data, and --store. If that database is permanently \
+                 gone, start once with `{option}`"
             )
             .into());
+        }
+
+        let may_move = is_taken_over || (is_unmarked && take_over == Some(UNMARKED));
+        own.location = remember_location(db, &mark, may_move).await?;
+        if own.location != mark.location {
+            return Err(format!(
+                "this database keeps its objects in another location. Give all nodes the same --objects. To use this \
+                 location instead, start once with `{option}`"
+            )
+            .into());
+        }
+
+        if is_taken_over || mark.owner.is_none() {
+            self.write_mark(&own, PutMode::Overwrite).await?;
         } else if mark.owner != own.owner {
             tracing::warn!(
                 "this database is a copy of the one that owns the objects, so it deletes and replaces none. If the \
@@ -161,17 +179,24 @@ impl Objects {
         Ok(())
     }
 
-    /// Returns a name that forbids marking the location. Only in an upgrade can the system tell that objects
-    /// with its own names are not those of another installation.
-    async fn obstacle(&self, is_upgrade: bool) -> Result<Option<String>> {
-        let layout = self.0.layout;
-        match self.0.directory.clone() {
-            Some(root) => {
-                let is_obstacle = move |name: &str| !(is_upgrade && layout.contains(name));
-                blocking(move || directory::find(&root, is_obstacle)).await
-            }
-            None => Ok(self.list("").try_next().await?.map(|entry| entry.name)),
+    /// Fails unless this location, which has no mark, may get one.
+    async fn check_unmarked(&self, db: &Db, take_over: Option<&str>) -> Result<(), Error> {
+        check_new_location(db, self.0.layout.system, take_over).await?;
+        if take_over == Some(UNMARKED) {
+            return Ok(());
         }
+
+        // Even a name of the layout may be that of another installation.
+        let content = match self.0.directory.clone() {
+            Some(root) => blocking(move || directory::any_file(&root)).await?,
+            None => self.list("").try_next().await?.map(|entry| entry.name),
+        };
+        let Some(name) = content else { return Ok(()) };
+        Err(format!(
+            "it contains {name:?}, but no mark. Check --data and --store, or choose an empty location. If it holds the \
+             objects of this database, start once with `--take-over-objects {UNMARKED}`"
+        )
+        .into())
     }
 
     async fn read_mark(&self) -> Result<Option<Mark>> {
@@ -179,8 +204,7 @@ impl Objects {
 
         match self.0.calls.run("probe", read).await {
             Err(ObjectError::NotFound(_)) => Ok(None),
-            json => serde_json::from_slice(&json?)
-                .map_err(|error| io::Error::other(format!("{MARK} is damaged: {error}")).into()),
+            json => Ok(Some(Mark::parse(&json?)?)),
         }
     }
 
@@ -194,6 +218,51 @@ impl Objects {
         };
         self.0.calls.run("put", write).await
     }
+}
+
+/// Fails if the database already has a location, unless the operator wants another one.
+pub(super) async fn check_new_location(
+    db: &Db,
+    system: &str,
+    take_over: Option<&str>,
+) -> Result<(), Error> {
+    if take_over == Some(UNMARKED) || known_location(db, system).await?.is_none() {
+        return Ok(());
+    }
+    Err(format!(
+        "it has no mark, but this database has already marked a location. Mount the disk, or give all nodes the same \
+         --objects. If the objects are lost, or were moved here without {MARK}, start once with \
+         `--take-over-objects {UNMARKED}`"
+    )
+    .into())
+}
+
+async fn known_location(db: &Db, system: &str) -> Result<Option<String>, DbError> {
+    db.optional(sql!("select location from object_locations where system = :system", system)).await
+}
+
+/// Stores the location of a mark if the database has none or `may_move`. Returns the location that it has afterward, so
+/// of two nodes that start concurrently with different locations, only one succeeds.
+async fn remember_location(db: &Db, mark: &Mark, may_move: bool) -> Result<String, DbError> {
+    let Mark { system, location, .. } = mark;
+    if !may_move && let Some(known) = known_location(db, system).await? {
+        return Ok(known);
+    }
+
+    let upsert = sql!(
+        "insert into object_locations(system, location) values (:system, :location)
+         on conflict(system) do update
+         set location = case when :may_move = 1 then excluded.location else object_locations.location end
+         returning location",
+        system,
+        location,
+        may_move
+    );
+    db.with_disk_reserve(0).one(upsert).await
+}
+
+fn random_id() -> String {
+    format!("{:016x}", RandomState::new().hash_one(()))
 }
 
 /// Probes the storage as long as it has handles, so that the metrics are current without traffic.

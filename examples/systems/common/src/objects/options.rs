@@ -1,6 +1,6 @@
 //! Chooses and opens the location of the objects.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use object_store::ObjectStore;
 use object_store::local::LocalFileSystem;
 
 use super::calls::Calls;
-use super::mark::Owner;
+use super::mark::{Owner, check_new_location};
 use super::reserve::Reserve;
 use super::{Layout, Objects, Shared};
 use crate::db::Db;
@@ -43,7 +43,7 @@ impl Options {
     ///
     /// # Errors
     ///
-    /// Returns an error if the location is not available, or if it [belongs to somebody else](super#ownership).
+    /// Returns an error if the location is not available, or if it is [not that of this database](super#ownership).
     pub async fn open(
         &self,
         service: &crate::Options,
@@ -51,8 +51,10 @@ impl Options {
         layout: Layout,
     ) -> Result<Objects, Error> {
         let location = self.location(service, layout.system);
+        let take_over = self.take_over_objects.as_deref();
         let open = async {
-            if !location.contains("://") {
+            if !location.contains("://") && !Path::new(&location).exists() {
+                check_new_location(db, layout.system, take_over).await?;
                 std::fs::create_dir_all(&location)?;
             }
 
@@ -61,9 +63,7 @@ impl Options {
             shared.owner = Some(Owner::new(&database, shared.directory.as_deref()));
 
             let objects = Objects(Arc::new(shared));
-            let take_over = self.take_over_objects.as_deref();
-            let is_upgrade = self.objects.is_none() && db.predates_marks(layout.system).await?;
-            objects.claim(&database, take_over, is_upgrade).await?;
+            objects.claim(db, take_over).await?;
             Ok(objects)
         };
 

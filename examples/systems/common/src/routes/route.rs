@@ -95,6 +95,13 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self.kind(Kind::Stream)
     }
 
+    /// Replaces the server's bulkhead for running handlers with this middleware, which must give each client a share. The
+    /// other limits of the server still apply.
+    pub fn bulkhead(mut self, layer: impl Middleware) -> Self {
+        self.limits.has_own_bulkhead = true;
+        self.layer(layer)
+    }
+
     /// Opts out of the rate limit and the bulkheads. The bounds on sizes and the deadline still apply. The handler
     /// gets the body as a stream.
     pub fn unlimited(self) -> Self {

@@ -40,6 +40,8 @@ pub(crate) struct RouteLimits {
     pub(crate) timeout: Duration,
     /// Whether owners need the route to take their account back, or to get into it during an attack.
     pub(crate) is_recovery: bool,
+    /// Whether middleware of the route limits its running handlers.
+    pub(crate) has_own_bulkhead: bool,
 }
 
 impl Default for RouteLimits {
@@ -50,6 +52,7 @@ impl Default for RouteLimits {
             max_body: 256 << 10,
             timeout: Duration::from_secs(30),
             is_recovery: false,
+            has_own_bulkhead: false,
         }
     }
 }

@@ -100,7 +100,7 @@ impl Admission {
             // Streams and health checks need no body, so an unfinished one must not hold memory or their permits.
             _ => body::bounded(body, route, &deadline),
         };
-        let running = deadline.run(self.shares.run(&info, route.kind)).await??;
+        let running = deadline.run(self.shares.run(&info, route)).await??;
 
         if let Some(permit) = running.as_ref().or(open.as_ref()) {
             parts.extensions.insert(permit.clone());

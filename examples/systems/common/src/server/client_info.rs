@@ -164,12 +164,14 @@ pub(super) struct Clients {
 
 impl Clients {
     pub(super) fn new(source: ClientSource, known_browser: KnownBrowser) -> Self {
+        // Bounds the memory. Credentials that were evicted only count against their network once more.
         let verified = Cache::builder(100_000).ttl(REMEMBERED_FOR).build();
         Self {
             source,
             verified: verified.expect("the options are valid"),
             known_browser,
             hasher: RandomState::new(),
+            // Any client can send the header, so the warning must be rare.
             warnings: RateLimiter::new(TokenBucket::per_hour(6).burst(1)),
         }
     }

@@ -4,10 +4,13 @@ use clap::value_parser;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::{ClientSource, Network, TrustedProxies};
 
+/// Far more than a user needs, because an office shares one address. The burst covers a sync or a page of images.
 const CLIENT_RATE: &str = "200/s burst 1000";
+/// A service acts for many users.
 const SERVICE_RATE: &str = "5000/s";
 /// More than the 6 connections of a browser, and few enough that a client cannot keep all cores busy for long.
 const CLIENT_REQUESTS: u16 = 8;
+/// One stream and four connections for each user of a large office.
 const CLIENT_STREAMS: u32 = 256;
 const CLIENT_CONNECTIONS: u32 = 1024;
 

@@ -57,10 +57,13 @@ impl Shares {
             is_off: options.no_client_limits,
             clients: Rate::new(options.client_rate),
             services: Rate::new(options.service_rate),
+            // An open request mostly waits for its client, so a node can afford many more than it runs.
             open: queued(4 * running, 128),
             transfers: queued(4 * running, 128),
+            // It takes 32 clients to fill the node. More handlers would only wait for the database.
             running: queued(running, 32),
             streams: streams.max_per_key(options.client_streams).build(),
+            // A few probes and scrapers may share an address.
             monitoring: queued(4, 32),
         }
     }
@@ -105,9 +108,9 @@ impl Shares {
     pub(super) async fn run(
         &self,
         info: &ClientInfo,
-        kind: Kind,
+        route: RouteLimits,
     ) -> Result<Option<RequestPermit>, Rejection> {
-        if kind != Kind::Request {
+        if route.kind != Kind::Request || route.has_own_bulkhead {
             return Ok(None);
         }
         self.acquire(&self.running, info, Reason::Requests).await

@@ -79,18 +79,16 @@ async fn a_restored_backup_has_the_same_id_and_a_new_epoch() {
     system.back_up().await.unwrap();
 
     let empty = Data::new();
-    let url = empty
-        .postgres()
-        .map_or_else(|| options(&system.target).store("album").unwrap(), String::from);
-
-    if empty.postgres().is_some() {
+    if let Some(url) = empty.postgres() {
         testing::program(
             "psql",
-            &[&url, "--file", system.target.join("postgres.sql").to_str().unwrap()],
+            &[url, "--file", system.target.join("postgres.sql").to_str().unwrap()],
         );
     }
 
-    let restored = Db::open(&url, &[SCHEMA]).await.unwrap();
+    let store = empty.postgres().map(String::from);
+    let options = common::Options { store, ..options(&system.target) };
+    let restored = options.open_db("album", &[SCHEMA]).await.unwrap();
 
     assert_eq!(restored.one::<String>(sql!("select name from photos")).await.unwrap(), "2024/cat");
     assert_eq!(restored.identity().id, system.db.identity().id);
@@ -144,7 +142,7 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_backup() {
     let mut backup = Box::pin(system.back_up());
     assert!(futures_util::poll!(&mut backup).is_pending());
     assert!(!system.target.exists());
-    let error = options(&remains).store("album").unwrap_err().to_string();
+    let error = options(&remains).open_db("album", &[]).await.unwrap_err().to_string();
     assert!(error.contains("incomplete backup"), "{error}");
     assert!(system.back_up().await.unwrap_err().contains("another backup"));
     backup.await.unwrap();
@@ -154,7 +152,7 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_backup() {
     fs::write(remains.join("INCOMPLETE"), "").unwrap();
     system.back_up().await.unwrap();
     assert!(!remains.exists());
-    options(&system.target).store("album").unwrap();
+    options(&system.target).open_db("album", &[]).await.unwrap();
 }
 
 #[tokio::test]

@@ -3,7 +3,9 @@
 mod batches;
 mod deadlines;
 mod fairness;
+mod format;
 mod nodes;
+mod pool;
 mod portable;
 mod proxy;
 mod transactions;

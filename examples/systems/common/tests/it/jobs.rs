@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use common::client::Client;
-use common::db::{Db, DbError, Schema, sql};
+use common::db::{Db, DbError, sql};
 use common::jobs::{self, Attempt, Dead, Job, JobError, Jobs, Key, NewJob, QueueOptions};
 use common::{Shutdown, time};
 use serde::{Deserialize, Serialize};
@@ -109,30 +109,6 @@ async fn a_key_belongs_to_its_account_and_keeps_the_first_result() {
     assert_eq!(used("bob", "7", "third").await, Key::New);
     assert_eq!(used("ada", "8", "rolled back").await, Key::New);
     assert_eq!(used("ada", "8", "").await, Key::New);
-}
-
-#[tokio::test]
-async fn the_jobs_of_an_older_version_survive_the_migration() {
-    const OLD: Schema = Schema::new(
-        "jobs",
-        &[
-            include_str!("../../src/jobs/migrations/1-jobs.sql"),
-            include_str!("../../src/jobs/migrations/2-keys.sql"),
-        ],
-    );
-
-    let data = Data::new();
-    let old = Db::open(&data.store("jobs"), &[OLD]).await.unwrap();
-    let insert = sql!(
-        "insert into jobs(id, queue, payload, due, attempts, dead, error)
-         values ('a', 'numbers', '1', 5, 2, 0, null), ('b', 'numbers', '2', 5, 5, 1, 'broken')"
-    );
-    old.execute(insert).await.unwrap();
-
-    let mut node = Node::start(&open(&data).await, QueueOptions::default());
-    let call = node.next().await;
-    assert_eq!((call.job, call.attempt.number()), (Number(1), 3));
-    assert_eq!(node.jobs.dead_letters(Dead::All, None).await.unwrap()[0].error, "broken");
 }
 
 #[tokio::test]

@@ -92,8 +92,7 @@ async fn run(options: Options) -> Result<(), Error> {
     let _log = common::start_log(std::io::stderr());
     let mut signal = common::server::signals()?;
 
-    let url = options.service.store("notes")?;
-    let db = Db::open(&url, &[accounts::SCHEMA]).await?;
+    let db = options.service.open_db("notes", &[accounts::SCHEMA]).await?;
     let accounts = Accounts::new(db.clone(), "notes")?;
     drop(accounts.set_up(&options.accounts).await?);
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use common::db::{Db, Schema, sql};
+use common::db::{Db, sql};
 use common::objects::{self, Layout, MARK, ObjectError, Objects, Options};
 use testing::Data;
 
@@ -38,22 +38,6 @@ fn copy_of(data: &Data, is_local: bool) -> Data {
     let [from, to] = [data, &copy].map(|data| data.directory().to_str().unwrap());
     testing::program("sh", &["-c", script, from, to]);
     copy
-}
-
-/// Returns a database as a version without marks has left it.
-async fn older_database(system: &'static str) -> Data {
-    let data = Data::new();
-    let db = Db::open(&data.store("test"), &[Schema::new(system, &[])]).await.unwrap();
-
-    for undo in [
-        "drop table epoch",
-        "drop table identity",
-        "drop table older_schemas",
-        "delete from schemas where name = 'epoch'",
-    ] {
-        db.execute(sql!(undo)).await.unwrap();
-    }
-    data
 }
 
 async fn assert_destroys_nothing(objects: &Objects) {
@@ -148,21 +132,14 @@ async fn content_without_a_mark_is_refused_and_foreign_names_survive_its_adoptio
 }
 
 #[tokio::test]
-async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreign_files() {
+async fn foreign_files_in_the_default_directory_are_never_deleted() {
     let foreign =
         ["Invoice #12.pdf", "code/C# notes.txt", "v/report.txt#1", "v/7/a#b", "v/7/a.txt"];
-    for name in foreign {
-        let data = older_database("test").await;
-        write_files(&data.directory().join("test-objects"), &["v/old", name]);
-        let error = open_with(&data, &Options::default()).await.unwrap_err();
-        assert!(error.to_string().contains(name), "{error}");
-    }
-
-    let data = older_database("test").await;
+    let data = Data::new();
     let root = data.directory().join("test-objects");
-    write_files(&root, &["v/old", "v/half#1"]);
     let objects = open_with(&data, &Options::default()).await.unwrap();
 
+    write_files(&root, &["v/old", "v/half#1"]);
     write_files(&root, &foreign);
     objects.delete_unfinished(Duration::ZERO).await.unwrap();
     assert!(!root.join("v/half#1").exists());
@@ -173,14 +150,51 @@ async fn the_default_directory_is_adopted_only_if_all_names_fit_and_keeps_foreig
 
 #[tokio::test]
 async fn a_wrong_database_never_adopts_the_default_directory() {
-    for data in [Data::new(), older_database("other").await] {
-        let root = data.directory().join("test-objects");
-        write_files(&root, &["v/old"]);
+    let data = Data::new();
+    let root = data.directory().join("test-objects");
+    write_files(&root, &["v/old"]);
 
-        for _start in 0..2 {
-            let error = open_with(&data, &Options::default()).await.unwrap_err();
-            assert!(error.to_string().contains("no mark"), "{error}");
-        }
-        assert!(!root.join(MARK).exists());
+    for _start in 0..2 {
+        let error = open_with(&data, &Options::default()).await.unwrap_err();
+        assert!(error.to_string().contains("no mark"), "{error}");
+    }
+    assert!(!root.join(MARK).exists());
+}
+
+#[tokio::test]
+async fn a_database_refuses_each_location_but_its_own_until_it_takes_one_over() {
+    let places = [(); 2].map(|()| Data::local().with_objects());
+    let [own, empty] = places.each_ref().map(shared);
+    let data = Data::new();
+    open_with(&data, &own).await.unwrap();
+
+    // A missing mount, and a forgotten option. The first refusal must not leave a mark that admits the second start.
+    for wrong in [&empty, &empty, &Options::default()] {
+        let error = open_with(&data, wrong).await.unwrap_err().to_string();
+        assert!(error.contains("--take-over-objects unmarked"), "{error}");
+    }
+    assert!(!data.directory().join("test-objects").exists());
+    assert!(open_with(&data, &own).await.unwrap().is_owned());
+
+    open_with(&data, &taking_over(&empty, "unmarked")).await.unwrap();
+    assert!(open_with(&data, &empty).await.unwrap().is_owned());
+
+    // The former location still has a mark of this database.
+    let error = open_with(&data, &own).await.unwrap_err().to_string();
+    assert!(error.contains("another location"), "{error}");
+    open_with(&data, &taking_over(&own, &current_mark(&own).await)).await.unwrap();
+    open_with(&data, &empty).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn concurrent_first_starts_agree_on_one_location() {
+    for (second, successes) in [(0, 2), (1, 1)] {
+        let places = [(); 2].map(|()| Data::local().with_objects());
+        let options = places.each_ref().map(shared);
+        let data = Data::new();
+
+        let starts = [0, second].map(|place| open_with(&data, &options[place]));
+        let results = futures_util::future::join_all(starts).await;
+        assert_eq!(results.iter().flatten().count(), successes, "{results:?}");
     }
 }

@@ -1,0 +1,67 @@
+//! PostgreSQL with few connections, as small hosted plans have.
+
+use common::db::{Db, sql};
+use futures_util::future::join_all;
+use testing::{Data, program, until};
+
+use super::{SCHEMA, ids, insert, postgres};
+
+/// Returns the URL of the database for a role that may have this many connections.
+fn with_limit(data: &Data, connections: u32) -> String {
+    let url = data.postgres().unwrap();
+    let role = format!("role{}", fastrand::u64(..));
+    let create = format!(
+        "create role {role} login connection limit {connections}; grant all on schema public to {role}"
+    );
+    program("psql", &[url, "--command", &create]);
+    format!("{url}?user={role}")
+}
+
+async fn read_and_write_concurrently(db: &Db) {
+    let user = async |id| {
+        let mut tx = db.begin().await.unwrap();
+        tx.execute(insert(id)).await.unwrap();
+        tx.commit().await.unwrap();
+        db.one::<i64>(sql!("select 1 from pg_sleep(0.005)")).await.unwrap();
+    };
+    join_all((0..100).map(user)).await;
+    assert_eq!(ids(db).await.len(), 100);
+}
+
+#[tokio::test]
+async fn requests_wait_for_the_pool_if_the_server_has_no_free_connection() {
+    // The health check takes one.
+    for limit in [2, 3, 9] {
+        let Some(data) = postgres() else { return };
+        let db = Db::open(&with_limit(&data, limit), &[SCHEMA]).await.unwrap();
+        read_and_write_concurrently(&db).await;
+    }
+}
+
+#[tokio::test]
+async fn the_pool_stays_within_its_size() {
+    let Some(data) = postgres() else { return };
+    let options = common::Options {
+        store: Some(with_limit(&data, 50)),
+        store_connections: Some(3),
+        ..Default::default()
+    };
+    let db = options.open_db("notes", &[SCHEMA]).await.unwrap();
+    read_and_write_concurrently(&db).await;
+
+    let count = sql!("select count(*) from pg_stat_activity where usename = current_user");
+    assert!(db.one::<u32>(count).await.unwrap() <= 3 + 1);
+}
+
+#[tokio::test]
+async fn a_busy_pool_does_not_lock_out_the_health_check() {
+    let Some(data) = postgres() else { return };
+    let db = Db::open(&with_limit(&data, 4), &[SCHEMA]).await.unwrap();
+    let end_check = "select count(pg_terminate_backend(pid)) from pg_stat_activity
+                     where usename = current_user and application_name = 'health check'";
+    until("the check is ended", async || db.one(sql!(end_check)).await.unwrap()).await;
+    until("the node notices it", async || !db.is_up()).await;
+
+    read_and_write_concurrently(&db).await;
+    until("the check has a connection again", async || db.is_up()).await;
+}
