@@ -45,6 +45,9 @@ mod proxy;
 mod readme;
 mod server;
 
+// A separate test, which uses the same description.
+mod tls;
+
 use std::env;
 
 pub use client::{Client, Response};
@@ -53,6 +56,7 @@ pub use route::Route;
 pub use routes::{monitoring_routes, reported_routes};
 pub use scene::Failure;
 pub use system::{Dependency, Description, Role, System};
+pub use tls::check_tls;
 
 /// The result of a step. An error fails its scene.
 pub type Result<T = (), E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;

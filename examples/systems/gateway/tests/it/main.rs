@@ -32,6 +32,7 @@ mod proxy;
 #[path = "../../../../../crates/tower/tests/it/raw_codec.rs"]
 mod raw_codec;
 mod redis;
+mod redis_tls;
 mod reload;
 mod resilience;
 #[cfg(unix)]

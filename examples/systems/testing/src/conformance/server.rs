@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -16,7 +16,7 @@ use super::system::Dependency;
 use crate::{installed, require};
 
 /// The user of PostgreSQL and the bucket of S3, as the READMEs name them.
-const USER: &str = "user";
+pub(super) const USER: &str = "user";
 const BUCKET: &str = "bucket";
 
 const S3_KEY: &str = "test";
@@ -52,6 +52,42 @@ impl Server {
             Dependency::Peer => unreachable!("a peer is a node"),
         };
 
+        Self::run(kind, command, ports, directory)
+    }
+
+    /// Starts a PostgreSQL or Redis that accepts only TLS, with `server.crt` and `server.key` from a directory.
+    pub(super) fn start_with_tls(kind: Dependency, certificates: &Path) -> Result<Self> {
+        let directory = TempDir::new()?;
+        let ports = PortRange::reserve(1)?;
+
+        let mut command;
+        if kind == Dependency::Postgres {
+            command = prepare_postgres(directory.path(), &ports)?;
+            command.arg("--ssl=on");
+
+            let data = directory.path().join("data");
+            fs::write(data.join("pg_hba.conf"), "hostssl all all 127.0.0.1/32 trust\n")?;
+            for file in ["server.crt", "server.key"] {
+                fs::copy(certificates.join(file), data.join(file))?;
+                chown(data.join(file), Some(data.metadata()?.uid()), None)?;
+            }
+        } else {
+            command = prepare_redis(directory.path(), &ports);
+            command.args(["--port", "0", "--tls-port", &ports.address(0).port().to_string()]);
+            command.args(["--tls-auth-clients", "no"]);
+            command.arg("--tls-cert-file").arg(certificates.join("server.crt"));
+            command.arg("--tls-key-file").arg(certificates.join("server.key"));
+        }
+
+        Self::run(kind, command, ports, directory)
+    }
+
+    fn run(
+        kind: Dependency,
+        command: Command,
+        ports: PortRange,
+        directory: TempDir,
+    ) -> Result<Self> {
         let process = Process::start(command, directory.path().join("log"))?;
         let mut server = Self { process, kind, ports, _directory: directory };
         server.wait_until_ready()?;
