@@ -31,6 +31,7 @@ impl Launch {
         let mut defaults = vec![
             format!("listen=127.0.0.1:{port}"),
             format!("register={}", routing::cluster_url(gateway, name)),
+            format!("trust={}", routing::GATEWAY_NETWORK),
         ];
 
         let environment = [
@@ -45,12 +46,9 @@ impl Launch {
             environment.push((child::TICKET_TOKEN.to_owned(), token.clone()));
         }
 
-        // `limiter` has no data, and `kv` does not look at the addresses of clients.
+        // `limiter` has no data.
         if *name != "limiter" {
             defaults.push(format!("data={}", options.directory().join(name).display()));
-        }
-        if *name != "kv" {
-            defaults.push("trust=127.0.0.1/32".to_owned());
         }
         for (caller, callee) in CALLS {
             let token = &secrets.callers[caller];

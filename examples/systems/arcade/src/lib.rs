@@ -10,6 +10,7 @@
 //! | `routing` | the configuration of the gateway |
 //! | `launch`, `system` | the command line of a system, and its process |
 //! | `child` | what happens inside such a process |
+//! | `source` | the files to which the pages of the systems link |
 //! | `tickets` | single sign-on |
 //! | `page`, `metrics`, `traffic` | the page with its buttons, its metrics, and demo traffic |
 
@@ -23,6 +24,7 @@ mod options;
 mod page;
 mod routing;
 mod secrets;
+mod source;
 mod system;
 mod tickets;
 mod traffic;
@@ -32,7 +34,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser;
-use common::{Error, Running, Shutdown};
+use common::{Error, Server, ServerOptions, Shutdown};
 use futures_util::future::{join_all, try_join_all};
 use gateway::Gateway;
 
@@ -79,14 +81,21 @@ async fn run(options: &Options) -> Result<(), Error> {
 
     let address = ([127, 0, 0, 1], 0).into();
     let shutdown = Shutdown::default();
-    let traffic = Traffic::start(gateway.address(), &shutdown)?;
+    let traffic = Traffic::start(gateway.address(), &systems, &shutdown)?;
     let arcade = Arcade::new(systems.clone(), traffic, Tickets::new(&secrets)?, &secrets.operator);
-    let page = Running::start(address, arcade.routes(&shutdown), shutdown).await?;
+    let limits = ServerOptions {
+        trust: vec![routing::GATEWAY_NETWORK.parse()?],
+        ..ServerOptions::default()
+    };
+    let page = Server::new(&limits).start(address, arcade.routes(&shutdown), shutdown).await?;
     let page = page.register(routing::page_registration(&gateway, &secrets)?).await;
+
+    // Before the systems, because the first start of `feed` takes seconds. The page shows which ones are starting.
+    welcome(&gateway, &secrets);
 
     let start = async {
         try_join_all(systems.iter().map(System::start)).await?;
-        welcome(&gateway, &secrets);
+        println!("ready on http://{}", gateway.address());
         std::future::pending().await
     };
     let exits = join_all(systems.iter().map(|system| system.deregister_after_each_exit(&gateway)));
@@ -125,5 +134,4 @@ fn welcome(gateway: &Gateway, secrets: &Secrets) {
     println!("API key of shortener and suggest: {}", secrets.api_key);
     // Browsers do not send a fragment, so the token stays out of the logs.
     println!("open http://{}/#token={}", gateway.address(), secrets.operator);
-    println!("ready on http://{}", gateway.address());
 }

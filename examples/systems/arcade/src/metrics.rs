@@ -44,7 +44,9 @@ impl Window {
             ((now - then).as_secs_f64(), combine(counts, earlier, u64::saturating_sub))
         };
         let (seconds, recent) = since(RATE_SAMPLES);
-        let (_, RequestCounts { requests, failures, .. }) = since(BUDGET_SAMPLES);
+        let (_, RequestCounts { requests, failures, canceled, .. }) = since(BUDGET_SAMPLES);
+        // A user who leaves a page cancels its long poll, which is no fault of the system.
+        let failures = failures.saturating_sub(canceled);
 
         Metrics {
             rate: if seconds > 0.0 { recent.requests as f64 / seconds } else { 0.0 },
@@ -62,6 +64,7 @@ fn combine(
     RequestCounts {
         requests: operation(left.requests, right.requests),
         failures: operation(left.failures, right.failures),
+        canceled: operation(left.canceled, right.canceled),
         latencies: std::array::from_fn(|at| operation(left.latencies[at], right.latencies[at])),
     }
 }
@@ -94,7 +97,8 @@ mod tests {
         let idle = Metrics { rate: 0.0, p99: None, budget: 1.0 };
         assert_eq!(push(0, RequestCounts::default()), idle);
 
-        let mut counts = RequestCounts { requests: 200, failures: 1, ..RequestCounts::default() };
+        let mut counts =
+            RequestCounts { requests: 200, failures: 4, canceled: 3, ..RequestCounts::default() };
         // Up to 1 ms, 10 ms, and 1 s.
         [counts.latencies[0], counts.latencies[7], counts.latencies[21]] = [197, 1, 2];
         assert_eq!(push(1, counts), Metrics { rate: 400.0, p99: Some(10.0), budget: 0.5 });

@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use crate::catalog::{self, PAGE};
 use crate::metrics::Window;
+use crate::source;
 use crate::system::{self, System};
 use crate::tickets::Tickets;
 use crate::traffic::Traffic;
@@ -63,6 +64,7 @@ impl Arcade {
             .route("/traffic", post(send_traffic))
             .route_layer(map_request_with_state(Arc::clone(self), authorize))
             .route("/", get(page))
+            .route("/source/{*file}", get(source::show))
             .route("/systems", get(async |arcade: Shared| Json(arcade.describe())))
             .route(
                 "/events",
@@ -140,7 +142,7 @@ async fn stop(arcade: Shared, Path(name): Path<String>) -> Result<StatusCode, Pr
 }
 
 async fn ticket(arcade: Shared, Path(name): Path<String>) -> Result<Json<Value>, Problem> {
-    let system::State::Running { address, .. } = arcade.system(&name)?.state() else {
+    let system::State::Running { address, .. } = arcade.system(&name)?.after_start().await else {
         let detail = format!("`{name}` is not running. Start it first.");
         return Err(Problem::new(StatusCode::CONFLICT, "arcade:not-running", detail));
     };

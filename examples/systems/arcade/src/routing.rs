@@ -9,6 +9,9 @@ use crate::catalog::{CALLS, CATALOG, PAGE};
 use crate::options::Options;
 use crate::secrets::Secrets;
 
+/// The address from which the gateway connects to the systems, which must trust it as their proxy.
+pub(crate) const GATEWAY_NETWORK: &str = "127.0.0.1/32";
+
 /// The options that differ from the defaults.
 const COMMON: &str = "
     # The default would refuse clients of WebDAV and video players.

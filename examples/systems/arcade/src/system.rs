@@ -64,11 +64,16 @@ impl System {
         }
 
         let name = self.entry.name;
-        match self.until(|state| *state != State::Starting).await {
+        match self.after_start().await {
             State::Running { .. } => Ok(()),
             State::Failed { reason } => Err(format!("cannot start {name}: {reason}")),
             _ => Err(format!("cannot start {name}: it is being stopped")),
         }
+    }
+
+    /// Waits while the system is starting, and returns its state.
+    pub(crate) async fn after_start(&self) -> State {
+        self.until(|state| *state != State::Starting).await
     }
 
     /// Stops the system, and waits until its process has ended.

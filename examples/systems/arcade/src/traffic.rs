@@ -1,6 +1,7 @@
 //! Requests that give the page something to show. Without a page that asks for them, all systems are idle.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use common::{Error, Shutdown};
@@ -8,24 +9,32 @@ use http::header::HOST;
 use reqwest::Client;
 use tokio::sync::watch;
 
-use crate::catalog::{CATALOG, Entry};
+use crate::catalog::Entry;
+use crate::system::System;
 
 /// A client for each system, so that a system that hangs delays no other.
 pub(crate) struct Traffic(watch::Sender<()>);
 
 impl Traffic {
-    pub(crate) fn start(gateway: SocketAddr, shutdown: &Shutdown) -> Result<Self, Error> {
+    pub(crate) fn start(
+        gateway: SocketAddr,
+        systems: &[Arc<System>],
+        shutdown: &Shutdown,
+    ) -> Result<Self, Error> {
         let client = Client::builder().no_proxy().tls_certs_only([]);
         let client = client.timeout(Duration::from_secs(10)).build()?;
         let rounds = watch::Sender::new(());
 
-        for entry in CATALOG {
+        for system in systems {
+            let system = Arc::clone(system);
             let client = client.clone();
             let mut rounds = rounds.subscribe();
             shutdown.spawn(async move {
                 while rounds.changed().await.is_ok() {
+                    // A start must not use up the error budget.
+                    system.after_start().await;
                     // The gateway counts the failures.
-                    let _ = visit(&client, gateway, entry).await;
+                    let _ = visit(&client, gateway, system.entry).await;
                 }
             });
         }

@@ -83,6 +83,7 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
 
     assert.doesNotMatch(page.url(), /ticket/, "the ticket stays in the history");
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), page.viewportSize().width, name);
+    assert(await page.locator("#tour").evaluate(header => header.scrollWidth <= header.clientWidth), `the header of ${name} is cut off`);
     await page.evaluate(() => scrollTo(0, 0));
     await shoot(name);
 
@@ -90,6 +91,12 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
     await page.waitForURL(url);
     await arrive();
   }
+
+  // The next sample includes the last requests.
+  await page.waitForTimeout(1500);
+  await page.locator("article").nth(9).waitFor();
+  await shoot("end");
+  assert.deepEqual(await page.locator("article .budget").allTextContents(), Array(10).fill("100%"));
   await page.close();
 }
 

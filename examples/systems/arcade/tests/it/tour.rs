@@ -1,7 +1,5 @@
 //! Single sign-on opens all systems, and each page links to the code and back.
 
-use std::path::Path;
-
 use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
 use testing::{client, is_long, ok, status};
@@ -73,23 +71,23 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
 }
 
 #[tokio::test]
-async fn each_header_names_files_that_use_its_primitives() {
+async fn each_header_links_to_files_that_use_its_primitives() {
     let arcade = Arcade::start(&[]).await;
-    let systems = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let pages = SYSTEMS.iter().map(|system| (*system, arcade.request(system, "GET /")));
 
     for (system, request) in pages.chain([("gateway", arcade.http.get(arcade.console("/")))]) {
         let page = request.send().await.unwrap().text().await.unwrap();
-        let primitives: Vec<_> = page.split("<span class=\"primitive\">").skip(1).collect();
+        let primitives: Vec<_> = page.split("<a class=\"primitive\" href=\"").skip(1).collect();
         assert!(!primitives.is_empty(), "{system} names no primitive");
 
         for primitive in primitives {
-            let (name, rest) = primitive.split_once(" <small>").unwrap();
+            let (link, rest) = primitive.split_once("\">").unwrap();
+            let (name, rest) = rest.split_once(" <small>").unwrap();
             let (file, _) = rest.split_once("</small>").unwrap();
             assert!(file.starts_with(&format!("{system}/")), "{file}");
 
-            let code = std::fs::read_to_string(systems.join(file)).expect(file);
-            assert!(code.contains(name), "{file} does not use {name}");
+            let code = arcade.http.get(link).send().await.unwrap().text().await.unwrap();
+            assert!(code.contains(name), "{link} does not use {name}: {code:.200}");
         }
     }
 }
@@ -99,4 +97,7 @@ async fn each_header_names_files_that_use_its_primitives() {
 async fn a_user_signs_in_once_and_uses_each_system_on_a_desktop_and_on_a_phone() {
     let arcade = Arcade::start(&[]).await;
     client("arcade-tour.mjs", &[&arcade.program.url("/"), &arcade.secret("operator")]);
+
+    let log = arcade.read("log");
+    assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
 }

@@ -56,6 +56,8 @@ pub struct RequestCounts {
     pub requests: u64,
     /// The number of requests without a complete response, or with a status of 500 or above.
     pub failures: u64,
+    /// The number of those failures whose client disconnected before the response (status 499).
+    pub canceled: u64,
     /// The number of requests in each of the [`BUCKETS`](Self::BUCKETS), and then of slower ones.
     pub latencies: [u64; BUCKETS.len() + 1],
 }
@@ -149,7 +151,8 @@ impl RequestMetrics {
     pub(crate) fn counts(&self) -> RequestCounts {
         let latencies = self.latencies.each_ref().map(|counter| counter.load(Relaxed));
         let failures = values(&self.responses[500..]).sum::<u64>() + self.unanswered.get();
-        RequestCounts { requests: latencies.iter().sum(), failures, latencies }
+        let canceled = self.responses[usize::from(CLIENT_LEFT)].load(Relaxed);
+        RequestCounts { requests: latencies.iter().sum(), failures, canceled, latencies }
     }
 
     fn encode_latencies(&self, mut to: MetricEncoder<'_>) -> fmt::Result {
