@@ -79,7 +79,8 @@ impl Node {
 
         if let Some(problem) = self.links.problem(other) {
             self.peers.cancel_bulk(other);
-            if has_changed {
+            // Without its own disk, a node cannot store a change of the members, so its heartbeats fail, too.
+            if has_changed && self.store.disk.health.ensure_usable().is_ok() {
                 tracing::info!("{other} is down: {problem}");
             }
         } else if has_changed {

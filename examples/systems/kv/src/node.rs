@@ -20,7 +20,7 @@ use crate::peers::{Greeting, Peers};
 use crate::time::Time;
 use crate::topology::{Members, NodeId, Topology};
 
-/// The longest time that a hint is kept.
+/// The longest time that a hint is kept. It covers a reboot, and anti-entropy repairs a longer absence.
 const HINT_WINDOW: Duration = Duration::from_secs(3 * 3600);
 
 /// The memory of the hints for one node. A hint holds a key, but no value.
@@ -60,6 +60,7 @@ impl Node {
         grace: Duration,
     ) -> Result<Arc<Self>, Error> {
         let links = Arc::default();
+        // A hint must expire well before the tombstone of its key does.
         let window = HINT_WINDOW.min(grace / 2);
 
         Ok(Arc::new(Self {

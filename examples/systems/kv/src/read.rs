@@ -71,6 +71,7 @@ impl Operation {
         let quorum = Quorum::builder(REPLICAS)
             .read_rule(levels.read.read_rule(&zones, "")?)
             .write_rule(levels.write.write_rule(&zones, "")?)
+            // Clients choose their levels, and `ONE` gives up the overlap of reads and writes on purpose.
             .reads_may_miss_writes()
             .build()?;
 

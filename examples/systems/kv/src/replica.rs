@@ -53,7 +53,8 @@ impl Node {
 
             let Response::Members(theirs) = response else { return Ok(response) };
 
-            Box::pin(self.learn(&theirs)).await.map_err(unavailable)?;
+            let own_fault = |error| unavailable(format!("{error} on {}", self.me));
+            Box::pin(self.learn(&theirs)).await.map_err(own_fault)?;
             if self.topology().version != topology.version {
                 return Err(unavailable("the members have changed"));
             }

@@ -1,4 +1,4 @@
-//! The members of the cluster, their consistent hash ring, and the replicas of each key.
+//! The members of the cluster, their consistent hash ring, and the replicas of each key. It is the smallest one whose majority survives a failure.
 
 use std::collections::BTreeSet;
 

@@ -7,7 +7,7 @@ use voussoir::quorum::{ConfigError, MerkleTree};
 
 use crate::topology::{NodeId, Topology, position};
 
-/// 4,096 leaves for each pair of nodes.
+/// 4,096 leaves for each pair of nodes. One more level would take 16 times the memory.
 const DEPTH: u8 = 3;
 
 /// The trees for one topology, which says what keys are shared.
