@@ -50,8 +50,10 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) async fn open(options: Options) -> Result<Self, Error> {
+        common::OptionalRedis::check(options.service.redis.as_deref()).await?;
+
         let schemas = [db::SCHEMA, accounts::SCHEMA, jobs::SCHEMA, quota::SCHEMA];
-        let db = Db::open(&options.service.store("chat")?, &schemas).await?;
+        let db = options.service.open_db("chat", &schemas).await?;
         if options.new_epoch {
             db.renew_epoch().await?;
         }

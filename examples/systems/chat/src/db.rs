@@ -16,16 +16,7 @@ pub(crate) mod pushes;
 
 use common::db::{DbError, Schema};
 
-pub(crate) const SCHEMA: Schema = Schema::new(
-    "chat",
-    &[
-        include_str!("../migrations/1.sql"),
-        include_str!("../migrations/2.sql"),
-        include_str!("../migrations/3.sql"),
-        include_str!("../migrations/4.sql"),
-        include_str!("../migrations/5.sql"),
-    ],
-);
+pub(crate) const SCHEMA: Schema = Schema::new("chat", &[include_str!("../migrations/1.sql")]);
 
 /// The length of a page of conversations, departures, or attachments.
 const PAGE: u32 = 100;

@@ -42,19 +42,28 @@ impl RateLimits {
     pub(crate) fn new(messages: &[Limit]) -> Result<Self, Error> {
         let (first, others) = messages.split_first().ok_or("--limit is missing")?;
         let messages = others.iter().copied().fold(Plan::new("messages", *first), Plan::and);
+        // Two for each conversation: the write that holds its row, and the next one. More would occupy connections.
         let writers = Bulkhead::builder(u32::MAX).max_per_key(2);
 
         Ok(Self {
             messages: RateLimiter::builder(messages).build()?,
+            // Enough to fill four groups of 500.
             invitations: RateLimiter::new(TokenBucket::per_hour(2000)),
+            // A whole album at once, and then one file every 6 s.
             uploads: RateLimiter::new(TokenBucket::per_hour(600).burst(200)),
+            // It takes 16 users to fill the node.
             running_uploads: Bulkhead::builder(64).max_per_key(4).build(),
+            // The small burst spreads a large group over seconds, so other senders get their turn at notify.
             pushes: RateLimiter::new(TokenBucket::per_second(200).burst(50)),
+            // 32 MiB to catch up after an absence, and then 2 MiB per second.
             deliveries: RateLimiter::new(TokenBucket::per_second(2048).burst(32 * 1024)),
+            // Faster than anybody types. The burst covers the receipts of an app that reconnects.
             commands: RateLimiter::new(TokenBucket::per_second(20).burst(2000)),
             // An app with 200 conversations has 400 channels. It can reconnect 20 times in a row, and then each second.
             subscriptions: RateLimiter::new(TokenBucket::per_second(500).burst(8200)),
+            // Rejections are cheap, so only a flood of them is slowed down.
             rejections: RateLimiter::new(TokenBucket::per_second(1000).burst(2000)),
+            // All members of a large group can write at once, and wait as long as they would for the database.
             writers: writers.queue(10_000, Duration::from_secs(10)).build(),
         })
     }

@@ -36,7 +36,9 @@ pub(crate) fn new(
     failover: &Arc<Failover>,
 ) -> Result<Receipts, Error> {
     let receipts = WriteBehind::builder()
+        // Short enough that a receipt looks immediate.
         .interval(Duration::from_millis(250))
+        // One transaction takes the receipts of several large groups.
         .batch_size(4096)
         // The receipt of a slow device must not replace that of a fast one.
         .merge(|highest: &mut Seq, seq| *highest = seq.max(*highest));

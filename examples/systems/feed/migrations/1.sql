@@ -1,18 +1,33 @@
 -- One row. Timelines contain only the posts after `horizon`.
-create table settings(pull_from bigint not null, last_post bigint not null, horizon bigint not null);
-insert into settings values (10000, 0, 0);
+create table settings(pull_from bigint not null, horizon bigint not null);
+insert into settings values (10000, 0);
 
-create table people(
+-- One row, from which all ids come.
+create table id_sequence(last_id bigint not null);
+insert into id_sequence values (0);
+
+create table users(
     id bigint primary key,
     name text not null unique,
     created bigint not null,
     followers bigint not null default 0,
     following bigint not null default 0,
-    posts bigint not null default 0
+    posts bigint not null default 0,
+    -- The time of the user's newest post, or 0.
+    last_posted bigint not null default 0
 );
+create index users_active on users(last_posted, id);
 
-create table follows(follower bigint not null, followed bigint not null, primary key(follower, followed));
+create table follows(
+    follower bigint not null,
+    followed bigint not null,
+    -- Orders the lists, which have the newest first.
+    id bigint not null default 0,
+    shows_boosts bigint not null default 1,
+    primary key(follower, followed)
+);
 create index follows_followed on follows(followed, follower);
+create index follows_newest on follows(followed, id);
 
 create table posts(
     id bigint primary key,
@@ -28,7 +43,8 @@ create table posts(
     boosts bigint not null default 0,
     replies bigint not null default 0,
     -- The reactions, as a weight of `Decay`.
-    weight bigint
+    weight bigint,
+    has_media bigint not null default 0
 );
 create index posts_author on posts(author, id);
 create index posts_pulled on posts(author, id) where delivery <> 'pushed';
@@ -36,39 +52,52 @@ create index posts_pushed on posts(author, id) where delivery <> 'pulled';
 create index posts_created on posts(created, id);
 create index posts_replies on posts(reply_to) where reply_to is not null;
 create unique index posts_boosts on posts(boost_of, author) where boost_of is not null;
+create index posts_media on posts(id) where has_media = 1;
+
+create table hashtags(tag text not null, post bigint not null, primary key(tag, post));
 
 -- The boosts of a deleted post are hidden until a job has deleted them.
 create view visible as select * from posts
 where boost_of is null or (select 1 from posts original where original.id = posts.boost_of) = 1;
 
+-- The posts that belong in the timelines of their authors' followers.
+create view fanned_out as select id, author from posts
+where delivery <> 'pulled' and id > (select horizon from settings);
+
 create table timelines(
-    person bigint not null,
+    reader bigint not null,
     post bigint not null,
     author bigint not null,
-    primary key(person, post)
+    primary key(reader, post)
 );
+
+-- The deleted posts whose rows a job still has to remove from the timelines.
+create table retractions(author bigint not null, post bigint not null, primary key(author, post));
 
 -- A reaction that is taken back keeps its row, so that repeating it does not raise the post again.
 create table reactions(
-    person bigint not null,
+    sender bigint not null,
     post bigint not null,
     kind text not null,
     author bigint not null,
     active bigint not null,
-    primary key(person, post, kind)
+    -- Orders the lists, which have the newest first.
+    id bigint not null default 0,
+    primary key(sender, post, kind)
 );
-create index reactions_post on reactions(post, kind, person);
+create index reactions_post on reactions(post, kind, id);
+create index reactions_sender on reactions(sender, kind, id);
 
 create table notifications(
     id bigint not null,
-    person bigint not null,
+    recipient bigint not null,
     kind text not null,
     sender bigint not null,
     -- 0 for a new follower.
     post bigint not null,
     created bigint not null,
-    primary key(person, id),
-    unique(post, person, sender, kind)
+    primary key(recipient, id),
+    unique(post, recipient, sender, kind)
 );
 
 create table media(
@@ -83,5 +112,7 @@ create table media(
     -- Null if the file belongs to a post.
     expires bigint
 );
-create index media_owner on media(owner, size);
 create index media_expires on media(expires) where expires is not null;
+
+-- The objects that a backup must contain.
+create view referenced_objects as select name from media where content_type is not null;

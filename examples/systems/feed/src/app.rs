@@ -28,7 +28,7 @@ pub(crate) struct App {
 impl App {
     pub(crate) async fn open(options: &Options, registry: &mut Registry) -> Result<Self, Error> {
         let schemas = [accounts::SCHEMA, jobs::SCHEMA, quota::SCHEMA, db::SCHEMA];
-        let db = Db::open(&options.service.store("feed")?, &schemas).await?;
+        let db = options.service.open_db("feed", &schemas).await?;
         // Without Redis, two nodes would show stale counts, and each would grant the whole rate limit.
         db.join_nodes(options.service.redis.is_some()).await?;
 

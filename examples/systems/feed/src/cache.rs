@@ -26,6 +26,7 @@ use crate::user::{User, UserId};
 /// The capacity for posts. It counts bytes, because the largest posts are 50 times as large as typical ones.
 const POST_BYTES: u64 = 64 << 20;
 
+/// Users are small and of similar size, so their caches count entries. Those of the demo fit four times.
 const USERS: u64 = 100_000;
 
 /// How long a count can be stale if the node that changed it cannot deliver its invalidation.

@@ -47,6 +47,7 @@ pub(crate) struct IdQueue(Bulkhead);
 impl IdQueue {
     pub(crate) fn new() -> Self {
         // Two, so that one transaction can prepare while another one waits for the row.
+        // The queue is like that of the database, in which these writes would otherwise wait.
         Self(Bulkhead::builder(2).queue(4096, Duration::from_secs(10)).build())
     }
 

@@ -50,6 +50,7 @@ impl MediaStore {
             db: db.clone(),
             ids: ids.clone(),
             quota: Quota::new(options.quota),
+            // A post has up to four files, which apps upload concurrently. The total bounds the memory.
             uploads: Bulkhead::builder(16).max_per_key(4).build(),
         })
     }

@@ -19,13 +19,7 @@ pub struct Options {
     #[command(flatten)]
     pub accounts: AccountOptions,
     /// Number of users that the demo creates in an empty database
-    #[arg(
-        long,
-        alias = "people",
-        env = "DEMO_USERS",
-        value_name = "NUMBER",
-        default_value_t = 25_000
-    )]
+    #[arg(long, env = "DEMO_USERS", value_name = "NUMBER", default_value_t = 25_000)]
     pub users: u32,
     /// Show posts and profiles only to users who have signed in
     #[arg(long)]

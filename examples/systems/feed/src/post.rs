@@ -60,7 +60,6 @@ pub(crate) struct Content {
     pub(crate) warning: String,
     pub(crate) sensitive: bool,
     pub(crate) language: Option<String>,
-    #[serde(alias = "reply_to_person")]
     pub(crate) reply_to_user: Option<UserId>,
     pub(crate) mentions: Vec<(UserId, String)>,
     pub(crate) hashtags: Vec<String>,

@@ -29,7 +29,8 @@ use crate::{db, timeline};
 /// The number of newest posts that compete.
 const CANDIDATES: u16 = 500;
 
-/// Posts and reactions lose half of their value in this time. Stored weights depend on it.
+/// Posts and reactions lose half of their value in this time, so yesterday's posts rarely beat today's.
+/// Stored weights depend on it.
 const HALF_LIFE: Duration = Duration::from_secs(6 * 3600);
 
 /// The tolerated clock skew between nodes, in milliseconds.
@@ -55,6 +56,7 @@ pub(crate) enum Fault {
 impl Ranking {
     pub(crate) fn new(timeout: Duration, registry: &mut Registry) -> Result<Self, Error> {
         // SQLite has four connections for reading, so plain feeds always find one.
+        // The queue is short, because a reader who gets no turn still gets the plain feed.
         let bulkhead = Bulkhead::builder(2).queue(64, timeout).build();
         let policy = Policy::builder().timeout(timeout).build()?;
 

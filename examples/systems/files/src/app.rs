@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use common::{Broadcast, Db, Error, Objects, Shutdown};
+use common::{Broadcast, Db, Error, Objects, OptionalRedis, Shutdown};
 use voussoir::cache::Cache;
 
 use crate::db;
@@ -27,10 +27,12 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) async fn open(options: &Options) -> Result<Self, Error> {
-        let db = db::open(&options.service.store("files")?).await?;
+        let db = db::open(&options.service).await?;
         if options.new_epoch {
             db.renew_epoch().await?;
         }
+
+        OptionalRedis::check(options.service.redis.as_deref()).await?;
 
         let identity = db.identity();
         let policy = Policy {

@@ -35,27 +35,21 @@ pub(crate) mod shares;
 mod tree_tx;
 pub(crate) mod versions;
 
-use common::accounts;
 use common::db::{Db, DbError, Schema};
+use common::{Error, Options, accounts};
 
 pub(crate) use self::tree_tx::TreeTx;
 
-const SCHEMA: Schema = Schema::new(
-    "files",
-    &[
-        include_str!("../migrations/1.sql"),
-        include_str!("../migrations/2.sql"),
-        include_str!("../migrations/3.sql"),
-    ],
-);
+const SCHEMA: Schema = Schema::new("files", &[include_str!("../migrations/1.sql")]);
 
 const BYTE_ORDER: Schema =
     Schema::new("files-postgres", &[include_str!("../migrations/postgres.sql")]);
 
-type Result<T> = std::result::Result<T, DbError>;
+type Result<T, E = DbError> = std::result::Result<T, E>;
 
-pub(crate) async fn open(url: &str) -> Result<Db> {
+pub(crate) async fn open(options: &Options) -> Result<Db, Error> {
+    let is_postgres = options.store.as_ref().is_some_and(|url| url.starts_with("postgres"));
     let mut schemas = vec![SCHEMA, accounts::SCHEMA];
-    schemas.extend(url.starts_with("postgres").then_some(BYTE_ORDER));
-    Db::open(url, &schemas).await
+    schemas.extend(is_postgres.then_some(BYTE_ORDER));
+    options.open_db("files", &schemas).await
 }

@@ -50,7 +50,6 @@ mod properties;
 
 // Operation.
 mod limits;
-mod upgrade;
 mod verify;
 
 // The parts that every system has.
@@ -79,7 +78,6 @@ const OBJECTIVE: Objective = Objective { target: 0.99, within: Duration::from_se
 /// Returns an error if an option is invalid, or if the address, the database, or the objects are not available.
 pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(&options).await?);
-    upgrade::normalize_names(&app).await?;
 
     let accounts = Accounts::new(app.db.clone(), "files")?;
     let welcome = accounts.set_up(&options.accounts).await?;

@@ -28,6 +28,8 @@ pub(crate) struct Limits {
 impl Limits {
     pub(crate) fn new() -> Self {
         Self {
+            // Sync clients transfer a few files concurrently, and a browser has six connections. The totals bound the
+            // memory.
             uploads: queued(8, 64),
             downloads: queued(8, 64),
             listings: queued(8, 256),
@@ -44,5 +46,6 @@ pub(crate) fn hold_until_sent(response: Response, permit: BulkheadPermit) -> Res
 }
 
 fn queued(per_key: u32, limit: u32) -> Bulkhead {
+    // A client that sends a whole folder at once should wait instead of failing.
     Bulkhead::builder(limit).max_per_key(per_key).queue(256, MAX_WAIT).build()
 }

@@ -35,6 +35,7 @@ impl App {
             limits: RateLimitLayer::by_rules(rule_file.rules.clone()).clients(clients.clone()),
             throttle: Throttle::new(&backend)?,
             pipelines: Pipelines::new(&backend),
+            // A wrong setup affects each request, which must not flood the log.
             warnings: RateLimiter::new(TokenBucket::per_minute(6)),
             backend,
             rule_file,

@@ -31,6 +31,7 @@ const ARGUMENT_OVERHEAD: usize = 40;
 /// Twice what the connection to Redis has in flight, so that it never runs empty.
 const MAX_IN_FLIGHT: u32 = 512;
 
+/// Long, so that a large pipeline meets backpressure instead of errors.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// What all connections share. In memory, a command never waits, so there is nothing to share.

@@ -36,6 +36,7 @@ impl Throttle {
         let period = Duration::from_secs(number("period", period, 1..=MAX_PERIOD)?.into());
 
         let id = id(key);
+        // In `CL.THROTTLE`, the burst does not include the first request.
         let limit = TokenBucket::new(count, period).burst(max_burst + 1);
         let (decision, _) = self.0.check(&Key::new(id.as_str()).with_limit(limit), quantity).await;
 

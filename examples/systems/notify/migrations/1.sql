@@ -1,4 +1,4 @@
-create table people(
+create table users(
     name text primary key,
     zone text,
     quiet_from text,
@@ -6,16 +6,20 @@ create table people(
     email text,
     phone text,
     -- The number of the newest in-app message.
-    last_seq bigint not null default 0
+    last_seq bigint not null default 0,
+    -- No new in-app message of the user gets a number up to this one.
+    closed_seq bigint not null default 0
 );
+
 -- The type `*` stands for all types.
 create table preferences(
-    person text not null,
+    recipient text not null,
     type text not null,
     channel text not null,
     mode text not null,
-    primary key(person, type, channel)
+    primary key(recipient, type, channel)
 );
+
 create table templates(
     type text not null,
     channel text not null,
@@ -23,11 +27,12 @@ create table templates(
     text text not null,
     primary key(type, channel)
 );
+
 -- One row for each event and channel. The id consists of both.
 create table deliveries(
     id text primary key,
     channel text not null,
-    person text not null,
+    recipient text not null,
     type text not null,
     priority bigint not null,
     title text not null,
@@ -41,16 +46,19 @@ create table deliveries(
     counted bigint,
     -- The id of the digest that contains it.
     digest text,
-    -- Its number among the in-app messages of the person.
-    seq bigint
+    -- Its number among the in-app messages of the recipient.
+    seq bigint,
+    -- The time after which the delivery is no longer sent.
+    expires bigint
 );
-create index deliveries_person on deliveries(person, id);
-create index deliveries_held on deliveries(person) where state = 'held';
-create index deliveries_counted on deliveries(counted) where counted is not null;
+create index deliveries_recipient on deliveries(recipient, id);
+create index deliveries_held on deliveries(recipient) where state = 'held';
+create index deliveries_counted on deliveries(recipient, counted) where counted is not null;
 create index deliveries_digest on deliveries(digest) where digest is not null;
-create unique index deliveries_inbox on deliveries(person, seq) where seq is not null;
--- The digest that a person's messages can still join.
-create table digests(person text primary key, id text not null, size bigint not null);
+create unique index deliveries_inbox on deliveries(recipient, seq) where seq is not null;
+
+-- The digest that a recipient's messages can still join.
+create table digests(recipient text primary key, id text not null, size bigint not null);
 
 insert into templates(type, channel, title, text) values
     ('message', 'push', '{{ title | default }}', '{{ message }}'),

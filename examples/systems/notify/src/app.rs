@@ -35,8 +35,17 @@ pub(crate) struct App {
 impl App {
     pub(crate) async fn open(options: Options, registry: &mut Registry) -> Result<Self, Error> {
         let shutdown = Shutdown::default();
+        if options.providers.is_none() {
+            let note = "without --providers, messages appear on the page but are not sent";
+            if options.accounts.no_demo {
+                tracing::warn!("{note}");
+            } else {
+                tracing::info!("{note}");
+            }
+        }
+
         let schemas = [jobs::SCHEMA, accounts::SCHEMA, db::SCHEMA];
-        let db = Db::open(&options.service.store("notify")?, &schemas).await?;
+        let db = options.service.open_db("notify", &schemas).await?;
 
         let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
         redis.register_metrics(registry);

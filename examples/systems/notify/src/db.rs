@@ -13,13 +13,6 @@ pub(crate) mod users;
 
 use common::db::{DbError, Schema};
 
-pub(crate) const SCHEMA: Schema = Schema::new(
-    "notify",
-    &[
-        include_str!("../migrations/1.sql"),
-        include_str!("../migrations/2.sql"),
-        include_str!("../migrations/3.sql"),
-    ],
-);
+pub(crate) const SCHEMA: Schema = Schema::new("notify", &[include_str!("../migrations/1.sql")]);
 
 type Result<T> = std::result::Result<T, DbError>;

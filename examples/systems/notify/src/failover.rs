@@ -55,7 +55,6 @@ impl Providers {
     /// Reads a file, or creates the demo providers.
     pub(crate) fn read(file: Option<&Path>, metrics: &DeliveryMetrics) -> Result<Self, Error> {
         let Some(file) = file else {
-            tracing::warn!("without --providers, messages appear on the page but are not sent");
             let demo = Self::parse(include_str!("provider/demo.toml"), metrics)?;
             return Ok(Self { is_demo: true, ..demo });
         };

@@ -15,7 +15,6 @@ use common::jobs::{self, Key};
 use common::problem::{invalid, within_limit};
 use common::time::now;
 use common::trace;
-use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::app::App;
@@ -30,7 +29,7 @@ use crate::user::{Mode, UserName};
 /// An urgent message, such as a sign-in code, is useless or confusing if it arrives much later.
 const URGENT_TTL: Duration = Duration::from_secs(3600);
 
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) struct Event {
     pub(crate) kind: EventType,
     pub(crate) recipient: UserName,
@@ -46,8 +45,15 @@ impl Event {
     }
 
     /// Returns a hash that distinguishes a retry from another event with the same idempotency key.
+    ///
+    /// It is stored, so it covers only the values, in a fixed order. Renaming a field must not change it.
     fn fingerprint(&self) -> String {
-        BASE64_STANDARD.encode(&Sha256::digest(serde_json::json!(self).to_string())[..12])
+        let Self { kind, recipient, data, priority, tags, ttl } = self;
+        let ttl = ttl.map(|ttl| (ttl.as_secs(), ttl.subsec_nanos()));
+
+        let mut values = serde_json::json!([kind, recipient, data, priority, tags, ttl]);
+        values.sort_all_objects();
+        BASE64_STANDARD.encode(&Sha256::digest(values.to_string())[..12])
     }
 }
 
@@ -170,4 +176,23 @@ fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
 fn first_id(remembered: &str, event: &Event) -> Result<EventId> {
     let id = remembered.strip_suffix(&event.fingerprint()).and_then(EventId::parse);
     id.ok_or_else(|| invalid("Idempotency-Key", "a new key for a different event"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// After a change of this hash, the retry of a stored event would get 422.
+    #[test]
+    fn the_fingerprint_never_changes() {
+        let event = Event {
+            kind: EventType::message(),
+            recipient: UserName::parse("ada").unwrap(),
+            data: serde_json::from_str(r#"{ "title": "a", "message": "b" }"#).unwrap(),
+            priority: Priority::URGENT,
+            tags: vec!["c".to_owned()],
+            ttl: Some(Duration::from_secs(60)),
+        };
+        assert_eq!(event.fingerprint(), "/CdLHFH79DZvIgeE");
+    }
 }

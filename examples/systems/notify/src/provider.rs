@@ -8,12 +8,17 @@
 //!
 //! A policy relies on its caller to classify errors. `blame` makes sure that the errors of one recipient do not
 //! look like an outage. That includes timeouts, so they belong to the transports, `webhook` and `smtp`.
+//!
+//! The policy has no `pause_on_refusal`, because providers also limit single recipients. So `Retry-After` delays only the
+//! message that got it, which waits in the job queue.
 
 mod blame;
 mod config;
 mod error;
 mod mail;
 mod signature;
+#[cfg(test)]
+mod simulation;
 mod smtp;
 mod webhook;
 
@@ -41,10 +46,12 @@ use self::smtp::Smtp;
 use self::webhook::Webhook;
 use crate::delivery::{Channel, Delivery};
 use crate::metrics::{DeliveryMetrics, ProviderMetrics};
+use crate::user::UserName;
 
 /// The time that a message waits for the bulkhead, and usually for the rate limit, before it asks the next provider.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(1);
 
+/// Enough for 100 messages per second to a provider that takes 300 ms for each.
 const DEFAULT_CONCURRENCY: u16 = 32;
 
 /// The priorities of messages that wait for a provider.
@@ -100,6 +107,7 @@ impl Provider {
         let concurrency = config.concurrency.map_or(DEFAULT_CONCURRENCY, u16::from);
         let rate_limit = config.rate_limit.unwrap_or(Limit::Unlimited);
         let policy = Policy::builder()
+            // The transports have the timeouts, so that `blame` sees them.
             .no_timeout()
             .breaker(config.breaker)
             // The number of workers bounds the queue.
@@ -129,27 +137,31 @@ impl Provider {
         to: &str,
         shutdown: &Shutdown,
     ) -> Result<(), NotSent> {
-        let user = &delivery.recipient;
-        let check_pause =
-            || self.blame.pause_of(user).map_or(Ok(()), |left| Err(NotSent::Paused(left)));
-        check_pause()?;
-
         let call = Box::pin(async {
-            // Another message of the user may have been throttled during the wait for the policy.
-            check_pause()?;
             // A call that began late in a shutdown would be canceled, and then repeated.
             if shutdown.draining.is_cancelled() {
                 return Err(NotSent::Busy(Duration::ZERO));
             }
             self.call(delivery, to).await.map_err(NotSent::Call)
         });
+
+        let priority = if delivery.is_urgent() { URGENT } else { NORMAL };
+        self.with_policy(&delivery.recipient, priority, call).await
+    }
+
+    /// Runs a call for a recipient if the policy admits it.
+    async fn with_policy(
+        &self,
+        user: &UserName,
+        priority: u8,
+        call: impl Future<Output = Result<(), NotSent>>,
+    ) -> Result<(), NotSent> {
         let classify = |error: &NotSent| match error {
             NotSent::Call(error) => self.blame.classify(user, error),
             _ => ErrorClass::Permanent,
         };
 
         // Both priorities use one share. With two, a recipient whose calls hang could hold all permits of a small provider.
-        let priority = if delivery.is_urgent() { URGENT } else { NORMAL };
         let policy = self.policy.for_key(user).with_priority(priority);
         let Err(error) = policy.call_once_async_with(call, classify).await else {
             self.blame.note_success();

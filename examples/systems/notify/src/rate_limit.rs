@@ -28,6 +28,7 @@ pub(crate) struct PushLimit {
 impl PushLimit {
     #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
     pub(crate) fn new(per_hour: u32, redis: &OptionalRedis, db: &Db) -> Result<Self, Error> {
+        // Only a log guarantees the limit for every hour, and it is small for so few messages.
         let limit = SlidingWindowLog::per_hour(per_hour);
 
         #[cfg(feature = "redis")]

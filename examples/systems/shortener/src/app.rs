@@ -39,8 +39,7 @@ impl App {
         shutdown: &Shutdown,
         registry: &mut Registry,
     ) -> Result<Self, Error> {
-        let db =
-            Db::open(&options.service.store("shortener")?, &[jobs::SCHEMA, db::SCHEMA]).await?;
+        let db = options.service.open_db("shortener", &[jobs::SCHEMA, db::SCHEMA]).await?;
         let redis = OptionalRedis::connect(options.service.redis.as_deref()).await?;
         let jobs = Jobs::start(&db, shutdown);
 

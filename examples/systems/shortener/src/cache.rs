@@ -21,7 +21,7 @@ use crate::db;
 use crate::error::Result;
 use crate::link::{Link, LinkName};
 
-/// The memory for links, in bytes.
+/// The memory for links, in bytes. It holds hundreds of thousands, and a few popular links get most visits.
 const CAPACITY: u64 = 256 << 20;
 
 /// Without Redis, a node learns of the changes of other nodes after at most this time.
@@ -58,6 +58,7 @@ impl LinkCache {
         let entries = Cache::builder(CAPACITY)
             .weigher(|_, entry: &Entry| 256 + entry.as_deref().map_or(0, Link::memory_bytes))
             .ttl(TTL)
+            // Links that were loaded together, as after a start, must not expire together.
             .jitter(0.1)
             .ttl_by(|_, entry| entry.is_none().then_some(NEGATIVE_TTL))
             .keep_stale(KEEP_STALE)

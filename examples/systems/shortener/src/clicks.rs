@@ -24,7 +24,7 @@ use crate::link::{Domain, Link, LinkId};
 use crate::retention::Retention;
 use crate::visit::Visit;
 
-/// The maximum number of pairs of a link and a minute in the queue.
+/// The maximum number of pairs of a link and a minute in the queue. It bounds the memory while the database is down.
 const CAPACITY: usize = 100_000;
 
 /// The memory for the details of queued clicks, in bytes. Clicks that do not fit are still counted.
@@ -66,7 +66,9 @@ impl Clicks {
         let tables = Tables { db: db.clone(), writer: getrandom::u64()?.cast_signed() };
         let queue = WriteBehind::builder()
             .merge(Tally::merge)
+            // A crash loses the clicks of this time, and a popular link costs two writes per second.
             .interval(Duration::from_millis(500))
+            // With SQLite, all other writes wait for a batch.
             .batch_size(1_000)
             .capacity(CAPACITY)
             .build(tables)?;

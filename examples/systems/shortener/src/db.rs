@@ -14,15 +14,7 @@ use common::db::{DbError, Schema, Sql, sql};
 
 use crate::link::Domain;
 
-pub(crate) const SCHEMA: Schema = Schema::new(
-    "shortener",
-    &[
-        include_str!("../migrations/1.sql"),
-        include_str!("../migrations/2.sql"),
-        include_str!("../migrations/3.sql"),
-        include_str!("../migrations/4.sql"),
-    ],
-);
+pub(crate) const SCHEMA: Schema = Schema::new("shortener", &[include_str!("../migrations/1.sql")]);
 
 type Result<T> = std::result::Result<T, DbError>;
 

@@ -13,7 +13,9 @@ use voussoir::breaker::Bulkhead;
 
 use crate::error::{Result, invalid};
 
+/// Two, so that one is left while a client keeps the other one busy.
 const THREADS: u32 = 2;
+/// Long enough for a page that shows many codes.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
 pub(crate) struct QrCodes {

@@ -22,6 +22,7 @@ use crate::error::Result;
 use crate::link::LinkId;
 use crate::visit::browser;
 
+/// Short enough to look live. However many visitors watch a link, it costs one load in this time.
 const TTL: Duration = Duration::from_secs(2);
 
 /// The clicks from which the breakdowns are made.
@@ -44,6 +45,7 @@ pub(crate) struct StatisticsCache {
 
 impl StatisticsCache {
     pub(crate) fn new(db: Db) -> Result<Self, Error> {
+        // Few links are watched within one TTL.
         Ok(Self { db, entries: Cache::builder(1_000).ttl(TTL).build()? })
     }
 

@@ -1,9 +1,10 @@
 //! The HTTP API. A handler validates its request, calls a module of the design, and serializes the result.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
-//! units of a keystroke.
+//! The server gives each route a rate limit and a fair share for each client. A route declares what it costs, in
+//! units of a keystroke. Keystrokes and reported searches run behind the layers of `load_shedding`.
 
 mod complete;
+mod load_shedding;
 mod moderation;
 mod pages;
 mod search;
@@ -28,14 +29,19 @@ const MAX_BODY: u64 = 16 << 10;
 pub(crate) fn routes(app: &Arc<App>) -> Routes {
     let cors =
         CorsLayer::new().allow_origin(app.options.origin.clone()).allow_headers([CONTENT_TYPE]);
-    let report = post(search::report).cost(WRITE).max_body(MAX_BODY);
+
+    // Two bulkheads, so that searches that wait for the database take no permits from keystrokes.
+    let keystrokes = load_shedding::layers(&app.options.service.server);
+    let searches = load_shedding::layers(&app.options.service.server);
+    let complete = post(complete::for_widget).max_body(MAX_BODY).bulkhead(keystrokes.clone());
+    let report = post(search::report).cost(WRITE).max_body(MAX_BODY).bulkhead(searches);
 
     Routes::new()
         .route("/", get(async || pages::HOME.clone()))
         .route("/suggest.js", get(pages::widget))
         .route("/opensearch.xml", get(pages::description))
-        .route("/complete", post(complete::for_widget).max_body(MAX_BODY))
-        .route("/suggest", get(complete::for_opensearch))
+        .route("/complete", complete)
+        .route("/suggest", get(complete::for_opensearch).bulkhead(keystrokes))
         .route("/search", [get(search::results).cost(WRITE), report])
         .layer(cors)
         .merge(moderation::routes(app))

@@ -31,17 +31,16 @@ impl App {
     /// Opens the database, and builds the first index.
     pub(crate) async fn open(options: Options, registry: &mut Registry) -> Result<Self, Error> {
         let secret = Secret::open(&options)?;
-        let db = Db::open(&options.service.store("suggest")?, &[db::SCHEMA]).await?;
+        let db = options.service.open_db("suggest", &[db::SCHEMA]).await?;
         if db::state::fingerprint(&db, secret.fingerprint()).await? != secret.fingerprint() {
             return Err("`--api-key` is not the key with which this database was created".into());
         }
-        db::upgrade::add_hashes(&db, |text| secret.block(text)).await?;
 
         let suggestions = Arc::new(Suggestions::new(&secret)?);
         let retention = Arc::new(Retention::new(&db, &options, registry));
         let refresh = Refresh::open(&db, &secret, &suggestions, &options, registry).await?;
 
-        // An upgrade deletes phrases, and a crash may have interrupted an erasure.
+        // A crash may have interrupted an erasure.
         db::truncate_log(&db).await?;
 
         Ok(Self {

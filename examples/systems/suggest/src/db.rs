@@ -7,20 +7,12 @@ pub(crate) mod blocks;
 pub(crate) mod phrases;
 pub(crate) mod searches;
 pub(crate) mod state;
-pub(crate) mod upgrade;
 
 use std::time::Duration;
 
 use common::db::{Db, DbError, Schema, Sql};
 
-pub(crate) const SCHEMA: Schema = Schema::new(
-    "suggest",
-    &[
-        include_str!("../migrations/1.sql"),
-        include_str!("../migrations/2.sql"),
-        include_str!("../migrations/3.sql"),
-    ],
-);
+pub(crate) const SCHEMA: Schema = Schema::new("suggest", &[include_str!("../migrations/1.sql")]);
 
 /// The maximum number of searches that one statement returns or deletes.
 pub(crate) const BATCH: u64 = 2_000;

@@ -15,7 +15,7 @@ use crate::db::phrases::{Popularity, TYPED};
 use crate::db::state::Version;
 use crate::text::FOLD;
 
-/// The time after which a search counts half.
+/// The time after which a search counts half. A day evens out the hours, and still lets news rise.
 const HALF_LIFE: Duration = Duration::from_hours(24);
 
 /// The phrases that come with the program.
@@ -67,6 +67,7 @@ pub(crate) fn build(
     let file = list.map(fs::read_to_string).transpose();
     let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
 
+    // `terms` finds words in any order. Spellings that fold to one phrase add up their popularity.
     let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
         let Some((phrase, popularity)) = parse(line) else {
@@ -83,6 +84,7 @@ pub(crate) fn build(
     }
     let phrases = phrases.build()?;
 
+    // A word is as popular as all phrases that contain it.
     let mut known = Index::builder().duplicates(Duplicates::Sum);
     for phrase in phrases.iter() {
         words(&phrase.key()).try_for_each(|word| known.add(word, phrase.weight()))?;

@@ -18,7 +18,7 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     pub words: Option<PathBuf>,
     /// How many users must search for a phrase before it is suggested
-    #[arg(long, alias = "min-people", value_name = "COUNT", default_value_t = 5)]
+    #[arg(long, value_name = "COUNT", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub min_users: u32,
     /// How many searches of one address are stored, or `unlimited`

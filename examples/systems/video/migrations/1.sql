@@ -40,10 +40,10 @@ create table parts(
     primary key(video, start)
 );
 
-create table steps(
+create table saga_steps(
     video text not null references videos(id) on delete cascade,
     attempt text not null,
-    step bigint not null,
+    step text not null,
     -- running, done, or undone
     state text not null,
     percent bigint not null,
@@ -52,20 +52,25 @@ create table steps(
 
 create table likes(
     video text not null references videos(id) on delete cascade,
-    person text not null,
+    account text not null,
     liked bigint not null,
     -- The value of `liked` that `videos.likes` contains.
     counted bigint not null default 0,
-    primary key(video, person)
+    primary key(video, account)
 );
 create index likes_uncounted on likes(video) where liked <> counted;
 
 create table comments(
     video text not null references videos(id) on delete cascade,
     number bigint not null,
-    person text not null,
+    author text not null,
     text text not null,
     primary key(video, number)
 );
 
-create table subscriptions(person text not null, owner text not null, primary key(person, owner));
+create table subscriptions(subscriber text not null, owner text not null, primary key(subscriber, owner));
+
+-- The objects that a backup must contain: the directory of each published video, and each original that is still needed.
+create view referenced_objects as
+select 'videos/' || id || '/' || attempt as name from videos where state = 'ready'
+union all select object from parts;

@@ -43,9 +43,8 @@ pub(crate) struct App {
 
 impl App {
     pub(crate) async fn open(options: Options) -> Result<Self, Error> {
-        // The jobs come first, because a migration of the videos adds some.
         let schemas = [jobs::SCHEMA, accounts::SCHEMA, db::SCHEMA];
-        let db = Db::open(&options.service.store("video")?, &schemas).await?;
+        let db = options.service.open_db("video", &schemas).await?;
         let objects = options.objects.open(&options.service, &db, ids::LAYOUT).await?;
         let shutdown = Shutdown::default();
         let quota = Quota::new(options.quota);

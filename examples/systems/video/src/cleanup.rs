@@ -37,12 +37,10 @@ enum Cleanup {
 
 #[derive(Serialize, Deserialize)]
 struct Undo {
-    #[serde(alias = "payload")]
     video: VideoId,
     /// The reason that the owner sees.
     error: String,
     /// Whether the file is to blame.
-    #[serde(default)]
     is_rejected: bool,
 }
 

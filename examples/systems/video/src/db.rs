@@ -15,15 +15,7 @@ use common::db::{DbError, Schema, Tx, sql};
 
 use crate::ids::{Position, UserName};
 
-pub(crate) const SCHEMA: Schema = Schema::new(
-    "video",
-    &[
-        include_str!("../migrations/1.sql"),
-        include_str!("../migrations/2.sql"),
-        include_str!("../migrations/3.sql"),
-        include_str!("../migrations/4.sql"),
-    ],
-);
+pub(crate) const SCHEMA: Schema = Schema::new("video", &[include_str!("../migrations/1.sql")]);
 
 type Result<T> = std::result::Result<T, DbError>;
 

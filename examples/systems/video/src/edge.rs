@@ -76,6 +76,7 @@ impl Edge {
         Ok(Self {
             db: db.clone(),
             objects: objects.clone(),
+            // The entries are tiny, and each video that is being watched needs one to play through an outage.
             published: Cache::builder(100_000)
                 .ttl(TTL)
                 .keep_stale(KEEP_STALE)

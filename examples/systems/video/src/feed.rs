@@ -4,14 +4,18 @@ use std::time::Duration;
 
 use common::Error;
 use http::StatusCode;
+use http::header::CONTENT_TYPE;
 use reqwest::{Client, Url};
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware};
 use serde_json::json;
+use voussoir::breaker::{Backoff, Policy, Retry};
+use voussoir::tower::PolicyLayer;
 
 use crate::db::videos::Video;
 use crate::options::Options;
 
 pub(crate) struct Feed {
-    client: Client,
+    client: ClientWithMiddleware,
     statuses: Url,
     token: String,
 }
@@ -25,21 +29,35 @@ impl Feed {
             return Err(format!("invalid --feed {url}: expected http://HOST:PORT").into());
         }
 
+        // There is no circuit breaker, because a call per video is too little traffic to need one.
+        let policy = Policy::builder()
+            // A worker transcodes nothing while it waits.
+            .timeout(Duration::from_secs(10))
+            // One quick retry covers a closed connection. The job queue outlasts an outage.
+            .retry(
+                Retry::new(Backoff::exponential(Duration::from_millis(200)).jitter())
+                    .max_attempts(2),
+            )
+            .build()?;
+
         Ok(Some(Self {
-            client: Client::builder().timeout(Duration::from_secs(10)).build()?,
+            client: ClientBuilder::new(Client::builder().build()?)
+                .with(PolicyLayer::new(policy))
+                .build(),
             statuses: format!("{}/api/v1/statuses", url.as_str().trim_end_matches('/')).parse()?,
             token: token.clone(),
         }))
     }
 
-    /// Posts a video. An idempotency key keeps a retry from adding a second post.
-    pub(crate) async fn post(&self, video: &Video, origin: &str) -> reqwest::Result<()> {
+    /// Posts a video. An idempotency key keeps a retry from adding a second post, so the policy may repeat this `POST`.
+    pub(crate) async fn post(&self, video: &Video, origin: &str) -> reqwest_middleware::Result<()> {
         let Video { id, owner, title, .. } = video;
         let request = self.client.post(self.statuses.clone()).bearer_auth(&self.token);
         let response = request
             .header("act-for", owner.to_string())
             .header("idempotency-key", format!("video {id}"))
-            .json(&json!({ "status": format!("{title} {origin}/?watch={id}") }))
+            .header(CONTENT_TYPE, "application/json")
+            .body(json!({ "status": format!("{title} {origin}/?watch={id}") }).to_string())
             .send()
             .await?;
 
@@ -48,6 +66,7 @@ impl Feed {
             tracing::warn!(%owner, %id, "no post: feed does not know the user or refuses the text");
             return Ok(());
         }
-        response.error_for_status().map(drop)
+        response.error_for_status()?;
+        Ok(())
     }
 }

@@ -16,6 +16,7 @@ pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
 /// Creates the queue, with the videos that were in it when a node stopped.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
+    // Counts still look live, and the row of a popular video is written once per second.
     let counts = WriteBehind::builder().interval(Duration::from_secs(1)).build(Sums(db.clone()))?;
     for video in db::likes::uncounted(db).await? {
         counts.put(video, ())?;

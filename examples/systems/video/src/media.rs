@@ -15,7 +15,6 @@ pub(crate) struct Media {
     /// The duration of the longest stream of the original.
     pub(crate) seconds: f64,
     /// The smallest rendition comes first.
-    #[serde(alias = "versions")]
     pub(crate) renditions: Vec<Rendition>,
     /// The language of each track, such as `eng`, or `und` if it is unknown. The default track comes first.
     pub(crate) audio: Vec<String>,

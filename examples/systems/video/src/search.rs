@@ -31,6 +31,7 @@ pub(crate) struct Search {
 
 impl Search {
     pub(crate) fn new(db: &Db) -> Result<Self, Error> {
+        // Viewers remember some words of a title, but not their order, case, or accents.
         let titles = Index::builder().fold(Fold::ALL).terms(true).build()?;
         Ok(Self { db: db.clone(), titles: Suggester::new(titles) })
     }

@@ -38,7 +38,7 @@ const MAX_PARTS: u64 = 100_000;
 /// The bytes that the slowest connection that the server accepts sends within [`LINGER`].
 const SMALL_PART: u64 = 2048;
 
-/// The parts that may be in the memory of a node.
+/// The parts that may be in the memory of a node: 256 MiB, which it takes 16 users to fill.
 const MAX_BUFFERS: u32 = 64;
 const MAX_BUFFERS_PER_USER: u32 = 4;
 

@@ -15,6 +15,6 @@ pub(super) fn page() -> Page {
     Page::new("Chat", style, body, script).with_head(accounts::SIGN_IN).with_primitives(&[
         ("RateLimiter", "chat/src/rate_limit.rs"),
         ("WriteBehind", "chat/src/receipts.rs"),
-        ("Policy", "chat/src/push/notify.rs"),
+        ("PolicyLayer", "chat/src/push/notify.rs"),
     ])
 }

@@ -6,17 +6,25 @@ use std::time::Duration;
 use common::jobs::JobError;
 use common::{Error, metrics, trace};
 use http::StatusCode;
-use http::header::RETRY_AFTER;
+use http::header::CONTENT_TYPE;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::registry::Registry;
-use reqwest::{Client, Url};
+use reqwest::{Client, Response, Url};
+use reqwest_middleware::{ClientBuilder, ClientWithMiddleware};
+use serde::Deserialize;
 use serde_json::json;
-use voussoir::breaker::{AttemptError, CircuitBreaker, ErrorClass, Policy, observe};
+use voussoir::breaker::{CircuitBreaker, ErrorClass, Policy, observe};
+use voussoir::tower::{Classify, DefaultClassifier, PolicyLayer, RequestError};
 
 use crate::ids::UserName;
 
+/// For the response headers, and again for a stalled body. Both fit into the 30 s of a job.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The types of two problems that both have status 404.
+const UNKNOWN_USER: &str = "urn:voussoir:notify:unknown-person";
+const MISSING_TEMPLATE: &str = "urn:voussoir:notify:unknown-type";
 
 /// The bounds for the time that a job is postponed. The lower one keeps a long queue from spinning during an outage.
 const MIN_POSTPONE: Duration = Duration::from_secs(5);
@@ -31,19 +39,19 @@ pub(super) struct Notification<'a> {
 }
 
 pub(super) struct Notify {
-    client: Client,
+    client: ClientWithMiddleware,
     events: Url,
     token: String,
-    policy: Policy,
     outcomes: Family<[(&'static str, &'static str); 1], Counter>,
 }
 
-/// A request that has failed.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot pass a push message to notify: {cause}")]
-struct Failure {
-    cause: reqwest::Error,
-    retry_after: Option<Duration>,
+/// The body of an error response (RFC 9457).
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Problem {
+    #[serde(rename = "type")]
+    kind: String,
+    detail: String,
 }
 
 impl Notify {
@@ -52,50 +60,66 @@ impl Notify {
             return Err(format!("invalid --notify {url}: expected http://HOST:PORT").into());
         }
 
+        // By default, a breaker opens only while no call succeeds, so one user's errors do not stop the others.
         let breaker = CircuitBreaker::builder().observer(observe::tracing("notify"));
+        let policy = Policy::builder().timeout(TIMEOUT).breaker(breaker).build()?;
+        let layer = PolicyLayer::new(policy).body_timeout(TIMEOUT);
+
         Ok(Self {
-            client: Client::builder().build()?,
+            client: ClientBuilder::new(Client::builder().build()?).with(layer).build(),
             events: format!("{}/events", url.as_str().trim_end_matches('/')).parse()?,
             token: token.to_owned(),
-            policy: Policy::builder().timeout(TIMEOUT).breaker(breaker).build()?,
             outcomes: metrics::register(registry, "pushes", "Calls of notify by outcome"),
         })
     }
 
     pub(super) async fn send(&self, notification: Notification<'_>) -> Result<(), JobError> {
-        let call = Box::pin(self.post(&notification));
-        let Err(error) = self.policy.call_once_async_with(call, Failure::class).await else {
+        let response = self.post(&notification).await.map_err(|error| self.unanswered(error))?;
+        let status = response.status();
+        let class = DefaultClassifier.response(status, response.headers());
+        // Reading the body also frees the connection for the next request.
+        let Problem { kind, detail } = response.json().await.unwrap_or_default();
+
+        if status.is_success() {
             self.count("accepted");
             if trace::current().is_some() {
                 tracing::info!(user = %notification.user, "passed a push message to notify");
             }
             return Ok(());
-        };
-
-        // Neither an open breaker nor `Retry-After` says anything about this job, so they cost it no attempt.
-        if let Some(wait) = error.retry_after() {
-            self.count("postponed");
-            return Err(JobError::postpone(wait.clamp(MIN_POSTPONE, MAX_POSTPONE)));
+        }
+        if let Some(wait) = class.and_then(ErrorClass::retry_after) {
+            return Err(self.postpone(wait));
         }
 
-        match error.cause {
-            AttemptError::Inner(failure) if failure.status() == Some(StatusCode::NOT_FOUND) => {
+        let error = format!("notify has answered a push message with {status}: {detail:.200}");
+        match (status, kind.as_str()) {
+            (_, UNKNOWN_USER) => {
                 self.count("unknown_user");
                 tracing::warn!(user = %notification.user, "notify does not know the user");
                 Ok(())
             }
-            AttemptError::Inner(failure) if failure.class() == ErrorClass::Permanent => {
-                self.count("rejected");
-                Err(JobError::permanent(failure))
+            // An operator can add the template, and then replay the dead letters.
+            (_, MISSING_TEMPLATE) => {
+                self.count("missing_template");
+                Err(JobError::permanent("notify has no template for the type `message`"))
             }
-            cause => {
+            (
+                StatusCode::BAD_REQUEST
+                | StatusCode::PAYLOAD_TOO_LARGE
+                | StatusCode::UNPROCESSABLE_ENTITY,
+                _,
+            ) => {
+                self.count("rejected");
+                Err(JobError::permanent(error))
+            }
+            _ => {
                 self.count("failed");
-                Err(cause.into())
+                Err(error.into())
             }
         }
     }
 
-    async fn post(&self, notification: &Notification<'_>) -> Result<(), Failure> {
+    async fn post(&self, notification: &Notification<'_>) -> reqwest_middleware::Result<Response> {
         let Notification { user, key, title, text } = notification;
         let data = json!({ "title": title, "message": text });
         let mut request = self
@@ -103,38 +127,33 @@ impl Notify {
             .post(self.events.clone())
             .bearer_auth(&self.token)
             .header("idempotency-key", key)
-            .json(&json!({ "type": "message", "person": user, "data": data }));
+            .header(CONTENT_TYPE, "application/json")
+            .body(json!({ "type": "message", "person": user, "data": data }).to_string());
         if let Some(traceparent) = trace::current() {
             request = request.header(trace::TRACEPARENT, traceparent);
         }
 
-        let response =
-            request.send().await.map_err(|cause| Failure { cause, retry_after: None })?;
-        let seconds =
-            response.headers().get(RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
-        let failure = |cause| Failure { cause, retry_after: seconds.map(Duration::from_secs) };
+        request.send().await
+    }
 
-        // Reading the body frees the connection for the next request.
-        response.error_for_status().map_err(failure)?.bytes().await.map(drop).map_err(failure)
+    fn unanswered(&self, error: reqwest_middleware::Error) -> JobError {
+        if let reqwest_middleware::Error::Middleware(error) = &error
+            && let Some(wait) = error.downcast_ref().and_then(RequestError::retry_after)
+        {
+            return self.postpone(wait);
+        }
+
+        self.count("failed");
+        error.into()
+    }
+
+    /// Neither an open breaker nor `Retry-After` says anything about this job, so they cost it no attempt.
+    fn postpone(&self, wait: Duration) -> JobError {
+        self.count("postponed");
+        JobError::postpone(wait.clamp(MIN_POSTPONE, MAX_POSTPONE))
     }
 
     fn count(&self, outcome: &'static str) {
         self.outcomes.get_or_create(&[("outcome", outcome)]).inc();
-    }
-}
-
-impl Failure {
-    fn status(&self) -> Option<StatusCode> {
-        self.cause.status()
-    }
-
-    /// An error about one user or one message is permanent, so it cannot open the breaker for all.
-    fn class(&self) -> ErrorClass {
-        match (self.status().map(|status| status.as_u16()), self.retry_after) {
-            (Some(503), Some(retry_after)) => ErrorClass::Unavailable { retry_after },
-            (Some(429 | 503), retry_after) => ErrorClass::Refused { retry_after },
-            (Some(400 | 404 | 413 | 422), _) => ErrorClass::Permanent,
-            _ => ErrorClass::Transient,
-        }
     }
 }

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::IntoResponse;
 use axum::{Json, Router, routing::post};
-use common::Shutdown;
 use common::db::sql;
+use common::{Problem, Shutdown};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use testing::{Data, Program, eventually, ok, status, until};
@@ -174,28 +174,36 @@ async fn each_answer_of_notify_concerns_only_its_recipient() {
         "p1" => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         "p2" => (StatusCode::TOO_MANY_REQUESTS, [("retry-after", "300")]).into_response(),
         "p3" => StatusCode::UNPROCESSABLE_ENTITY.into_response(),
-        "p4" => StatusCode::NOT_FOUND.into_response(),
+        "p4" => Problem::new(StatusCode::NOT_FOUND, "notify:unknown-person", "").into_response(),
+        "p6" => Problem::new(StatusCode::NOT_FOUND, "notify:unknown-type", "").into_response(),
+        // A proxy that has no route.
+        "p7" => StatusCode::NOT_FOUND.into_response(),
         _ => StatusCode::ACCEPTED.into_response(),
     };
     let (url, requests) = notify(answer).await;
     let node =
         start(&Data::new(), &["--notify", &url, "--notify-token", TOKEN, "--notify-after", "0s"]);
-    let members = users(&node, 0..6).await;
+    let members = users(&node, 0..8).await;
     let id = group(&node, &members).await;
     Socket::of(&node, &members[0]).await.say(&id, "hello").await;
 
     let operator = User::operator(&node).await;
     let dead_letters = async || ok(operator.request(&node, "GET /dead-letters")).await;
-    eventually("one job is repeated, and one is dead", async || {
-        sent_to(&requests, "p1").len() > 1 && dead_letters().await.as_array().unwrap().len() == 1
+    eventually("two jobs are repeated, and two are dead", async || {
+        ["p1", "p7"].iter().all(|name| sent_to(&requests, name).len() > 1)
+            && dead_letters().await.as_array().unwrap().len() == 2
     })
     .await;
 
     let repeats = sent_to(&requests, "p1");
     assert_eq!(repeats[0].headers["idempotency-key"], repeats[1].headers["idempotency-key"]);
-    for (name, outcome) in
-        [("p2", "postponed"), ("p3", "rejected"), ("p4", "unknown_user"), ("p5", "accepted")]
-    {
+    for (name, outcome) in [
+        ("p2", "postponed"),
+        ("p3", "rejected"),
+        ("p4", "unknown_user"),
+        ("p5", "accepted"),
+        ("p6", "missing_template"),
+    ] {
         let line = format!("chat_pushes_total{{outcome=\"{outcome}\"}} 1\n");
         until(&line, async || metrics(&node).await.contains(&line)).await;
         assert_eq!(sent_to(&requests, name).len(), 1);
@@ -230,4 +238,19 @@ async fn a_message_reaches_notify_with_its_trace_after_a_crash() {
         event,
         json!({ "type": "message", "person": "p1", "data": { "title": "p0", "message": "hello" } })
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_of_notify_opens_the_breaker_and_postpones_the_jobs() {
+    let data = Data::new();
+    let node = start(
+        &data,
+        &["--notify", "http://127.0.0.1:1", "--notify-token", TOKEN, "--notify-after", "0s"],
+    );
+    let eve = users(&node, 0..1).await.remove(0);
+    let id = group_of(&node, &eve, &offline_users(&data, 499).await).await;
+    Socket::of(&node, &eve).await.say(&id, "hello").await;
+
+    let line = "chat_pushes_total{outcome=\"postponed\"}";
+    eventually(line, async || metrics(&node).await.contains(line)).await;
 }

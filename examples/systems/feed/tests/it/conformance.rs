@@ -16,6 +16,11 @@ fn passes_the_suite() {
     conformance::check(&Feed);
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    conformance::check_tls(&Feed);
+}
+
 struct Feed;
 
 impl System for Feed {

@@ -15,4 +15,3 @@ mod posts;
 mod ranking;
 mod scale;
 mod support;
-mod upgrade;

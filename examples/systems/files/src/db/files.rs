@@ -172,16 +172,3 @@ pub(crate) async fn copy(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Res
 pub(crate) async fn delete(tx: &mut TreeTx, path: &FilePath) -> Result<()> {
     tx.execute(sql!(concat!("delete from files where", subtree!()), path)).await.map(drop)
 }
-
-/// Renames one entry, with its history and its link. Returns the number of its versions.
-pub(crate) async fn respell(tx: &mut TreeTx, path: &FilePath, to: &FilePath) -> Result<u64> {
-    let mut changed = 0;
-    for update in [
-        "update files set path = :to, parent = :parent where owner = :owner and path = :path",
-        "update shares set path = :to where owner = :owner and path = :path",
-        "update versions set path = :to where owner = :owner and path = :path",
-    ] {
-        changed = tx.execute(sql!(update, path, to, parent = to.parent())).await?;
-    }
-    Ok(changed)
-}

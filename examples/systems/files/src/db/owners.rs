@@ -2,7 +2,7 @@
 
 use common::db::{self, Db, FromRow, Row, Tx, sql};
 
-use super::{Result, TreeTx};
+use super::Result;
 use crate::ids::{Owner, Version};
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -76,12 +76,4 @@ pub(crate) async fn with_garbage(db: &Db, max_retained: u64) -> Result<Vec<Owner
         max_retained
     ))
     .await
-}
-
-pub(crate) async fn with_old_names(db: &Db) -> Result<Vec<Owner>> {
-    db.all(sql!("select owner from owners where has_old_names = 1")).await
-}
-
-pub(crate) async fn mark_normalized(tx: &mut TreeTx) -> Result<()> {
-    tx.execute(sql!("update owners set has_old_names = 0 where owner = :owner")).await.map(drop)
 }

@@ -23,9 +23,14 @@ pub(crate) async fn list(db: &Db, owner: &Owner) -> Result<Vec<Share>> {
     .await
 }
 
+/// Finds no link of a disabled account, so that an operator can stop abuse.
 pub(crate) async fn find(db: &Db, token: &LinkToken) -> Result<Option<(Owner, FilePath)>> {
-    db.optional(sql!("select owner, path from shares where token = :token and ends is null", token))
-        .await
+    db.optional(sql!(
+        "select owner, path from shares join accounts on accounts.name = owner
+         where token = :token and ends is null and disabled = 0",
+        token
+    ))
+    .await
 }
 
 /// Returns the link of a path, which is `token` if it has no active link.

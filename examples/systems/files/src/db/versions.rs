@@ -243,11 +243,3 @@ pub(crate) async fn using(
     ))
     .await
 }
-
-/// Returns all paths in the history that are not ASCII. Folders precede their content.
-pub(crate) async fn paths_beyond_ascii(tx: &mut TreeTx) -> Result<Vec<FilePath>> {
-    tx.all(sql!(
-        "select distinct path from versions where owner = :owner and octet_length(path) <> length(path) order by path"
-    ))
-    .await
-}

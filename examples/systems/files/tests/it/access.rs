@@ -198,3 +198,18 @@ async fn uploaded_pages_cannot_run() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_links_of_an_account_do_not_work_while_it_is_disabled() {
+    let site = Site::start(&[]);
+    let operator = site.device("ada").await;
+    let owner = site.device("bob").await;
+    owner.put("/file", "text").await;
+    let visit = format!("GET {}", owner.share("/file").await);
+
+    for (disabled, expected) in [(true, 404), (false, 200)] {
+        testing::ok(operator.request("PATCH /accounts/bob").json(&json!({ "disabled": disabled })))
+            .await;
+        assert_eq!(status(operator.anonymous(&visit)).await, expected);
+    }
+}

@@ -17,6 +17,11 @@ fn passes_the_suite() {
     conformance::check(&Files);
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    conformance::check_tls(&Files);
+}
+
 struct Files;
 
 impl System for Files {

@@ -12,5 +12,4 @@ mod saves;
 mod scale;
 mod storage;
 mod support;
-mod upgrade;
 mod webdav;

@@ -26,6 +26,7 @@ pub(super) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<V
 
 fn lane(limit: &str, clicks: &[u32]) -> Result<Value, ConfigError> {
     let clock = ManualClock::new();
+    // The page has one visitor, whose clicks are replayed at their own times.
     let limiter =
         RateLimiter::builder(limit.parse::<Limit>()?).max_keys(1).clock(&clock).build()?;
 

@@ -28,6 +28,11 @@ fn passes_the_suite() {
     conformance::check(&Limiter);
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    conformance::check_tls(&Limiter);
+}
+
 struct Limiter;
 
 impl System for Limiter {

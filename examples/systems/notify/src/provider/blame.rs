@@ -1,11 +1,8 @@
 //! Decides whether an error is the fault of the provider, or only concerns one recipient.
 //!
-//! A single response cannot tell. A provider may return 500, hang, or send `Retry-After` for one broken device, and its
-//! user can send any number of messages. But an outage hits many recipients. So we count recipients instead of calls:
-//!
-//! * Only the first failure of each recipient counts for the circuit breaker, until five recipients have failed without a
-//!   success between them. Then all failures count.
-//! * `Retry-After` pauses only its recipient.
+//! A single response cannot tell. A provider may return 500 or hang for one broken device, and its user can send any number
+//! of messages. But an outage hits many recipients. So only the first failure of each recipient counts for the circuit
+//! breaker, until five recipients have failed without a success between them. Then all failures count.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -13,12 +10,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use voussoir::breaker::ErrorClass;
-use voussoir::cache::Cache;
 
 use super::error::CallError;
 use crate::user::UserName;
 
-/// The number of recipients that each rule remembers.
+/// The number of recipients whose failures are remembered.
 const CAPACITY: usize = 10_000;
 
 /// A recipient's failure counts again after a success that is this much later. It is well above the window of a breaker,
@@ -31,7 +27,6 @@ const OUTAGE: usize = 5;
 
 pub(super) struct Blame {
     evidence: Mutex<Evidence>,
-    paused_until: Cache<UserName, Instant>,
 }
 
 struct Evidence {
@@ -49,7 +44,7 @@ impl Blame {
             last_success: Instant::now(),
             failed_since_success: HashSet::new(),
         };
-        Self { evidence: Mutex::new(evidence), paused_until: Cache::new(CAPACITY as u64) }
+        Self { evidence: Mutex::new(evidence) }
     }
 
     /// Records an error, and returns its class for the policy. `Permanent` says nothing about the provider.
@@ -57,10 +52,7 @@ impl Blame {
         match error {
             CallError::Bounced(_) | CallError::Rejected(_) => ErrorClass::Permanent,
             CallError::Deferred(_) => ErrorClass::Refused { retry_after: None },
-            CallError::Throttled(time) => {
-                self.paused_until.insert(user.clone(), Instant::now() + *time);
-                ErrorClass::Refused { retry_after: Some(*time) }
-            }
+            CallError::Throttled(time) => ErrorClass::Refused { retry_after: Some(*time) },
             CallError::TimedOut(_) | CallError::Failed(_) => {
                 let counts = self.evidence.lock().note_failure(user, Instant::now());
                 if counts { ErrorClass::Transient } else { ErrorClass::Permanent }
@@ -77,11 +69,6 @@ impl Blame {
     /// Lets each recipient count again. The breaker needs new evidence after each change of its state.
     pub(super) fn start_over(&self) {
         self.evidence.lock().counted.clear();
-    }
-
-    /// Returns how long the `Retry-After` of a recipient still lasts.
-    pub(super) fn pause_of(&self, user: &UserName) -> Option<Duration> {
-        self.paused_until.get(user)?.checked_duration_since(Instant::now())
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
+            // The first retry is soon enough for a sign-in code. The cap bounds the delay after an outage, and jitter
+            // spreads the backlog.
             backoff: Backoff::exponential(Duration::from_secs(1))
                 .cap(Duration::from_secs(600))
                 .jitter(),

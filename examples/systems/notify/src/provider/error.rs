@@ -37,9 +37,6 @@ pub(crate) enum NotSent {
     /// Other calls for this recipient hold its whole share of the bulkhead.
     #[error("busy with this recipient")]
     ShareUsedUp,
-    /// An earlier `Retry-After` for this recipient lasts for this time.
-    #[error("paused for {0:.0?}")]
-    Paused(Duration),
     #[error("{cause} (breaker open)")]
     Open { cause: String, retry_after: Duration },
 }
@@ -50,7 +47,6 @@ impl NotSent {
         match self {
             Self::Call(CallError::Throttled(time))
             | Self::Busy(time)
-            | Self::Paused(time)
             | Self::Open { retry_after: time, .. } => Some(*time),
             Self::ShareUsedUp => Some(Duration::ZERO),
             Self::Call(_) => None,

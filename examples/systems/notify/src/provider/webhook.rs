@@ -6,7 +6,8 @@ use common::Error;
 use common::time::now;
 use common::trace::TRACEPARENT;
 use http::header::CONTENT_TYPE;
-use reqwest::{Client, Response, Url, redirect};
+use http::{HeaderMap, StatusCode};
+use reqwest::{Client, Url, redirect};
 use serde::Serialize;
 use tokio::time::timeout;
 use voussoir::breaker::ErrorClass;
@@ -21,7 +22,7 @@ use crate::delivery::Delivery;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The bounds of `Retry-After`. A wait of 0 would make a tight loop, because it uses no attempt. One wrong header
-/// must not silence a recipient for a day, and a provider that means it can ask again.
+/// must not delay a message for a day, and a provider that means it can ask again.
 const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 
@@ -69,18 +70,18 @@ impl Webhook {
 
         let response = timeout(self.timeout, request.body(body).send()).await;
         let response = response.map_err(|_| CallError::TimedOut(self.timeout))?;
-        judge(&response.map_err(root_cause)?)
+        let response = response.map_err(root_cause)?;
+        judge(response.status(), response.headers())
     }
 }
 
-fn judge(response: &Response) -> Result<(), CallError> {
-    let status = response.status();
+pub(super) fn judge(status: StatusCode, headers: &HeaderMap) -> Result<(), CallError> {
     if status.is_success() {
         return Ok(());
     }
 
     // The library knows the forms of `Retry-After`, and the headers that vendors send instead.
-    let class = DefaultClassifier.response(status, response.headers());
+    let class = DefaultClassifier.response(status, headers);
     if let Some(time) = class.and_then(ErrorClass::retry_after) {
         return Err(CallError::Throttled(time.clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)));
     }

@@ -15,6 +15,11 @@ fn passes_the_suite() {
     conformance::check(&Notify);
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    conformance::check_tls(&Notify);
+}
+
 struct Notify;
 
 impl System for Notify {

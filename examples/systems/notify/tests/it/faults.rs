@@ -4,8 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use common::db::{Db, Schema, Sql, sql};
-use common::{accounts, jobs};
+use common::db::{Sql, sql};
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use testing::{Data, FakeClock, SmallDisk, answer, eventually, is_long};
@@ -154,26 +153,6 @@ async fn a_graceful_stop_repeats_nothing() {
 
     system.settle().await;
     assert_eq!(receiver.texts("sms").len(), 40);
-}
-
-#[tokio::test]
-async fn the_queued_messages_of_the_first_schema_are_sent() {
-    const FIRST: Schema = Schema::new("notify", &[include_str!("../../migrations/1.sql")]);
-    let data = Data::new();
-    let old =
-        Db::open(&data.store("notify"), &[jobs::SCHEMA, accounts::SCHEMA, FIRST]).await.unwrap();
-    let delivery = sql!(
-        "insert into deliveries(id, channel, person, type, priority, title, text, tags, at)
-         values ('e1-app', 'app', 'cy', 'message', 5, '', 'old', '', 0)"
-    );
-    let job = sql!(
-        "insert into jobs(id, queue, payload, due) values ('1', 'urgent app', '\"e1-app\"', 0)"
-    );
-    old.execute_both(delivery, job).await.unwrap();
-
-    let system = System::start_one(data, "", &[]).await;
-    system.settle().await;
-    assert_eq!(system.inbox("all").await[0]["message"], "old");
 }
 
 #[tokio::test]

@@ -78,21 +78,18 @@ async fn the_timeouts_of_one_recipient_leave_the_breaker_closed() {
 }
 
 #[tokio::test]
-async fn retry_after_pauses_only_its_recipient() {
-    for (count, calls) in [(1, 1), (10, 10)] {
-        let only = Receiver::start(Behavior::RetryAfter(429, 3600)).await;
-        let providers = format!("attempts = 1\n{}", only.provider("sms", "concurrency = 1"));
-        let system = System::start_one(Data::new(), &providers, &[]).await;
-        let users = system.add_users(count).await;
-        system.send_to(&users, "sms", 3, 0..20).await;
+async fn retry_after_delays_only_its_message() {
+    let only = Receiver::start(Behavior::RetryAfter(429, 3600)).await;
+    let providers = format!("attempts = 1\n{}", only.provider("sms", ""));
+    let system = System::start_one(Data::new(), &providers, &[]).await;
+    system.send("sms", 3, 0..20).await;
+    eventually("the calls end", async || system.calls("throttled").await >= 20).await;
 
-        let postponed = "jobs_attempts_total{queue=\"sms\",outcome=\"postponed\"";
-        // Messages are also postponed while they wait for a slow call, which has then not ended yet.
-        eventually("the calls end", async || system.calls("throttled").await >= calls).await;
-        eventually("all are postponed", async || system.metric(postponed).await >= 20).await;
-        assert_eq!(only.log().calls.len(), calls);
-        assert_eq!(system.calls("throttled").await, calls);
-    }
+    only.log().behavior = Behavior::Works;
+    system.send("sms", 3, 20..21).await;
+    system.wait_for(1, "sent").await;
+    assert_eq!(only.texts("sms"), ["<20>"]);
+    assert_eq!(only.log().calls.len(), 21);
 }
 
 #[tokio::test]

@@ -21,10 +21,12 @@ pub(super) fn layer(app: &App) -> IdempotencyLayer {
     if let Some(redis) = app.redis.get() {
         // With the epoch, a restored backup does not replay the responses for links that it has lost.
         let name = format!("shortener:{}", app.db.identity().epoch);
+        // With the largest responses, a client can take 20 MiB of Redis.
         let responses = voussoir::redis::SharedIdempotencyTable::new(redis, &name, 10_000);
         return IdempotencyLayer::by_key(responses, owner).max_response(MAX_RESPONSE);
     }
 
+    // A client can store thousands of responses, and it takes 32 clients to fill the table.
     IdempotencyLayer::by_key(IdempotencyTable::new(256 << 20, 8 << 20), owner)
         .max_response(MAX_RESPONSE)
 }

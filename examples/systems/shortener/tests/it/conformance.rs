@@ -18,6 +18,11 @@ fn passes_the_suite() {
     conformance::check(&Shortener);
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    conformance::check_tls(&Shortener);
+}
+
 struct Shortener;
 
 impl System for Shortener {

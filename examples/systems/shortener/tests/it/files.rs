@@ -1,6 +1,6 @@
 use std::fs;
 
-use common::db::{Db, Schema, sql};
+use common::db::sql;
 use serde_json::json;
 use testing::{Data, program, until};
 
@@ -44,26 +44,20 @@ async fn a_backup_of_a_running_node_can_be_restored() {
     assert_eq!(fs::read_to_string(restored.directory().join("key")).unwrap(), "other files");
 }
 
-/// The first version did not record its steps.
 #[tokio::test]
-async fn a_popular_link_of_the_first_version_is_migrated_and_deleted_in_batches() {
-    const ROWS: &str = "insert into urls values ('old', 'https://example.com/old', 1, null, 0);
-        insert into urls values ('ended', 'https://example.com/', 1, 2, 0);
-        with recursive n(id) as (select 1 union all select id + 1 from n where id < 5000)
-        insert into clicks select id, 'old', 2, '', '', '' from n;
-        insert into clicks_by_minute values ('old', 0, 5000)";
-
+async fn a_popular_link_is_deleted_in_batches() {
     let data = Data::new();
-    let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
-    let db = Db::open(&data.store("shortener"), &[first]).await.unwrap();
-    db.execute(sql!("delete from schemas where name = 'first'")).await.unwrap();
-
     let node = start(&data, &["--api-key", "secret"]);
-    let takeover = json!({ "url": "https://evil.test/", "alias": "ended" });
-    assert_eq!(shorten(&node, takeover).await.status(), 409);
+    shorten(&node, json!({ "url": "https://example.com/", "alias": "old" })).await;
 
+    let db = database(&data).await;
+    let details = sql!(
+        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 5000)
+         insert into clicks(id, link, at, agent, network, referrer) select n, id, 2, '', '', '' from numbers, urls"
+    );
+    db.execute(details).await.unwrap();
+    db.execute(sql!("insert into click_counts select id, 0, 0, 0, 5000 from urls")).await.unwrap();
     assert_eq!(clicks(&node, "old").await, 5_000);
-    assert_eq!(open(&node, "old").await, (302, "https://example.com/old".to_owned()));
 
     assert_eq!(api(&node, "DELETE", "short-urls/old", json!({})).await.0, 204);
     let left = "select (select count(*) from clicks) + (select count(*) from click_counts)";

@@ -76,7 +76,7 @@ async fn erase(app: State<Arc<App>>, RawQuery(kind): RawQuery, text: String) -> 
     let text = not_empty(&text)?;
     let is_changed = match kind.as_deref() {
         None => app.erasure.erase_phrase(text).await?,
-        Some("user" | "person") => {
+        Some("user") => {
             let client = text.parse::<std::net::IpAddr>().map(ClientInfo::from);
             app.erasure.erase_user(client.as_ref().map_or(text, ClientInfo::network)).await?
         }

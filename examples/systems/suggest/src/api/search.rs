@@ -25,7 +25,6 @@ pub(super) struct Search {
     /// Whether the user has picked a suggestion.
     picked: bool,
     /// The cookie of the user. It belongs to the website, so browsers do not send it to another host.
-    #[serde(alias = "person")]
     user: String,
 }
 

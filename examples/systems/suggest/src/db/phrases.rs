@@ -149,7 +149,7 @@ pub(crate) async fn withdraw_unused(tx: &mut Tx, phrases: &[PhraseId]) -> Result
 fn has_users(phrase: PhraseId, count: u32) -> Sql {
     sql!(
         "(:count = (select count(*) from
-            (select distinct cookie from searches where phrase = :phrase and cookie is not null limit :count) as cookies)
+            (select distinct cookie from searches where phrase = :phrase limit :count) as cookies)
           and :count = (select count(*) from
             (select distinct address from searches where phrase = :phrase limit :count) as addresses))",
         phrase,

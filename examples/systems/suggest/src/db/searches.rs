@@ -22,8 +22,7 @@ pub(crate) struct StoredSearch {
     pub(crate) phrase: PhraseId,
     address: Pseudonym,
     hour: i64,
-    /// The first version stored none.
-    cookie: Option<Pseudonym>,
+    cookie: Pseudonym,
 }
 
 db::from_row!(StoredSearch { phrase, address, hour, cookie });
@@ -34,7 +33,7 @@ impl StoredSearch {
     }
 
     pub(crate) fn is_by(&self, user: Pseudonym) -> bool {
-        self.address == user || self.cookie == Some(user)
+        self.address == user || self.cookie == user
     }
 }
 

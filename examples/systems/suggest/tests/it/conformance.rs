@@ -19,6 +19,11 @@ fn passes_the_suite() {
     conformance::check(&Suggest);
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    conformance::check_tls(&Suggest);
+}
+
 struct Suggest;
 
 impl System for Suggest {

@@ -1,5 +1,4 @@
 use common::db::sql;
-use common::{Db, Schema};
 use futures_util::{StreamExt, stream};
 use reqwest::Client;
 use serde_json::json;
@@ -143,35 +142,4 @@ async fn a_client_that_guesses_keys_is_stopped_and_locks_out_no_other() {
         async || attempt("10.0.0.1", "wrong").await == 429 && attempt("10.0.0.1", KEY).await == 429;
     until("even the right key is refused", is_locked).await;
     assert_eq!(attempt("10.0.0.2", KEY).await, 200);
-}
-
-#[tokio::test]
-async fn the_phrases_and_blocks_of_the_first_version_are_migrated() {
-    const ROWS: &str = "insert into blocked values ('symphony');
-        insert into searches values (1, 1, 1, false), (1, 2, 1, false), (2, 1, 1, false), (3, 1, 1, false);
-        insert into phrases values (1, 'quokka'), (2, 'quokka 555 0100'), (3, 'quokka \u{202e}fdp.exe')";
-    let data = Data::new();
-    let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
-    let _db = Db::open(&data.store("suggest"), &[first]).await.unwrap();
-
-    let node = start(&data, &[]);
-    assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
-    assert!(!suggest(&node, "symp").await.contains(&"symphony".to_owned()));
-    assert!(!files_contain(&data, "symphony"));
-
-    assert_eq!(command(&node, "/erase", "Quokka?").await, 200);
-    assert!(suggest(&node, "quokka").await.is_empty());
-}
-
-#[tokio::test]
-async fn texts_that_the_first_version_has_deleted_leave_the_file() {
-    const ROWS: &str = "pragma secure_delete = off;
-        insert into searches values (1, 1, 1, false);
-        insert into phrases values (1, 'quokka'), (2, 'a secret');
-        delete from phrases where phrase = 2";
-    let data = Data::local();
-    let first = Schema::new("first", &[include_str!("../../migrations/1.sql"), ROWS]);
-    let _db = Db::open(&data.store("suggest"), &[first]).await.unwrap();
-    let _node = start(&data, &[]);
-    assert!(files_contain(&data, "quokka") && !files_contain(&data, "secret"));
 }

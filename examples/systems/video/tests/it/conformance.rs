@@ -19,6 +19,13 @@ fn passes_the_suite() {
     }
 }
 
+#[test]
+fn works_with_tls_and_refuses_a_wrong_certificate() {
+    if testing::installed("ffmpeg") {
+        conformance::check_tls(&Video);
+    }
+}
+
 struct Video;
 
 impl System for Video {

@@ -1,9 +1,9 @@
-//! Crashes under load, a wrong clock, a full disk, an outage of the database, a restored backup, and an upgrade.
+//! Crashes under load, a wrong clock, a full disk, an outage of the database, and backups.
 
 use std::fs;
 use std::time::Duration;
 
-use common::db::{Db, Schema, sql};
+use common::db::sql;
 use serde_json::json;
 use testing::{Data, FakeClock, Program, SmallDisk, eventually, program, status};
 use tokio::io::copy_bidirectional;
@@ -178,33 +178,19 @@ async fn cached_segments_keep_playing_while_the_database_is_down() {
 }
 
 #[tokio::test]
-async fn an_upgrade_gives_a_job_to_each_video_that_waited_for_its_turn() {
-    const OLD: Schema = Schema::new(
-        "video",
-        &[
-            include_str!("../../migrations/1.sql"),
-            include_str!("../../migrations/2.sql"),
-            include_str!("../../migrations/3.sql"),
-            r#"insert into videos(id, owner, title, state, size, number)
-               values ('a', 'ada', 'First', 'working', 1, 1), ('b', 'ada', 'Second', 'waiting', 1, 2);
-               insert into turns(owner, video) values ('ada', 'a');
-               insert into steps(video, attempt, step, state, percent) values ('a', '1', 0, 'running', 0);
-               insert into jobs(id, queue, payload, due) values ('1', 'saga', '"a"', 0)"#,
-        ],
-    );
-    if !testing::installed("ffmpeg") {
-        return;
-    }
-    let data = new_data();
-    let db = Db::open(&data.store("video"), &[common::jobs::SCHEMA, OLD]).await.unwrap();
-    db.execute(sql!("update schemas set version = 3 where name = 'video'")).await.unwrap();
-
-    // Their originals are empty, so only a worker can have found that out.
-    let node = start(&data, &[]);
+async fn a_backup_names_a_missing_original() {
+    let data = Data::new();
+    let node = start(&data, &NO_WORKER);
     let ada = User::new(&node, "ada").await;
-    for id in ["a", "b"] {
-        assert!(text(&ada.until(id, "failed").await["error"]).contains("not a video"));
-    }
+    let id = ada.create("Waiting", 4).await;
+    assert_eq!(status(ada.patch(&id, 0, b"film")).await, 204);
+    fs::remove_dir_all(data.directory().join("video-objects/uploads")).unwrap();
+
+    let place = Data::local();
+    let backup = place.directory().join("backup");
+    assert!(!data.back_up(VIDEO, &backup));
+    let report = fs::read_to_string(backup.join("BACKUP.txt")).unwrap();
+    assert!(report.contains(&format!("left out: the object uploads/{id}/")), "{report}");
 }
 
 fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {

@@ -21,6 +21,7 @@ use crate::failover::Failover;
 use crate::ids::{ConversationId, Seq};
 use crate::subscription::Channel;
 
+/// Small, because only the messages of the last seconds are worth keeping.
 const CACHE_BYTES: u64 = 32 << 20;
 
 /// An estimate of the memory for a key and its entry.
@@ -37,6 +38,7 @@ impl Frames {
     pub(crate) fn new(db: &Db, failover: &Arc<Failover>) -> Result<Self, Error> {
         let cache = Cache::builder(CACHE_BYTES)
             .weigher(|_, frame: &Utf8Bytes| ENTRY_BYTES + frame.len() as u64)
+            // The members who are online get a message within moments, and few ask for it later.
             .ttl(Duration::from_secs(10))
             .build()?;
 

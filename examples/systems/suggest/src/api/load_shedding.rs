@@ -1,0 +1,77 @@
+//! Load shedding and timeouts with voussoir's middleware, which fits because the requests of users are short and small.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use common::{ClientInfo, ServerOptions};
+use http::request::Parts;
+use voussoir::breaker::Bulkhead;
+use voussoir::tower::{BulkheadLayer, TimeoutLayer};
+
+/// The clients that can use their whole share at the same time. More would only wait for the CPU or the database.
+const CLIENTS: u32 = 32;
+
+/// Requests that arrive together count as concurrent, so the queue holds all that the server keeps open by default.
+const QUEUE: u32 = 4096;
+
+/// Outlasts a stall of the disk. After a longer wait, the user has moved on.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+
+/// Longer than the database's timeout for one statement, whose error says more.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns a new bulkhead with a share for each client, and behind it a timeout that bounds how long a permit is held.
+pub(super) fn layers(options: &ServerOptions) -> (BulkheadLayer, TimeoutLayer) {
+    let share = u32::from(options.client_requests);
+    let bulkhead = Bulkhead::builder(CLIENTS * share).queue(QUEUE, MAX_WAIT);
+
+    let bulkhead = if options.no_client_limits {
+        BulkheadLayer::new(bulkhead.build())
+    } else {
+        BulkheadLayer::by_key(bulkhead.max_per_key(share).build(), client)
+    };
+    (bulkhead, TimeoutLayer::new(TIMEOUT))
+}
+
+fn client(request: &Parts) -> Option<Cow<'_, str>> {
+    Some(request.extensions.get::<ClientInfo>()?.client().as_str().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::net::IpAddr;
+
+    use axum::Router;
+    use axum::body::Body;
+    use axum::routing::get;
+    use futures_util::future::join_all;
+    use http::Request;
+    use tower::ServiceExt;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_whose_requests_hang_holds_only_its_share_until_the_timeout() {
+        let app = Router::new()
+            .route("/hang", get(pending::<()>))
+            .route("/", get(async || ()))
+            .layer(layers(&ServerOptions::default()));
+        let status = async |client: u8, path| {
+            let client = ClientInfo::from(IpAddr::from([10, 0, 0, client]));
+            let request = Request::get(path).extension(client).body(Body::empty()).unwrap();
+            app.clone().oneshot(request).await.unwrap().status().as_u16()
+        };
+
+        let flood = join_all((0..300).map(|_| status(1, "/hang")));
+        let office = async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            join_all((0..1000).map(|_| status(2, "/"))).await
+        };
+        let (flood, office) = tokio::join!(flood, office);
+
+        let count = |wanted| flood.iter().filter(|&&status| status == wanted).count();
+        assert_eq!((count(504), count(503)), (8, 292));
+        assert_eq!(office, [200; 1000]);
+    }
+}

@@ -1,1 +1,0 @@
-create table turns(owner text primary key, video text unique);
