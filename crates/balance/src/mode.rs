@@ -27,7 +27,7 @@ impl ReportedMode {
         }
 
         let now = clock.recent().as_nanos();
-        let unused = Duration::from_nanos(now.abs_diff(self.last_used.load(Relaxed)));
+        let unused = Duration::from_nanos(now.saturating_sub(self.last_used.load(Relaxed)));
         // A needless write would slow down the other cores.
         if is_used && !unused.is_zero() {
             self.last_used.store(now, Relaxed);

@@ -194,17 +194,12 @@ impl OutlierState {
     }
 
     fn was_ejected_within(&self, time: Duration, now: Nanos) -> bool {
-        // The distance, because the clock may have been set back.
-        let distance =
-            |start: Nanos| Duration::from_nanos(now.as_nanos().abs_diff(start.as_nanos()));
-        self.ejected_at.is_some_and(|start| distance(start) < time)
+        self.ejected_at.is_some_and(|start| now.saturating_duration_since(start) < time)
     }
 
     /// Returns the time until a probe is due, or `None` if the backend is not ejected.
-    pub(crate) fn time_to_probe(&mut self, now: Nanos) -> Option<Duration> {
-        let ejection = self.ejection.as_mut()?;
-        // If the clock was set back, start again instead of waiting until it has caught up.
-        ejection.wait_start = ejection.wait_start.min(now);
+    pub(crate) fn time_to_probe(&self, now: Nanos) -> Option<Duration> {
+        let ejection = self.ejection.as_ref()?;
         Some(ejection.wait.saturating_sub(now.saturating_duration_since(ejection.wait_start)))
     }
 

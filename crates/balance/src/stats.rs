@@ -161,8 +161,7 @@ impl CallStats {
     }
 
     fn had_call_recently(&self, now: Nanos) -> bool {
-        // The distance, because the clock may have been set back.
-        let distance = now.as_nanos().abs_diff(self.last_call.load(Ordering::Relaxed));
-        Duration::from_nanos(distance) < PENALTY_TIME
+        let last_call = Nanos::from_nanos(self.last_call.load(Ordering::Relaxed));
+        now.saturating_duration_since(last_call) < PENALTY_TIME
     }
 }

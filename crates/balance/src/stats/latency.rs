@@ -51,7 +51,7 @@ impl Latency {
         };
 
         self.mean.store(mean.to_bits(), Ordering::Relaxed);
-        // A clock that went backward must not make the next sample count too much.
+        // A thread with an older reading must not make the next sample count too much.
         self.updated.fetch_max(now.as_nanos(), Ordering::Relaxed);
     }
 

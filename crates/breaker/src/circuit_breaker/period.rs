@@ -1,4 +1,4 @@
-//! A wait that survives a clock that is set back.
+//! A span of time, such as the open time.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -20,18 +20,11 @@ impl Period {
         self.start..self.start.saturating_add(self.length)
     }
 
-    pub(super) fn remaining(&mut self, now: Nanos) -> Duration {
-        // If the clock was set back, start again instead of waiting until it has caught up.
-        self.start = self.start.min(now);
-        self.remaining_at(now)
-    }
-
-    /// Like [`remaining`](Self::remaining), but never moves the period.
-    pub(super) fn remaining_at(&self, now: Nanos) -> Duration {
+    pub(super) fn remaining(&self, now: Nanos) -> Duration {
         self.length.saturating_sub(now.saturating_duration_since(self.start))
     }
 
-    pub(super) fn is_over(&mut self, now: Nanos) -> bool {
+    pub(super) fn is_over(&self, now: Nanos) -> bool {
         self.remaining(now).is_zero()
     }
 

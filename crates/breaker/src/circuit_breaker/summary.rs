@@ -51,8 +51,7 @@ impl Summary {
         let until = Nanos::from_nanos(self.open_until.load(Relaxed));
 
         // Near the end, the exact time must decide, so that a caller who has waited for `retry_after` is admitted.
-        // Before the start, the clock was set back.
-        let is_open = (from..until).contains(&recent.saturating_add(lag));
+        let is_open = recent.saturating_add(lag) < until;
         is_open.then(|| until.saturating_duration_since(recent.max(from)))
     }
 }

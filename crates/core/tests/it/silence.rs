@@ -106,13 +106,3 @@ fn a_burst_of_successes_does_not_make_the_usual_pause_an_outage() {
     server.succeed(1_000, MS);
     assert!(server.detection_time() > 30 * SECOND, "{:?}", server.detection_time());
 }
-
-#[test]
-fn a_clock_that_is_set_back_does_not_hide_an_outage() {
-    let mut server = Server::new();
-    server.succeed(10, MS);
-    server.silence.failure(server.now);
-
-    server.now = Nanos::ZERO;
-    assert!(server.detection_time() <= 2 * SECOND, "{:?}", server.detection_time());
-}
