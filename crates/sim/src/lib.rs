@@ -250,6 +250,12 @@
 #![forbid(unsafe_code)]
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+// How to read this crate:
+// * `simulation` turns each seed into a `scenario`, which is plain data, with `generator` and `ingredient`.
+// * `runner` plays a scenario: calls go from `arrivals` through the user's client and the `cluster` to a `server`. It
+//   records a `run` of the client, and one of the `baseline`.
+// * `judge` checks each `property` on these runs. The results become a `report`, and those of many seeds a `summary` or
+//   a `comparison`. `shrink` simplifies a scenario that violates a property.
 mod arrivals;
 mod baseline;
 mod bulkhead;

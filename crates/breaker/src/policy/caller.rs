@@ -20,9 +20,9 @@ pub struct Attempt {
     pub is_hedge: bool,
     /// The time after which the response comes too late.
     pub deadline: Deadline,
-    /// Whether the attempt begins with less than a fair time. Not part of the public API.
+    /// Whether the attempt has so little time that a timeout says nothing about the server. Not part of the public API.
     #[doc(hidden)]
-    pub is_hurried: bool,
+    pub has_short_deadline: bool,
 }
 
 /// What an error means for the server and for the next attempt. Not part of the public API.

@@ -86,14 +86,19 @@ pub(crate) struct AttemptProgress {
     pub(crate) request: Arc<RequestProgress>,
     start: Instant,
     /// Whether the attempt began with a [short](TimeLimit::Short) time limit.
-    is_hurried: bool,
+    has_short_deadline: bool,
     /// Set by the policy when its timer fires. The balancer only sees that its future is dropped.
     pub(crate) timed_out: OnceLock<AttemptFacts>,
 }
 
 impl AttemptProgress {
-    pub(crate) fn start(request: Arc<RequestProgress>, is_hurried: bool) -> Arc<Self> {
-        Arc::new(Self { request, start: Instant::now(), is_hurried, timed_out: OnceLock::new() })
+    pub(crate) fn start(request: Arc<RequestProgress>, has_short_deadline: bool) -> Arc<Self> {
+        Arc::new(Self {
+            request,
+            start: Instant::now(),
+            has_short_deadline,
+            timed_out: OnceLock::new(),
+        })
     }
 
     /// Returns how long the server has had the whole request, or the last part of it.
@@ -122,7 +127,8 @@ impl AttemptProgress {
     fn time_limit(&self, response_has_begun: bool) -> TimeLimit {
         let left = self.request.deadline.as_ref().map_or(Duration::MAX, Deadline::remaining);
         // The timeouts of the policy end with the response headers. After them, only the caller's deadline is left.
-        let is_short = if response_has_begun { left < DEADLINE_ROUNDING } else { self.is_hurried };
+        let is_short =
+            if response_has_begun { left < DEADLINE_ROUNDING } else { self.has_short_deadline };
 
         if left.is_zero() {
             TimeLimit::Expired

@@ -172,7 +172,8 @@ where
     }
 
     async fn send(&self, attempt: Attempt) -> Result<Response<B>, Failure<B>> {
-        let progress = AttemptProgress::start(Arc::clone(&self.progress), attempt.is_hurried);
+        let progress =
+            AttemptProgress::start(Arc::clone(&self.progress), attempt.has_short_deadline);
         let (service, earlier_may_have_run) = {
             let mut state = self.state.lock();
             state.attempts[usize::from(attempt.is_hedge)] = Some(Arc::clone(&progress));

@@ -185,7 +185,7 @@ async fn store<B: Body<Data = Bytes>>(
 ) -> Response<CachedBody<B>> {
     let Miss { layer, lookup, client, .. } = miss;
     let call = sent..layer.clock.now();
-    let land = || member.inspect(|member| member.land(sent));
+    let complete = || member.inspect(|member| member.complete(sent));
 
     let replace = |status, new: Option<StoredResponse>| {
         if new.is_none() && miss.can_store() {
@@ -200,7 +200,7 @@ async fn store<B: Body<Data = Bytes>>(
             if member.is_some() {
                 lookup.stop_collapsing();
             }
-            land();
+            complete();
             return response.map(CachedBody::from);
         };
 
@@ -209,7 +209,7 @@ async fn store<B: Body<Data = Bytes>>(
         if let Some(insertion) = replace(response.status(), new) {
             insertion.finish(response.body().clone());
         }
-        land();
+        complete();
         return from_cache(check_conditions(response, client), miss.is_head);
     }
 
@@ -241,7 +241,7 @@ async fn store<B: Body<Data = Bytes>>(
             lookup.stop_collapsing();
         }
     }
-    land();
+    complete();
     Response::from_parts(head, body)
 }
 

@@ -54,11 +54,11 @@ pub(super) struct Terms {
     pub(super) can_lead: bool,
 }
 
-pub(super) enum Turn {
+pub(super) enum NextStep {
     /// The request calls the service now.
     Fetch,
     /// The request is no longer a member, because the service has answered another one.
-    Landed,
+    Completed,
     Wait {
         /// The time at which it gets its turn, unless it is woken before.
         until: Option<Nanos>,
@@ -89,8 +89,8 @@ impl Flights {
     }
 
     /// Sends all waiters back to the store, because the service has answered a request from the time `sent`.
-    pub(super) fn land(&self, key: &Key, sent: Nanos) {
-        self.change(key, |flight| flight.land(sent));
+    pub(super) fn complete(&self, key: &Key, sent: Nanos) {
+        self.change(key, |flight| flight.complete(sent));
     }
 
     /// Changes a flight, if it exists, and removes it when its last member has left.
@@ -108,10 +108,10 @@ impl Flights {
 }
 
 impl Member {
-    pub(super) fn turn(&self, now: Nanos, terms: Terms) -> Turn {
+    pub(super) fn turn(&self, now: Nanos, terms: Terms) -> NextStep {
         self.flights
             .change(&self.key, |flight| flight.turn(self.rank, now, terms))
-            .unwrap_or(Turn::Landed)
+            .unwrap_or(NextStep::Completed)
     }
 
     /// Returns whether a fetch has failed since the last response was stored.
@@ -130,8 +130,8 @@ impl Member {
     }
 
     /// Ends the fetch with an answer of the service, whether or not that was stored.
-    pub(super) fn land(&self, sent: Nanos) {
-        self.as_leader(|flight| flight.land(sent));
+    pub(super) fn complete(&self, sent: Nanos) {
+        self.as_leader(|flight| flight.complete(sent));
     }
 
     /// Ends the fetch without an answer. An outage allows the waiters to use a stale response.
@@ -168,15 +168,15 @@ impl Flight {
         }
     }
 
-    fn turn(&mut self, rank: Rank, now: Nanos, terms: Terms) -> Turn {
+    fn turn(&mut self, rank: Rank, now: Nanos, terms: Terms) -> NextStep {
         if !self.waiters.contains_key(&rank) {
-            return Turn::Landed;
+            return NextStep::Completed;
         }
 
         let is_next = self.waiters.last_key_value().is_some_and(|(next, _)| *next == rank);
         let until = is_next.then(|| self.next_fetch(now, terms));
         if until.is_none_or(|until| now < until) {
-            return Turn::Wait { until };
+            return NextStep::Wait { until };
         }
 
         self.waiters.remove(&rank);
@@ -187,7 +187,7 @@ impl Flight {
         }
 
         self.wake_next();
-        Turn::Fetch
+        NextStep::Fetch
     }
 
     /// Returns the time at which the next waiter stops relying on the running fetches.
@@ -203,7 +203,7 @@ impl Flight {
         newest.saturating_add(gaps.delay(self.attempts))
     }
 
-    fn land(&mut self, sent: Nanos) {
+    fn complete(&mut self, sent: Nanos) {
         let mut old = mem::replace(self, Self::new(sent));
         for waiter in old.waiters.into_values() {
             waiter.notify_one();

@@ -14,7 +14,7 @@ use voussoir_core::Nanos;
 use voussoir_core::internal::timeout;
 
 use super::fetch::{Fetch, is_outage};
-use super::flights::{Member, Terms, Turn};
+use super::flights::{Member, NextStep, Terms};
 use super::rules::directive;
 use super::store::Lookup;
 use super::{Answer, CacheLayer, from_cache};
@@ -185,9 +185,9 @@ impl Miss {
             }
 
             let until = match member.turn(now, terms) {
-                Turn::Fetch => return Some(Waited::Fetch(terms.can_lead.then_some(member))),
-                Turn::Landed => return self.fresh_response().map(Waited::Response),
-                Turn::Wait { until } => until,
+                NextStep::Fetch => return Some(Waited::Fetch(terms.can_lead.then_some(member))),
+                NextStep::Completed => return self.fresh_response().map(Waited::Response),
+                NextStep::Wait { until } => until,
             };
             if !mem::replace(&mut has_looked, true) {
                 continue;
@@ -212,7 +212,7 @@ impl Miss {
 
         let member = self.join();
         let turn = member.turn(self.layer.clock.now(), self.terms(None));
-        matches!(turn, Turn::Fetch).then_some(member)
+        matches!(turn, NextStep::Fetch).then_some(member)
     }
 
     fn join(&self) -> Member {

@@ -301,7 +301,7 @@ impl Insertion {
         let history =
             if is_stored { History::Shared(Arc::new(forecast)) } else { History::Unshared };
         lookup.change_history(|_| history);
-        lookup.flights().land(&key, sent);
+        lookup.flights().complete(&key, sent);
     }
 }
 
