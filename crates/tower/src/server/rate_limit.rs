@@ -84,9 +84,12 @@ use crate::service::Layered;
 /// # }
 /// ```
 ///
-/// Your functions, such as that of [`by_key`](Self::by_key), see the method, the URI, and the headers, but not the
-/// extensions of actix-web. To limit by an account from there, or in another framework without tower, call
-/// [`check`](Self::check).
+/// * Your functions, such as that of [`by_key`](Self::by_key), see the method, the headers, and the URI with the path that
+///   actix-web routes by. They do not see its extensions. To limit by an account from there, call [`check`](Self::check).
+/// * The response to a rejected request has a [`Refusal`] in its extensions, and no body.
+/// * In a test, set the `peer_addr` of the request, or it gets status 500.
+///
+/// In other frameworks without tower, call [`check`](Self::check) from their middleware.
 #[derive(Clone)]
 #[doc(alias = "throttle", alias = "ThrottleLayer", alias = "GovernorLayer")]
 pub struct RateLimitLayer {
@@ -261,7 +264,7 @@ impl RateLimitLayer {
         self.set(|options| options.peer = Arc::new(peer))
     }
 
-    /// Sets the cost of a request, 1 by default.
+    /// Sets the cost of a request, 1 by default. A request of cost 0 always passes the limit, but still needs its key.
     #[must_use]
     pub fn cost(self, cost: impl Fn(&Parts) -> u32 + Send + Sync + 'static) -> Self {
         self.set(|options| options.cost = Some(Arc::new(cost)))

@@ -44,9 +44,7 @@ where
 
     fn call(&self, request: ServiceRequest) -> Self::Future {
         let Self { layer, inner } = self.clone();
-        let head = RequestHead::new(request.method(), request.uri().to_string())
-            .headers(request.headers())
-            .peer(request.peer_addr().map(|peer| peer.ip()));
+        let head = head_of(&request);
 
         Box::pin(async move {
             let style = layer.options.headers;
@@ -65,6 +63,22 @@ where
             Ok(response.map_into_left_body())
         })
     }
+}
+
+fn head_of(request: &ServiceRequest) -> RequestHead {
+    let target = request.uri().to_string();
+    let mut head = RequestHead::new(request.method(), &target)
+        .headers(request.headers())
+        .peer(request.peer_addr().map(|peer| peer.ip()));
+
+    // actix-web routes `/%6Cogin` to `/login`, so that spelling would get past a function that compares the path. Rules
+    // keep the original, because they try all readings themselves.
+    let routed_path = request.match_info().as_str();
+    if routed_path != request.path() {
+        let routed = target.replacen(request.path(), &routed_path.replace('?', "%3F"), 1);
+        head.parts.uri = RequestHead::new(request.method(), routed).parts.uri;
+    }
+    head
 }
 
 fn to_actix(refusal: &Response<()>) -> HttpResponse {

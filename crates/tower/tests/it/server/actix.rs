@@ -50,6 +50,31 @@ async fn each_peer_has_its_own_limit() {
     }
 }
 
+#[tokio::test]
+async fn functions_see_the_path_that_the_router_matches() {
+    let limiter = RateLimiter::new(TokenBucket::per_day(0));
+    let limits = RateLimitLayer::by_key(limiter, |_| Some("all".into()))
+        .cost(|request| (request.uri.path() == "/a/in").into());
+    let routes = || web::scope("/a").route("/in", web::get().to(async || "welcome"));
+    let control = init_service(App::new().service(routes())).await;
+    let limited = init_service(App::new().service(routes().wrap(limits))).await;
+
+    for escaped in 0..16 {
+        let spell = |(index, byte): (usize, u8)| match escaped >> index & 1 {
+            0 => char::from(byte).to_string(),
+            _ => format!("%{byte:02x}"),
+        };
+        let path: String = "a/in".bytes().enumerate().map(spell).collect();
+
+        for end in ["", "?next=/", "%3Fnext", "%23", "%FF"] {
+            let request = || TestRequest::with_uri(&format!("/{path}{end}")).to_request();
+            let is_routed = call_service(&control, request()).await.status() == 200;
+            let status = call_service(&limited, request()).await.status();
+            assert_eq!(status, if is_routed { 429 } else { 404 }, "/{path}{end}");
+        }
+    }
+}
+
 fn layer((requests, style): (u32, HeaderStyle)) -> RateLimitLayer {
     let limiter =
         RateLimiter::builder(TokenBucket::per_minute(requests)).clock(&ManualClock::new());
