@@ -10,7 +10,7 @@ use thiserror::Error;
 use tower::BoxError;
 #[cfg(feature = "balance")]
 use voussoir_balance::NoBackend;
-use voussoir_breaker::{AttemptError, CallError};
+use voussoir_breaker::{AttemptError, CallError, NoResponse};
 use voussoir_core::duration;
 
 use crate::grpc;
@@ -25,15 +25,16 @@ use crate::grpc;
 /// fn status(error: &RequestError) -> StatusCode {
 ///     match error.cause {
 ///         AttemptError::TimedOut(_) => StatusCode::GATEWAY_TIMEOUT,
-///         AttemptError::Inner(_) => StatusCode::BAD_GATEWAY,
-///         _ => StatusCode::SERVICE_UNAVAILABLE, // the policy has rejected the request
+///         _ if error.is_rejection() => StatusCode::SERVICE_UNAVAILABLE,
+///         _ => StatusCode::BAD_GATEWAY,
 ///     }
 /// }
 /// ```
 ///
 /// It dereferences to the `CallError`, so it has the fields [`cause`](CallError::cause),
 /// [`attempts`](CallError::attempts), and [`stop`](CallError::stop). If you stack layers, the cause is that of the
-/// innermost one that failed. If `Balanced` has no backend, the inner error is the balancer's `NoBackend`.
+/// innermost one that failed, and the other fields are those of the outermost policy. If `Balanced` has no backend,
+/// the inner error is the balancer's `NoBackend`.
 ///
 /// It prints the error of the client, and its [`source`](Error::source) is the source of that error. So a report of the
 /// whole chain names each cause once. For a gRPC call that a layer has ended, the source is a `tonic::Status`.
@@ -53,8 +54,26 @@ impl RequestError {
         }
     }
 
-    /// Returns the error of the call, from which you can move the inner error.
-    pub fn into_call_error(self) -> CallError<BoxError> {
+    /// Returns whether the circuit breaker, the bulkhead, the rate limit, or the balancer has rejected the request.
+    pub fn is_rejection(&self) -> bool {
+        match &self.cause {
+            #[cfg(feature = "balance")]
+            AttemptError::Inner(error) if error.is::<NoBackend>() => true,
+            AttemptError::Inner(_) | AttemptError::TimedOut(_) => false,
+            _ => true,
+        }
+    }
+
+    /// Returns the inner error.
+    ///
+    /// # Errors
+    ///
+    /// Returns the reason if the request timed out, or the policy rejected it.
+    pub fn into_inner(self) -> Result<BoxError, NoResponse> {
+        self.call.into_inner()
+    }
+
+    pub(crate) fn into_call_error(self) -> CallError<BoxError> {
         self.call
     }
 
@@ -72,16 +91,6 @@ impl RequestError {
         match error.into().downcast::<Self>() {
             Ok(error) => *error,
             Err(error) => Self::new(CallError::without_retries(error, None)),
-        }
-    }
-
-    /// Returns whether a layer has rejected the request without sending it.
-    pub(crate) fn is_rejection(&self) -> bool {
-        match &self.cause {
-            #[cfg(feature = "balance")]
-            AttemptError::Inner(error) if error.is::<NoBackend>() => true,
-            AttemptError::Inner(_) | AttemptError::TimedOut(_) => false,
-            _ => true,
         }
     }
 

@@ -138,7 +138,7 @@ impl Notify {
 
     fn unanswered(&self, error: reqwest_middleware::Error) -> JobError {
         if let reqwest_middleware::Error::Middleware(error) = &error
-            && let Some(wait) = error.downcast_ref().and_then(RequestError::retry_after)
+            && let Some(wait) = error.downcast_ref::<RequestError>().and_then(|it| it.retry_after())
         {
             return self.postpone(wait);
         }
