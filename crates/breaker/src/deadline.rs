@@ -42,7 +42,7 @@ impl Deadline {
 
     /// Creates a deadline that is `time` from now on `clock`.
     pub fn on_clock(clock: impl Into<Clock>, time: Duration) -> Self {
-        let clock = clock.into().steady();
+        let clock = clock.into();
         Self { end: clock.now().saturating_add(time), clock }
     }
 

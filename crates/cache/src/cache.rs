@@ -181,18 +181,18 @@ impl<K: Hash + Eq, V> Cache<K, V> {
 
 impl<K, V> Cache<K, V> {
     fn with_options(mut options: CacheBuilder<K, V>) -> Self {
+        options.clock = options.clock.steady();
+
         let most = if options.weigher.is_some() { MAX_WEIGHTED_SHARDS } else { MAX_SHARDS };
         let count = 1 << (options.capacity / MIN_SHARD_CAPACITY).clamp(1, most).ilog2();
 
         let shard = |number| {
             let capacity = options.capacity / count + u64::from(number < options.capacity % count);
-            // A steady clock can have a lock, which the shards must not share.
-            let lifetimes = Lifetimes::new(options.expiry(), options.clock.steady());
+            let lifetimes = Lifetimes::new(options.expiry(), options.clock.clone());
             CachePadded::new(Mutex::new(Shard::new(capacity, options.eviction, lifetimes)))
         };
 
         let shards = (0..count).map(shard).collect();
-        options.clock = options.clock.steady();
         Self(Arc::new(Shared { shards, options, hasher: RandomState::new() }))
     }
 

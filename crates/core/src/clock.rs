@@ -65,8 +65,12 @@ use steady::SteadyTime;
 ///
 /// # If the time is set back
 ///
-/// Caches, policies, circuit breakers, bulkheads, balancers, and middleware only measure durations, so they ignore a step
-/// back. Rate limiters, ids, and hybrid clocks need the time of day, and their pages say what they do.
+/// Caches, policies, circuit breakers, bulkheads, balancers, and middleware only measure durations, so each of them adds
+/// up the forward steps between its readings. A step back costs it the time since its last reading, so an idle cache keeps
+/// its values that much longer. For this, each reading of a clock other than [`Clock::system`] takes a lock. A sleep that has
+/// begun on a [`ManualClock`] keeps its end.
+///
+/// Rate limiters, ids, and hybrid clocks need the time of day, and their pages say what they do.
 ///
 /// # Limits
 ///

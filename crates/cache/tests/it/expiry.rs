@@ -243,3 +243,19 @@ fn ttl_by_does_not_apply_to_a_change() {
     clock.advance(SEC);
     assert_eq!(cache.get(&1), None);
 }
+
+#[test]
+fn keys_that_nobody_reads_still_expire_after_a_step_back() {
+    let clock = ManualClock::new();
+    let origin = clock.now();
+    clock.advance(Duration::from_secs(86_400));
+    let cache = Cache::builder(100_000).ttl(Duration::from_secs(60)).clock(&clock).build().unwrap();
+    for key in 0..1_000 {
+        cache.insert(key, ());
+    }
+
+    clock.set(origin);
+    assert!(cache.get(&0).is_some());
+    clock.advance(Duration::from_secs(60));
+    assert!((0..1_000).all(|key| cache.get(&key).is_none()));
+}
