@@ -125,7 +125,8 @@ impl Policy {
     /// Like [`call_async`](Self::call_async), but blocks the thread.
     ///
     /// Work on a thread cannot be interrupted, so it should check the deadline of its [`Attempt`]. With a
-    /// [`ManualClock`](crate::ManualClock), delays advance the clock instead of blocking.
+    /// [`ManualClock`](crate::ManualClock), delays advance the clock instead of blocking, but a wait for the bulkhead
+    /// takes real time.
     ///
     /// # Errors
     ///
