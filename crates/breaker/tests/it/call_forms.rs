@@ -133,7 +133,7 @@ async fn a_future_that_exists_once_runs_once_behind_all_parts() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_future_that_exists_once_counts_for_the_breaker_by_its_class() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
     let policy = Policy::builder().breaker(breaker).build().unwrap();

@@ -229,6 +229,7 @@ async fn the_log_shows_the_opening_of_a_breaker_but_not_its_probes() {
     process.terminate();
     let log = std::io::read_to_string(process.child.stdout.take().unwrap()).unwrap();
     assert_eq!(log.matches("the breaker is").count(), 1, "{log}");
+    assert!(log.contains("the breaker is open: 1 failure"), "{log}");
 }
 
 #[tokio::test]
