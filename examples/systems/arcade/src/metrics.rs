@@ -34,14 +34,14 @@ impl Window {
         now: Instant,
         routes: impl Iterator<Item = RequestCounts>,
     ) -> Metrics {
-        let counts =
-            routes.fold(RequestCounts::default(), |sum, it| combine(sum, it, u64::saturating_add));
+        let counts = routes
+            .fold(RequestCounts::default(), |sum, it| combine(&sum, &it, u64::saturating_add));
         self.0.truncate(BUDGET_SAMPLES);
         self.0.push_front((now, counts));
 
         let since = |samples: usize| {
             let (then, earlier) = self.0[samples.min(self.0.len() - 1)];
-            ((now - then).as_secs_f64(), combine(counts, earlier, u64::saturating_sub))
+            ((now - then).as_secs_f64(), combine(&counts, &earlier, u64::saturating_sub))
         };
         let (seconds, recent) = since(RATE_SAMPLES);
         let (_, RequestCounts { requests, failures, canceled, .. }) = since(BUDGET_SAMPLES);
@@ -57,8 +57,8 @@ impl Window {
 }
 
 fn combine(
-    left: RequestCounts,
-    right: RequestCounts,
+    left: &RequestCounts,
+    right: &RequestCounts,
     operation: fn(u64, u64) -> u64,
 ) -> RequestCounts {
     RequestCounts {

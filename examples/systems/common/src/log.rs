@@ -18,9 +18,11 @@ static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
 /// Starts to write the log to an output. The environment variable `RUST_LOG` sets what is logged, for
 /// example `info,hyper=debug`.
 pub fn start_log(output: impl IsTerminal + Write + Send + 'static) -> Log {
-    // PostgreSQL notes that each table exists already.
     let default = Targets::new()
         .with_default(LevelFilter::INFO)
+        // sqlx warns of each statement that takes a second, which is normal for bulk work. `RUST_LOG=info` shows them.
+        .with_target("sqlx::query", LevelFilter::ERROR)
+        // PostgreSQL notes that a table exists already.
         .with_target("sqlx::postgres::notice", LevelFilter::WARN);
 
     let levels = env::var("RUST_LOG").ok().and_then(|levels| levels.parse().ok());

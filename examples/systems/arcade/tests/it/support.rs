@@ -74,7 +74,7 @@ impl Arcade {
 
         let log = data.directory().join("log");
         let options = ports.options();
-        let script = r#"cd "${0%/*}"; RUST_LOG=info exec "$@" 2>>"$0""#;
+        let script = r#"cd "${0%/*}"; unset RUST_LOG; exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.to_str().unwrap(), ARCADE];
         let options: Vec<_> = options.iter().map(String::as_str).chain(more.to_vec()).collect();
 

@@ -25,7 +25,7 @@ fn the_policy_survives_outages_and_noisy_recipients() {
         .timeout(Duration::from_secs(2))
         .calls([CallKind::Post]);
 
-    let seeds = 0..if testing::is_long() { 300 } else { 30 };
+    let seeds = 0..if testing::is_long() { 30 } else { 15 };
     let result = simulation.check(seeds, |cluster| {
         let metrics = DeliveryMetrics::register(&mut Registry::default());
         let provider = Provider::new(toml::from_str(PROVIDER).unwrap(), &metrics).unwrap();

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use common::db::{Sql, sql};
+use common::db::Sql;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use testing::{Data, FakeClock, SmallDisk, answer, eventually, is_long};
