@@ -35,7 +35,7 @@ impl Site {
 
     pub(crate) async fn of(nodes: Vec<Program>, data: Data) -> Self {
         let options = feed::Options::parse_from([&[FEED.to_owned()], data.options()].concat());
-        let db = Db::open(&options.service.store("feed").unwrap(), &[]).await.unwrap();
+        let db = options.service.open_db("feed", &[]).await.unwrap();
         let accounts = Accounts::new(db.clone(), "feed").unwrap();
         let objects =
             Objects::open_unchecked(&options.objects.location(&options.service, "feed")).unwrap();
