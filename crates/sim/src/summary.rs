@@ -106,7 +106,7 @@ impl Summary {
         &self.violating_seeds
     }
 
-    /// Returns a text such as "held in 9 of 10, 1 violated", or `None` if the property never applied.
+    /// Returns a string such as "held in 9 of 10, 1 violated", or `None` if the property never applied.
     pub(crate) fn result_of(&self, property: Property) -> Option<String> {
         let PropertyCounts { applied, violated, excused } = self.properties.get(&property)?;
 
@@ -223,7 +223,7 @@ pub(crate) fn verdict(client: Totals, reference: Totals) -> &'static str {
     }
 }
 
-/// Returns a text such as "2 seeds (7, 12)".
+/// Returns a string such as "2 seeds (7, 12)".
 pub(crate) fn list(seeds: &[u64]) -> String {
     let mut first: Vec<_> = seeds.iter().take(LISTED_SEEDS).map(ToString::to_string).collect();
     first.extend((seeds.len() > LISTED_SEEDS).then(|| "...".to_owned()));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// The rule that opened a [`CircuitBreaker`](crate::CircuitBreaker), with its evidence.
 ///
-/// It is a part of [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). `Display` prints a text for a log,
+/// It is a part of [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). `Display` prints a line for a log,
 /// such as "20 calls without a success in 1.9 s; usual gap 50 ms".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
