@@ -179,7 +179,7 @@ impl<S: Send + Sync + 'static> Balanced<S> {
     /// | an error, a timeout, or no addresses | all backends stay, a warning is logged, and the next lookup follows after 1 s |
     ///
     /// Backends that you have added yourself stay. A lookup by the system resolver cannot be canceled, and ends on its
-    /// blocking thread.
+    /// blocking thread. If the resolver or `service` panics, the lookups end, and the backends stay as they are.
     ///
     /// # Errors
     ///

@@ -18,4 +18,5 @@ mod replay;
 mod retry;
 mod server;
 mod stalls;
+mod upload_pauses;
 mod waits;

@@ -1,0 +1,48 @@
+//! Pauses in the body of a request, and the timeout of its attempt.
+
+use std::future::pending;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use http::{Request, Response};
+use http_body::Frame;
+use http_body_util::combinators::BoxBody;
+use http_body_util::{BodyExt, StreamBody};
+use tokio::time::{Instant, sleep};
+use tower::{BoxError, Layer, ServiceExt, service_fn};
+use voussoir_breaker::Policy;
+use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns after how many seconds an upload to a server that hangs times out. The body pauses before its data, and again
+/// before its end.
+async fn timed_out_after(layer: &PolicyLayer, [before, after]: [u32; 2]) -> u64 {
+    let data = stream::once(sleep(before * SECOND)).map(|()| Ok(Frame::data(Bytes::from("data"))));
+    let end = stream::once(sleep((before + after) * SECOND)).flat_map(|()| stream::empty());
+    let request = Request::post("/").body(BoxBody::new(StreamBody::new(data.chain(end)))).unwrap();
+    let server = service_fn(|request: Request<ReplayBody<BoxBody<Bytes, std::io::Error>>>| async {
+        request.into_body().collect().await?;
+        pending::<Result<Response<String>, BoxError>>().await
+    });
+
+    let start = Instant::now();
+    let error = layer.layer(server).oneshot(request).await.unwrap_err();
+    assert!(matches!(error.cause, FailureCause::TimedOut(_)), "{error}");
+    start.elapsed().as_secs()
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_an_upload_timeout_the_server_has_its_whole_time_after_the_end_of_the_body() {
+    let policy = Policy::builder().attempt_timeout(10 * SECOND).timeout(100 * SECOND);
+    let layer = PolicyLayer::new(policy.build().unwrap());
+    assert_eq!(timed_out_after(&layer, [0, 25]).await, 10);
+
+    let layer = layer.no_upload_timeout();
+    for (pauses, end) in
+        [([0, 0], 10), ([25, 0], 35), ([0, 29], 39), ([15, 17], 42), ([0, 500], 100)]
+    {
+        assert_eq!(timed_out_after(&layer, pauses).await, end, "{pauses:?}");
+    }
+}
