@@ -1,5 +1,6 @@
 //! The path of a request: routing, the route's middleware, and the response.
 
+mod cache_hits;
 pub(crate) mod connection_limits;
 pub(crate) mod memory_costs;
 pub(crate) mod request_record;
@@ -16,7 +17,6 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, ok};
 use http::header::{CACHE_CONTROL, CONNECTION};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
-use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
@@ -31,7 +31,6 @@ use crate::auth;
 use crate::body::budget::Account;
 use crate::body::read_ahead::{Overflow, is_stream};
 use crate::body::request::RequestBody;
-use crate::body::spool::BLOCK;
 use crate::protocol::client::{ClientKey, Peer};
 use crate::protocol::error_page;
 use crate::protocol::grpc;
@@ -133,7 +132,7 @@ pub(crate) fn answer(
 
             let response = response.await?;
             record.entry.cached = cache::is_stored(&response);
-            accept(response, account, websocket)
+            accept(response, &record.state, account, websocket)
         };
 
         // If the client disconnects here, the attempts are dropped before the record, so the record contains them.
@@ -264,6 +263,7 @@ fn send(
 /// Prepares the response of an upstream for the client. Returns `websocket` again if the upstream agrees to it.
 fn accept(
     mut response: Response<RouteBody>,
+    state: &State,
     account: &Account,
     websocket: Option<OnUpgrade>,
 ) -> Result<(Response<Content>, Option<OnUpgrade>), Problem> {
@@ -274,19 +274,8 @@ fn accept(
     let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     let tunnel = is_upgrade.then(|| websocket.ok_or(Problem::BadResponse)).transpose()?;
 
-    // A large cache hit keeps its whole body alive, even after an eviction. No server has worked for it, so it can still
-    // be rejected.
-    let stored = if response.body().get_ref().is_none() { response.size_hint().lower() } else { 0 };
-    if stored > BLOCK as u64 {
-        let memory = account.charge(stored)?;
-        let keep_charge = move |error| {
-            let _memory = &memory;
-            error
-        };
-        return Ok((response.map(|body| Content::boxed(body.map_err(keep_charge))), tunnel));
-    }
-
-    Ok((response.map(Content::Route), tunnel))
+    let (head, body) = response.into_parts();
+    Ok((Response::from_parts(head, state.cache_hits.charge(body, account)?), tunnel))
 }
 
 /// Adds a body to the response if the limiter rejected the request.

@@ -24,14 +24,21 @@ use crate::protocol::problem::Problem;
 /// The data that a client may send on one stream before the gateway asks for it, as in nginx.
 pub(crate) const STREAM: u32 = 64 << 10;
 
-/// The same for a whole connection. Uploads that wait for their servers block the others only if they fill it.
-pub(crate) const CONNECTION: u32 = 32 * STREAM;
+/// The maximum number of concurrent requests on a connection. RFC 9113 §6.5.2 recommends at least this many.
+pub(crate) const STREAMS: u32 = 100;
+
+/// The window of a connection. With less, uploads that wait for a server could starve the one that it reads (deadlock).
+pub(crate) const CONNECTION: u32 = STREAMS * STREAM;
 
 /// The memory for the full window of a stream, with the headers of its frames. Each upload is charged for it.
 pub(super) const FULL_STREAM: u64 = STREAM as u64 / 8 * 9;
 
-/// The memory that h2 allows for the bookkeeping of tiny frames.
-const FRAME_OVERHEAD: u64 = CONNECTION as u64 / 2;
+/// The memory that h2 allows for the bookkeeping of tiny frames: for each, and for a whole connection.
+const FRAME: u64 = 256;
+const ALL_FRAMES: u64 = CONNECTION as u64 / 2;
+
+/// About as many of the smallest frames fit into the bytes of one window.
+const FRAMES_PER_WINDOW: u64 = 6000;
 
 /// The most that unread uploads may keep alive beyond their charges.
 const MAX_EXCESS: u64 = 4 << 20;
@@ -52,7 +59,7 @@ pub(crate) struct ReceiveWindow {
     /// The number of bytes that the connection has received.
     received: AtomicU64,
     uploads: Mutex<Vec<Weak<Mutex<Queue>>>>,
-    /// Nothing, or [`FRAME_OVERHEAD`].
+    /// The part of [`ALL_FRAMES`] that was charged at admission.
     reserved: Charge,
     excess: Mutex<Option<Charge>>,
 }
@@ -78,13 +85,13 @@ impl ReceiveWindow {
         let uploads: Vec<_> = self.uploads.lock().iter().filter_map(Weak::upgrade).collect();
         let oldest = uploads.iter().map(|upload| upload.lock().emptied_at).min();
         let held = received - oldest.unwrap_or(received);
-        let charged = self.reserved.bytes() + FULL_STREAM * uploads.len() as u64;
-        let excess = held.saturating_sub(charged);
+        let excess = held.saturating_sub(FULL_STREAM * uploads.len() as u64);
 
         let mut charge = self.excess.lock();
         *charge = None;
         if (1..=MAX_EXCESS).contains(&excess) {
-            *charge = self.reserved.account().charge_optional(excess);
+            let frames = ALL_FRAMES - self.reserved.bytes();
+            *charge = self.reserved.account().charge_optional(excess + frames);
         }
         if excess > 0 && charge.is_none() {
             for upload in uploads {
@@ -127,12 +134,12 @@ impl Http2Body {
         Self { queue, window }
     }
 
-    /// Begins to watch the body of an admitted request. Unless it `is_small`, charges the connection for its frames.
-    pub(super) fn reserve(&self, is_small: bool) -> Result<(), Problem> {
+    /// Begins to watch the body of an admitted request, and charges the connection for its frames.
+    pub(super) fn reserve(&self) -> Result<(), Problem> {
         let ReceiveWindow { received, uploads, reserved, .. } = &*self.window;
-        if !is_small {
-            reserved.grow_to(FRAME_OVERHEAD)?;
-        }
+        let frames = self.size_hint().upper().unwrap_or(u64::MAX).min(FRAMES_PER_WINDOW);
+        reserved.grow_to((reserved.bytes() + FRAME * frames).min(ALL_FRAMES))?;
+
         // Nobody has counted the bytes around the frames that have already arrived.
         self.queue.lock().copy_frames(received.load(Relaxed));
 
@@ -155,8 +162,9 @@ impl Queue {
         {
             self.last = match frame.map(|frame| frame.map(Frame::into_data)) {
                 Some(Ok(Ok(data))) => {
-                    // The capacity of a `Vec` doubles.
-                    let capacity = 2 * (self.copy.len() + data.len()) as u64;
+                    // The capacity of a `Vec` doubles. The charge of the upload covers one window.
+                    let capacity =
+                        2 * (self.copy.len() + data.len()).saturating_sub(STREAM as usize) as u64;
                     let Err(problem) = self.copy_memory.grow_to(capacity) else {
                         self.copy.extend_from_slice(&data);
                         continue;

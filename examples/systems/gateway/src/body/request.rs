@@ -112,12 +112,11 @@ impl RequestBody {
     /// Charges the memory for the body.
     pub(crate) fn reserve(&mut self) -> Result<(), Problem> {
         let Source::Client(upload) = &mut self.0 else { return Ok(()) };
-        let length = upload.body.size_hint();
         upload.memory.add(BODY_MEMORY)?;
 
         if let ClientBody::Http2(body) = &upload.body {
             upload.memory.add(FULL_STREAM)?;
-            body.reserve(length.upper().is_some_and(|length| length <= BLOCK as u64))?;
+            body.reserve()?;
         }
 
         upload.is_reserved = true;

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::{Duration, Instant};
 
 use futures_util::future::AbortHandle;
@@ -14,6 +14,13 @@ use crate::body::receive_window::ReceiveWindow;
 use crate::config::Bounds;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
+
+/// The most requests of one client for which the process has files. Each needs up to two sockets and a temporary file,
+/// and a quarter stays free for other clients.
+static SHARE_OF_FILES: LazyLock<usize> = LazyLock::new(|| {
+    let files = rlimit::increase_nofile_limit(u64::MAX).unwrap_or(1024);
+    usize::try_from(files / 4).unwrap_or(usize::MAX)
+});
 
 /// The open connections of all clients.
 #[derive(Clone, Debug, Default)]
@@ -79,7 +86,8 @@ impl Connections {
         memory: Charge,
         task: AbortHandle,
     ) -> Option<Arc<Slot>> {
-        let max_requests = if is_proxy { usize::MAX } else { bounds.per_client.get() };
+        let max_requests =
+            if is_proxy { usize::MAX } else { bounds.per_client.get().min(*SHARE_OF_FILES) };
         let share = max_requests.min(bounds.connections.div_ceil(if is_proxy { 1 } else { 2 }));
 
         let mut table = self.0.lock();

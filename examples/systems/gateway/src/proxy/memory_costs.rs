@@ -23,7 +23,7 @@ pub(crate) const HTTP2: u64 = 512 << 10;
 pub(super) const COMPRESSOR: u64 = 400 << 10;
 
 /// A request: its futures, its connection to an upstream or the window of its stream, and the body of its response.
-const REQUEST: u64 = BUFFER as u64 + BODY_MEMORY;
+const REQUEST: u64 = 2 * BUFFER as u64 + BODY_MEMORY;
 
 /// Returns the memory of a request without its own body. Retries and the upstream's connection copy the headers.
 pub(super) fn request<B>(request: &Request<B>) -> u64 {

@@ -18,6 +18,7 @@ use crate::body::budget::Budget;
 use crate::config::{self, Config};
 use crate::demo::{Demo, Server};
 use crate::protocol::request_id::RequestIds;
+use crate::proxy::cache_hits::CacheHits;
 use crate::proxy::connection_limits::Connections;
 use crate::proxy::tarpit::Tarpit;
 use crate::route::snapshot::Snapshot;
@@ -52,6 +53,7 @@ pub(crate) struct State {
     pub(crate) warnings: Warnings,
     pub(crate) connections: Connections,
     pub(crate) budget: Arc<Budget>,
+    pub(super) cache_hits: CacheHits,
     pub(super) tarpit: Tarpit,
     pub(crate) demo: Option<Demo>,
     pub(crate) shutdown: Shutdown,
@@ -114,6 +116,7 @@ impl State {
             warnings: Warnings::new(),
             connections,
             budget,
+            cache_hits: CacheHits::default(),
             tarpit: Tarpit::new(),
             demo,
             shutdown,

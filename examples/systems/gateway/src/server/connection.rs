@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::either::Either;
 
-use crate::body::receive_window;
+use crate::body::receive_window::{self, STREAMS};
 use crate::config::Timeouts;
 use crate::protocol::client::Peer;
 use crate::protocol::problem::Problem;
@@ -39,9 +39,6 @@ use crate::telemetry::log_entry::{End, Texts};
 
 /// The time for a TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The maximum number of concurrent requests on an HTTP/2 connection. RFC 9113 §6.5.2 recommends at least this many.
-const STREAMS: u32 = 100;
 
 /// The encrypted data that rustls keeps for a client that reads nothing, in bytes.
 const TLS_SEND_BUFFER: usize = 24 << 10;

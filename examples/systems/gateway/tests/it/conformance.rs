@@ -149,7 +149,7 @@ impl System for Gateway {
                 .low_rate_limit(&["--config", &file("low-limit.toml")])
                 .env("GATEWAY_TOKEN", "the-token-of-the-console")
                 .depends_on(Dependency::Redis, "redis_available")
-                // Up to three quarters of the total are open to one client. `memory.rs` attacks a total that is small.
+                // No share applies while memory is plentiful. `memory.rs` attacks a total that is small.
                 .memory(Config::default().bounds.memory / 4 * 3)
                 .routes(proxy_routes())
                 .routes(console_routes())

@@ -223,14 +223,19 @@ async fn an_unread_stream_needs_little_memory() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
+async fn a_stored_response_is_neither_copied_nor_charged_for_each_client_that_reads_nothing() {
     let server = Upstream::start(async |_| {
         let response = Response::builder().header("cache-control", "max-age=600");
         response.body(full(vec![0; 4_000_000])).unwrap()
     })
     .await;
     let directory = tempfile::tempdir().unwrap();
-    let process = Process::start(&[], directory.path(), "all_routes.cache = true", server.address);
+    let process = Process::start(
+        &[],
+        directory.path(),
+        "all_routes.cache = true\nbounds.disk = 0",
+        server.address,
+    );
 
     process.get("/").await;
     let memory = || process.metric("process_resident_memory_bytes");
@@ -247,6 +252,10 @@ async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
     assert_eq!(server.requests(), 1);
     let each = (memory().await - before) / 50.0;
     assert!(each < 1_000_000.0, "{each} bytes for each client");
+
+    // Each client has about 492 kB, and the body counts once.
+    let charged = process.metric("gateway_client_memory_bytes").await;
+    assert!((28e6..30e6).contains(&charged), "{charged}");
 }
 
 #[tokio::test]
@@ -270,9 +279,9 @@ async fn the_share_of_memory_applies_only_while_memory_is_scarce_and_only_at_adm
     let responses: Vec<_> = (0..60).map(|_| client.send_request(target("/late"))).collect();
     let rejected = || metric(&gateway, "gateway_requests_denied_total");
     testing::until("all have arrived", async || rejected().await + server.requests() == 60).await;
-    // The share alone would allow 4.
+    // The share alone would allow 3.
     let admitted = server.requests();
-    assert!((30..40).contains(&admitted), "{admitted}");
+    assert!((25..32).contains(&admitted), "{admitted}");
 
     let other = request("/").body(full("")).unwrap();
     assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
@@ -295,7 +304,7 @@ async fn uploads_that_wait_do_not_block_the_others_of_their_connection() {
     let mut upload =
         |url| client.send_request(Request::put(url).body(full(vec![0; 500_000])).unwrap());
 
-    let _waiting: Vec<_> = (0..20).map(|_| upload("http://a/late")).collect();
-    until_metric(&gateway, "gateway_route_in_flight{route=\"late\"} 20").await;
+    let _waiting: Vec<_> = (0..99).map(|_| upload("http://a/late")).collect();
+    until_metric(&gateway, "gateway_route_in_flight{route=\"late\"} 99").await;
     assert_eq!(read(upload("http://a/").await.unwrap()).await.body, "500000");
 }

@@ -51,7 +51,7 @@ const ATTACKS: [Attack; 22] = [
     ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
     ("incomplete uploads", "", 0, |_| upload(1_000_000)),
     ("frames of one byte", UNREAD, 0, |_| {
-        let upload = [frame(1, 4, 1, &head("POST", "/hang")), frame(0, 0, 1, &[0]).repeat(4000)];
+        let upload = [frame(1, 4, 1, &head("POST", "/hang")), frame(0, 0, 1, &[0]).repeat(12_000)];
         [http2(0, |_| Vec::new()), upload.concat()].concat()
     }),
     ("unread responses", "", 0, |_| http1("GET /large", "")),
