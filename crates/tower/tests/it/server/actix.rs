@@ -57,7 +57,7 @@ async fn functions_see_the_path_that_the_router_matches() {
         .cost(|request| (request.uri.path() == "/a/in").into());
     let routes = || web::scope("/a").route("/in", web::get().to(async || "welcome"));
     let control = init_service(App::new().service(routes())).await;
-    let limited = init_service(App::new().service(routes().wrap(limits))).await;
+    let app = init_service(App::new().service(routes().wrap(limits))).await;
 
     for escaped in 0..16 {
         let spell = |(index, byte): (usize, u8)| match escaped >> index & 1 {
@@ -69,7 +69,7 @@ async fn functions_see_the_path_that_the_router_matches() {
         for end in ["", "?next=/", "%3Fnext", "%23", "%FF"] {
             let request = || TestRequest::with_uri(&format!("/{path}{end}")).to_request();
             let is_routed = call_service(&control, request()).await.status() == 200;
-            let status = call_service(&limited, request()).await.status();
+            let status = call_service(&app, request()).await.status();
             assert_eq!(status, if is_routed { 429 } else { 404 }, "/{path}{end}");
         }
     }
