@@ -15,7 +15,6 @@ use bytes::BytesMut;
 use clap::{Parser, ValueEnum};
 use common::accounts::{self, Account, AccountOptions, Accounts};
 use common::client::Client;
-use common::db::Db;
 use common::metrics::register;
 use common::objects::{self, Layout, Objects};
 use common::resp::{self, Reply};
@@ -124,7 +123,8 @@ async fn run(options: Options) -> Result<(), Error> {
     running.stop().await;
 
     // As `common::main` does. Otherwise, SQLite's write-ahead log would count as stored data.
-    if url.starts_with("sqlite") {
+    if options.service.store.is_none() {
+        let url = format!("sqlite://{}/notes.db", options.service.data.display());
         let mut connection = sqlx::SqliteConnection::connect(&url).await?;
         sqlx::query("pragma wal_checkpoint(truncate)").execute(&mut connection).await?;
     }
