@@ -9,7 +9,8 @@ use parking_lot::Mutex;
 use socket2::SockRef;
 
 /// The number of connections that may wait to be accepted. With tokio's 128, the kernel resets some of a burst.
-const BACKLOG: i32 = 4096;
+/// With many more, a flood of connections delays those of other clients.
+const BACKLOG: i32 = 1024;
 
 /// The listeners that the process got at its start and has not used yet.
 static INHERITED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
