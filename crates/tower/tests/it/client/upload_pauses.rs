@@ -11,8 +11,8 @@ use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, StreamBody};
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, ServiceExt, service_fn};
-use voussoir_breaker::Policy;
-use voussoir_tower::{FailureCause, PolicyLayer, ReplayBody};
+use voussoir_breaker::{AttemptError, Policy};
+use voussoir_tower::{PolicyLayer, ReplayBody};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -29,7 +29,7 @@ async fn timed_out_after(layer: &PolicyLayer, [before, after]: [u32; 2]) -> u64 
 
     let start = Instant::now();
     let error = layer.layer(server).oneshot(request).await.unwrap_err();
-    assert!(matches!(error.cause, FailureCause::TimedOut(_)), "{error}");
+    assert!(matches!(error.cause, AttemptError::TimedOut(_)), "{error}");
     start.elapsed().as_secs()
 }
 
