@@ -109,7 +109,7 @@ async fn rank(app: &App, reader: UserId, window: Window) -> Result<Vec<PostId>> 
     // Posts from before the horizon are expensive to find, and too old to win. They only fill up a short page.
     let newest = Window { limit: CANDIDATES, ..window };
     let mut ids = db::timelines::merge(&app.db, reader, newest, Pull::NotPushed).await?;
-    if ids.len() < window.limit.into() {
+    if ids.len() < usize::from(window.limit) {
         ids = timeline::page(&app.db, reader, window).await?;
     }
 

@@ -131,7 +131,7 @@ async fn join(me: &NodeId, options: &Options) -> Result<Metadata, Error> {
 
 fn founders(me: &NodeId, options: &Options) -> Result<Members, Error> {
     let members = options.members.iter().fold(Members::default(), |all, node| all.with(node, Up));
-    if members.state(me) != Up || members.count(Up) < REPLICAS.into() {
+    if members.state(me) != Up || members.count(Up) < usize::from(REPLICAS) {
         return Err(format!("expected --join, or --members with {me} and two more nodes").into());
     }
     Ok(members)

@@ -37,7 +37,9 @@ impl Node {
 
         // Joining nodes count, because they may be waiting for the dead nodes to be abandoned.
         let remaining = members.count(Up) + members.count(Joining);
-        if remaining < REPLICAS.into() && nodes.iter().any(|node| members.state(node) == Leaving) {
+        if remaining < usize::from(REPLICAS)
+            && nodes.iter().any(|node| members.state(node) == Leaving)
+        {
             return Err(invalid(format!(
                 "the cluster needs {REPLICAS} nodes, but {remaining} would remain: first start more with --join"
             )));
@@ -178,7 +180,7 @@ impl Node {
 
             if !is_copied {
                 waits.extend(behind);
-            } else if members.count(Up) < REPLICAS.into() {
+            } else if members.count(Up) < usize::from(REPLICAS) {
                 let problem =
                     format!("it cannot leave before {REPLICAS} other nodes are full members");
                 waits.insert(node.clone(), problem);

@@ -38,7 +38,8 @@ impl Throttle {
         let id = id(key);
         // In `CL.THROTTLE`, the burst does not include the first request.
         let limit = TokenBucket::new(count, period).burst(max_burst + 1);
-        let (decision, _) = self.0.check(&Key::new(id.as_str()).with_limit(limit), quantity).await;
+        let (decision, _) =
+            self.0.check_n(&Key::new(id.as_str()).with_limit(limit), quantity).await;
 
         let retry_after = decision.into_result().err().and_then(|denied| denied.retry_after_secs());
         let numbers = [
