@@ -138,7 +138,7 @@ pub struct BackendStatus {
     pub in_flight: u64,
     /// The number of calls since the backend was added.
     pub calls: u64,
-    /// The share of about the last eight calls that succeeded, from 0 to 1. It is 1 before the first call, and if the
+    /// A moving average of the share of calls that succeeded, from 0 to 1. It is 1 before the first call, and if the
     /// balancer [ignores outcomes](crate::EjectionOptions::max_share).
     pub success_rate: f64,
     /// The [score](crate::EjectionOptions#rules) of outlier detection: from 0 to

@@ -25,7 +25,7 @@ pub enum BalancerEvent {
         id: Arc<str>,
         /// The time until the first probe. The ejection lasts until a probe succeeds.
         duration: Duration,
-        /// The share of about its last eight calls that succeeded, from 0 to 1.
+        /// A moving average of the share of its calls that succeeded, from 0 to 1.
         success_rate: f64,
         /// The highest success rate among the other backends in service.
         best_peer_rate: f64,

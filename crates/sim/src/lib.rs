@@ -218,7 +218,7 @@
 //! | `utilization` | 0.01 to 1 |
 //! | `timeout` | 50 ms to 10 minutes |
 //! | `service_time`, `patience` | 1 ms to 10 minutes. The `service_time` of a [`Simulation`] must be below its `timeout`, `patience`, and `deadline` |
-//! | `latency` | the same for p50; p99 is 1 to 1,000 times as long |
+//! | `latency` | the same for p50; p99 is 1 to 1,000 times as long, and at most 600 s |
 //! | `deadline` | 1 ms to 24 hours, or `Duration::MAX` |
 //! | other times | up to 24 hours |
 //!

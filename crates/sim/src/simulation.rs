@@ -160,7 +160,7 @@ impl Simulation {
 
     /// Sets the caller's deadline: a success that takes longer counts as a failure.
     ///
-    /// The default is ten times the timeout. See [`Scenario::deadline`].
+    /// The default is ten times the timeout. It does not apply to a worker pool. See [`Scenario::deadline`].
     pub fn deadline(self, time: Duration) -> Self {
         Self { deadline: Some(time), ..self }
     }
