@@ -122,6 +122,7 @@ impl Checked {
     }
 
     /// Returns whether the tokens of this request are those of an abandoned one.
+    #[cfg_attr(not(feature = "rules"), allow(dead_code))]
     pub(crate) fn is_inherited(&self) -> bool {
         self.slots.iter().any(|slot| slot.is_inherited)
     }
