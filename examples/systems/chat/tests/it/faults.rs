@@ -185,14 +185,9 @@ async fn each_restore_makes_old_positions_invalid() {
 
     for last in [false, true] {
         let restored = Data::new();
-        match restored.postgres() {
-            Some(url) => drop(program(
-                "psql",
-                &[url, "--file", backup.join("postgres.sql").to_str().unwrap()],
-            )),
-            None => {
-                drop(std::fs::copy(backup.join("chat.db"), restored.directory().join("chat.db")));
-            }
+        program("cp", &["-rT", backup.to_str().unwrap(), restored.directory().to_str().unwrap()]);
+        if let Some(url) = restored.postgres() {
+            program("psql", &[url, "--file", backup.join("postgres.sql").to_str().unwrap()]);
         }
         assert!(!recovers(start(&restored, &[]), 1).await);
         assert!(recovers(start(&restored, &[]), 1).await);

@@ -42,10 +42,12 @@ impl System for Files {
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Redis, "broadcast_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // Each start of the S3 server takes 15 s. Without it, the nodes share only small files.
-            if is_long() {
-                description = description.depends_on(Dependency::S3, "objects_up");
-            }
+            // The S3 server takes long to start. Without it, the nodes share a directory beside their own.
+            description = if is_long() {
+                description.depends_on(Dependency::S3, "objects_up")
+            } else {
+                description.options(&["--objects", "../objects"])
+            };
         } else {
             testing::skip("the scenes with a cluster need --all-features");
         }

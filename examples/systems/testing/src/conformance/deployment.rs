@@ -137,9 +137,11 @@ impl<'a, S: System> Deployment<'a, S> {
         self.nodes.iter_mut().try_for_each(Node::wait_until_ready)
     }
 
-    /// Returns the bytes in the nodes' directories, in PostgreSQL, and in S3.
+    /// Returns the bytes in the nodes' own and shared directories, in PostgreSQL, and in S3.
     pub(super) fn stored(&self) -> Result<u64> {
-        let mut total = self.nodes.iter().map(|node| size(&node.directory)).sum();
+        let paths = fs::read_dir(&self.directory)?.flatten().map(|entry| entry.path());
+        // The files beside the directories are logs.
+        let mut total = paths.filter(|path| path.is_dir()).map(|path| size(&path)).sum();
         for (&kind, namespace) in &self.namespaces {
             total += self.server(kind).stored(namespace)?;
         }

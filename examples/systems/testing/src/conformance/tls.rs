@@ -1,5 +1,6 @@
 //! PostgreSQL and Redis as providers offer them: only with TLS.
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 
@@ -45,8 +46,10 @@ pub fn check_tls(system: &impl System) {
 }
 
 fn play(system: &impl System, description: &Description) -> Result {
-    let directory = TempDir::new()?;
-    let directory = directory.path();
+    // As in a deployment, a description may name a directory beside that of the node.
+    let parent = TempDir::new()?;
+    let directory = &parent.path().join("node");
+    fs::create_dir(directory)?;
     create_certificates(directory)?;
 
     let mut servers = Vec::new();
