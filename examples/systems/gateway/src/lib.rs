@@ -33,8 +33,6 @@
 //! | `protocol` | The rules of HTTP, TLS, and gRPC, and the gateway's error responses |
 //! | `config` | The options, their defaults, and their validation |
 
-// To prove that the gateway's state is `Send`, the compiler follows about 128 nested types, which is its default limit.
-#![recursion_limit = "256"]
 #![forbid(unsafe_code)]
 
 mod admin;

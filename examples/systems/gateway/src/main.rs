@@ -1,7 +1,5 @@
 //! The command `gateway`.
 
-// To prove that the gateway's state is `Send`, the compiler follows about 128 nested types, which is its default limit.
-#![recursion_limit = "256"]
 #![forbid(unsafe_code)]
 
 /// Each request allocates some large futures, for which the allocator of glibc is slow. It also keeps the

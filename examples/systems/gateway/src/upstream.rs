@@ -21,6 +21,7 @@ use std::task::{Context, Poll};
 use futures_util::future::BoxFuture;
 use http::header::SET_COOKIE;
 use http::{Request, Response};
+use http_body_util::BodyExt;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 use tower::Service;
@@ -150,7 +151,7 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
 
         Box::pin(async move {
             let lane = Lane::for_client(attempt.of_client);
-            let request = request.map(Body::Left);
+            let request = request.map(|body| Body::Left(body.boxed_unsync()));
             let result = server.pool.send(request, lane, true, &mut attempt.is_stale).await;
             match result {
                 Ok((mut response, connection)) => {

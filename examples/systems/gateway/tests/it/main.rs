@@ -1,8 +1,5 @@
 //! Tests of a whole gateway between real clients and servers.
 
-// To prove that the gateway's state is `Send`, the compiler follows about 128 nested types, which is its default limit.
-#![recursion_limit = "256"]
-
 mod applications;
 mod auth;
 mod balance;

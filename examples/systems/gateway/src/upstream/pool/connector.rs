@@ -8,20 +8,21 @@ use bytes::Bytes;
 use common::Error;
 use http::uri::Scheme;
 use http_body_util::Full;
+use http_body_util::combinators::UnsyncBoxBody;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_util::either::Either;
-use voussoir::tower::ReplayBody;
 
-use crate::body::request::RequestBody;
 use crate::config::{self, Timeouts};
 use crate::protocol::socket::Socket;
 use crate::protocol::tls::{self, Stream};
 
 /// The body of a request to an upstream: that of a client, or that of the gateway itself.
-pub(crate) type Body = http_body_util::Either<ReplayBody<RequestBody>, Full<Bytes>>;
+///
+/// Without the box, the proof that the gateway's state is `Send` would exceed the compiler's recursion limit.
+pub(crate) type Body = http_body_util::Either<UnsyncBoxBody<Bytes, Error>, Full<Bytes>>;
 
 /// The options for the connections to one upstream.
 #[derive(Debug)]
