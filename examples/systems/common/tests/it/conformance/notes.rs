@@ -243,6 +243,8 @@ async fn serve_connection(mut stream: TcpStream, app: Arc<App>) -> Result<(), Er
         let mut http = http2::Builder::new(TokioExecutor::new());
         return Ok(http
             .max_concurrent_streams(8)
+            // With hyper's default of 1 MiB, the 200 connections of an attack could make it buffer 200 MiB.
+            .initial_connection_window_size(64 << 10)
             .serve_connection(TokioIo::new(stream), hello)
             .await?);
     }
