@@ -15,6 +15,7 @@ pub(crate) mod response_body;
 mod waiting;
 
 use std::future::ready;
+use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
@@ -151,7 +152,8 @@ impl Service<Request<ReplayBody<RequestBody>>> for Upstream {
 
         Box::pin(async move {
             let lane = Lane::for_client(attempt.of_client);
-            let request = request.map(|body| Body::Left(body.boxed_unsync()));
+            let request =
+                request.map(|body| Body::Left(body.map_err(io::Error::other).boxed_unsync()));
             let result = server.pool.send(request, lane, true, &mut attempt.is_stale).await;
             match result {
                 Ok((mut response, connection)) => {

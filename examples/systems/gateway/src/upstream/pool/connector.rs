@@ -1,5 +1,6 @@
 //! Opens sockets to an upstream, with or without TLS.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -22,7 +23,7 @@ use crate::protocol::tls::{self, Stream};
 /// The body of a request to an upstream: that of a client, or that of the gateway itself.
 ///
 /// Without the box, the proof that the gateway's state is `Send` would exceed the compiler's recursion limit.
-pub(crate) type Body = http_body_util::Either<UnsyncBoxBody<Bytes, Error>, Full<Bytes>>;
+pub(crate) type Body = http_body_util::Either<UnsyncBoxBody<Bytes, io::Error>, Full<Bytes>>;
 
 /// The options for the connections to one upstream.
 #[derive(Debug)]
