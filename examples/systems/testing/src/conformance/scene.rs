@@ -84,7 +84,8 @@ pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     let servers = shared.map(|kind| (kind, Server::start(kind).unwrap())).collect();
 
     println!("{}: playing {} scenes with seed {seed}", description.name, scenes.len());
-    let attacking_lanes = if filter.is_some() { 2 } else { 1 };
+    // An attack over HTTP/2 and its target fill two cores. Next to a second one, the probe would measure the machine.
+    let attacking_lanes = if filter.is_some() && description.http2_port.is_none() { 2 } else { 1 };
     Stage { system, description, servers, seed }.play_all(scenes, attacking_lanes)
 }
 
