@@ -116,6 +116,10 @@ pub(super) async fn play<S: System>(
     // A node may replace silent connections before anybody notices. Then there is nothing to show.
     let failures: usize = failures.iter().sum();
     let is_noticed = failures > 0 && !is_peer;
+    if is_noticed && !monitor.has_seen_fault() {
+        // The only failures can be the timeouts that have just ended the load, after the last scrape.
+        sleep(2 * PERIOD).await;
+    }
     ensure!(!is_noticed || monitor.has_seen_fault(), "{}", invisible(outage));
 
     Ok(format!("{failures} failures, slowest answer {slowest:.1?}, recovered after {recovery:.1?}"))
