@@ -25,7 +25,7 @@ const COMMANDS: [&str; 9] = [
 
 #[test]
 fn passes_the_suite() {
-    // A lost connection that is replaced at once is no outage, so `redis_available` does not show it.
+    // A lost connection that is replaced immediately is no outage, so `redis_available` does not show it.
     conformance::check(&Limiter { redis_metric: "redis_fallback_decisions_total" });
 }
 
