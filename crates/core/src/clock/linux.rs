@@ -45,6 +45,7 @@ pub(super) fn lag() -> Duration {
 
 /// Returns a time of this clock, and the `Instant` of the same moment.
 #[cfg(feature = "tokio")]
+#[inline]
 pub(super) fn moment() -> (Nanos, Instant) {
     *MOMENT
 }

@@ -42,11 +42,12 @@ pub async fn timeout_since<F: Future>(
     time: Duration,
     mut call: Pin<&mut F>,
 ) -> Result<F::Output, Outcome> {
-    let mut late = match race(clock, start.saturating_add(time), call.as_mut()).await {
-        Ok(result) => return Ok(result),
-        Err(late) => late,
-    };
+    let end = start.saturating_add(time);
+    if let Some(result) = race(call.as_mut(), pin!(clock.timer_until(end))).await {
+        return Ok(result);
+    }
 
+    let mut late = lateness(clock, end);
     let was_busy = late > CLEARLY_LATE.max(time / 4);
     for _ in 0..EXTRA_TURNS {
         if late <= 2 * TICK {
@@ -54,27 +55,25 @@ pub async fn timeout_since<F: Future>(
         }
 
         // Unlike a yield, a sleep also lets the runtime look at its sockets.
-        late = match race(clock, clock.now().saturating_add(TICK), call.as_mut()).await {
-            Ok(result) => return Ok(result),
-            Err(late) => late,
-        };
+        let end = clock.now().saturating_add(TICK);
+        if let Some(result) = race(call.as_mut(), pin!(clock.timer_until(end))).await {
+            return Ok(result);
+        }
+        late = lateness(clock, end);
     }
 
     Err(if was_busy { Outcome::Ignored } else { Outcome::TimedOut })
 }
 
-/// Returns the result of `call`, or how late the timer fired. A call that is ready immediately needs no timer.
-async fn race<F: Future>(
-    clock: &Clock,
-    end: Nanos,
+/// Returns the result of `call`, or `None` if the timer fires first. A call that is ready immediately starts no timer.
+fn race<F: Future>(
     mut call: Pin<&mut F>,
-) -> Result<F::Output, Duration> {
-    let mut timer = pin!(clock.timer_until(end));
-    poll_fn(|context| match call.as_mut().poll(context) {
-        Poll::Ready(result) => Poll::Ready(Ok(result)),
-        Poll::Pending => timer.as_mut().poll(context).map(|()| Err(lateness(clock, end))),
+    mut timer: Pin<&mut impl Future<Output = ()>>,
+) -> impl Future<Output = Option<F::Output>> {
+    poll_fn(move |context| match call.as_mut().poll(context) {
+        Poll::Ready(result) => Poll::Ready(Some(result)),
+        Poll::Pending => timer.as_mut().poll(context).map(|()| None),
     })
-    .await
 }
 
 fn lateness(clock: &Clock, end: Nanos) -> Duration {
