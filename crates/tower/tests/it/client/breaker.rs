@@ -38,9 +38,9 @@ async fn client_errors_do_not_open_the_breaker() {
 #[tokio::test]
 async fn server_errors_open_the_breaker() {
     for status in [408, 500, 502, 503, 504] {
-        assert_ne!(state_after(Reply::Status(status)).await, BreakerState::Closed, "{status}");
+        assert_eq!(state_after(Reply::Status(status)).await, BreakerState::Open, "{status}");
     }
-    assert_ne!(state_after(Reply::Reset).await, BreakerState::Closed);
+    assert_eq!(state_after(Reply::Reset).await, BreakerState::Open);
 }
 
 #[tokio::test]
@@ -78,7 +78,7 @@ async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
         let (layer, breaker) = with_breaker(1);
         let mut client = layer.layer(service_fn(answer));
         breaker.try_acquire().unwrap().failure();
-        tokio::time::advance(Duration::from_secs(10)).await;
+        tokio::time::advance(Duration::from_secs(2 * 3600)).await;
 
         let probe = async {
             let response = client.ready().await?.call(Request::new(Body::empty())).await?;

@@ -97,6 +97,8 @@ pub(crate) fn hedge() -> Policy {
 /// Returns a layer with a breaker that opens after this number of failures.
 pub(crate) fn with_breaker(failures: u32) -> (PolicyLayer, CircuitBreaker) {
     let breaker = CircuitBreaker::builder().consecutive_failures(failures).half_open_calls(1);
+    // On a busy machine, the default time can end before a test sees the open breaker.
+    let breaker = breaker.open_for(Duration::from_secs(3600));
     let policy = Policy::builder().breaker(breaker).build().unwrap();
     (PolicyLayer::new(policy.clone()), policy.breaker().unwrap().clone())
 }
