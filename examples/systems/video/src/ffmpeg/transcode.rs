@@ -17,6 +17,10 @@ const SEGMENT_SECONDS: f64 = 2.0;
 /// A shorter remainder is merged into the previous segment. hls.js never reaches the end if the last segment is tiny.
 const MIN_LAST_SEGMENT_SECONDS: f64 = 0.9;
 
+/// ffmpeg cuts the audio together with the picture, and after this time. No segment of the picture is this long, so the
+/// audio has no tiny last segment either.
+const MAX_AUDIO_SEGMENT_SECONDS: f64 = 2.0 * SEGMENT_SECONDS;
+
 const THUMBNAIL_SECONDS: u32 = 10;
 const THUMBNAIL_FRAME: (f64, f64) = (320.0, 180.0);
 
@@ -136,7 +140,10 @@ fn segments(source: &Source, renditions: &[Rendition]) -> String {
         let tag = format!("-metadata:s:a:{at}");
         words.push(audio(source, at, track));
         words.push(format!("{tag} language={} {tag} role={role}", track.language));
-        sets.push(format!("id={},streams={}", at + 1, renditions.len() + at));
+
+        let id = at + 1;
+        let stream = renditions.len() + at;
+        sets.push(format!("id={id},seg_duration={MAX_AUDIO_SEGMENT_SECONDS},streams={stream}"));
     }
 
     let [header, segment] = ["0", "$Number$"].map(|it| media::segment("$RepresentationID$", it));

@@ -37,7 +37,10 @@ impl Library {
 
         let count = |field: &str| video["media"][field].as_array().unwrap().len();
         for stream in 0..count("renditions") + count("audio") {
-            durations.push(self.segments(&video, stream).await.iter().sum());
+            let segments = self.segments(&video, stream).await;
+            let has_tiny_end = matches!(segments[..], [_, .., last] if last < 0.8);
+            assert!(!has_tiny_end, "{title}: segments of {segments:?}");
+            durations.push(segments.iter().sum());
         }
 
         let picture = self.segments(&video, 0).await;
@@ -108,6 +111,7 @@ async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
 
         let still = "-f lavfi -i testsrc=size=64x48:rate=25:duration=0.04";
         library.add("Still image", &format!("{still} {song} a.mp4"), 6.0).await;
+        library.add("One segment", &format!("{still} {song} -t 2 a.mp4"), 2.0).await;
         library.add("One frame", &format!("{still} a.mp4"), 0.04).await;
 
         let cover = "-map 0 -map 1 -c:v png -disposition:v attached_pic";
