@@ -106,6 +106,14 @@ fn all_default_ignorable_characters_are_ignored() {
     }
 }
 
+/// Otherwise, a new mark belongs to a letter for folding, but not for highlights. If this fails, update both crates.
+#[test]
+fn normalization_and_segmentation_know_the_same_version_of_unicode() {
+    let (normalization, ..) = unicode_normalization::UNICODE_VERSION;
+    let (segmentation, ..) = unicode_segmentation::UNICODE_VERSION;
+    assert_eq!(u64::from(normalization), segmentation);
+}
+
 #[test]
 fn the_key_of_each_character_is_final() {
     let characters = if is_long() { ('\0'..=char::MAX).collect() } else { CHARACTERS.clone() };
