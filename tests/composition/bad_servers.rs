@@ -18,17 +18,23 @@ use crate::network::Condition::{
     self, BreaksBodies, Dead, Fails, FailsInTrailers, Hangs, Refuses, Slow, Well,
 };
 use crate::network::{Network, Server, get, server, trickle};
-use crate::service::{MS, SECOND};
+use crate::service::{MS, SECOND, rounds};
 use crate::traffic::{Phase, get_root, grpc};
 
 fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
     100.0 * times.iter().filter(|time| **time > limit).count() as f64 / times.len() as f64
 }
 
+/// Returns the numbers of bad servers and of all servers, and whether the client hedges.
+fn setups() -> impl Iterator<Item = (usize, usize, bool)> {
+    let all = [(2, 5, false), (1, 3, true), (1, 3, false), (2, 5, true)];
+    all.into_iter().take(rounds(2, 4) as usize)
+}
+
 /// Measures the minute that begins 2 s after one of three servers, or two of five, fall into this condition.
 async fn assert_hardly_noticed(condition: Condition) {
     for &algorithm in Algorithm::ALL {
-        for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
+        for (bad, servers, hedges) in setups() {
             let network = Network::new(servers, algorithm, hedges);
             drop(network.load(2).await);
 
@@ -78,7 +84,7 @@ async fn servers_that_fail_after_the_headers_are_hardly_noticed() {
 #[tokio::test(start_paused = true)]
 async fn servers_that_come_back_get_requests_again() {
     for &algorithm in Algorithm::ALL {
-        for (bad, servers, hedges) in [(1, 3, false), (1, 3, true), (2, 5, false), (2, 5, true)] {
+        for (bad, servers, hedges) in setups() {
             let network = Network::new(servers, algorithm, hedges);
             network.set(bad, Hangs);
             drop(network.load(5).await);

@@ -56,6 +56,9 @@ impl Origin {
             seen.push(request.headers().clone());
             answer(request, seen.len())
         });
+
+        // Without the inner box, the layer would be compiled again for each test.
+        let service = BoxCloneSyncService::new(service);
         let service = BoxCloneSyncService::new(layer.layer(service));
         Self { layer, requests, service }
     }

@@ -235,7 +235,13 @@ async fn pay_during_a_hang(bulkhead: Bulkhead, burst: u32, hang_seconds: u32) ->
     runs.iter().map(|runs| runs.load(SeqCst)).collect()
 }
 
+fn cases() -> u32 {
+    if std::env::var_os("VOUSSOIR_LONG").is_some() { 1000 } else { 64 }
+}
+
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(cases()))]
+
     #[test]
     fn a_payment_that_a_layer_has_rejected_runs_later(
         limit in 1..8_u32,
