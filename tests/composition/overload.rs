@@ -14,7 +14,7 @@ use voussoir::breaker::{Bulkhead, Policy};
 use voussoir::tower::BulkheadLayer;
 
 use crate::network::{Network, Server, get, retry, server};
-use crate::service::{MS, SECOND, rounds};
+use crate::service::{MS, SECOND};
 use crate::traffic::{Phase, get_root, grpc, post};
 
 /// Returns a server that runs 10 requests of 500 ms concurrently, and sheds the rest.
@@ -91,7 +91,7 @@ async fn a_long_overload_leaves_nothing_behind() {
     let [_, unprotected] = network.failed_percent([overload(15), overload(60)], get_root).await;
 
     let network = Network::recommended(servers());
-    let phases = [calm(10), overload(rounds(120, 300)), calm(60), calm(30)];
+    let phases = [calm(10), overload(300), calm(60), calm(30)];
     let [_, during, first_minute, later] = network.failed_percent(phases, get_root).await;
 
     println!("long storm: {during:.2}%, {first_minute:.2}%, and {later:.2}% failed");
