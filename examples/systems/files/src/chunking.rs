@@ -9,7 +9,7 @@ use crate::error::{Error, Result};
 const MIN_CHUNK: usize = 1 << 20;
 const AVERAGE_CHUNK: usize = 4 << 20;
 
-/// A sixteenth of the default of `--cache`, which is the heaviest entry that a cache always accepts.
+/// A chunk is transferred and cached as a whole, so this bounds the memory of each transfer.
 pub(crate) const MAX_CHUNK: usize = 8_000_000;
 
 /// About 100 GB. The list still fits into the 2 MB of a JSON body.
