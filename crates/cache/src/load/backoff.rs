@@ -1,0 +1,49 @@
+//! When `get_or_stale_async` loads a key again after a failure.
+//!
+//! ```text
+//! failure                end                                    due
+//!    ├─── error_backoff ──┼── early retries, one key at a time ──┤
+//!    ├──────────────── the lifetime of the stale value ──────────┤
+//! ```
+//!
+//! If each stale key were retried at `end`, a slow database would get many times its usual work,
+//! and stay overloaded. If each waited until `due`, one error would leave a value stale that long.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use voussoir_core::Nanos;
+
+use crate::error::Failure;
+
+/// The error backoff of a key whose last load has failed.
+pub(crate) struct ErrorBackoff<K> {
+    pub(crate) hash: u64,
+    pub(crate) key: K,
+    pub(crate) failure: Failure,
+    pub(crate) end: Nanos,
+    /// When the key would be loaded again if the load had succeeded. It is never before `end`.
+    pub(crate) due: Nanos,
+}
+
+/// A semaphore with one permit for the early retries of a whole cache.
+#[derive(Default)]
+pub(crate) struct EarlyRetries {
+    is_running: Arc<AtomicBool>,
+}
+
+impl EarlyRetries {
+    pub(super) fn try_acquire(&self) -> Option<EarlyRetryPermit> {
+        let was_running = self.is_running.swap(true, Relaxed);
+        (!was_running).then(|| EarlyRetryPermit(Arc::clone(&self.is_running)))
+    }
+}
+
+/// The permit to load a stale key before it is due.
+pub(crate) struct EarlyRetryPermit(Arc<AtomicBool>);
+
+impl Drop for EarlyRetryPermit {
+    fn drop(&mut self) {
+        self.0.store(false, Relaxed);
+    }
+}
