@@ -24,7 +24,7 @@ pub(super) fn cache(workload: Workload, database: Cluster) -> impl AsyncFn(Call)
     let builder = Cache::<u64, ()>::builder(10_000).ttl(workload.ttl);
     let builder = match workload.mode {
         Mode::Plain => builder,
-        Mode::Refresh => builder.refresh_ahead(workload.ttl / 4),
+        Mode::Refresh => builder.refresh_ahead(workload.ttl / 4).background_timeout(time),
         Mode::StaleIfError => builder.keep_stale(STALE_TIME).background_timeout(time),
     };
     let cache = builder.build().unwrap();

@@ -39,7 +39,7 @@ async fn simulate(mode: Mode) -> Seen {
     let loading = Arc::new(AtomicU32::new(0));
     let ahead = if mode == Mode::RefreshAhead { TTL * 2 / 5 } else { Duration::ZERO };
     let cache = Cache::<(), ()>::builder(10).ttl(TTL).refresh_ahead(ahead).clock(&clock);
-    let cache = cache.build().expect("valid options");
+    let cache = cache.background_timeout(TTL).build().expect("valid options");
 
     let load = |()| {
         let clock = Clock::from(&clock);
