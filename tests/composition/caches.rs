@@ -4,12 +4,13 @@
 //! with a cache: keys, lifetimes, writes, and a database that is too small for the traffic without it.
 
 mod pool;
+mod pool_loads;
+mod pool_pages;
 mod stacks;
 mod workload;
 
 use std::env;
 use std::ops::Range;
-use std::time::Duration;
 
 use voussoir_sim::{Call, Check, Cluster, Property};
 
@@ -60,26 +61,4 @@ fn a_cache_does_no_harm_and_recovers() {
 #[test]
 fn the_cache_layer_does_no_harm_and_recovers() {
     simulate(stacks::layer);
-}
-
-#[test]
-fn loads_that_hang_release_a_pool_that_they_share_with_other_queries() {
-    for seed in seeds() {
-        let scene = pool::Scene::draw(seed);
-        let recovery = scene.time_to_recover();
-        assert!(
-            recovery <= scene.background_timeout + Duration::from_secs(5),
-            "{recovery:?} in {scene:?}"
-        );
-    }
-}
-
-#[test]
-fn without_a_background_timeout_loads_that_hang_keep_the_pool() {
-    let is_stuck = |seed| {
-        let mut scene = pool::Scene::draw(seed);
-        scene.background_timeout = Duration::MAX;
-        scene.time_to_recover() > Duration::from_secs(50)
-    };
-    assert!((90..120).any(is_stuck));
 }

@@ -1,0 +1,229 @@
+//! A `Cache` must not prolong the outage of a pool.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+use voussoir::breaker::Bulkhead;
+use voussoir::cache::Cache;
+use voussoir_core::internal::Random;
+
+use super::pool::{Database, Fault, Pool, is_on_hung_shard};
+use super::seeds;
+use super::workload::one_of;
+use crate::service::{MS, SECOND};
+
+#[test]
+fn loads_that_hang_release_a_pool_that_they_share_with_other_queries() {
+    seeds().map(Scene::idle).for_each(assert_recovery);
+}
+
+#[test]
+fn without_a_background_timeout_loads_that_hang_keep_the_pool() {
+    let scene = |seed| Scene { background_timeout: Duration::MAX, ..Scene::idle(seed) };
+    assert!((90..120).map(scene).any(stays_overloaded));
+}
+
+#[test]
+fn stale_keys_do_not_keep_a_busy_pool_overloaded() {
+    seeds().map(|seed| Scene::busy(seed, Fault::LockedTable)).for_each(assert_recovery);
+}
+
+#[test]
+fn a_shard_that_hangs_does_not_keep_other_keys_stale() {
+    for seed in seeds().step_by(3) {
+        let scene = Scene::busy(seed, Fault::HungShard);
+        let loads = scene.play().healthy_loads;
+        let usual = Scene::busy(seed, Fault::None).play().healthy_loads;
+        assert!(usual > 0 && 10 * loads >= 9 * usual, "{loads} of {usual} in {scene:?}");
+    }
+}
+
+#[test]
+fn with_the_bulkhead_of_the_guide_plain_loads_do_not_keep_a_pool_overloaded() {
+    seeds()
+        .map(|seed| Scene { has_bulkhead: true, ..Scene::plain(seed) })
+        .for_each(assert_recovery);
+}
+
+#[test]
+fn without_a_bulkhead_plain_loads_with_a_timeout_can_keep_a_pool_overloaded() {
+    assert!((90..120).map(Scene::plain).any(stays_overloaded));
+}
+
+fn assert_recovery(scene: Scene) {
+    let recovery = scene.play().recovery;
+    assert!(recovery <= scene.background_timeout + 5 * SECOND, "{recovery:?} in {scene:?}");
+}
+
+fn stays_overloaded(scene: Scene) -> bool {
+    scene.play().recovery > 50 * SECOND
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Scene {
+    seed: u64,
+    database: Database,
+    keys: u32,
+    /// Whether the cache has all keys at the start, with evenly spread ages.
+    is_warm: bool,
+    reads_per_second: u32,
+    /// The share of the reads that accept a stale value. The others can wait for the same loads.
+    stale_share: f64,
+    ttl: Duration,
+    refresh_ahead: Duration,
+    request_timeout: Duration,
+    background_timeout: Duration,
+    loader_timeout: Duration,
+    has_bulkhead: bool,
+}
+
+struct Report {
+    recovery: Duration,
+    /// The loads that succeeded during the fault, without the keys of the shard that can hang.
+    healthy_loads: u32,
+}
+
+impl Scene {
+    /// Draws a failover of a database with short queries.
+    fn idle(seed: u64) -> Self {
+        let random = &mut Random::seeded(Random::seeded(seed).next_u64());
+        let ttl = SECOND * one_of(random, &[1, 10, 60, 120]);
+        Self {
+            seed,
+            database: Database {
+                connections: one_of(random, &[1, 4, 10, 50]),
+                query_time: 5 * MS,
+                finishes_canceled_queries: false,
+                fault: Fault::Failover,
+                fault_time: SECOND * one_of(random, &[2, 20, 90]),
+            },
+            keys: one_of(random, &[1, 20, 200, 1000]),
+            is_warm: false,
+            reads_per_second: one_of(random, &[1, 10, 100]),
+            stale_share: one_of(random, &[0.0, 0.5, 1.0, 1.0]),
+            ttl,
+            refresh_ahead: one_of(random, &[Duration::ZERO, ttl * 3 / 4]),
+            request_timeout: MS * one_of(random, &[500, 2000, 5000]),
+            background_timeout: SECOND * one_of(random, &[1, 5, 10, 30]),
+            loader_timeout: Duration::MAX,
+            has_bulkhead: false,
+        }
+    }
+
+    /// Draws a pool that the reloads keep up to half busy, and that could not serve all reads.
+    fn busy(seed: u64, fault: Fault) -> Self {
+        const MAX_QUERIES_PER_SECOND: u32 = 10;
+        let random = &mut Random::seeded(Random::seeded(seed).next_u64());
+        let connections = one_of(random, &[2, 3, 5]);
+        let busy_percent = one_of(random, &[15, 30, 50]);
+        let ttl_seconds = one_of(random, &[30, 60]);
+        let ttl = SECOND * ttl_seconds;
+        let background_timeout = SECOND * one_of(random, &[5, 10]);
+
+        Self {
+            seed,
+            database: Database {
+                connections,
+                query_time: SECOND * connections / MAX_QUERIES_PER_SECOND,
+                finishes_canceled_queries: one_of(random, &[false, true, true]),
+                fault,
+                fault_time: SECOND * one_of(random, &[20, 60, 90]),
+            },
+            keys: MAX_QUERIES_PER_SECOND * ttl_seconds * busy_percent / 100,
+            is_warm: true,
+            reads_per_second: MAX_QUERIES_PER_SECOND * one_of(random, &[3, 5]),
+            stale_share: 1.0,
+            ttl,
+            refresh_ahead: one_of(random, &[Duration::ZERO, Duration::ZERO, ttl / 5]),
+            request_timeout: 5 * SECOND,
+            background_timeout,
+            loader_timeout: one_of(random, &[Duration::MAX, background_timeout * 9 / 10]),
+            has_bulkhead: false,
+        }
+    }
+
+    /// Draws a busy pool whose readers accept no stale values, and whose queries have a timeout.
+    fn plain(seed: u64) -> Self {
+        Self {
+            stale_share: 0.0,
+            loader_timeout: 5 * SECOND,
+            ..Self::busy(seed, Fault::LockedTable)
+        }
+    }
+
+    #[tokio::main(flavor = "current_thread", start_paused = true)]
+    async fn play(self) -> Report {
+        Random::seed_thread(self.seed);
+        // With one shard, the seed alone decides which reads refresh.
+        let cache = Cache::<u32, ()>::builder(10_000)
+            .max_shards(1)
+            .ttl(self.ttl)
+            .refresh_ahead(self.refresh_ahead)
+            .keep_stale(3600 * SECOND)
+            .background_timeout(self.background_timeout)
+            .build()
+            .unwrap();
+        if self.is_warm {
+            for key in 0..self.keys {
+                cache.insert(key, ());
+                sleep(self.ttl / self.keys).await;
+            }
+        }
+
+        let bulkhead = Bulkhead::builder(self.database.connections).queue(1000, SECOND);
+        let loader = Arc::new(Loader {
+            pool: Pool::new(self.database),
+            bulkhead: self.has_bulkhead.then(|| bulkhead.build()),
+            timeout: self.loader_timeout,
+            healthy_loads: AtomicU32::new(0),
+        });
+        tokio::spawn(self.read(cache, Arc::clone(&loader)));
+
+        let recovery = loader.pool.time_to_recover(self.request_timeout).await;
+        Report { recovery, healthy_loads: loader.healthy_loads.load(Relaxed) }
+    }
+
+    async fn read(self, cache: Cache<u32, ()>, loader: Arc<Loader>) {
+        let mut random = Random::seeded(self.seed);
+        loop {
+            let key = random.below(self.keys);
+            let accepts_stale = random.fraction() < self.stale_share;
+            let cache = cache.clone();
+            let query = Arc::clone(&loader).load(key);
+
+            tokio::spawn(timeout(self.request_timeout, async move {
+                if accepts_stale {
+                    _ = cache.get_or_stale_async(&key, 200 * MS, |_| query).await;
+                } else {
+                    _ = cache.get_or_load_async(&key, |_| query).await;
+                }
+            }));
+            sleep(SECOND / self.reads_per_second).await;
+        }
+    }
+}
+
+struct Loader {
+    pool: Pool,
+    bulkhead: Option<Bulkhead>,
+    timeout: Duration,
+    healthy_loads: AtomicU32,
+}
+
+impl Loader {
+    async fn load(self: Arc<Self>, key: u32) -> Result<(), Box<dyn Error + Send + Sync>> {
+        let _permit = match &self.bulkhead {
+            Some(bulkhead) => Some(bulkhead.acquire_async().await?),
+            None => None,
+        };
+        timeout(self.timeout, self.pool.query(key)).await?;
+
+        if self.pool.fault.contains(&Instant::now()) && !is_on_hung_shard(key) {
+            self.healthy_loads.fetch_add(1, Relaxed);
+        }
+        Ok(())
+    }
+}
