@@ -171,6 +171,7 @@ impl Objects {
                 part = parts.next().await?;
             }
             calls.run("put", upload.complete()).await?;
+            self.check_mounted().await?;
             Ok(parts.size)
         };
 
@@ -314,6 +315,7 @@ impl Objects {
     /// Replacing an object destroys it too, so only the owner may do that.
     async fn writable(&self, name: &str) -> Result<Path> {
         let path = self.own_path(name)?;
+        self.check_mounted().await?;
         if self.is_owned() {
             return Ok(path);
         }
@@ -331,7 +333,9 @@ impl Objects {
 
     async fn put_whole(&self, path: &Path, content: PutPayload) -> Result<()> {
         let size = content.content_length();
-        self.write(size, self.0.store.put(path, content)).await.map(drop)
+        self.write(size, self.0.store.put(path, content)).await?;
+        // The disk may have gone since the upload began.
+        self.check_mounted().await
     }
 
     async fn put_part(&self, upload: &mut dyn MultipartUpload, part: PutPayload) -> Result<()> {

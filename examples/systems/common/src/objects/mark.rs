@@ -166,11 +166,18 @@ impl Objects {
         if self.is_owned() { Ok(()) } else { Err(ObjectError::NotOwner) }
     }
 
+    /// Fails if the directory has lost its mark. A write would then land under the mount point, and
+    /// vanish with the next mount.
+    pub(super) async fn check_mounted(&self) -> Result<()> {
+        if self.0.directory.is_none() || self.0.owner.is_none() {
+            return Ok(());
+        }
+        self.require_mark().await.map(drop)
+    }
+
     /// Reads the mark, which shows both whether the storage works and who owns it.
     async fn probe(&self) -> Result<()> {
-        let mark = self.read_mark().await.and_then(|mark| {
-            mark.ok_or_else(|| io::Error::other("the mark is missing: is the disk mounted?").into())
-        });
+        let mark = self.require_mark().await;
         self.0.calls.set_is_up(mark.is_ok());
 
         let is_owned = mark?.owner == self.0.owner;
@@ -197,6 +204,11 @@ impl Objects {
              objects of this database, start once with `--take-over-objects {UNMARKED}`"
         )
         .into())
+    }
+
+    async fn require_mark(&self) -> Result<Mark> {
+        let mark = self.read_mark().await?;
+        mark.ok_or_else(|| io::Error::other("the mark is missing: is the disk mounted?").into())
     }
 
     async fn read_mark(&self) -> Result<Option<Mark>> {

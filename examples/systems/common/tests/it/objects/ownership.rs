@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use common::db::{Db, sql};
 use common::objects::{self, Layout, MARK, ObjectError, Objects, Options};
+use futures_util::{StreamExt, stream};
 use testing::Data;
 
 use super::{LAYOUT, names, open_with};
@@ -146,6 +147,32 @@ async fn foreign_files_in_the_default_directory_are_never_deleted() {
     objects.delete_all("v").await.unwrap();
     assert!(!root.join("v/old").exists());
     assert!(foreign.iter().all(|name| root.join(name).exists()));
+}
+
+#[tokio::test]
+async fn no_upload_is_acknowledged_after_its_disk_is_gone() {
+    // A large upload has begun to write when the disk goes, and a small one has not.
+    for size in [10, 6 << 20] {
+        let data = Data::local();
+        let root = data.directory().join("test-objects");
+        let disk = data.directory().join("unmounted");
+        let objects = open_with(&data, &Options::default()).await.unwrap();
+
+        let unmount = async {
+            std::fs::rename(&root, &disk).unwrap();
+            std::fs::create_dir(&root).unwrap();
+            Ok::<_, ObjectError>("rest".into())
+        };
+        let content = stream::iter([Ok(vec![0; size].into())]).chain(stream::once(unmount));
+        objects.put_stream("v/during", content).await.unwrap_err();
+
+        objects.put("v/after", "".into()).await.unwrap_err();
+        assert!(!root.join("v/after").exists());
+
+        std::fs::remove_dir_all(&root).unwrap();
+        std::fs::rename(&disk, &root).unwrap();
+        objects.put("v/later", "".into()).await.unwrap();
+    }
 }
 
 #[tokio::test]
