@@ -115,7 +115,10 @@ impl Connector {
                 Options::Sqlite(Box::new(options.busy_timeout(Duration::from_secs(4))))
             }
             #[cfg(feature = "postgres")]
-            Some("postgres" | "postgresql") => Options::Postgres(Box::new(url.parse()?)),
+            Some("postgres" | "postgresql") => {
+                check_tls_files(url)?;
+                Options::Postgres(Box::new(url.parse()?))
+            }
             #[cfg(not(feature = "postgres"))]
             Some("postgres" | "postgresql") => {
                 return Err(DbError::invalid("build with `--features postgres` to use PostgreSQL"));
@@ -468,4 +471,19 @@ fn add_array(
         Type::Text => encoded.add(array::<String>(values)?),
         Type::Bytes => encoded.add(array::<Vec<u8>>(values)?),
     }
+}
+
+/// Fails if a file that the URL names cannot be opened. sqlx would report that like an outage of the
+/// server, and without the name of the file.
+#[cfg(feature = "postgres")]
+fn check_tls_files(url: &str) -> Result<(), DbError> {
+    let url = url::Url::parse(url).map_err(DbError::invalid)?;
+    for (option, path) in url.query_pairs() {
+        if matches!(&*option, "sslrootcert" | "sslcert" | "sslkey")
+            && let Err(error) = std::fs::File::open(&*path)
+        {
+            return Err(DbError::invalid(format!("cannot read {option} {path:?}: {error}")));
+        }
+    }
+    Ok(())
 }

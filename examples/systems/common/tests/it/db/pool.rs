@@ -65,3 +65,13 @@ async fn a_busy_pool_does_not_lock_out_the_health_check() {
     read_and_write_concurrently(&db).await;
     until("the check has a connection again", async || db.is_up()).await;
 }
+
+#[cfg(feature = "postgres")]
+#[tokio::test]
+async fn the_error_for_a_missing_tls_file_names_it() {
+    for option in ["sslrootcert", "sslcert", "sslkey"] {
+        let url = format!("postgres://127.0.0.1:1/notes?sslmode=verify-full&{option}=missing.pem");
+        let error = Db::open(&url, &[SCHEMA]).await.unwrap_err().to_string();
+        assert!(error.contains(option) && error.contains("missing.pem"), "{error}");
+    }
+}
