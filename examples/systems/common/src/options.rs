@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{ArgMatches, Args, Command, FromArgMatches, Parser};
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches, Parser};
 
 #[cfg(feature = "store")]
 use crate::db::{Db, POOL_SIZE, Schema};
@@ -110,7 +110,26 @@ fn storage<O: Parser>(matches: &ArgMatches) -> Option<(crate::backup::Source, Op
 fn command_line<O: Parser>() -> ArgMatches {
     // Only the arguments, because `augment_args` would also replace the description of the system.
     let shared = Registration::augment_args(Command::default().next_help_heading("Discovery"));
-    O::command().args(shared.get_arguments()).get_matches()
+    let command = O::command().args(shared.get_arguments());
+
+    let system = command.get_name().to_owned();
+    command.mut_args(|argument| for_system(argument, &system)).get_matches()
+}
+
+/// Gives a system its own data directory, and its own variables for URLs with passwords. Systems
+/// that start in one directory or one shell then share no data by accident.
+fn for_system(argument: Arg, system: &str) -> Arg {
+    // clap takes static strings, and this runs only once.
+    let leak = |text: String| &*text.leak();
+
+    match argument.get_id().as_str() {
+        "data" => argument.default_value(leak(format!("data/{system}"))),
+        option @ ("store" | "redis") => {
+            let variable = format!("{system}_{option}").to_uppercase();
+            argument.env(leak(variable)).hide_env_values(true)
+        }
+        _ => argument,
+    }
 }
 
 /// Parses a number of bytes, for `value_parser`. Twice the result still fits into a column of the database.
@@ -133,6 +152,9 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 /// Prints `ready on http://ADDRESS` when the system serves requests. Adds the options of [`Registration`]. With
 /// the feature `store`, it also handles `--backup`, and leaves the SQLite database as one complete file. Both expect that the
 /// command has the name that the system gives to `Options::open_db`.
+///
+/// That name also gives the default of `--data`, such as `data/chat`, and the variables for
+/// `--store` and `--redis`, such as `CHAT_STORE` and `CHAT_REDIS`.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
 where
     O: Parser,

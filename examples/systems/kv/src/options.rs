@@ -26,7 +26,7 @@ pub struct Options {
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<SocketAddr>,
     /// Directory for the data
-    #[arg(long, value_name = "DIRECTORY", default_value = "data")]
+    #[arg(long, value_name = "DIRECTORY", default_value = "data/kv")]
     pub data: PathBuf,
     /// Address for Redis clients. The nodes of a local cluster use this port and the following ones
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7600")]

@@ -31,5 +31,5 @@ upload=$(request -X POST -H "upload-length: $(wc -c <clip.mkv)" -w '%header{loca
 request -X PATCH -H 'upload-offset: 0' -H 'content-type: application/offset+octet-stream' -T clip.mkv "$url$upload"
 until request "$url/videos/${upload##*/}" | jq --exit-status .media >media.json; do sleep 1; done
 rm -rf "$sample/clip"
-cp -r data/video-objects/videos/*/* "$sample/clip"
+cp -r data/video/video-objects/videos/*/* "$sample/clip"
 cp media.json "$sample"

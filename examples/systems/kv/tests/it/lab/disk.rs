@@ -15,7 +15,10 @@ pub(super) fn compile_library() {
 }
 
 pub(super) fn add(node: u8) {
-    shell(&format!("mkdir -p {0}; mount -t tmpfs -o size=128m disk {0}", root(node)));
+    shell(&format!(
+        "mkdir -p {0}; mount -t tmpfs -o size=128m disk {0}; mkdir {0}/data",
+        root(node)
+    ));
 }
 
 /// Returns the working directory of a node.
@@ -31,7 +34,7 @@ pub(super) fn environment(node: u8) -> [(&'static str, String); 2] {
 
 /// Returns the data directory of a node.
 pub(crate) fn data(node: u8) -> String {
-    format!("{}/data", root(node))
+    format!("{}/data/kv", root(node))
 }
 
 pub(crate) fn hang(node: u8) {
