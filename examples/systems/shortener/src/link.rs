@@ -53,10 +53,10 @@ impl Link {
         self.expires_at.is_some_and(|end| end <= now)
     }
 
-    /// Returns whether `new` may take the code of this link. Anonymous clients never get one of the team, because it may
-    /// still be on posters.
+    /// Returns whether `new` may take the code of this link. Anonymous clients never may, because
+    /// an expired link can still be on posters.
     pub(crate) fn yields_to(&self, new: &Self, now: i64) -> bool {
-        self.has_expired_at(now) && (new.by_team || !self.by_team)
+        self.has_expired_at(now) && new.by_team
     }
 
     /// Estimates the memory of the link. The debug text has all of its strings, and the names of the fields stand in

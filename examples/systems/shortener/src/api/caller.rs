@@ -23,6 +23,7 @@ pub(super) const KEY_HEADER: &str = "x-api-key";
 pub(super) struct Caller {
     pub(super) app: Arc<App>,
     pub(super) is_team: bool,
+    has_wrong_key: bool,
     /// Whom limits and idempotency keys belong to: the team, or the network of an anonymous client.
     pub(super) owner: String,
     /// The start of the short URLs of the default domain.
@@ -40,12 +41,18 @@ impl Caller {
             None => false,
         };
 
+        let has_wrong_key = given.is_some() && !is_team;
         let owner = if is_team { "team" } else { client.network() }.to_owned();
-        Ok(Self { app, is_team, owner, base })
+        Ok(Self { app, is_team, has_wrong_key, owner, base })
     }
 
-    /// Rejects anonymous clients if the service is private.
+    /// Rejects a wrong key, and anonymous clients if the service is private.
     pub(super) fn admit(&self) -> Result<()> {
+        // Otherwise, a script with an old key would silently create anonymous links.
+        if self.has_wrong_key {
+            let detail = "The key is wrong. Sign in again, or check the header X-Api-Key.";
+            return Err(Problem::new(StatusCode::UNAUTHORIZED, "shortener:wrong-key", detail));
+        }
         if self.app.options.private && !self.is_team {
             let detail = "This service is private. Sign in, or send the header X-Api-Key.";
             return Err(Problem::new(StatusCode::UNAUTHORIZED, "shortener:private", detail));

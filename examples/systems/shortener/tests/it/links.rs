@@ -36,8 +36,8 @@ async fn a_new_alias_works_immediately_and_only_once() {
 }
 
 #[tokio::test]
-async fn an_expired_link_is_gone_and_its_code_is_free() {
-    let node = start(&Data::new(), &[]);
+async fn an_expired_link_is_gone_and_only_the_team_can_use_its_code_again() {
+    let node = start(&Data::new(), &["--api-key", "secret"]);
     let url = "https://example.com/";
     let start = Instant::now();
     let code = code(&node, json!({ "url": url, "expires_in": 2, "permanent": true })).await;
@@ -51,7 +51,13 @@ async fn an_expired_link_is_gone_and_its_code_is_free() {
 
     until("the link has expired", async || open(&node, &code).await.0 == 410).await;
     assert!(start.elapsed() >= Duration::from_secs(2));
-    assert_eq!(shorten(&node, json!({ "url": url, "alias": code })).await.status(), 201);
+
+    let again = json!({ "url": url, "alias": code });
+    assert_eq!(shorten(&node, again.clone()).await.status(), 409);
+    assert_eq!(open(&node, &code).await.0, 410);
+
+    let of_team = client().post(node.url("/shorten")).header("x-api-key", "secret").json(&again);
+    assert_eq!(of_team.send().await.unwrap().status(), 201);
     assert_eq!(open(&node, &code).await.0, 302);
 }
 
