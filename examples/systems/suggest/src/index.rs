@@ -70,6 +70,10 @@ pub(crate) fn build(
     // `terms` finds words in any order. Spellings that fold to one phrase add up their popularity.
     let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
+        if line.trim().is_empty() {
+            continue;
+        }
+
         let Some((phrase, popularity)) = parse(line) else {
             let expected = "expected a phrase, a tab, and a number";
             return Err(format!("line {number} of `--words` is {line:?}: {expected}").into());

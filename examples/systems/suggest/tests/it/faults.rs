@@ -138,6 +138,16 @@ async fn a_node_learns_a_phrase_whose_commit_was_slow() {
 }
 
 #[tokio::test]
+async fn a_list_may_have_blank_lines_and_long_numbers() {
+    let data = Data::local();
+    let words = data.directory().join("words");
+    fs::write(&words, "\nquokka\t1\r\n \r\nrtx 3060 12gb\t1\n\n").unwrap();
+    let node = start(&data, &["--words", words.to_str().unwrap()]);
+
+    assert_eq!(suggest(&node, "rtx").await, ["rtx 3060 12gb"]);
+}
+
+#[tokio::test]
 async fn an_invalid_list_keeps_the_old_index_and_shows_in_the_answer_and_the_metrics() {
     let data = Data::local();
     let words = data.directory().join("words");
