@@ -19,6 +19,8 @@ assert.equal(names.length, 10);
 await press("Stop chat");
 await shows("chat", ".rate b", "stopped");
 await shows("chat", ".budget", /^0%/);
+await shows("gateway", ".budget", "–");
+assert.equal(await arch("gateway").locator(".wedge:not(.left)").count(), 0);
 for (const name of names.filter(name => !["gateway", "chat"].includes(name))) {
   await shows(name, ".rate b", /^[1-9]/);
   await shows(name, ".p99", /\d m?s/);

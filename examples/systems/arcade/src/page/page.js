@@ -69,11 +69,13 @@ function show(system, index) {
   part(".rate b").textContent = runs ? Math.round(rate).toLocaleString("en") : state;
   part(".rate small").textContent = runs ? "requests/s" : "";
   part(".p99").textContent = p99 === null || !runs ? "–" : p99 < 1000 ? `${+p99.toFixed(1)} ms` : `${p99 / 1000} s`;
-  part(".budget").textContent = `${Math.floor(100 * budget)}%`;
-  part(".budget").classList.toggle("gone", budget === 0);
+  // The gateway counts the failures of all systems, so it has no budget of its own.
+  const left = system.console ? 1 : budget;
+  part(".budget").textContent = system.console ? "–" : `${Math.floor(100 * left)}%`;
+  part(".budget").classList.toggle("gone", left === 0);
   part(".history").setAttribute("d", outline(index));
   Object.assign(part(".reason"), { textContent: reason ?? "", hidden: !reason });
-  arch.querySelectorAll(".wedge").forEach((wedge, at) => wedge.classList.toggle("left", at < budget * WEDGES));
+  arch.querySelectorAll(".wedge").forEach((wedge, at) => wedge.classList.toggle("left", at < left * WEDGES));
   const action = system.console ? "Serves this page" : runs || state === "stopping" ? "Stop" : "Start";
   Object.assign(part("button"), { textContent: action, disabled: !!system.console || state === "starting" || state === "stopping" });
   part("button").setAttribute("aria-label", system.console ? action : `${action} ${system.name}`);

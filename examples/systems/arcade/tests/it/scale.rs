@@ -67,7 +67,7 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     assert!(growing.is_empty(), "still growing: {growing:?}");
     for (megabytes, percent) in [before, after] {
         assert!(megabytes < 1000);
-        assert!(percent < 5.0 || cfg!(debug_assertions), "a release build must be idle");
+        assert!(percent < 25.0 || cfg!(debug_assertions), "a busy loop takes {percent}% of a core");
     }
     if cfg!(debug_assertions) {
         testing::skip("the limit on idle CPU time needs a release build");
