@@ -154,7 +154,7 @@ async fn servers_that_refuse_attract_no_requests() {
 
     for &algorithm in Algorithm::ALL {
         let servers = (0..20).map(|id| if id % 7 == 0 { &refusing } else { &working }).cloned();
-        let policy = Policy::builder().attempt_timeout(SECOND);
+        let policy = Policy::builder().timeout(30 * SECOND).attempt_timeout(SECOND);
         let network = Network::with_servers(servers, algorithm, policy);
 
         let traffic = Phase { seconds: 10, per_second: 1_000 };

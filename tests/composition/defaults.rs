@@ -1,4 +1,4 @@
-//! The numbers of the guide's page "What can go wrong" for the default timeouts. `--nocapture` prints them.
+//! The numbers of the guide's page "What can go wrong" for attempts of up to 10 s. `--nocapture` prints them.
 
 use std::time::Duration;
 
@@ -11,7 +11,11 @@ use crate::network::{Condition, Network, get};
 use crate::service::{MS, SECOND};
 
 fn network() -> Network {
-    Network::with_policy(3, Algorithm::LeastConnections, Policy::builder())
+    Network::with_policy(
+        3,
+        Algorithm::LeastConnections,
+        Policy::builder().timeout(30 * SECOND).attempt_timeout(10 * SECOND),
+    )
 }
 
 #[derive(Debug)]

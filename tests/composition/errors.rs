@@ -105,8 +105,9 @@ async fn the_chain_of_each_public_error_names_each_cause_once() {
 }
 
 fn check_policies(checked: &mut Checked) {
-    let plain = Policy::builder().build().unwrap();
+    let plain = Policy::builder().timeout(Duration::from_secs(30)).build().unwrap();
     let retrying = Policy::builder()
+        .timeout(Duration::from_secs(30))
         .retry(Retry::new(MS).idempotent())
         .clock(&ManualClock::new())
         .build()
@@ -138,6 +139,7 @@ async fn check_caches(checked: &mut Checked) {
 
     // A cache in front of a policy, as in the README.
     let policy = Policy::builder()
+        .timeout(Duration::from_secs(30))
         .retry(Retry::new(MS).idempotent())
         .clock(&ManualClock::new())
         .build()
@@ -158,7 +160,8 @@ async fn check_middleware(checked: &mut Checked) {
         let response = Response::new(StreamBody::new(frames));
         ready(if request.uri() == "/body" { Ok(response) } else { Err(query_error()) })
     });
-    let policy = Policy::builder().retry(Retry::new(MS)).build().unwrap();
+    let policy =
+        Policy::builder().timeout(Duration::from_secs(30)).retry(Retry::new(MS)).build().unwrap();
     let client = PolicyLayer::new(policy).layer(server);
     let get = |path| Request::get(path).body(Body::empty()).unwrap();
 

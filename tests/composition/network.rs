@@ -51,7 +51,7 @@ pub(crate) struct Network {
 
 impl Network {
     pub(crate) fn new(servers: usize, algorithm: Algorithm, hedges: bool) -> Self {
-        let policy = Policy::builder().attempt_timeout(SECOND);
+        let policy = Policy::builder().timeout(30 * SECOND).attempt_timeout(SECOND);
         let policy = if hedges { policy.hedge(Hedge::new(30 * MS)) } else { policy };
         Self::with_policy(servers, algorithm, policy)
     }
@@ -72,7 +72,7 @@ impl Network {
 
     /// Puts the stack of the page of `Balanced` in front of servers of your own.
     pub(crate) fn recommended(servers: impl IntoIterator<Item = Server>) -> Self {
-        let policy = Policy::builder().attempt_timeout(SECOND);
+        let policy = Policy::builder().timeout(30 * SECOND).attempt_timeout(SECOND);
         Self::with_servers(servers, Algorithm::LeastConnections, policy)
     }
 

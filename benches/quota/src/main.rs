@@ -33,7 +33,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
         let batch = PolicyLayer::new(Policy::batch(Duration::from_secs(10)).build()?);
         measure(burst, "voussoir, `Policy::batch`", through(&client, batch)).await?;
 
-        let plain = PolicyLayer::new(Policy::builder().retry(Retry::default()).build()?);
+        let plain = PolicyLayer::new(
+            Policy::builder()
+                .timeout(Duration::from_secs(30))
+                .attempt_timeout(Duration::from_secs(10))
+                .retry(Retry::default())
+                .build()?,
+        );
         measure(burst, "voussoir, only `Retry::default`", through(&client, plain)).await?;
 
         let backoff = ExponentialBackoff::builder().build_with_max_retries(3);

@@ -132,7 +132,7 @@ async fn calls_end_as_in_tokio_retry() {
 }
 
 fn protect(breaker: CircuitBreakerBuilder) -> Policy {
-    Policy::builder().breaker(breaker).build().expect("valid options")
+    Policy::builder().no_timeout().breaker(breaker).build().expect("valid options")
 }
 
 /// Returns how many of 1,000 calls reach a server. Its answers repeat `pattern`, in which `x` is a failure.
@@ -247,7 +247,12 @@ fn an_outage_after_a_healthy_time_opens_the_breaker_no_later_than_recloser() {
         let theirs = Recloser::custom().error_rate(0.5).closed_len(100).open_wait(HOUR).build();
         let ours =
             CircuitBreaker::builder().failure_rate(0.5).min_calls(100).consecutive_failures(50);
-        let ours = Policy::builder().breaker(ours.open_for(HOUR)).clock(&clock).build().unwrap();
+        let ours = Policy::builder()
+            .no_timeout()
+            .breaker(ours.open_for(HOUR))
+            .clock(&clock)
+            .build()
+            .unwrap();
 
         for (pattern, expected) in [(".", 1_000), ("x", 50)] {
             let admitted_by_us = admitted(pattern, |work| {

@@ -15,12 +15,18 @@ use crate::summary::{Summary, compare_failures, list, verdict, write_table};
 ///
 /// ```
 /// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// use std::time::Duration;
 /// use voussoir::breaker::{Policy, Retry};
 /// use voussoir_sim::{CallKind, Cluster, FaultKind, Simulation};
 ///
 /// let client = |attempts, cluster: Cluster| {
 ///     let retry = Retry::default().max_attempts(attempts).idempotent();
-///     let policy = Policy::builder().attempt_timeout(cluster.timeout()).retry(retry).build().unwrap();
+///     let policy = Policy::builder()
+///         .timeout(Duration::from_secs(30))
+///         .attempt_timeout(cluster.timeout())
+///         .retry(retry)
+///         .build()
+///         .unwrap();
 ///     async move |call| policy.call_async(|_| cluster.call(call)).await.is_ok()
 /// };
 ///

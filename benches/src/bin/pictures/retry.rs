@@ -80,7 +80,14 @@ const SECONDS: u64 = 60;
 fn simulate(has_budget: bool) -> Vec<u32> {
     let clock = &ManualClock::new();
     let retry = Retry::new(Backoff::exponential(BASE).jitter()).idempotent().max_attempts(4);
-    let new_policy = || Policy::builder().retry(retry.clone()).clock(clock).build();
+    let new_policy = || {
+        Policy::builder()
+            .timeout(Duration::from_secs(30))
+            .attempt_timeout(Duration::from_secs(10))
+            .retry(retry.clone())
+            .clock(clock)
+            .build()
+    };
     // Each policy has a budget. But it never limits a call that has a policy of its own.
     let count = if has_budget { 1 } else { SECONDS * 100 };
     let policies: Vec<_> = (0..count).map(|_| new_policy().expect("valid options")).collect();

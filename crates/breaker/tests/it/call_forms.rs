@@ -35,7 +35,7 @@ impl Client {
 }
 
 fn retrying() -> Policy {
-    let policy = Policy::builder().retry(Retry::new(SECOND).idempotent());
+    let policy = Policy::builder().timeout(30 * SECOND).retry(Retry::new(SECOND).idempotent());
     policy.breaker(CircuitBreaker::builder()).build().unwrap()
 }
 
@@ -98,7 +98,8 @@ async fn a_retry_loop_counts_the_attempts_that_were_canceled() {
         (Retry::new(MS).idempotent(), 3, StopReason::MaxAttempts),
     ];
     for (retry, expected_runs, stop) in cases {
-        let mut call = Policy::builder().retry(retry).build().unwrap().retry_loop();
+        let mut call =
+            Policy::builder().timeout(30 * SECOND).retry(retry).build().unwrap().retry_loop();
         let mut runs = 0;
 
         let result = loop {
@@ -136,7 +137,7 @@ async fn a_future_that_exists_once_runs_once_behind_all_parts() {
 #[tokio::test(start_paused = true)]
 async fn a_future_that_exists_once_counts_for_the_breaker_by_its_class() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
-    let policy = Policy::builder().breaker(breaker).build().unwrap();
+    let policy = Policy::builder().timeout(30 * SECOND).breaker(breaker).build().unwrap();
 
     for (class, state) in
         [(ErrorClass::Permanent, BreakerState::Closed), (ErrorClass::Transient, BreakerState::Open)]
@@ -268,7 +269,8 @@ fn a_policy_without_a_timeout_needs_no_timer() {
 async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
     let clock = ManualClock::auto_advance();
     let retry = Retry::new(Backoff::exponential(SECOND)).idempotent();
-    let policy = Policy::builder().retry(retry).hedge(Hedge::new(MS)).clock(&clock);
+    let policy =
+        Policy::builder().timeout(30 * SECOND).retry(retry).hedge(Hedge::new(MS)).clock(&clock);
 
     // The work waits for something other than the clock, as real I/O does.
     let work = |attempt: voussoir_breaker::Attempt| async move {
@@ -284,7 +286,7 @@ async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
 #[tokio::test]
 async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
     let clock = Clock::from(&ManualClock::auto_advance());
-    let policy = Policy::builder().clock(clock.clone()).build().unwrap();
+    let policy = Policy::builder().timeout(30 * SECOND).clock(clock.clone()).build().unwrap();
 
     let slow = async {
         clock.sleep(Duration::from_secs(3_600)).await;
@@ -293,14 +295,15 @@ async fn work_that_sleeps_on_an_automatic_clock_times_out_on_time() {
     let error = policy.call_once_async(slow).await.unwrap_err();
 
     assert!(matches!(error.cause, AttemptError::TimedOut(_)));
-    assert_eq!(clock.now().as_duration(), 10 * SECOND);
+    assert_eq!(clock.now().as_duration(), 30 * SECOND);
 }
 
 #[tokio::test]
 async fn the_wait_for_a_bulkhead_does_not_advance_an_automatic_clock() {
     let clock = ManualClock::auto_advance();
     let bulkhead = voussoir_breaker::Bulkhead::builder(1).queue(1, SECOND);
-    let policy = Policy::builder().bulkhead(bulkhead).clock(&clock).build().unwrap();
+    let policy =
+        Policy::builder().timeout(30 * SECOND).bulkhead(bulkhead).clock(&clock).build().unwrap();
 
     let call = || {
         policy.call_async(|_| async {

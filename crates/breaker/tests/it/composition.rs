@@ -139,7 +139,7 @@ async fn held_futures_cause_little_work() {
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_notice_that_the_breaker_opened() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
-    let policy = Policy::builder().breaker(breaker);
+    let policy = Policy::builder().timeout(Duration::from_secs(30)).breaker(breaker);
     let policy =
         policy.bulkhead(Bulkhead::builder(1).queue(9, Duration::MAX)).build().expect("valid");
 
@@ -183,6 +183,7 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
 #[tokio::test(start_paused = true)]
 async fn policies_can_be_dropped_at_any_time() {
     let policy = Policy::builder()
+        .timeout(Duration::from_secs(30))
         .breaker(CircuitBreaker::builder().failure_rate(1.0))
         .retry(Retry::new(MS).idempotent())
         .hedge(Hedge::new(3 * MS))

@@ -25,14 +25,17 @@ fn chain(error: &(dyn Error + 'static)) -> Vec<String> {
 
 #[tokio::test(start_paused = true)]
 async fn the_chain_of_each_error_names_each_cause_once() {
-    let plain = Policy::builder().build().unwrap();
+    let plain = Policy::builder().timeout(30 * SECOND).build().unwrap();
     let retrying = Policy::builder()
+        .timeout(30 * SECOND)
         .retry(Retry::new(SECOND / 1_000).idempotent())
         .clock(&voussoir_breaker::ManualClock::new())
         .build()
         .unwrap();
-    let full = Policy::builder().bulkhead(Bulkhead::builder(0)).build().unwrap();
-    let open = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
+    let full =
+        Policy::builder().timeout(30 * SECOND).bulkhead(Bulkhead::builder(0)).build().unwrap();
+    let open =
+        Policy::builder().timeout(30 * SECOND).breaker(CircuitBreaker::builder()).build().unwrap();
     open.breaker().unwrap().isolate();
 
     let fail = |policy: &Policy| policy.call(|_| query()).unwrap_err();
@@ -56,8 +59,8 @@ async fn the_chain_of_each_error_names_each_cause_once() {
         (fail(&open).into(), &["circuit breaker isolated"]),
         (fail(&open).cause.into(), &["circuit breaker isolated"]),
         (open.breaker().unwrap().try_acquire().unwrap_err().into(), &["circuit breaker isolated"]),
-        (hang().await.into(), &["deadline exceeded: attempt_timeout of 10s"]),
-        (hang().await.flatten().into(), &["deadline exceeded: attempt_timeout of 10s"]),
+        (hang().await.into(), &["deadline exceeded: timeout of 30s"]),
+        (hang().await.flatten().into(), &["deadline exceeded: timeout of 30s"]),
         (Deadline::within(Duration::ZERO).check().unwrap_err().into(), &["deadline exceeded"]),
         (
             Policy::builder().timeout(Duration::ZERO).build().unwrap_err().into(),
@@ -74,8 +77,11 @@ async fn the_chain_of_each_error_names_each_cause_once() {
 #[test]
 fn the_chain_of_a_rate_limited_call_has_one_error() {
     let limit = voussoir_ratelimit::TokenBucket::per_minute(1);
-    let policy =
-        Policy::builder().cost_limit(limit).rate_limit_max_wait(SECOND).retry(Retry::default());
+    let policy = Policy::builder()
+        .timeout(30 * SECOND)
+        .cost_limit(limit)
+        .rate_limit_max_wait(SECOND)
+        .retry(Retry::default());
     let policy = policy.clock(&ManualClock::new()).build().unwrap();
     let fail = |cost| policy.with_cost(cost).call(|_| query()).unwrap_err();
 
@@ -87,7 +93,7 @@ fn the_chain_of_a_rate_limited_call_has_one_error() {
 #[test]
 fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
     let clock = ManualClock::new();
-    let options = || Policy::builder().clock(&clock);
+    let options = || Policy::builder().timeout(30 * SECOND).clock(&clock);
     let retry = || Retry::new(SECOND).idempotent();
     let breaker = || CircuitBreaker::builder().consecutive_failures(1).open_for(20 * SECOND);
     let asks = |seconds| ErrorClass::Refused { retry_after: Some(seconds * SECOND) };
@@ -111,7 +117,8 @@ fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
 fn without_retries_only_a_rejection_says_when_to_come_back() {
     let clock = ManualClock::new();
     let breaker = CircuitBreaker::builder().consecutive_failures(2).open_for(10 * SECOND);
-    let policy = Policy::builder().breaker(breaker).clock(&clock).build().unwrap();
+    let policy =
+        Policy::builder().timeout(30 * SECOND).breaker(breaker).clock(&clock).build().unwrap();
     let fail = || policy.call(|_| query()).unwrap_err().retry_after();
 
     assert_eq!(fail(), None);
@@ -125,7 +132,7 @@ fn the_seconds_for_retry_after_are_rounded_up() {
         [(Duration::ZERO, 1), (SECOND, 1), (SECOND * 11 / 10, 2), (Duration::MAX, u64::MAX)];
 
     for (retry_after, seconds) in waits {
-        let policy = Policy::builder().build().unwrap();
+        let policy = Policy::builder().timeout(30 * SECOND).build().unwrap();
         let class = ErrorClass::Unavailable { retry_after };
         let error: CallError<()> =
             policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).unwrap_err();

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use voussoir_breaker::ErrorClass::{Permanent, Refused, TimedOut, Transient, Unavailable, Unsent};
-use voussoir_breaker::StopReason::{self, Deadline, MaxAttempts, NotIdempotent};
+use voussoir_breaker::StopReason::{self, MaxAttempts, NotIdempotent, Timeout};
 use voussoir_breaker::{Attempt, Backoff, Caller, ErrorFacts, ManualClock, Policy, Retry};
 
 use crate::common::{MS, SECOND};
@@ -24,14 +24,14 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
         (&careful, Refused { retry_after: None }, (3, MaxAttempts, 3)),
         (&careful, asks(5 * SECOND), (3, MaxAttempts, 13)),
         (&careful, Unavailable { retry_after: 5 * SECOND }, (3, MaxAttempts, 13)),
-        (&careful, asks(20 * SECOND), (2, Deadline, 21)),
-        (&careful, asks(Duration::MAX), (1, Deadline, 0)),
+        (&careful, asks(20 * SECOND), (2, Timeout(30 * SECOND), 21)),
+        (&careful, asks(Duration::MAX), (1, Timeout(30 * SECOND), 0)),
         (&idempotent, Transient, (3, MaxAttempts, 3)),
         (&idempotent, TimedOut, (3, MaxAttempts, 3)),
         (&idempotent, Permanent, (1, StopReason::Permanent, 0)),
-        (&idempotent.clone().max_attempts(u32::MAX), Transient, (5, Deadline, 15)),
+        (&idempotent.clone().max_attempts(u32::MAX), Transient, (5, Timeout(30 * SECOND), 15)),
     ] {
-        let options = Policy::builder().retry(retry.clone());
+        let options = Policy::builder().timeout(30 * SECOND).retry(retry.clone());
         let clock = ManualClock::new();
         let start = Instant::now();
         let policy = options.clone().clock(&clock).build().unwrap();
@@ -62,8 +62,12 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
 
 #[tokio::test(start_paused = true)]
 async fn a_task_can_log_each_error_with_its_delay() {
-    let policy =
-        Policy::builder().retry(Retry::new(Backoff::exponential(MS)).idempotent()).build().unwrap();
+    let policy = Policy::builder()
+        .timeout(30 * SECOND)
+        .attempt_timeout(10 * SECOND)
+        .retry(Retry::new(Backoff::exponential(MS)).idempotent())
+        .build()
+        .unwrap();
     let work = |attempt: Attempt| async move {
         match attempt.number {
             1 => Err("reset"),
@@ -103,7 +107,8 @@ impl Caller<()> for SharedLimit {
 
 #[tokio::test(start_paused = true)]
 async fn retry_after_counts_from_the_second_refusal_even_if_other_servers_are_left() {
-    let policy = Policy::builder().retry(Retry::new(100 * MS)).build().unwrap();
+    let policy =
+        Policy::builder().timeout(30 * SECOND).retry(Retry::new(100 * MS)).build().unwrap();
     let start = Instant::now();
     let times = RefCell::new(Vec::new());
 

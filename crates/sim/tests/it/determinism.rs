@@ -10,6 +10,7 @@ fn play(seed: u64) -> Report {
     let scenario = Simulation::new().rate(1.0).all_ingredients().scenario(seed).unwrap();
     let report = scenario.run(|cluster| {
         let policy = Policy::builder()
+            .timeout(Duration::from_secs(30))
             .attempt_timeout(cluster.timeout())
             .retry(
                 Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()).idempotent(),

@@ -80,7 +80,10 @@ fn each_process_has_a_client_of_its_own() {
 
 #[test]
 fn the_margins_for_many_processes_still_tell_good_clients_from_bad_ones() {
-    let retries = Policy::builder().attempt_timeout(secs(1)).retry(Retry::default().idempotent());
+    let retries = Policy::builder()
+        .timeout(secs(30))
+        .attempt_timeout(secs(1))
+        .retry(Retry::default().idempotent());
     let cases = [
         (FaultKind::Crash, Property::Amplification, retries.clone()),
         (FaultKind::Hang, Property::FailFast, retries.breaker(CircuitBreaker::builder())),

@@ -193,8 +193,10 @@ fn a_rate_limit_far_above_the_traffic_does_not_turn_load_shedding_into_an_outage
         let scenario = Scenario::new().workers(4).rate(50.0);
         let scenario = scenario.queue(5).retry_after(true).fault(fault);
 
-        let unlimited = failed(&scenario, Policy::builder());
-        let policy = Policy::builder().rate_limit(TokenBucket::per_second(10_000));
+        let unlimited = failed(&scenario, Policy::builder().timeout(Duration::from_secs(30)));
+        let policy = Policy::builder()
+            .timeout(Duration::from_secs(30))
+            .rate_limit(TokenBucket::per_second(10_000));
         let limited = failed(&scenario, policy.rate_limit_max_wait(secs(30)).pause_on_refusal());
         assert!(unlimited > 0, "{scenario}");
         assert!(limited <= unlimited + unlimited / 20, "{limited} and {unlimited}: {scenario}");
@@ -227,7 +229,9 @@ fn a_worker_pool_loses_no_call_to_an_unknown_quota_only_as_a_batch() {
     let failed = |policy| run_layer(&scenario, &policy).client().failed;
 
     assert_eq!(failed(Policy::batch(secs(1))), 0);
-    assert!(failed(Policy::builder().retry(Retry::default())) > 700);
+    assert!(
+        failed(Policy::builder().timeout(Duration::from_secs(30)).retry(Retry::default())) > 700
+    );
 }
 
 #[test]
@@ -240,7 +244,10 @@ fn a_limited_resource_harms_other_callers_only_if_a_refusal_pauses_all_calls() {
         .collect();
     assert_ne!(scenarios, []);
 
-    let policy = Policy::builder().retry(Retry::default()).rate_limit(TokenBucket::per_second(50));
+    let policy = Policy::builder()
+        .timeout(Duration::from_secs(30))
+        .retry(Retry::default())
+        .rate_limit(TokenBucket::per_second(50));
     let policy = policy.rate_limit_max_wait(millis(250));
     let pausing = policy.clone().pause_on_refusal();
     for scenario in scenarios {

@@ -32,6 +32,7 @@ use crate::response_future::ResponseFuture;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// let backoff = Backoff::exponential(Duration::from_millis(50)).jitter();
 /// let policy = Policy::builder()
+///     .timeout(Duration::from_secs(5))
 ///     .attempt_timeout(Duration::from_secs(1))
 ///     .retry(Retry::new(backoff))
 ///     .breaker(CircuitBreaker::builder())

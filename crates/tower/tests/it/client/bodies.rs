@@ -40,7 +40,11 @@ fn response(time: Duration, last_frame: LastFrame) -> Ready<Result<Response<Body
 }
 
 fn policy() -> (Policy, CircuitBreaker) {
-    let policy = Policy::builder().breaker(CircuitBreaker::builder()).build().unwrap();
+    let policy = Policy::builder()
+        .timeout(Duration::from_secs(30))
+        .breaker(CircuitBreaker::builder())
+        .build()
+        .unwrap();
     let breaker = policy.breaker().unwrap().clone();
     (policy, breaker)
 }
@@ -109,12 +113,14 @@ async fn an_observer_may_read_the_body_that_closes_the_breaker() {
     let unread: Arc<Mutex<Option<Body>>> = Arc::default();
     let slot = Arc::clone(&unread);
     let breaker = CircuitBreaker::builder().consecutive_failures(1).half_open_calls(1);
-    let policy = Policy::builder().breaker(breaker).observer(move |event: &BreakerEvent| {
-        if matches!(event, BreakerEvent::StateChanged { to: BreakerState::Closed, .. }) {
-            let body = slot.lock().take().unwrap();
-            now(body.collect()).unwrap();
-        }
-    });
+    let policy = Policy::builder().timeout(Duration::from_secs(30)).breaker(breaker).observer(
+        move |event: &BreakerEvent| {
+            if matches!(event, BreakerEvent::StateChanged { to: BreakerState::Closed, .. }) {
+                let body = slot.lock().take().unwrap();
+                now(body.collect()).unwrap();
+            }
+        },
+    );
     let policy = policy.build().unwrap();
     policy.breaker().unwrap().try_acquire().unwrap().failure();
     sleep(5_000 * MS).await;

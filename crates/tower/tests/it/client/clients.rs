@@ -86,12 +86,18 @@ impl Service<dns::Name> for NoNames {
 
 /// Returns a policy that retries after short delays.
 pub(crate) fn retry(max_attempts: u32) -> PolicyBuilder {
-    Policy::builder().retry(Retry::new(Duration::from_millis(1)).max_attempts(max_attempts))
+    Policy::builder()
+        .timeout(Duration::from_secs(30))
+        .retry(Retry::new(Duration::from_millis(1)).max_attempts(max_attempts))
 }
 
 /// Returns a policy that always hedges, after a short time.
 pub(crate) fn hedge() -> Policy {
-    Policy::builder().hedge(Hedge::new(Duration::from_millis(20)).budget(1.0)).build().unwrap()
+    Policy::builder()
+        .timeout(Duration::from_secs(30))
+        .hedge(Hedge::new(Duration::from_millis(20)).budget(1.0))
+        .build()
+        .unwrap()
 }
 
 /// Returns a layer with a breaker that opens after this number of failures.
@@ -99,7 +105,8 @@ pub(crate) fn with_breaker(failures: u32) -> (PolicyLayer, CircuitBreaker) {
     let breaker = CircuitBreaker::builder().consecutive_failures(failures).half_open_calls(1);
     // On a busy machine, the default time can end before a test sees the open breaker.
     let breaker = breaker.open_for(Duration::from_secs(3600));
-    let policy = Policy::builder().breaker(breaker).build().unwrap();
+    let policy =
+        Policy::builder().timeout(Duration::from_secs(30)).breaker(breaker).build().unwrap();
     (PolicyLayer::new(policy.clone()), policy.breaker().unwrap().clone())
 }
 

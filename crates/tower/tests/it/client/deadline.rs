@@ -82,7 +82,7 @@ async fn nobody_works_after_the_deadline() {
     let hanging = TestServer::start(vec![Reply::Hang; 10]).await;
     let next = Next { url: hanging.url(), timed_out: Arc::default() };
     let url = gateway(next.clone(), Duration::from_millis(300)).await;
-    let policy = Policy::builder().build().unwrap();
+    let policy = Policy::builder().timeout(Duration::from_secs(30)).build().unwrap();
     let response = PolicyLayer::new(policy).layer(hyper()).oneshot(get(&url)).await.unwrap();
     // Either the gateway or its call notices the deadline first.
     assert!([StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_GATEWAY].contains(&response.status()));

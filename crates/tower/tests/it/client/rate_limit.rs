@@ -43,6 +43,7 @@ fn server(per_second: u32) -> (Router, Arc<AtomicU32>) {
 
 fn limited(per_second: u32) -> PolicyBuilder {
     Policy::builder()
+        .timeout(30 * SECOND)
         .rate_limit(TokenBucket::per_second(per_second).burst(1))
         .rate_limit_max_wait(Duration::MAX)
         .pause_on_refusal()
@@ -134,6 +135,7 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
     struct Tokens(u32);
 
     let policy = Policy::builder()
+        .timeout(30 * SECOND)
         .cost_limit(TokenBucket::per_minute(60))
         .rate_limit_max_wait(SECOND)
         .retry(Retry::default());
@@ -148,7 +150,10 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
     assert!(send(60).await.is_ok());
     let error = send(45).await.map(drop).unwrap_err();
     assert!(matches!(error.cause, AttemptError::RateLimited(_)));
-    assert_eq!((error.stop, error.retry_after()), (StopReason::RateLimited, Some(45 * SECOND)));
+    assert_eq!(
+        (error.stop, error.retry_after()),
+        (StopReason::Timeout(30 * SECOND), Some(45 * SECOND))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,7 +176,7 @@ async fn a_batch_finds_an_unknown_quota_while_another_host_refuses_everything() 
 
 #[tokio::test(start_paused = true)]
 async fn a_rejection_by_an_inner_layer_causes_no_pause() {
-    let host = Policy::builder().rate_limit(TokenBucket::per_minute(1));
+    let host = Policy::builder().timeout(30 * SECOND).rate_limit(TokenBucket::per_minute(1));
     let hosts = PolicyRegistry::new(host.rate_limit_max_wait(Duration::ZERO), 10).unwrap();
     let inner = PolicyLayer::by_host(hosts).layer(server(100).0);
     let client = PolicyLayer::new(limited(100).build().unwrap()).layer(inner);
