@@ -84,7 +84,13 @@ fn calls_end_as_in_backon() {
     assert_eq!(theirs(twice, true), delays(3, Transient));
     assert_eq!(theirs(twice, false), delays(3, Permanent));
     let timed = twice.without_max_times().with_total_delay(Some(20 * SECOND));
-    assert_eq!(theirs(timed, true), delays(u32::MAX, Transient));
+    let mut total = Duration::ZERO;
+    let endless = Retry::new(Backoff::exponential(SECOND)).max_attempts(u32::MAX);
+    let ours = endless.delays().take_while(|&delay| {
+        total += delay;
+        total <= 20 * SECOND
+    });
+    assert_eq!(theirs(timed, true), ours.collect::<Vec<_>>());
 }
 
 #[test]
