@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use serde::{Serialize, de::DeserializeOwned};
-use voussoir::breaker::{ErrorClass, PolicyBuilder};
+use voussoir::breaker::{Deadline, ErrorClass, PolicyBuilder};
 use voussoir::time::ManualClock;
 
 fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &str) -> Option<T> {
@@ -18,7 +18,11 @@ fn read<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(text: &st
 
 fn call(config: &PolicyBuilder) {
     let clock = ManualClock::new();
-    let Ok(policy) = config.clone().clock(&clock).build() else { return };
+    let Ok(mut policy) = config.clone().clock(&clock).build() else { return };
+    if *config == config.clone().wait_for_breaker() {
+        // Such a call asks each second, and the open time can be years.
+        policy = policy.until(Deadline::on_clock(&clock, Duration::from_secs(3600)));
+    }
 
     for _ in 0..40 {
         let mut attempts = 0;

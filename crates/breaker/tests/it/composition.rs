@@ -9,10 +9,13 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt, iter};
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_breaker::{Bulkhead, BulkheadPermit, CircuitBreaker, Clock, Hedge, Policy, Retry};
+use voussoir_breaker::{
+    BreakerEvent, Bulkhead, BulkheadPermit, CircuitBreaker, Clock, Hedge, Policy, PolicyBuilder,
+    Retry,
+};
 use voussoir_core::internal::Random;
 
-use crate::common::{MS, sized};
+use crate::common::{Events, MS, sized};
 
 fn pool(limit: u32) -> Bulkhead {
     Bulkhead::builder(limit).queue(1_000, Duration::MAX).build()
@@ -182,9 +185,24 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
 /// Futures that are dropped at a random time lose no permit and leave no call behind.
 #[tokio::test(start_paused = true)]
 async fn policies_can_be_dropped_at_any_time() {
-    let policy = Policy::builder()
+    let breaker = CircuitBreaker::builder().failure_rate(1.0);
+    drop_calls(Policy::builder().breaker(breaker), 40).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_that_wait_for_the_breaker_can_be_dropped_at_any_time() {
+    let events = Events::default();
+    let breaker = CircuitBreaker::builder().consecutive_failures(1).open_for(5 * MS);
+    let options = Policy::builder().breaker(breaker).wait_for_breaker();
+    drop_calls(options.observer(events.observer()), 4_000).await;
+
+    assert!(events.take().iter().any(|event| matches!(event, BreakerEvent::CircuitOpen(_))));
+}
+
+/// Drops each call after up to `max_millis`.
+async fn drop_calls(options: PolicyBuilder, max_millis: u32) {
+    let policy = options
         .timeout(Duration::from_secs(30))
-        .breaker(CircuitBreaker::builder().failure_rate(1.0))
         .retry(Retry::new(MS).idempotent())
         .hedge(Hedge::new(3 * MS))
         .bulkhead(Bulkhead::builder(3).queue(1_000, Duration::MAX))
@@ -198,7 +216,7 @@ async fn policies_can_be_dropped_at_any_time() {
         let running = Arc::clone(&running);
         tokio::spawn(async move {
             let mut random = Random::seeded(seed as u64);
-            let patience = MS * random.below(40);
+            let patience = MS * random.below(max_millis);
             let length = MS * random.below(12);
             let call = policy.call_async(|_| async {
                 assert!(running.fetch_add(1, Ordering::SeqCst) < 3);
@@ -265,4 +283,50 @@ fn threads_and_tasks_share_a_bulkhead() {
     });
 
     assert_eq!((pool.available(), pool.waiting()), (2, 0));
+}
+
+/// In real time. The open time is an hour, so the calls must also notice the reset.
+#[test]
+fn threads_and_tasks_wait_for_one_breaker() {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_time()
+        .build()
+        .expect("a runtime");
+    let (sender, rejections) = std::sync::mpsc::channel();
+    let policy = Policy::builder()
+        .no_timeout()
+        .breaker(
+            CircuitBreaker::builder().consecutive_failures(1).open_for(Duration::from_secs(3600)),
+        )
+        .wait_for_breaker()
+        .bulkhead(Bulkhead::builder(2).queue(100, Duration::MAX))
+        .observer(move |event| {
+            if matches!(event, BreakerEvent::CircuitOpen(_)) {
+                let _ = sender.send(());
+            }
+        })
+        .build()
+        .expect("valid");
+    assert!(policy.call(|_| Err::<(), _>(())).is_err());
+
+    std::thread::scope(|scope| {
+        let threads =
+            [(); 4].map(|()| scope.spawn(|| policy.call(|attempt| Ok::<_, ()>(attempt.number))));
+        let [canceled, tasks @ ..] = [(); 5].map(|()| {
+            let policy = policy.clone();
+            runtime.spawn(async move {
+                policy.call_async(async |attempt| Ok::<_, ()>(attempt.number)).await
+            })
+        });
+
+        assert_eq!(rejections.iter().take(9).count(), 9);
+        let free_permits = policy.bulkhead().expect("set above").available();
+        canceled.abort();
+        policy.breaker().expect("set above").reset();
+
+        assert_eq!(free_permits, 2);
+        assert_eq!(threads.map(|thread| thread.join().expect("no panic")), [Ok(1); 4]);
+        assert_eq!(tasks.map(|task| runtime.block_on(task).expect("no panic")), [Ok(1); 4]);
+    });
 }

@@ -45,12 +45,12 @@ async fn the_chain_of_each_error_names_each_cause_once() {
         policy.call(|_| query().map_err(Box::<dyn Error>::from)).unwrap_err().flatten()
     };
 
-    let retried = ["query failed (attempt 3, out of attempts)", "password rejected"];
+    let retried = ["query failed (attempt 3, max_attempts reached)", "password rejected"];
     let cases: Vec<(Box<dyn Error>, &[&str])> = vec![
         (fail(&plain).into(), &["query failed", "password rejected"]),
         (fail(&retrying).into(), &retried),
         (fail(&retrying).cause.into(), &["query failed", "password rejected"]),
-        (fail(&retrying).stop.into(), &["out of attempts"]),
+        (fail(&retrying).stop.into(), &["max_attempts reached"]),
         (nested.into(), &retried),
         (boxed(&retrying), &["query failed", "password rejected"]),
         (fail(&full).into(), &["bulkhead full"]),
