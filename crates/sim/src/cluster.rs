@@ -105,6 +105,11 @@ impl Cluster {
         self.0.world.scenario.processes
     }
 
+    /// Returns whether the callers are a [worker pool](crate::Scenario::worker_pool).
+    pub fn has_worker_pool(&self) -> bool {
+        self.0.world.scenario.has_worker_pool()
+    }
+
     /// Returns the zone of the client, which is `"local"`.
     pub fn zone(&self) -> &'static str {
         LOCAL_ZONE

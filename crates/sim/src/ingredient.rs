@@ -61,7 +61,7 @@ pub enum Ingredient {
     /// the workers that the usual traffic needs.
     ///
     /// While servers hang, the workers of the baseline wait, and leave the other jobs for later. So a client that fails
-    /// fast can violate `NoHarm`.
+    /// fast can violate `NoHarm`. Give its policy `wait_for_breaker`, and allow `FailFast`.
     WorkerPool,
     /// The noisy neighbor calls a [single resource that answers with status 429](CallKind::LimitedResource), up to 5
     /// times per second. Needs a seed with a neighbor that is not heavy.

@@ -248,6 +248,11 @@ impl Scenario {
         Self { worker_pool: Some(workers), ..self }
     }
 
+    /// Returns whether the callers are a [`worker_pool`](Self::worker_pool).
+    pub fn has_worker_pool(&self) -> bool {
+        self.worker_pool.is_some()
+    }
+
     /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more frequent.
     pub fn calls(self, mix: impl IntoIterator<Item = CallKind>) -> Self {
         Self { calls: mix.into_iter().collect(), ..self }
