@@ -23,7 +23,7 @@ use super::{Answer, CacheLayer, from_cache};
 const SHORTEST_PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(4);
 
-/// The default of [`CacheLayer::max_wait`] for a request without a deadline.
+/// The shortest default of [`CacheLayer::max_wait`] for a request without a deadline.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// The default wait ends this long after the deadline, so that a request that times out never reaches the service.
@@ -226,9 +226,10 @@ impl Miss {
     }
 
     fn end_of_wait(&self) -> Nanos {
+        let default = MAX_WAIT.max(self.soft_timeout.saturating_mul(2));
         match (self.layer.max_wait, self.deadline) {
             (None, Some(deadline)) => deadline.saturating_add(AFTER_DEADLINE),
-            (max_wait, _) => self.arrived.saturating_add(max_wait.unwrap_or(MAX_WAIT)),
+            (max_wait, _) => self.arrived.saturating_add(max_wait.unwrap_or(default)),
         }
     }
 

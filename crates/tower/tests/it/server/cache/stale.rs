@@ -270,3 +270,21 @@ async fn a_deleted_page_does_not_return_in_an_outage() {
         advance(Duration::from_secs(60)).await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_default_ends_a_refresh_or_a_wait_before_the_soft_timeout() {
+    for grace in [Duration::ZERO, 600 * SECOND] {
+        let layer = layer().soft_timeout(120 * SECOND).stale_while_revalidate(grace);
+        let origin = Origin::with_layer(layer, |_, number| async move {
+            sleep(if number == 1 { SECOND } else { 100 * SECOND }).await;
+            Ok(reply(200, "cache-control: max-age=600", number.to_string()))
+        });
+        origin.get("").await;
+        sleep(600 * SECOND).await;
+
+        join_all((0..10).map(|_| origin.get(""))).await;
+        sleep(101 * SECOND).await;
+
+        assert_eq!((origin.get("").await.body.as_str(), origin.calls()), ("2", 2));
+    }
+}
