@@ -20,6 +20,7 @@ fn options_out_of_range_are_errors() {
     for (policy, expected) in [
         (default.failures(0), "failures"),
         (default.max_duration(Duration::ZERO), "max_duration"),
+        (default.base_duration(Duration::from_secs(30)), "base_duration"),
         (default.base_duration(Duration::ZERO), "base_duration"),
         (default.max_share(2.0), "max_share"),
     ] {
@@ -78,7 +79,7 @@ mod files {
         [balancer]
         algorithm = "peak_ewma"
         health = { unhealthy_after = 5 }
-        ejection = { base_duration = "30s", failures = 50 }
+        ejection = { base_duration = "30s", max_duration = "5m", failures = 50 }
         slow_start = "1m"
         panic_below = 0.5
         zone = "eu-1"
