@@ -42,7 +42,7 @@ pub struct HintStore<N, T> {
 
 /// A [`HintStore`] has no capacity for a hint. The hint **must not count** as an acknowledgement.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("hint store full: {used} bytes used, {needed} more needed, at most {max} allowed")]
+#[error("hint store full: {used} bytes used, {needed} more needed, but {option} is {max}")]
 #[non_exhaustive]
 pub struct HintStoreFull<T> {
     /// The memory in use, of all hints or of those for the target.
@@ -51,6 +51,8 @@ pub struct HintStoreFull<T> {
     pub needed: usize,
     /// The limit.
     pub max: usize,
+    /// The option that sets this limit: `max_bytes` or `max_bytes_per_target`.
+    pub option: &'static str,
     /// The hint that was not stored.
     pub hint: T,
 }
@@ -103,7 +105,7 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
     }
 
     /// Sets the maximum memory of the hints for one target. The default is 128 MiB, so that one dead node
-    /// cannot use all memory.
+    /// cannot use all memory. [`max_bytes`](Self::max_bytes) applies as well.
     #[must_use]
     pub fn max_bytes_per_target(self, max_bytes_per_target: usize) -> Self {
         Self { max_bytes_per_target, ..self }
@@ -132,8 +134,8 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         if self.exceeded_limit(&target, needed).is_some() {
             self.expire_oldest(now);
         }
-        if let Some((used, max)) = self.exceeded_limit(&target, needed) {
-            return Err(HintStoreFull { used, needed, max, hint });
+        if let Some((used, max, option)) = self.exceeded_limit(&target, needed) {
+            return Err(HintStoreFull { used, needed, max, option, hint });
         }
 
         let hint = Hint { id: self.next_id, since: now, bytes: needed, content: hint };
@@ -200,11 +202,14 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         self.targets.is_empty()
     }
 
-    /// Returns the memory in use and its limit, if `needed` more bytes for `target` do not fit.
-    fn exceeded_limit(&self, target: &N, needed: usize) -> Option<(usize, usize)> {
+    /// Returns the memory in use, its limit, and the option, if `needed` more bytes for `target` do not fit.
+    fn exceeded_limit(&self, target: &N, needed: usize) -> Option<(usize, usize, &'static str)> {
         let here = self.targets.get(target).map_or(0, |target| target.bytes);
-        let limits = [(self.bytes, self.max_bytes), (here, self.max_bytes_per_target)];
-        limits.into_iter().find(|(used, max)| used.saturating_add(needed) > *max)
+        let limits = [
+            (self.bytes, self.max_bytes, "max_bytes"),
+            (here, self.max_bytes_per_target, "max_bytes_per_target"),
+        ];
+        limits.into_iter().find(|(used, max, _)| used.saturating_add(needed) > *max)
     }
 
     /// Stops at the first valid hint of each target, so that a push into a full store does not visit all hints.

@@ -161,7 +161,7 @@ impl HlcBuilder {
 pub enum HlcError {
     /// A remote timestamp is too far ahead of the wall clock. Reject the data that came with it, too.
     #[error(
-        "remote time {remote} is {} ahead of the wall clock: expected at most {}",
+        "remote time {remote} is {} ahead of the wall clock: expected at most the max_drift of {}",
         duration::text(*ahead),
         duration::text(*max)
     )]

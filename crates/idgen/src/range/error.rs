@@ -12,7 +12,7 @@ pub enum RangeError<E> {
     #[error(transparent)]
     Source(Arc<E>),
     /// The source responded to neither a request nor its retry in time.
-    #[error("source timed out: no block within {}", duration::text(*timeout))]
+    #[error("source timed out: no block within the timeout of {}", duration::text(*timeout))]
     #[non_exhaustive]
     Timeout {
         /// The time that each of the requests had.
