@@ -1,11 +1,21 @@
 //! An nginx that limits its requests with `limit_req`.
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 use std::{fs, io, thread};
 
 use tempfile::TempDir;
+
+/// How nginx answers the requests above its limit.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Refusal {
+    /// Status 429 with `Retry-After: 1`.
+    RetryAfter,
+    /// Only this status. The default of nginx is 503.
+    Status(u16),
+}
 
 pub(crate) struct Nginx {
     process: Child,
@@ -14,17 +24,15 @@ pub(crate) struct Nginx {
 }
 
 impl Nginx {
-    /// Starts a server that answers the excess with status 429 and `Retry-After: 1`.
-    pub(crate) fn start(per_second: u32, burst: u32) -> io::Result<Self> {
+    pub(crate) fn start(per_second: u32, burst: u32, refusal: Refusal) -> io::Result<Self> {
         let address = TcpListener::bind("127.0.0.1:0")?.local_addr()?;
         let directory = tempfile::tempdir()?;
-        fs::write(directory.path().join("nginx.conf"), config(address, per_second, burst))?;
+        fs::write(
+            directory.path().join("nginx.conf"),
+            config(address, per_second, burst, refusal),
+        )?;
 
-        let process = Command::new("nginx")
-            .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
-            .arg(directory.path())
-            .spawn()
-            .map_err(|error| io::Error::other(format!("cannot start nginx: {error}")))?;
+        let process = spawn(directory.path())?;
         let nginx = Self { process, address, directory };
 
         for _ in 0..100 {
@@ -34,6 +42,16 @@ impl Nginx {
             thread::sleep(Duration::from_millis(50));
         }
         Err(io::Error::other("nginx does not listen after 5 s"))
+    }
+
+    /// Kills the server, and starts it again after `time`.
+    pub(crate) async fn stop_for(&mut self, time: Duration) -> io::Result<()> {
+        self.process.kill()?;
+        self.process.wait()?;
+
+        tokio::time::sleep(time).await;
+        self.process = spawn(self.directory.path())?;
+        Ok(())
     }
 
     pub(crate) fn url(&self) -> String {
@@ -55,8 +73,21 @@ impl Drop for Nginx {
     }
 }
 
-fn config(address: SocketAddr, per_second: u32, burst: u32) -> String {
+fn spawn(directory: &Path) -> io::Result<Child> {
+    Command::new("nginx")
+        .args(["-e", "stderr", "-c", "nginx.conf", "-p"])
+        .arg(directory)
+        .spawn()
+        .map_err(|error| io::Error::other(format!("cannot start nginx: {error}")))
+}
+
+fn config(address: SocketAddr, per_second: u32, burst: u32, refusal: Refusal) -> String {
     let burst = if burst == 0 { String::new() } else { format!("burst={burst} nodelay") };
+    // nginx leaves out a header with an empty value.
+    let (status, wait) = match refusal {
+        Refusal::RetryAfter => (429, "1"),
+        Refusal::Status(status) => (status, "''"),
+    };
 
     // The location uses `empty_gif`, because `return` would answer before `limit_req` runs.
     format!(
@@ -74,8 +105,8 @@ fn config(address: SocketAddr, per_second: u32, burst: u32) -> String {
             uwsgi_temp_path temp;
 
             limit_req_zone $binary_remote_addr zone=quota:1m rate={per_second}r/s;
-            limit_req_status 429;
-            map $status $retry_after {{ 429 1; }}
+            limit_req_status {status};
+            map $status $retry_after {{ 429 {wait}; }}
 
             server {{
                 listen {address};
