@@ -150,10 +150,7 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
     assert!(send(60).await.is_ok());
     let error = send(45).await.map(drop).unwrap_err();
     assert!(matches!(error.cause, AttemptError::RateLimited(_)));
-    assert_eq!(
-        (error.stop, error.retry_after()),
-        (StopReason::Timeout(30 * SECOND), Some(45 * SECOND))
-    );
+    assert_eq!((error.stop, error.retry_after()), (StopReason::RateLimited, Some(45 * SECOND)));
 }
 
 #[tokio::test(start_paused = true)]

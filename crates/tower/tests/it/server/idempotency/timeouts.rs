@@ -178,12 +178,12 @@ fn a_handler_that_ends_with_its_runtime_keeps_its_key() {
 
 #[tokio::test(start_paused = true)]
 async fn the_default_handler_timeout_does_not_cut_short_the_timeout_of_the_service() {
-    for (layer, expected) in [(layer(), "200"), (layer().handler_timeout(120 * SECOND), "504")] {
+    for (layer, expected) in [(layer(), 200), (layer().handler_timeout(120 * SECOND), 504)] {
         let app = Router::new()
             .route("/200", any(|| sleep(1_200 * SECOND)))
             .layer(layer)
             .layer(TimeoutLayer::new(1_800 * SECOND));
 
-        assert_eq!(send(&app, from("ada", "k")).await, expected);
+        assert_eq!(app.oneshot(from("ada", "k")).await.unwrap().status(), expected);
     }
 }
