@@ -1,4 +1,5 @@
-//! The numbers of the guide's page "What can go wrong" for attempts of up to 10 s. `--nocapture` prints them.
+//! The numbers of the guide's page "What can go wrong" for attempts of up to 10 s. `--nocapture`
+//! prints them.
 
 use std::time::Duration;
 

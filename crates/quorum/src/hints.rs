@@ -202,7 +202,8 @@ impl<N: Ord + Clone, T> HintStore<N, T> {
         self.targets.is_empty()
     }
 
-    /// Returns the memory in use, its limit, and the option, if `needed` more bytes for `target` do not fit.
+    /// Returns the memory in use, its limit, and the option, if `needed` more bytes for `target` do
+    /// not fit.
     fn exceeded_limit(&self, target: &N, needed: usize) -> Option<(usize, usize, &'static str)> {
         let here = self.targets.get(target).map_or(0, |target| target.bytes);
         let limits = [
