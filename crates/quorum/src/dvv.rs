@@ -23,6 +23,8 @@ pub use error::{DeleteError, PutError};
 /// Memory: 96 bytes, and for each sibling 16 bytes and the value (with [`ActorId`]). Operations take time
 /// linear in the number of siblings and actors.
 ///
+/// With the feature `serde`, a set can be serialized if its values and actors can.
+///
 /// ```
 /// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
 /// use voussoir::quorum::{Actor, DvvSet, WriteContext};

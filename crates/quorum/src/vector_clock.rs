@@ -33,6 +33,16 @@ use crate::{ActorId, CounterOverflow, Dot};
 /// assert_eq!(a.get("us-1"), 1);
 /// # Ok::<(), voussoir::quorum::CounterOverflow>(())
 /// ```
+///
+/// # Sending and storing a clock
+///
+/// | Form | Actors | Use it for |
+/// |---|---|---|
+/// | a list of dots, with the feature `serde`: `[{"actor": "eu-1", "counter": 2}]` | any with serde | your own messages and records |
+/// | a compact token with a checksum: [`to_bytes`](Self::to_bytes), `to_string` | [`ActorId`], `u64` | headers, cookies, and clients that only send it back |
+///
+/// In JSON, a `u64` actor is a number, which JavaScript rounds above 2^53. An [`ActorId`] is a
+/// string, so use that for random ids.
 #[derive(PartialEq, Eq, Hash)]
 #[doc(alias = "version vector", alias = "vector clock")]
 pub struct VectorClock<A = ActorId> {

@@ -66,6 +66,9 @@ impl<V, A: Ord + Copy + Into<u64>> DvvSet<V, A> {
     ///
     /// Two replicas have the same set if and only if these bytes are equal. The context alone is not
     /// enough, because a deletion need not change it.
+    ///
+    /// With other actors, such as strings, serialize the [`context`](Self::context) and the dots of
+    /// the [`siblings`](Self::siblings) instead.
     pub fn version_bytes(&self) -> Vec<u8> {
         self.encode(VERSION_KIND, |_, _| {})
     }

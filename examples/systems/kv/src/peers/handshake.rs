@@ -17,7 +17,7 @@ use crate::cluster::{Cluster, ClusterId};
 use crate::topology::{Members, NodeId};
 
 /// Change it whenever a message changes.
-const PROTOCOL: [u8; 4] = *b"kv/3";
+const PROTOCOL: [u8; 4] = *b"kv/4";
 
 /// The maximum length of both frames.
 const MAX_FRAME: u32 = 256 << 10;
