@@ -1,9 +1,11 @@
 use std::fmt;
+use std::ops::RangeInclusive;
 
 /// A range of hashes: all hashes after `after`, up to and including `through`.
 ///
 /// Hashes form a circle, so a range can continue at 0 after the highest hash. If `after` and `through`
-/// are equal, the range contains all hashes. Ranges are never empty.
+/// are equal, the range contains all hashes. Ranges are never empty. To query a sorted index, use
+/// [`parts`](Self::parts).
 ///
 /// With the feature `serde`, human-readable formats contain the hashes as hexadecimal strings, because
 /// JavaScript rounds numbers above 2^53.
@@ -31,6 +33,35 @@ impl HashRange {
     /// Returns the last hash in the range.
     pub const fn through(self) -> u64 {
         self.through
+    }
+
+    /// Returns the hashes as one or two ranges that do not wrap around, in ascending order.
+    ///
+    /// Pass each part to `BTreeMap::range`, or to `WHERE hash BETWEEN $1 AND $2` in SQL. A `BIGINT`
+    /// is signed, so convert the stored hashes and both ends with
+    /// `(hash ^ (1 << 63)).cast_signed()`, which keeps their order.
+    ///
+    /// ```
+    /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
+    /// use std::collections::BTreeMap;
+    /// use voussoir::hashring::Ring;
+    ///
+    /// let ring = Ring::builder().node("old").build()?;
+    /// let keys = BTreeMap::from(["ada", "bob", "eve"].map(|key| (ring.hash(key), key)));
+    ///
+    /// let plan = ring.diff(&Ring::builder().node("new").build()?)?;
+    /// let parts = plan.transfers_to("new").flat_map(|transfer| transfer.range().parts());
+    /// assert_eq!(parts.flat_map(|part| keys.range(part)).count(), 3);
+    /// # Ok::<(), voussoir::hashring::ConfigError>(())
+    /// ```
+    pub fn parts(self) -> impl Iterator<Item = RangeInclusive<u64>> + Clone {
+        let first = self.after.wrapping_add(1);
+        let parts = if first <= self.through {
+            [Some(first..=self.through), None]
+        } else {
+            [Some(0..=self.through), Some(first..=u64::MAX)]
+        };
+        parts.into_iter().flatten()
     }
 
     /// Returns whether the range contains `hash`.
@@ -83,7 +114,32 @@ mod hex {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
+
+    fn hash() -> impl Strategy<Value = u64> {
+        prop_oneof![0..2_u64, u64::MAX - 1.., any::<u64>()]
+    }
+
+    proptest! {
+        #[test]
+        fn parts_have_exactly_the_hashes_of_the_range(
+            after in hash(), through in hash(), other in hash(),
+        ) {
+            for range in [HashRange::new(after, through), HashRange::new(after, after)] {
+                let neighbors = |hash: u64| [hash.wrapping_sub(1), hash, hash.wrapping_add(1)];
+                for hash in [after, through, other, 0].into_iter().flat_map(neighbors) {
+                    let parts = range.parts().filter(|part| part.contains(&hash));
+                    prop_assert_eq!(parts.count(), usize::from(range.contains(hash)));
+                }
+
+                let sizes = range.parts().map(|part| u128::from(part.end() - part.start()) + 1);
+                prop_assert_eq!(sizes.sum::<u128>(), range.count());
+                prop_assert!(range.parts().is_sorted_by(|low, high| low.end() < high.start()));
+            }
+        }
+    }
 
     #[test]
     fn ranges_include_their_end_but_not_their_start() {
