@@ -43,8 +43,8 @@ pub struct Layout {
 /// assert_eq!((parts.timestamp, parts.worker, parts.sequence), (41_944_705_796, 1 << 5, 7));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 pub struct IdParts {
     /// Milliseconds since the layout's epoch. [`Layout::time`] converts them to a time.
     pub timestamp: u64,
@@ -59,7 +59,8 @@ const MILLISECOND: u64 = 1_000_000;
 
 impl Layout {
     /// Creates a layout with these widths in bits, from the highest bit to the lowest. The
-    /// timestamp counts milliseconds since 1970.
+    /// timestamp counts milliseconds since 1970, so 40 bits ended in 2004, and 41 bits end in 2039.
+    /// Set a recent epoch with [`with_epoch`](Self::with_epoch).
     ///
     /// # Errors
     ///
@@ -115,7 +116,7 @@ impl Layout {
         (1 << self.worker_bits) - 1
     }
 
-    /// Splits an id into its parts.
+    /// Splits an id into its parts. [`compose`](Self::compose) is the inverse.
     pub const fn parts(&self, id: SnowflakeId) -> IdParts {
         let bits = id.to_u64();
         IdParts {
@@ -123,6 +124,47 @@ impl Layout {
             worker: bits >> self.sequence_bits & self.max_worker(),
             sequence: bits & ((1 << self.sequence_bits) - 1),
         }
+    }
+
+    /// Returns the id with these parts, for example to give an old row an id with its creation
+    /// time. This is the inverse of [`parts`](Self::parts).
+    ///
+    /// **Equal parts give equal ids.** So take a worker that no generator uses, and give the rows
+    /// of one millisecond different sequence numbers.
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_idgen as idgen; }
+    /// use voussoir::idgen::{IdParts, Layout, Nanos};
+    ///
+    /// let layout = Layout::TWITTER;
+    /// let created = Nanos::from_secs(1_500_000_000);
+    /// let timestamp = layout.timestamp(created).ok_or("the row is older than the epoch")?;
+    /// let id = layout.compose(IdParts { timestamp, worker: 1_023, sequence: 0 })?;
+    /// assert_eq!(layout.time(id), created);
+    ///
+    /// let error = layout.compose(IdParts { timestamp, worker: 1_024, sequence: 0 }).unwrap_err();
+    /// assert_eq!(error.to_string(), "invalid worker 1024: expected 0 to 1023");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns an error that names the first part that does not fit into its bits.
+    #[doc(alias = "from_parts", alias = "from_components", alias = "backfill")]
+    pub fn compose(&self, parts: IdParts) -> Result<SnowflakeId, ConfigError> {
+        let mut bits = 0;
+        for (name, value, width) in [
+            ("timestamp", parts.timestamp, self.timestamp_bits),
+            ("worker", parts.worker, self.worker_bits),
+            ("sequence", parts.sequence, self.sequence_bits),
+        ] {
+            let max = (1 << width) - 1;
+            if value > max {
+                return Err(ConfigError::new(name, value, format!("0 to {max}")));
+            }
+            bits = bits << width | value;
+        }
+        Ok(SnowflakeId::from_bits(bits))
     }
 
     /// Returns the time at which `id` was made, rounded down to a whole millisecond.
@@ -152,8 +194,9 @@ impl Layout {
         SnowflakeId::from_bits(self.min_id_at(time).to_u64() | ((1 << below) - 1))
     }
 
-    /// Returns the timestamp of a time, or `None` before the epoch.
-    pub(crate) const fn timestamp(&self, time: Nanos) -> Option<u64> {
+    /// Returns the timestamp of a time: the whole milliseconds since the epoch, or `None` before
+    /// the epoch. From the layout's [`end`](Self::end) on, the result fits into no id.
+    pub const fn timestamp(&self, time: Nanos) -> Option<u64> {
         match time.as_nanos().checked_sub(self.epoch.as_nanos()) {
             Some(elapsed) => Some(elapsed / MILLISECOND),
             None => None,

@@ -1,7 +1,7 @@
 //! Ids and their parts.
 
 use proptest::prelude::*;
-use voussoir_idgen::{Layout, Nanos, SnowflakeId, worker_of_host};
+use voussoir_idgen::{IdParts, Layout, Nanos, Snowflake, SnowflakeId, worker_of_host};
 
 const ALL: [Layout; 3] = [Layout::TWITTER, Layout::DISCORD, Layout::INSTAGRAM];
 
@@ -124,4 +124,42 @@ fn host_names_that_end_with_an_ip_address_have_no_worker() {
     }
 
     assert_eq!(worker_of_host("api-1-2-23"), Ok(23));
+}
+
+#[test]
+fn a_layout_that_has_ended_names_the_remedy() {
+    let ids = Snowflake::builder(Layout::new(40, 5, 8).unwrap()).worker(1).build().unwrap();
+    assert!(ids.next().unwrap_err().to_string().contains("with_epoch"));
+}
+
+fn any_layout() -> impl Strategy<Value = Layout> {
+    (1..=63_u32, 0..63_u32, 0..63_u32).prop_map(|(timestamp, worker, sequence)| {
+        let worker = worker % (64 - timestamp);
+        Layout::new(timestamp, worker, sequence.min(63 - timestamp - worker)).unwrap()
+    })
+}
+
+proptest! {
+    #[test]
+    fn composing_the_parts_of_an_id_gives_the_id(layout in any_layout(), bits in any::<u64>()) {
+        let width = layout.timestamp_bits() + layout.worker_bits() + layout.sequence_bits();
+        for id in [0, bits, u64::MAX].map(|bits| id(bits >> (64 - width))) {
+            prop_assert_eq!(layout.compose(layout.parts(id)), Ok(id));
+        }
+    }
+
+    #[test]
+    fn a_part_that_does_not_fit_is_named(
+        layout in any_layout(), excess in prop_oneof![Just(0), any::<u64>()],
+    ) {
+        let zero = layout.parts(id(0));
+        let beyond = |bits: u32| excess.saturating_add(1 << bits);
+        for (name, parts) in [
+            ("timestamp", IdParts { timestamp: beyond(layout.timestamp_bits()), ..zero }),
+            ("worker", IdParts { worker: beyond(layout.worker_bits()), ..zero }),
+            ("sequence", IdParts { sequence: beyond(layout.sequence_bits()), ..zero }),
+        ] {
+            prop_assert_eq!(layout.compose(parts).map_err(|error| error.option()), Err(name));
+        }
+    }
 }
