@@ -53,6 +53,26 @@ impl TokenBucket {
 
     /// Sets how far [`force_consume`](crate::RateLimiter::force_consume) can overdraw the bucket, 0
     /// tokens by default. No request is allowed until the debt is paid.
+    ///
+    /// With a debt, a bucket can limit bandwidth even if a chunk is larger than the burst, which
+    /// [`until_ready_n`](crate::RateLimiter::until_ready_n) would deny:
+    ///
+    /// ```
+    /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
+    /// use voussoir::ratelimit::{RateLimiter, TokenBucket};
+    ///
+    /// # #[tokio::main(flavor = "current_thread")] async fn main() {
+    /// # let start = std::time::Instant::now();
+    /// let bytes = TokenBucket::per_second(1_000_000).burst(10_000).debt(u32::MAX);
+    /// let limiter = RateLimiter::single(bytes);
+    /// for chunk_size in [65_536_u32, 65_536] {
+    ///     limiter.force_consume("upload", chunk_size.saturating_sub(1));
+    ///     limiter.until_ready("upload").await; // waits for the debt, and takes the last byte
+    ///     // Send the chunk here.
+    /// }
+    /// # assert!(start.elapsed().as_millis() >= 120);
+    /// # }
+    /// ```
     #[must_use]
     pub const fn debt(self, debt: u32) -> Self {
         Self(Gcra { debt, ..self.0 })
