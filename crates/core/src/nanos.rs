@@ -118,3 +118,24 @@ impl fmt::Display for Nanos {
         duration::text(self.as_duration()).fmt(f)
     }
 }
+
+/// Writes the exact time since the origin as a [duration] string.
+#[cfg(feature = "serde")]
+impl serde_core::Serialize for Nanos {
+    fn serialize<S: serde_core::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        duration::serialize(&self.as_duration(), serializer)
+    }
+}
+
+/// Reads a string such as `"1735689600s"`. A time after [`Nanos::MAX`] is an error.
+#[cfg(feature = "serde")]
+impl<'de> serde_core::Deserialize<'de> for Nanos {
+    fn deserialize<D: serde_core::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let time = duration::deserialize(from)?;
+        u64::try_from(time.as_nanos()).map(Self).map_err(|_| {
+            let expected = format!("at most {}", Self::MAX);
+            let error = crate::ConfigError::new("time", duration::text(time), expected);
+            serde_core::de::Error::custom(error)
+        })
+    }
+}

@@ -23,7 +23,7 @@ use crate::node_table::NodeTable;
 /// assert!(before == after || after.is_some_and(|node| node.id() == "shard-3"));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[must_use]
 pub struct Jump {
     nodes: NodeTable,

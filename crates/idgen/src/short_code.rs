@@ -27,7 +27,7 @@ use feistel::Feistel;
 /// assert_eq!(codes.decode(second), Ok(2));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[must_use]
 pub struct ShortCode {
     length: usize,

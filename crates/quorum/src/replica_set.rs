@@ -1,5 +1,5 @@
+use std::fmt;
 use std::ops::{BitAnd, BitOr, Sub};
-use std::{fmt, iter};
 
 use crate::ConfigError;
 
@@ -116,12 +116,38 @@ impl ReplicaSet {
     }
 
     /// Iterates over the replicas in ascending order.
-    pub fn iter(mut self) -> impl Iterator<Item = u8> + Clone {
-        iter::from_fn(move || {
-            let replica = self.lowest()?;
-            self.remove(replica);
-            Some(replica)
-        })
+    pub fn iter(self) -> impl Iterator<Item = u8> + Clone {
+        self.into_iter()
+    }
+}
+
+/// An iterator over the replicas of a [`ReplicaSet`], in ascending order.
+#[derive(Clone, Debug)]
+pub struct ReplicaSetIter(ReplicaSet);
+
+impl Iterator for ReplicaSetIter {
+    type Item = u8;
+
+    #[inline]
+    fn next(&mut self) -> Option<u8> {
+        let replica = self.0.lowest()?;
+        self.0.remove(replica);
+        Some(replica)
+    }
+}
+
+impl IntoIterator for ReplicaSet {
+    type Item = u8;
+    type IntoIter = ReplicaSetIter;
+
+    fn into_iter(self) -> ReplicaSetIter {
+        ReplicaSetIter(self)
+    }
+}
+
+impl Extend<u8> for ReplicaSet {
+    fn extend<I: IntoIterator<Item = u8>>(&mut self, replicas: I) {
+        *self = *self | replicas.into_iter().collect();
     }
 }
 

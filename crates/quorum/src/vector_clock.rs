@@ -215,6 +215,22 @@ impl<A: Ord + Clone> FromIterator<Dot<A>> for VectorClock<A> {
     }
 }
 
+/// [Observes](VectorClock::observe) all these dots.
+impl<A: Ord + Clone> Extend<Dot<A>> for VectorClock<A> {
+    fn extend<I: IntoIterator<Item = Dot<A>>>(&mut self, dots: I) {
+        self.merge(&dots.into_iter().collect());
+    }
+}
+
+impl<A> IntoIterator for VectorClock<A> {
+    type Item = Dot<A>;
+    type IntoIter = std::vec::IntoIter<Dot<A>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.dots.into_vec().into_iter()
+    }
+}
+
 impl<'a, A> IntoIterator for &'a VectorClock<A> {
     type Item = &'a Dot<A>;
     type IntoIter = std::slice::Iter<'a, Dot<A>>;

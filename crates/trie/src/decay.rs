@@ -38,10 +38,15 @@ use crate::weight::{Arithmetic, Weight};
 /// Weights with the same half-life are comparable wherever they were computed: the arithmetic is
 /// `libm`'s and the same on every platform. After 10,000 half-lives, scores whose ratio is closer
 /// to 1 than 10^-9 may compare as equal or in the wrong order. No time overflows.
-#[derive(Clone, Copy, Debug, PartialEq)]
+///
+/// With the feature `serde`, a configuration file can set it: `{ "half_life": "6h" }`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
 #[doc(alias = "trending")]
 pub struct Decay {
-    half_life: f64,
+    #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::positive"))]
+    half_life: Duration,
 }
 
 impl Decay {
@@ -54,7 +59,7 @@ impl Decay {
         if half_life.is_zero() {
             return Err(ConfigError::new("half_life", "0s", "more than 0s"));
         }
-        Ok(Self { half_life: half_life.as_secs_f64() })
+        Ok(Self { half_life })
     }
 
     /// Returns the weight of a string with one event of `amount` at `now`.
@@ -85,7 +90,7 @@ impl Decay {
     }
 
     fn half_lives(self, now: Nanos) -> f64 {
-        now.as_nanos() as f64 * 1e-9 / self.half_life
+        now.as_nanos() as f64 * 1e-9 / self.half_life.as_secs_f64()
     }
 }
 
@@ -102,6 +107,7 @@ impl Decay {
 /// suggest.increase("news", 1);
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct DecayedWeight(u64);
 
 const SIGN: u64 = 1 << 63;
