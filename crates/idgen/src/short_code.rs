@@ -12,7 +12,7 @@ use feistel::Feistel;
 /// encryption, and anybody can find valid codes by guessing.
 ///
 /// Codes depend only on length and key. They never change between versions of this
-/// crate.
+/// crate. They are case-sensitive, so store the number, or [compare them by their bytes](Base62).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }

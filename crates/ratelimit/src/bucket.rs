@@ -98,7 +98,8 @@ impl fmt::Display for TokenBucket {
 ///
 /// By default, the bucket denies requests that arrive before their turn. With a [`queue`](Self::queue), it allows a
 /// request while fewer than `queue` others wait, and [`delay`](crate::Decision::delay) says how long to delay it. This is
-/// nginx's `limit_req … burst=50`. For bursts without a delay, as with nginx's `nodelay`, use a [`TokenBucket`].
+/// nginx's `limit_req … burst=50` for a queue of 50. For bursts without a delay, use a
+/// [`TokenBucket`]: nginx's `burst=50 nodelay` is a burst of 51.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }

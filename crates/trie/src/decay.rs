@@ -118,6 +118,9 @@ impl DecayedWeight {
 
     /// Returns an integer that sorts like the weight, to store it in a database. Sums and products of
     /// these integers mean nothing.
+    ///
+    /// Most of them exceed a signed `BIGINT`. For such a column, `(bits ^ (1 << 63)).cast_signed()`
+    /// keeps the order.
     pub const fn to_bits(self) -> u64 {
         self.0
     }
