@@ -51,7 +51,6 @@ pub(crate) use self::status::Status;
 use crate::body::budget::{Charge, attach};
 use crate::body::min_rate::MinRate;
 use crate::body::request::RequestBody;
-use crate::body::spool::BODY_MEMORY;
 use crate::config::error::InvalidOption;
 use crate::config::{Config, Transcode};
 use crate::protocol::grpc::{self, RestRequest};
@@ -61,6 +60,9 @@ use crate::upstream::context::RequestContext;
 
 /// A buffer of a message counts three times. These buffers move between threads, whose allocators keep the freed ones for a while.
 const BUFFER_COST: usize = 3;
+
+/// The bytes for sending a message, and for the copy of its start that the policy keeps for retries.
+const SEND_COST: usize = 256 << 10;
 
 /// The gRPC API of a route.
 #[derive(Debug)]
@@ -232,8 +234,7 @@ impl Call {
             let message = input.into_message(call.binding(), options)?;
 
             let frame = messages::frame(&message, options.max_message).ok_or(Problem::TooLarge)?;
-            // The policy keeps a copy of its start for retries.
-            let memory = call.charge(BUFFER_COST * frame.len() + BODY_MEMORY as usize)?;
+            let memory = call.charge(BUFFER_COST * frame.len() + SEND_COST)?;
             Ok(attach(frame, memory))
         })
         .await?

@@ -27,10 +27,6 @@ use crate::protocol::problem::Problem;
 /// The size of a block. A body up to this size never touches the disk.
 pub(crate) const BLOCK: usize = 64 << 10;
 
-/// The memory for a body. Besides the block in the spool, hyper holds about one on the side that reads and two on the side
-/// that writes.
-pub(crate) const BODY_MEMORY: u64 = 4 * BLOCK as u64;
-
 /// A disk that fails does so for each large body.
 static WARNINGS: LazyLock<RateLimiter> =
     LazyLock::new(|| RateLimiter::new(TokenBucket::per_minute(1)));

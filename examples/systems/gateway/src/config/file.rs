@@ -30,7 +30,8 @@ pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     let fixed = FIXED.split(' ').map(|option| (option, value(option))).collect();
 
     let config = serde_path_to_error::deserialize(document).map_err(|error| {
-        at_option(file, text, &error.path().to_string(), &reword(&error.inner().to_string()))
+        let path = error.path().to_string();
+        at_option(file, text, &path, &reword(&path, &error.inner().to_string()))
     })?;
     Ok(Config { fixed, ..config })
 }
@@ -52,8 +53,16 @@ pub(crate) fn resolve_paths(config: &mut Config, directory: &Path) {
     }
 }
 
-/// Replaces the Rust terms in a serde error, and suggests the intended option for a typo.
-fn reword(message: &str) -> String {
+/// Replaces the Rust terms in a serde error, and suggests the intended option for a typo or a
+/// former name.
+fn reword(path: &str, message: &str) -> String {
+    if let Some(old @ ("memory" | "memory_per_client")) = path.strip_prefix("bounds.") {
+        return format!(
+            "unknown option `{old}`: use `transcode_{old}` for transcoded requests, \
+             and `connections` and `per_client` to bound other memory"
+        );
+    }
+
     let mut names = message.split('`').skip(1).step_by(2);
     if let Some(wrong) = names.next().filter(|_| message.starts_with("unknown field")) {
         let distances = names.map(|name| (strsim::damerau_levenshtein(wrong, name), name));

@@ -97,10 +97,13 @@ pub struct Bounds {
     pub head: usize,
     /// The number of bytes in the body of a request.
     pub body: u64,
-    /// The bytes in memory for all clients together.
-    pub memory: u64,
-    /// The bytes in memory for one address, while more than three quarters of `memory` are in use.
-    pub memory_per_client: u64,
+    /// The flow-control window of an HTTP/2 upload, in bytes. By default, 1 MiB if all routes
+    /// buffer their requests, and otherwise 64 KiB.
+    pub upload_window: Option<u32>,
+    /// The bytes in memory for the transcoded requests of all clients together.
+    pub transcode_memory: u64,
+    /// The share of one address, while more than three quarters of `transcode_memory` are in use.
+    pub transcode_memory_per_client: u64,
     /// The bytes in temporary files for all clients together.
     pub disk: u64,
     /// The bytes in temporary files for one address.
@@ -110,6 +113,9 @@ pub struct Bounds {
 }
 
 impl Bounds {
+    pub(crate) const MIN_UPLOAD_WINDOW: u32 = 64 << 10;
+    pub(crate) const MAX_UPLOAD_WINDOW: u32 = 1 << 20;
+
     /// Checks that a temporary file can be created, unless the bounds allow none.
     pub(crate) fn check_temp_directory(&self) -> Result<(), InvalidOption> {
         if self.disk == 0 || self.disk_per_client == 0 {

@@ -33,7 +33,7 @@ pub(crate) enum Problem {
     PathTooLong,
     #[error("This address has too many running requests.")]
     TooManyAtOnce,
-    #[error("The gateway is short of memory, and this address has more than its share.")]
+    #[error("Memory for transcoding is scarce, and this address has more than its share.")]
     TooManyBytes,
     #[error("The gateway cannot read the body from its temporary file: {0}.")]
     DiskFailed(std::io::ErrorKind),

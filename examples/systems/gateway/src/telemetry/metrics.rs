@@ -87,8 +87,8 @@ impl Metrics {
     pub(crate) fn watch_budget(&mut self, budget: &Budget) {
         let all = self.registry.sub_registry_with_prefix("gateway");
         all.register(
-            "client_memory_bytes",
-            "Memory that is charged to clients",
+            "transcode_memory_bytes",
+            "Memory that is charged for transcoded requests",
             budget.memory.used.clone(),
         );
         all.register(

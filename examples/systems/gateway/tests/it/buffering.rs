@@ -256,7 +256,7 @@ fn cases(sizes: &[usize], count: usize) -> Vec<Case> {
 }
 
 async fn until_nothing_is_held(gateway: &Gateway) {
-    until_metric(gateway, "gateway_client_memory_bytes 0").await;
+    until_metric(gateway, "gateway_connections 0").await;
     until_metric(gateway, "gateway_client_disk_bytes 0").await;
     until(gateway, "a", "in_flight", 0).await;
 }
@@ -295,10 +295,9 @@ async fn small_bodies_never_touch_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_any_bound_a_request_is_rejected_or_complete_and_all_charges_end() {
+async fn at_any_bound_a_request_is_complete_and_all_charges_end() {
     for bounds in [
-        "memory_per_client = 3000000",
-        "memory = 8000000",
+        "upload_window = 65536",
         "disk_per_client = 500000",
         "disk = 0",
         "temp_directory = 'missing'",
@@ -307,8 +306,7 @@ async fn at_any_bound_a_request_is_rejected_or_complete_and_all_charges_end() {
         for cases in cases(&SIZES, 24).chunks(24) {
             let served = join_all(cases.iter().map(|case| play(&gateway, *case, None))).await;
             for (case, is_served) in cases.iter().zip(served) {
-                let may_fail = bounds.starts_with("memory =");
-                assert!(is_served || may_fail, "{bounds}: {case:?}");
+                assert!(is_served, "{bounds}: {case:?}");
             }
             until_nothing_is_held(&gateway).await;
         }
@@ -477,7 +475,6 @@ async fn an_unread_upload_stays_intact_while_another_one_shares_its_connection()
         faults = { delay_rate = 1, min_delay = '1s', max_delay = '1s' }\n[[route]]\nname = 'rest'";
     let gateway = gateway(options, &[echo.address]).await;
 
-    // The other upload is large enough that the gateway copies the unread frames.
     let client = fairness::http2(gateway.address()).await;
     let upload = async |path: &str, length, frame| {
         let mut content = vec![0; length];
@@ -492,4 +489,27 @@ async fn an_unread_upload_stays_intact_while_another_one_shares_its_connection()
     tokio::join!(upload("/late", 1_000_000, 1000), upload("/", 10_000_000, 16_000));
 
     until_metric(&gateway, "gateway_client_disk_bytes 0").await;
+}
+
+#[tokio::test]
+async fn an_upload_has_the_largest_window_unless_a_route_streams() {
+    let streams = "[[route]]\nname = 'tus'\npath = '/tus'\nbuffer_requests = false\n[[route]]";
+    for (options, window) in [
+        ("", 1 << 20),
+        (streams, 64 << 10),
+        ("[bounds]\nupload_window = 100_000", 100_000),
+        (&format!("{streams}\n[bounds]\nupload_window = 1048576"), 1 << 20),
+    ] {
+        let (gateway, _server) = start(options).await;
+        let socket = TcpStream::connect(gateway.address()).await.unwrap();
+        let handshake =
+            h2::client::Builder::new().max_send_buffer_size(1 << 30).handshake::<_, Bytes>(socket);
+        let (mut client, connection) = handshake.await.unwrap();
+        tokio::spawn(connection);
+
+        let request = Request::post("http://a.test/").body(()).unwrap();
+        let (_response, mut upload) = client.send_request(request, false).unwrap();
+        upload.reserve_capacity(1 << 30);
+        testing::until(options, async || upload.capacity() == window).await;
+    }
 }

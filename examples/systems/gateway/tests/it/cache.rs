@@ -2,8 +2,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures_util::future::join_all;
 use http::Response;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
-use crate::support::{Upstream, full, gateway, get, read, request, send};
+use crate::grpc_server::manual_block;
+use crate::support::{Upstream, full, gateway, get, read, request, send, send_from};
 
 /// The key is `ada-key`.
 const ROUTES: &str = r#"
@@ -96,4 +99,41 @@ async fn concurrent_requests_for_a_new_url_share_one_response() {
     assert!(answers.iter().all(|answer| answer.body == "page"));
     // On a loaded machine, another request tries after 1 s, and one more after 3 s.
     assert!(server.requests() <= 3, "{}", server.requests());
+}
+
+#[tokio::test]
+async fn the_example_of_the_manual_leaves_a_stalled_server_a_short_backlog() {
+    const PAGES: u8 = 100;
+
+    let example = manual_block("[[route]]\nname = \"pages\"");
+    for (options, max_backlog) in [(example, 30), ("[[route]]\ncache = true", PAGES)] {
+        let recovery = CancellationToken::new();
+        let recovered = recovery.clone();
+        let server = Upstream::start(move |_| {
+            let recovered = recovered.clone();
+            async move {
+                recovered.cancelled().await;
+                Response::builder().header("cache-control", "max-age=600").body(full("")).unwrap()
+            }
+        })
+        .await;
+        let gateway = gateway(options, &[server.address]).await;
+
+        let mut misses = JoinSet::new();
+        for page in 1..=PAGES {
+            let request = request(&format!("/{page}")).body(full("")).unwrap();
+            misses.spawn(send_from([127, 0, 62, page], gateway.address(), request));
+        }
+        for _ in max_backlog..PAGES {
+            assert_eq!(misses.join_next().await.unwrap().unwrap().status(), 503);
+        }
+        testing::until(options, async || server.requests() == u64::from(max_backlog)).await;
+
+        recovery.cancel();
+        assert!(misses.join_all().await.iter().all(|response| response.status() == 200));
+
+        // Requests that share a miss need only one permit.
+        let crowd = join_all((0..100).map(|_| get(&gateway, "/new"))).await;
+        assert!(crowd.iter().all(|answer| answer.status == 200));
+    }
 }

@@ -2,6 +2,8 @@
 
 mod failing_servers;
 mod heavy_clients;
+mod link;
+mod quiet_streams;
 mod servers;
 
 use std::fs;
@@ -149,8 +151,8 @@ impl System for Gateway {
                 .low_rate_limit(&["--config", &file("low-limit.toml")])
                 .env("GATEWAY_TOKEN", "the-token-of-the-console")
                 .depends_on(Dependency::Redis, "redis_available")
-                // No share applies while memory is plentiful. `memory.rs` attacks a total that is small.
-                .memory(Config::default().bounds.memory / 4 * 3)
+                // Only counts bound most memory. `memory.rs` attacks a gateway with lower ones.
+                .memory(3 << 30)
                 .routes(proxy_routes())
                 .routes(console_routes())
                 .readme_setup(&self.readme_setup());

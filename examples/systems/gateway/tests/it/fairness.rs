@@ -4,6 +4,7 @@ use std::future::pending;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use gateway::Gateway;
 use http::{Request, Response};
@@ -13,9 +14,8 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
-use tokio_util::sync::CancellationToken;
 
-use crate::observe::{Process, metric, until_metric, why};
+use crate::observe::{Process, until_metric, why};
 use crate::slow_readers;
 use crate::support::{Body, Upstream, full, gateway, get, read, request, send_from, text, until};
 
@@ -223,7 +223,7 @@ async fn an_unread_stream_needs_little_memory() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_stored_response_is_neither_copied_nor_charged_for_each_client_that_reads_nothing() {
+async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
     let server = Upstream::start(async |_| {
         let response = Response::builder().header("cache-control", "max-age=600");
         response.body(full(vec![0; 4_000_000])).unwrap()
@@ -252,46 +252,6 @@ async fn a_stored_response_is_neither_copied_nor_charged_for_each_client_that_re
     assert_eq!(server.requests(), 1);
     let each = (memory().await - before) / 50.0;
     assert!(each < 1_000_000.0, "{each} bytes for each client");
-
-    // Each client has about 492 kB, and the body counts once.
-    let charged = process.metric("gateway_client_memory_bytes").await;
-    assert!((28e6..30e6).contains(&charged), "{charged}");
-}
-
-#[tokio::test]
-async fn the_share_of_memory_applies_only_while_memory_is_scarce_and_only_at_admission() {
-    let release = CancellationToken::new();
-    let released = release.clone();
-    let server = Upstream::start(move |request| {
-        let released = released.clone();
-        async move {
-            if request.uri() == "/late" {
-                released.cancelled().await;
-            }
-            Response::new(full(vec![b'x'; 100_000]))
-        }
-    })
-    .await;
-    let bounds = "[bounds]\nmemory = 16_000_000\nmemory_per_client = 2_100_000";
-    let gateway = gateway(bounds, &[server.address]).await;
-
-    let mut client = http2(gateway.address()).await;
-    let responses: Vec<_> = (0..60).map(|_| client.send_request(target("/late"))).collect();
-    let rejected = || metric(&gateway, "gateway_requests_denied_total");
-    testing::until("all have arrived", async || rejected().await + server.requests() == 60).await;
-    // The share alone would allow 3.
-    let admitted = server.requests();
-    assert!((25..32).contains(&admitted), "{admitted}");
-
-    let other = request("/").body(full("")).unwrap();
-    assert_eq!(send_from([127, 0, 0, 2], gateway.address(), other).await.status(), 200);
-
-    release.cancel();
-    let mut complete = 0;
-    for response in responses {
-        complete += u64::from(read(response.await.unwrap()).await.body.len() == 100_000);
-    }
-    assert_eq!(complete, admitted);
 }
 
 #[tokio::test]
@@ -301,10 +261,12 @@ async fn uploads_that_wait_do_not_block_the_others_of_their_connection() {
         faults = { delay_rate = 1, min_delay = '1h', max_delay = '1h' }\n[[route]]";
     let gateway = gateway(options, &[server.address]).await;
     let mut client = http2(gateway.address()).await;
+    // More than the window of a stream.
+    let content = Bytes::from(vec![0; 1_500_000]);
     let mut upload =
-        |url| client.send_request(Request::put(url).body(full(vec![0; 500_000])).unwrap());
+        |url| client.send_request(Request::put(url).body(full(content.clone())).unwrap());
 
     let _waiting: Vec<_> = (0..99).map(|_| upload("http://a/late")).collect();
     until_metric(&gateway, "gateway_route_in_flight{route=\"late\"} 99").await;
-    assert_eq!(read(upload("http://a/").await.unwrap()).await.body, "500000");
+    assert_eq!(read(upload("http://a/").await.unwrap()).await.body, "1500000");
 }

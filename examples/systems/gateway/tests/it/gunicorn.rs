@@ -37,13 +37,23 @@ pub(crate) async fn nginx(
     protocol: &str,
     upstream: SocketAddr,
 ) -> Site {
+    nginx_with(directory, address, protocol, &format!("proxy_pass http://{upstream};")).await
+}
+
+/// Like [`nginx`], with these directives for all paths.
+pub(crate) async fn nginx_with(
+    directory: &Path,
+    address: SocketAddr,
+    protocol: &str,
+    location: &str,
+) -> Site {
     let config = format!(
         "daemon off; master_process off; pid nginx.pid;
-         events {{ worker_connections 4096; }}
+         events {{ worker_connections 12000; }}
          http {{
              access_log off; client_max_body_size 0; proxy_http_version 1.1;
              client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
-             server {{ listen {address} {protocol}; location / {{ proxy_pass http://{upstream}; }} }}
+             server {{ listen {address} {protocol}; location / {{ {location} }} }}
          }}"
     );
     std::fs::write(directory.join("nginx.conf"), config).unwrap();

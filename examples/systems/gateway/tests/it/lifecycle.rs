@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use gateway::{Config, Gateway};
 use http::StatusCode;
 use http_body_util::BodyExt;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::process::Command;
 
+use crate::memory::{self, frame};
 use crate::support::{
     Upstream, config, console_request, full, gateway, read, request, send_from, text,
 };
@@ -43,6 +44,53 @@ async fn stopping_lets_running_requests_end() {
     assert!(stopping.await.unwrap());
     assert!(started.elapsed() < Duration::from_secs(5), "idle connections are closed at once");
     drop(idle);
+}
+
+#[tokio::test]
+async fn closing_truncates_no_response_whose_client_still_sends_frames() {
+    const LENGTH: usize = 1 << 20;
+    const DATA: u8 = 0;
+    const PING: u8 = 6;
+    const GOAWAY: u8 = 7;
+    const WINDOW_UPDATE: u8 = 8;
+
+    for is_stopping in [true, false] {
+        let server = Upstream::start(async |_| http::Response::new(full(vec![0; LENGTH]))).await;
+        let gateway = gateway("[timeouts]\nshutdown = '1m'", &[server.address]).await;
+
+        // The end of the response is still in the gateway's socket when it closes the connection.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_recv_buffer_size(16 << 10).unwrap();
+        let mut client = socket.connect(gateway.address()).await.unwrap();
+        client.write_all(&memory::http2(1 << 30, |_| Vec::new())).await.unwrap();
+        client.write_all(&memory::request(1, "GET", "/", &[])).await.unwrap();
+        testing::until("the request runs", async || server.requests() == 1).await;
+
+        if is_stopping {
+            tokio::spawn(gateway.stop());
+        } else {
+            client.write_all(&frame(GOAWAY, 0, 0, &[0; 8])).await.unwrap();
+        }
+
+        let mut received = 0;
+        while received < LENGTH {
+            let mut head = [0; 9];
+            client.read_exact(&mut head).await.unwrap();
+            let mut content = vec![0; u16::from_be_bytes([head[1], head[2]]).into()];
+            client.read_exact(&mut content).await.unwrap();
+
+            let reply = match head[3] {
+                PING => frame(PING, 1, 0, &content),
+                DATA => {
+                    received += content.len();
+                    frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes())
+                }
+                _ => continue,
+            };
+            client.write_all(&reply).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,8 @@
-//! Whatever a client does, the process stays within `bounds.memory`, and serves others.
+//! With the manual's bounds for a machine with 1 GiB, these attacks from one address fit into its
+//! memory, and other clients are served.
 
 use std::future::pending;
+use std::process::Child;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,26 +10,23 @@ use futures_util::stream::{self, StreamExt};
 use http::Response;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
+use crate::grpc_server::manual_block;
 use crate::observe::Process;
 use crate::support::{Upstream, full, text};
 
-/// `bounds.memory`, in megabytes. It is small, so that the attacks reach it.
-const TOTAL: u64 = 100;
+/// The most megabytes that the process may have. The rest is for the kernel and for other clients.
+const MAX_MEMORY: u64 = 700;
 
-/// Nearly as many as `bounds.per_client` allows.
+/// Ten times as many as `bounds.per_client` allows.
 const CONNECTIONS: usize = 1000;
 
-/// A name, options of the gateway, the megabytes of its caches and their copies, and the bytes that the client sends on each connection.
-/// It never reads.
-type Attack = (&'static str, &'static str, u64, fn(usize) -> Vec<u8>);
-
-/// The megabytes of a cache, and of the copies that it is making, whose buffers grow by doubling.
-const STORED: u64 = 67;
-const COPIES: u64 = 2 * STORED;
+/// A name, options of the gateway, and the bytes that the client sends on each connection. It never
+/// reads.
+type Attack = (&'static str, &'static str, fn(usize) -> Vec<u8>);
 
 const COMPRESS: &str = "all_routes.compress = true";
 const CACHE: &str = "all_routes.cache = true";
@@ -39,8 +38,8 @@ const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
     faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' } }, { name = 'b' }]";
 
 /// The gate runs the first three.
-const ATTACKS: [Attack; 22] = [
-    ("tiny frames between ignored ones", UNREAD, 0, |number| {
+const ATTACKS: [Attack; 23] = [
+    ("tiny frames between ignored ones", UNREAD, |number| {
         if number % 20 != 0 {
             return Vec::new();
         }
@@ -48,30 +47,35 @@ const ATTACKS: [Attack; 22] = [
         let pair = [frame(0, 0, 1, &[0; 256]), frame(0xff, 0, 0, &[0; 16_000])].concat();
         [http2(0, |_| Vec::new()), start, pair.repeat(250)].concat()
     }),
-    ("rejected streams", "", 0, |_| http2(0, |id| request(id, "GET", "/", &[]))),
-    ("incomplete uploads", "", 0, |_| upload(1_000_000)),
-    ("frames of one byte", UNREAD, 0, |_| {
+    ("incomplete uploads", "", |_| upload(1_000_000)),
+    ("frames of one byte", UNREAD, |_| {
         let upload = [frame(1, 4, 1, &head("POST", "/hang")), frame(0, 0, 1, &[0]).repeat(12_000)];
         [http2(0, |_| Vec::new()), upload.concat()].concat()
     }),
-    ("unread responses", "", 0, |_| http1("GET /large", "")),
-    ("incomplete headers", "", 0, |_| format!("GET / HTTP/1.1\r\nx: {}", long(64_000)).into()),
-    ("large headers", "", 0, |_| http1("GET /hang", &format!("x: {}\r\n", long(64_000)))),
-    ("long paths", "", 0, |_| {
+    ("a flood of frames of one byte", "", |number| {
+        let frames = frame(0, 0, 1, &[0]).repeat(if number < 100 { 200_000 } else { 0 });
+        let start = [frame(4, 1, 0, &[]), frame(1, 4, 1, &head("POST", "/hang"))].concat();
+        [http2(0, |_| Vec::new()), start, frames].concat()
+    }),
+    ("rejected streams", "", |_| http2(0, |id| request(id, "GET", "/", &[]))),
+    ("unread responses", "", |_| http1("GET /large", "")),
+    ("incomplete headers", "", |_| format!("GET / HTTP/1.1\r\nx: {}", long(64_000)).into()),
+    ("large headers", "", |_| http1("GET /hang", &format!("x: {}\r\n", long(64_000)))),
+    ("long paths", "", |_| {
         http1(&format!("GET /{}", long(1100)), &format!("user-agent: {}\r\n", long(300))).repeat(20)
     }),
-    ("uploads without an answer", "", 0, |_| upload(200_000)),
-    ("streaming uploads", STREAM, 0, |_| upload(1_000_000)),
-    ("unread streaming responses", STREAM, 0, |_| http1("GET /large", "")),
-    ("unread streams", "", 0, |_| http2(0, |id| request(id, "GET", "/large", &[]))),
-    ("unread ends of streams", "", 0, |_| http2(1, |id| request(id, "GET", "/medium", &[]))),
-    ("streams without an answer", "", 0, |_| http2(0, |id| request(id, "GET", "/hang", &[]))),
-    ("headers behind a full socket", "", 0, |_| {
+    ("uploads without an answer", "", |_| upload(200_000)),
+    ("streaming uploads", STREAM, |_| upload(1_000_000)),
+    ("unread streaming responses", STREAM, |_| http1("GET /large", "")),
+    ("unread streams", "", |_| http2(0, |id| request(id, "GET", "/large", &[]))),
+    ("unread ends of streams", "", |_| http2(1, |id| request(id, "GET", "/medium", &[]))),
+    ("streams without an answer", "", |_| http2(0, |id| request(id, "GET", "/hang", &[]))),
+    ("headers behind a full socket", "", |_| {
         http2(1 << 30, |id| {
             if id == 1 { request(id, "GET", "/large", &[]) } else { request(id, "HEAD", "/", &[]) }
         })
     }),
-    ("incomplete streams", "", 0, |_| {
+    ("incomplete streams", "", |_| {
         let upload = |id| {
             [frame(1, 4, id, &head("POST", "/hang")), frame(0, 0, id, &[0; 16_000]).repeat(4)]
                 .concat()
@@ -79,17 +83,15 @@ const ATTACKS: [Attack; 22] = [
         http2(0, |id| if id < 16 { upload(id) } else { Vec::new() })
     }),
     // Each byte names the field `accept-encoding` of the static table.
-    ("compressed headers", "", 0, |_| http2(0, |id| request(id, "GET", "/hang", &[0x90; 1200]))),
-    ("incomplete compressed headers", "", 0, |_| {
+    ("compressed headers", "", |_| http2(0, |id| request(id, "GET", "/hang", &[0x90; 1200]))),
+    ("incomplete compressed headers", "", |_| {
         let fields = [&head("GET", "/")[..], &[0x40, 1, b'a', 0], &[0xbe; 2400]].concat();
         http2(0, |id| if id == 1 { frame(1, 1, id, &fields) } else { Vec::new() })
     }),
-    ("compression", COMPRESS, 0, |_| http2(0, |id| request(id, "GET", "/large", &[0x90]))),
-    ("stored responses", CACHE, 0, |_| http1("GET /large", "")),
-    ("new responses for the cache", CACHE, STORED + COPIES, |number| {
-        http1(&format!("GET /large?{number}"), "")
-    }),
-    ("stalled copies for three caches", CACHES, 3 * COPIES, |number| {
+    ("compression", COMPRESS, |_| http2(0, |id| request(id, "GET", "/large", &[0x90]))),
+    ("stored responses", CACHE, |_| http1("GET /large", "")),
+    ("new responses for the cache", CACHE, |number| http1(&format!("GET /large?{number}"), "")),
+    ("stalled copies for three caches", CACHES, |number| {
         http1(&format!("GET /{}/stall?{number}", number % 3), "")
     }),
 ];
@@ -107,7 +109,7 @@ fn upload(announced: usize) -> Vec<u8> {
 }
 
 /// Returns a connection with this window for each stream, and the frames of 100 streams.
-fn http2(window: u32, stream: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
+pub(crate) fn http2(window: u32, stream: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     bytes.extend(frame(4, 0, 0, &[&[0, 4], &window.to_be_bytes()[..]].concat()));
     bytes.extend(frame(8, 0, 0, &(1_u32 << 30).to_be_bytes()));
@@ -115,7 +117,7 @@ fn http2(window: u32, stream: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-fn request(stream: u32, method: &str, path: &str, fields: &[u8]) -> Vec<u8> {
+pub(crate) fn request(stream: u32, method: &str, path: &str, fields: &[u8]) -> Vec<u8> {
     frame(1, 5, stream, &[&head(method, path), fields].concat())
 }
 
@@ -124,7 +126,7 @@ fn head(method: &str, path: &str) -> Vec<u8> {
     [field(2, method), vec![0x86], field(4, path), field(1, "a")].concat()
 }
 
-fn frame(kind: u8, flags: u8, stream: u32, content: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(kind: u8, flags: u8, stream: u32, content: &[u8]) -> Vec<u8> {
     let length = (content.len() as u32).to_be_bytes();
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), content].concat()
 }
@@ -144,6 +146,7 @@ async fn server() -> Upstream {
             match request.uri().path() {
                 "/hang" => pending().await,
                 "/large" => response.body(full(content)).unwrap(),
+                "/largest" => response.body(full(vec![0; 4_000_000])).unwrap(),
                 "/medium" => response.body(full(content.slice(..60_000))).unwrap(),
                 path if path.ends_with("/stall") => {
                     let start = stream::iter([Ok(Frame::data(content))]);
@@ -172,57 +175,75 @@ async fn connect(process: &Process, bytes: Vec<u8>) -> TcpStream {
     stream
 }
 
-/// Returns the peak memory of the process, in megabytes.
-fn peak_memory(process: &Process) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", process.child.id())).unwrap();
+/// Returns the peak memory of a process, in megabytes.
+pub(crate) fn peak_memory(process: &Child) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", process.id())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024 / 1_000_000
 }
 
-/// Waits until the charges no longer change.
+/// Waits until the memory no longer grows.
 async fn until_steady(process: &Process) {
     let mut last = None;
     loop {
         sleep(Duration::from_millis(300)).await;
-        let charged = process.metric("gateway_client_memory_bytes").await
-            + process.metric("gateway_client_disk_bytes").await;
-        if last.replace(charged) == Some(charged) {
+        let memory = peak_memory(&process.child);
+        if last.replace(memory) == Some(memory) {
             return;
         }
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn no_attack_exceeds_the_total_or_locks_others_out() {
+/// Starts a gateway, and checks it while the `attack` keeps its connections open.
+async fn check(name: &str, options: &str, attack: impl AsyncFnOnce(&Process) -> Vec<TcpStream>) {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    let server = server().await;
+    let directory = tempfile::tempdir().unwrap();
+    let bounds = manual_block("# For a machine with 1 GiB");
+    // An attacker can fill any disk share first. Evicted responses then stay in memory.
+    let options = format!("{options}\n{bounds}disk_per_client = 10_000_000");
+    let process = Process::start(&[], directory.path(), &options, server.address);
+
+    let _connections = attack(&process).await;
+    until_steady(&process).await;
+    assert_eq!(process.get("/").await.status, 200, "{name}");
+
+    let memory = peak_memory(&process.child);
+    println!("{name}: {memory} MB");
+    assert!(memory <= MAX_MEMORY, "{name}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_attack_exhausts_a_small_machine_or_locks_others_out() {
     let attacks = if testing::is_long() { &ATTACKS[..] } else { &ATTACKS[..3] };
-    let mut failed = Vec::new();
-
-    for (name, options, cache, bytes) in attacks {
-        let server = server().await;
-        let directory = tempfile::tempdir().unwrap();
-        let options = format!("bounds.memory = {TOTAL}_000_000\n{options}");
-        let process = Process::start(&[], directory.path(), &options, server.address);
-        process.get("/").await;
-        let before = peak_memory(&process);
-
-        let connections =
-            stream::iter(0..CONNECTIONS).map(|number| connect(&process, bytes(number)));
-        let connections: Vec<_> = connections.buffer_unordered(100).collect().await;
-        until_steady(&process).await;
-        assert_eq!(process.get("/").await.status, 200, "{name}");
-
-        let growth = peak_memory(&process) - before;
-        println!("{name}: {growth} MB");
-        if growth > TOTAL + cache {
-            failed.push((name, growth));
-        }
-
-        drop(connections);
-        testing::until(name, || async {
-            process.metric("gateway_client_memory_bytes").await < 1.0
+    for (name, options, bytes) in attacks {
+        check(name, options, async |process| {
+            let connections =
+                stream::iter(0..CONNECTIONS).map(|number| connect(process, bytes(number)));
+            connections.buffer_unordered(100).collect().await
         })
         .await;
     }
-    assert!(failed.is_empty(), "{failed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evicted_responses_that_are_still_being_read_fit_into_a_small_machine() {
+    if !testing::is_long() {
+        return testing::skip("needs VOUSSOIR_LONG=1");
+    }
+
+    check("evicted responses", CACHE, async |process| {
+        let mut readers = Vec::new();
+        for number in 0..CONNECTIONS / 4 {
+            let path = format!("/largest?{number}");
+            process.get(&path).await;
+
+            let hit = format!("GET {path} HTTP/1.1\r\nhost: gateway.test\r\n\r\n");
+            let mut reader = connect(process, hit.into()).await;
+            let _ = reader.read_u8().await;
+            readers.push(reader);
+        }
+        readers
+    })
+    .await;
 }

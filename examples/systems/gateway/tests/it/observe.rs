@@ -58,10 +58,13 @@ impl Process {
         options: &str,
         upstream: impl std::fmt::Display,
     ) -> Self {
-        let config = format!(
-            "console.listen = '127.0.0.1:0'\nlimit.enabled = false\n{options}\n\
-             [[upstream]]\nid = 'a'\nurl = 'http://{upstream}'"
-        );
+        let config = format!("{options}\n[[upstream]]\nid = 'a'\nurl = 'http://{upstream}'");
+        Self::with_config(wrapper, directory, &config)
+    }
+
+    /// Like [`start`](Self::start), for options that contain the upstreams.
+    pub(crate) fn with_config(wrapper: &[&str], directory: &Path, options: &str) -> Self {
+        let config = format!("console.listen = '127.0.0.1:0'\nlimit.enabled = false\n{options}");
         std::fs::write(directory.join("gateway.toml"), config).unwrap();
 
         let mut child = Command::new("env")

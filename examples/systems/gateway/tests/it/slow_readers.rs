@@ -50,7 +50,7 @@ async fn a_client_that_reads_nothing_is_disconnected() {
     let (gateway, _server) = start().await;
     let _client = ask(&gateway, "/").await;
     until_metric(&gateway, "gateway_temporary_files_total 1").await;
-    until_metric(&gateway, "gateway_client_memory_bytes 0").await;
+    until_metric(&gateway, "gateway_connections 0").await;
 }
 
 #[tokio::test]

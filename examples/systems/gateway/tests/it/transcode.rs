@@ -14,7 +14,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::grpc_server::{self, State, compile, manual_block};
-use crate::observe::{assert_fields, why};
+use crate::observe::{assert_fields, until_metric, why};
 use crate::raw_codec::Raw;
 use crate::support::{Answer, KEY, ask, command, full, gateway, read, request, send, until};
 
@@ -511,8 +511,25 @@ async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
 }
 
 #[tokio::test]
+async fn a_request_beyond_the_memory_for_transcoding_is_rejected_before_it_runs() {
+    let bounds = "[bounds]\ntranscode_memory = 16_000_000\ntranscode_memory_per_client = 2097152";
+    let Some(echo) = Echo::start("", bounds).await else { return };
+    let post = |length| format!("POST /items {}", json!({ "name": "x".repeat(length) }));
+
+    assert_eq!(echo.send(&post(3_000_000)).await.status, 429);
+    assert_eq!(*echo.server.calls.lock(), 0);
+
+    // This is above the share, too, but leaves a quarter of the total free.
+    assert_eq!(echo.send(&post(800_000)).await.status, 200);
+    until_metric(&echo.gateway, "gateway_transcode_memory_bytes 0").await;
+}
+
+#[tokio::test]
 async fn only_its_length_bounds_a_response() {
-    let Some(echo) = Echo::start("", "[bounds]\nmemory_per_client = 2097152").await else { return };
+    let Some(echo) = Echo::start("", "[bounds]\ntranscode_memory_per_client = 2097152").await
+    else {
+        return;
+    };
 
     // Each child takes 4 bytes on the wire, and about 800 in memory.
     let children = BASE64_STANDARD.encode([0x4a, 2, 0x10, 1].repeat(5000));

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use http::{Request, Response};
+use http::header::AUTHORIZATION;
+use http::{HeaderValue, Request, Response};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1};
 use tokio::time::timeout;
@@ -32,6 +33,8 @@ pub(crate) struct Connection {
     /// Whether a missing response is attributed to the connection. This holds only for the first one, because health
     /// checks keep leaving new connections in the pool of a server that drops or ignores all other requests.
     has_excuse: bool,
+    /// Whether the server may take all later requests on it for those of the same user.
+    has_login: bool,
 }
 
 #[derive(Debug)]
@@ -48,7 +51,14 @@ pub(super) struct SilenceWatch<'a> {
 
 impl Connection {
     pub(super) fn new(sender: Sender, endpoint: Arc<Endpoint>) -> Self {
-        Self { sender, endpoint, started: Instant::now(), is_reused: false, has_excuse: false }
+        Self {
+            sender,
+            endpoint,
+            started: Instant::now(),
+            is_reused: false,
+            has_excuse: false,
+            has_login: false,
+        }
     }
 
     pub(super) fn reused(sender: Sender, endpoint: Arc<Endpoint>) -> Self {
@@ -64,6 +74,13 @@ impl Connection {
         &mut self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<Body>>>> + use<> {
+        self.has_login = request.headers().get_all(AUTHORIZATION).iter().any(is_connection_login);
+        if self.has_login
+            && let Sender::Http2(stream) = &self.sender
+        {
+            stream.retire();
+        }
+
         match &mut self.sender {
             Sender::Http1(sender) => Either::Left(sender.try_send_request(request)),
             Sender::Http2(stream) => Either::Right(stream.sender().try_send_request(request)),
@@ -113,9 +130,12 @@ impl Connection {
         self.has_excuse
     }
 
-    /// Returns the connection to its pool after the end of the response.
+    /// Returns the connection to its pool after the end of the response, unless it has a login.
     pub(crate) fn release(self) {
-        let Self { sender: Sender::Http1(mut sender), endpoint, .. } = self else { return };
+        let Self { sender: Sender::Http1(mut sender), endpoint, has_login: false, .. } = self
+        else {
+            return;
+        };
         if sender.is_ready() {
             return endpoint.keep(sender);
         }
@@ -162,4 +182,12 @@ impl Drop for SilenceWatch<'_> {
             *self.is_stale = connection.note_silence();
         }
     }
+}
+
+/// Returns whether credentials authenticate their connection, and not only a request (RFC 4559).
+fn is_connection_login(credentials: &HeaderValue) -> bool {
+    let credentials = credentials.as_bytes().trim_ascii_start();
+    ["NTLM", "Negotiate"].map(str::as_bytes).iter().any(|scheme| {
+        credentials.get(..scheme.len()).is_some_and(|start| start.eq_ignore_ascii_case(scheme))
+    })
 }

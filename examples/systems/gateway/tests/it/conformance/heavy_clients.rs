@@ -1,5 +1,5 @@
 //! A heavy but honest client gets complete responses through the gateway wherever it does through nginx. Both have
-//! their default bounds and timeouts.
+//! their default bounds and timeouts. The long run also compares the times of distant clients.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -21,7 +21,7 @@ use tokio::sync::Barrier;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::ALONE;
+use super::{ALONE, link};
 use crate::fairness::http2;
 use crate::gunicorn::nginx;
 use crate::observe::Process;
@@ -46,6 +46,8 @@ struct Load {
     /// How long the server holds each request.
     delay: Duration,
     is_event_stream: bool,
+    /// Whether the client is behind a [`link`] with latency.
+    is_distant: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -68,7 +70,10 @@ fn loads() -> Vec<Load> {
     let read_slowly =
         |parts, millis| Transfer { read_pause: Duration::from_millis(millis), ..fast(parts) };
 
+    let distant = |name, requests| Load { is_distant: true, ..load(name, requests) };
+
     let mut loads = vec![
+        Load { upload: fast(40), download: fast(10), ..distant("distant transfers", 4) },
         Load { upload: fast(1), download: sent_slowly(2, 200), ..load("a batch of calls", 1000) },
         Load {
             upload: sent_slowly(10, 30),
@@ -78,6 +83,9 @@ fn loads() -> Vec<Load> {
     ];
     if testing::is_long() {
         loads.extend([
+            Load { upload: fast(400), ..distant("a distant upload", 1) },
+            Load { upload: chunked(100), ..distant("distant uploads", 16) },
+            Load { download: fast(100), ..distant("a distant download", 1) },
             Load {
                 has_key: true,
                 upload: chunked(4),
@@ -118,20 +126,30 @@ async fn a_heavy_client_gets_what_nginx_gives_it() {
             let peer = free_address(48);
             let _nginx = nginx(directory.path(), peer, protocol, servers[1].address).await;
 
-            let start = Instant::now();
-            let play = |proxy| load.errors(proxy, protocol == "http2");
-            let (ours, theirs) = tokio::join!(play(gateway.address), play(peer));
+            let play = async |proxy| {
+                let proxy = if load.is_distant { link::to(proxy).await } else { proxy };
+                let start = Instant::now();
+                (load.errors(proxy, protocol == "http2").await, start.elapsed())
+            };
+            let ((ours, our_time), (theirs, their_time)) =
+                tokio::join!(play(gateway.address), play(peer));
 
             let Load { name, requests, .. } = load;
             println!(
-                "{name} {protocol}: of {requests}, {} fail through the gateway and {} through nginx ({:.0?})",
+                "{name} {protocol}: of {requests}, {} fail through the gateway ({our_time:.1?}) and {} through nginx ({their_time:.1?})",
                 ours.len(),
                 theirs.len(),
-                start.elapsed()
             );
             assert!(theirs.len() < requests, "the control fails: {}", theirs[0]);
             if ours.len() > theirs.len() {
                 harmed.push(format!("{name} {protocol}: {}", ours[0]));
+            }
+
+            // A window of 1 MiB alone costs 20 MB a second, and one of 64 KiB costs 13. The rest is
+            // for the CPU and the disk, which both proxies share.
+            let allowed = 2 * their_time + Duration::from_secs(3);
+            if load.is_distant && testing::is_long() && our_time > allowed {
+                harmed.push(format!("{name} {protocol}: {our_time:.1?}"));
             }
         }
     }
