@@ -1,8 +1,10 @@
 //! The values of the headers about limits.
 
+use std::time::Duration;
+
 use http::HeaderMap;
 use proptest::prelude::*;
-use voussoir_ratelimit::{Clock, Limit, ManualClock, Plan, RateLimiter};
+use voussoir_ratelimit::{Clock, Limit, ManualClock, Plan, RateLimiter, TokenBucket};
 use voussoir_tower::HeaderStyle;
 
 use crate::support::header;
@@ -94,6 +96,26 @@ fn styles_are_named_in_configurations() {
 }
 
 proptest! {
+    /// A thread keeps some values. These limits are more, and many differ in only one part.
+    #[test]
+    fn the_policy_does_not_depend_on_earlier_requests(
+        requests in prop::collection::vec((any::<bool>(), "[ab]", 1..4_u32, 1..4_u32), 1..200),
+    ) {
+        for (is_named, name, quota, seconds) in requests {
+            let (style, expected) = if is_named {
+                (HeaderStyle::Draft11, format!("\"{name}\";q={quota};w={seconds}"))
+            } else {
+                (HeaderStyle::Draft07, format!("{quota};w={seconds}"))
+            };
+
+            let limit = TokenBucket::new(quota, Duration::from_secs(seconds.into()));
+            let decision = RateLimiter::single(limit).check("ada");
+            let mut headers = HeaderMap::new();
+            style.write(&mut headers, &Plan::new(name, limit), decision);
+            prop_assert_eq!(header(&headers, "ratelimit-policy"), expected);
+        }
+    }
+
     #[test]
     fn an_independent_parser_reads_the_headers(name in "[ -~]{1,128}", burst: u32, cost: u32) {
         let headers = written(HeaderStyle::Draft11, &plan(&name, &format!("1/day burst {burst}")), &[cost]);
