@@ -1,4 +1,4 @@
-//! The cases to measure, with one file for each crate, and two for several crates.
+//! The cases to measure, with one file for each crate, and three for several crates.
 
 pub mod balance;
 pub mod breaker;
@@ -7,6 +7,7 @@ pub mod core;
 pub mod growth;
 pub mod hashring;
 pub mod idgen;
+pub mod instructions;
 pub mod quorum;
 pub mod ratelimit;
 pub mod redis;
@@ -34,6 +35,7 @@ pub struct Area {
 pub const AREAS: &[Area] = &[
     tasks::AREA,
     growth::AREA,
+    instructions::AREA,
     core::AREA,
     ratelimit::AREA,
     breaker::AREA,

@@ -26,7 +26,7 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "gateway and nginx",              Times(0.8)),
     ("tasks", "gateway and Pingora",            Times(1.3)),
     ("tasks", "gateway and *",                  NoGoal),
-    ("tasks", "limited request *",              Times(1.2)),
+    ("tasks", "limited request *",              Times(1.1)),
     ("tasks", "protected call that succeeds",   Times(1.05)),
     ("tasks", "*",                              Times(1.0)),
 
@@ -35,11 +35,16 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("growth", "*10^7 keys, lookups, 16 threads", Times(0.9)),
     ("growth", "*10^7 keys, memory",            Times(1.5)),
 
+    ("instructions", "one key, with metrics",   Figure(700.0)),
+    ("instructions", "one key deny, *",         Figure(330.0)),
+    ("instructions", "limited request *",       Times(1.0)),
+
     ("breaker", "closed, against failsafe",     Times(0.3)),
     ("breaker", "closed, against recloser",     Times(2.0)),
     ("breaker", "closed, against the simplest failsafe", NoGoal),
     ("breaker", "open, against failsafe",       Times(0.5)),
     ("breaker", "bulkhead, acquire and release", Times(0.75)),
+    ("breaker", "bulkhead, acquire and release, 2 threads", Times(1.0)),
     ("tower", "bulkhead, against the same yield", Times(1.1)),
     // These rows show what the yield costs.
     ("tower", "bulkhead, against no yield",     NoGoal),

@@ -2,7 +2,9 @@
 
 pub mod board;
 pub mod case;
+pub mod child;
 pub mod floor;
+pub mod recorder;
 pub mod report;
 pub mod round;
 pub mod row;

@@ -1,17 +1,18 @@
 //! The service with `tower_governor`, `moka`, `backon`, and `recloser`.
 
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
-use axum::{Router, routing::get};
+use axum::{Router, routing::Route, routing::get};
 use backon::{ExponentialBuilder, Retryable};
 use moka::future::Cache;
 use recloser::{AsyncRecloser, Recloser};
 use reqwest::Client;
 use tokio::time::timeout;
-use tower::ServiceExt;
+use tower::{Layer, ServiceExt, layer::layer_fn, service_fn};
 use tower_governor::governor::GovernorConfigBuilder;
 use tower_governor::key_extractor::KeyExtractor;
 use tower_governor::{GovernorError, GovernorLayer};
@@ -47,8 +48,6 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
         breaker: Recloser::default().into(),
         partner,
     };
-    let routes =
-        Router::new().route("/users/{id}", get(user)).route("/price", get(price)).with_state(app);
 
     // A layer has one limit for all keys, so there is one for each plan.
     let limited = |per_second: u32| {
@@ -66,13 +65,22 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
                 limiter.retain_recent();
             }
         });
-        Ok::<_, Error>(routes.clone().layer(GovernorLayer::new(config)))
+        Ok::<_, Error>(GovernorLayer::new(config))
     };
-    let (free, pro) = (limited(100)?, limited(1000)?);
-    Ok(Router::new().fallback(move |request: Request| {
-        let is_pro = request.headers().get("x-api-key").is_some_and(|key| key == PRO_KEY);
-        if is_pro { pro.clone() } else { free.clone() }.oneshot(request)
-    }))
+    let layers = [limited(100)?, limited(1000)?];
+    let limits = layer_fn(move |route: Route| {
+        let by_plan = Arc::new(layers.each_ref().map(|layer| layer.layer(route.clone())));
+        service_fn(move |request: Request| {
+            let is_pro = request.headers().get("x-api-key").is_some_and(|key| key == PRO_KEY);
+            by_plan[usize::from(is_pro)].clone().oneshot(request)
+        })
+    });
+
+    Ok(Router::new()
+        .route("/users/{id}", get(user))
+        .route("/price", get(price))
+        .with_state(app)
+        .layer(limits))
 }
 
 async fn user(State(app): State<App>, Path(id): Path<u32>) -> Result<String, Failure> {

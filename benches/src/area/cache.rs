@@ -10,10 +10,12 @@ use core::time::Duration;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use voussoir::cache::{Cache, Eviction};
+use metrics::Counter;
+use voussoir::cache::{Cache, Eviction, observe};
 
 use super::Area;
 use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
+use crate::harness::recorder;
 use crate::harness::row::Unit;
 use crate::hit_ratio::{KINDS, Trace};
 use crate::inputs::{Inputs, mix, zipf_ranks};
@@ -51,7 +53,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         cases.push(Timed::new(format!("{name}, W-TinyLFU"), tiny_lfu, peers).into());
     }
 
-    cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
+    cases.extend([hit_with_ttl(feed), hit_with_metrics(feed), read_through_misses(feed)]);
+    cases.extend([replace(feed), weighted_churn(feed)]);
     cases.extend(
         [Eviction::S3Fifo, Eviction::TinyLfu].map(|policy| memory(policy, inputs.large * 10)),
     );
@@ -77,6 +80,51 @@ fn hit_with_ttl(feed: &Feed) -> Case {
 
     let peers = vec![feed.shared("moka", Work::Hit, moka.build())];
     Timed::new("hit, with a ttl", feed.shared("voussoir", Work::Hit, ours), peers).into()
+}
+
+/// Both sides count each read in a Prometheus recorder. A user of `quick_cache` keeps the counters.
+fn hit_with_metrics(feed: &Feed) -> Case {
+    recorder::install();
+    let ours = Cache::builder(feed.capacity as u64).observer(observe::metrics("numbers"));
+    let ours: Cache<u64, u64> = ours.build().expect("valid options");
+
+    let [misses, hits] = ["miss", "hit"].map(|it| metrics::counter!("reads", "result" => it));
+    let peer = Counted { cache: Quick::new(feed.capacity), misses, hits };
+
+    let peers = vec![feed.shared("quick_cache", Work::Hit, peer)];
+    Timed::new("hit, with metrics", feed.shared("voussoir", Work::Hit, ours), peers).into()
+}
+
+fn replace(feed: &Feed) -> Case {
+    let capacity = feed.capacity;
+    let ours = feed.shared("voussoir", Work::Replace, Cache::new(capacity as u64));
+    let peers = vec![
+        feed.shared("quick_cache", Work::Replace, Quick::new(capacity)),
+        feed.shared("moka", Work::Replace, moka::sync::Cache::new(capacity as u64)),
+    ];
+    Timed::new("replace", ours, peers).single().into()
+}
+
+/// Our shards share one counter of their weight, which each weighted insertion writes.
+fn weighted_churn(feed: &Feed) -> Case {
+    let capacity = feed.capacity as u64 * u64::from(MEAN_WEIGHT);
+    let ours = Cache::builder(capacity).weigher(|_, value: &u64| weight_of(*value).into());
+    let ours = ours.build().expect("valid options");
+    let quick = WeightedQuick::with_weighter(feed.capacity, capacity, ByValue);
+    let moka = moka::sync::Cache::builder().max_capacity(capacity).weigher(|_, it| weight_of(*it));
+
+    let peers = vec![
+        feed.shared("quick_cache", Work::Churn, quick),
+        feed.shared("moka", Work::Churn, moka.build()),
+    ];
+    Timed::new("churn, with weights", feed.shared("voussoir", Work::Churn, ours), peers).into()
+}
+
+const MEAN_WEIGHT: u32 = 500;
+
+/// Returns a weight from 1 to almost twice the mean, because the values are random.
+fn weight_of(value: u64) -> u32 {
+    1 + value as u32 % (2 * MEAN_WEIGHT - 1)
 }
 
 /// The rows "read-through" repeat their keys in a cycle, and a miss takes longer than a hit. So they need this figure.
@@ -137,6 +185,8 @@ enum Work {
     ReadThrough,
     /// Inserts new keys.
     Churn,
+    /// Inserts the keys of `Hit` again.
+    Replace,
 }
 
 /// A cache that threads share.
@@ -166,7 +216,7 @@ impl Feed {
     /// Returns the keys to insert before the measurement.
     fn first_keys(&self, work: Work) -> Vec<u64> {
         match work {
-            Work::Hit => (0..self.capacity as u64 * 6 / 10).map(mix).collect(),
+            Work::Hit | Work::Replace => (0..self.capacity as u64 * 6 / 10).map(mix).collect(),
             Work::ReadThrough => self.through[LENGTH / 2..].to_vec(),
             Work::Churn => (0..self.capacity).map(|_| new_key()).collect(),
         }
@@ -192,6 +242,10 @@ impl Feed {
             }
             Work::Churn => Contestant::each(name, move |_| {
                 cache.put(new_key());
+                true
+            }),
+            Work::Replace => Contestant::each(name, move |at| {
+                cache.put(feed.hits[at % LENGTH]);
                 true
             }),
         }
@@ -227,6 +281,7 @@ macro_rules! cache {
 cache! {
     Cache<u64, u64>;
     Quick;
+    WeightedQuick;
     moka::sync::Cache<u64, u64>;
 }
 
@@ -253,6 +308,34 @@ fn ours(capacity: usize, policy: Eviction) -> Cache<u64, u64> {
 }
 
 type Quick = quick_cache::sync::Cache<u64, u64>;
+type WeightedQuick = quick_cache::sync::Cache<u64, u64, ByValue>;
+
+#[derive(Clone)]
+struct ByValue;
+
+impl quick_cache::Weighter<u64, u64> for ByValue {
+    fn weight(&self, _: &u64, value: &u64) -> u64 {
+        weight_of(*value).into()
+    }
+}
+
+/// A cache that counts its reads.
+struct Counted {
+    cache: Quick,
+    misses: Counter,
+    hits: Counter,
+}
+
+impl Shared for Counted {
+    fn contains(&self, key: u64) -> bool {
+        let is_hit = self.cache.get(&key).is_some();
+        if is_hit { &self.hits } else { &self.misses }.increment(1);
+        is_hit
+    }
+    fn put(&self, key: u64) {
+        self.cache.put(key);
+    }
+}
 
 /// The memory of a full cache.
 fn memory(policy: Eviction, entries: usize) -> Case {

@@ -1,19 +1,21 @@
 //! Rate limiters, compared with `governor` and `ratelimit`.
 //!
-//! All limiters have the same limit. It is either so high that nothing is denied, or used up for an hour.
+//! All limiters have the same limit. It is either so high that nothing is denied, or used up.
 
 use alloc::sync::Arc;
 use core::hint::black_box;
 use core::net::{IpAddr, Ipv6Addr};
 use core::num::NonZeroU32;
 use core::time::Duration;
+use std::time::Instant;
 
 use governor::Quota;
-use voussoir::ratelimit::{Limit, Plan, RateLimiter, TokenBucket};
+use voussoir::ratelimit::{Limit, Plan, RateLimiter, TokenBucket, observe};
 
 use super::Area;
 use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
 use crate::harness::floor::Floor;
+use crate::harness::recorder;
 use crate::harness::row::Unit;
 use crate::inputs::{Inputs, Requests, numbers, strings};
 
@@ -26,7 +28,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     for rule in [Rule::Plenty, Rule::UsedUp] {
         cases.extend([one_key(rule), direct(rule)]);
     }
-    cases.extend([with_figures(), small_burst()]);
+    cases.extend([with_figures(), small_burst(), with_metrics().allocations().into()]);
+    cases.extend([denied_at_a_real_rate().into(), denied_at_a_real_rate_without_keys().into()]);
     cases.extend(algorithms());
 
     let by_number = Requests::zipf(numbers(inputs.large));
@@ -153,6 +156,62 @@ fn small_burst() -> Case {
     let ours = Contestant::each("voussoir", move |_| ours.check("all").is_allowed());
     let peer = Contestant::each("governor", move |_| governor.check_key(&"all").is_ok());
     Timed::new("one key, with the exact clock", ours, vec![peer]).single().into()
+}
+
+/// Both sides count each decision in a Prometheus recorder. A user of governor keeps the counters.
+pub(super) fn with_metrics() -> Timed {
+    recorder::install();
+    let rule = Rule::Plenty;
+    let ours = RateLimiter::builder(rule.ours()).observer(observe::metrics("api"));
+    let ours = ours.build().expect("the limit is valid");
+
+    let governor = governor::RateLimiter::dashmap(rule.governor());
+    let [denied, allowed] =
+        ["denied", "allowed"].map(|outcome| metrics::counter!("decisions", "outcome" => outcome));
+    let check_and_count = move || {
+        let is_allowed = governor.check_key(&"all").is_ok();
+        if is_allowed { &allowed } else { &denied }.increment(1);
+        is_allowed
+    };
+
+    let ours = rule.contestant("voussoir", move || ours.check("all").is_allowed());
+    Timed::new("one key, with metrics", ours, vec![rule.contestant("governor", check_and_count)])
+}
+
+/// At this rate, the next token is always so near that our denials read the exact clock.
+const REAL_RATE: NonZeroU32 = NonZeroU32::new(100).unwrap();
+
+pub(super) fn denied_at_a_real_rate() -> Timed {
+    let dashmap = governor::RateLimiter::dashmap(Quota::per_second(REAL_RATE));
+    let hashmap = governor::RateLimiter::hashmap(Quota::per_second(REAL_RATE));
+    let peers = vec![
+        flooding("governor", move || dashmap.check_key(&"all").is_ok()),
+        flooding("governor, HashMap", move || hashmap.check_key(&"all").is_ok()),
+    ];
+    Timed::new("one key deny, 100 per second", flooding_ours(), peers).denied().single()
+}
+
+fn denied_at_a_real_rate_without_keys() -> Timed {
+    let governor = governor::RateLimiter::direct(Quota::per_second(REAL_RATE));
+    let peer = flooding("governor, direct", move || governor.check().is_ok());
+    Timed::new("direct deny, 100 per second", flooding_ours(), vec![peer]).denied().single()
+}
+
+fn flooding_ours() -> Contestant {
+    let limiter = RateLimiter::new(TokenBucket::per_second(REAL_RATE.get()));
+    flooding("voussoir", move || limiter.check("all").is_allowed())
+}
+
+/// Creates a contestant whose answer is "yes" only for requests that [`REAL_RATE`] should not allow.
+fn flooding(name: &str, check: impl Fn() -> bool + Send + Sync + 'static) -> Contestant {
+    Contestant::looping(name, move |span| {
+        let start = Instant::now();
+        let allowed: u64 = span.indices().map(|_| u64::from(black_box(check()))).sum();
+
+        // The burst, and each second that has begun.
+        let due = u64::from(REAL_RATE.get()) * (2 + start.elapsed().as_secs());
+        allowed.saturating_sub(due)
+    })
 }
 
 /// Compares our algorithms with our token bucket. No request is denied.

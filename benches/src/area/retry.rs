@@ -12,6 +12,7 @@ use backon::{BackoffBuilder as _, BlockingRetryable as _};
 use voussoir::breaker::{Backoff, Bulkhead, CircuitBreaker, Policy, Retry};
 
 use super::Area;
+use super::tasks::calls;
 use crate::harness::case::{Case, Contestant, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::Inputs;
@@ -27,6 +28,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
         plain("without a policy, first attempt succeeds", 1).into(),
         plain("without a policy, second attempt succeeds", 2).into(),
         policy().floor(Floor::Instant).allocations().into(),
+        calls::against_no_budget(),
     ]
 }
 

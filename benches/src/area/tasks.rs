@@ -1,7 +1,7 @@
 //! Whole tasks of a service, each compared with the best combination of other crates. All crates use their
 //! default clocks and hashers.
 
-mod calls;
+pub(super) mod calls;
 mod lookup;
 mod servers;
 
@@ -15,8 +15,9 @@ pub const AREA: Area = Area { name: "tasks", about: "whole tasks, and whole serv
 fn cases(inputs: &Inputs) -> Vec<Case> {
     let mut cases = vec![
         lookup::case(inputs),
-        tower::limited_request(inputs),
+        tower::limited_request(inputs).into(),
         calls::succeeding(),
+        calls::with_metrics(),
         calls::retried(),
         calls::failing(),
         trie::ten_completions(inputs),

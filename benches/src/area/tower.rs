@@ -4,11 +4,12 @@
 //! the floor of most rows is the service without a layer.
 
 mod bulkhead;
+mod policy;
 
 use core::cell::Cell;
 use core::convert::Infallible;
 use core::future::{Future as _, Ready, ready};
-use core::net::{Ipv4Addr, SocketAddr};
+use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use core::pin::pin;
 use core::task::{Context, Poll, Waker};
 
@@ -20,27 +21,29 @@ use tower::util::{MapRequestLayer, ServiceFn};
 use tower::{Layer, Service, service_fn};
 use tower_governor::GovernorLayer;
 use tower_governor::governor::GovernorConfigBuilder;
-use tower_governor::key_extractor::SmartIpKeyExtractor;
 use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
 use voussoir::tower::{HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
 
 use super::Area;
-use crate::harness::case::{Case, Contestant, Timed};
+use crate::harness::case::{Case, Contestant, Span, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::{Inputs, SplitMix, mix};
 
 /// The area.
 pub const AREA: Area = Area { name: "tower", about: "a request through a layer", cases };
 
-fn cases(_: &Inputs) -> Vec<Case> {
+fn cases(inputs: &Inputs) -> Vec<Case> {
     let mut cases = vec![
         rate_limit().allocations().into(),
         rate_limit_headers().into(),
+        limited_ipv6_request(inputs).into(),
+        refused_request().into(),
         rules(1).into(),
         rules(100).into(),
         headers().into(),
     ];
     cases.extend(bulkhead::cases());
+    cases.push(policy::case());
     cases
 }
 
@@ -55,7 +58,6 @@ fn rate_limit() -> Timed {
     let governor = GovernorConfigBuilder::default()
         .per_second(1)
         .burst_size(u32::MAX)
-        .key_extractor(SmartIpKeyExtractor)
         .finish()
         .expect("the limit is valid");
     let governor = layered("tower_governor", &GovernorLayer::new(governor));
@@ -68,7 +70,6 @@ fn rate_limit_headers() -> Timed {
     let governor = GovernorConfigBuilder::default()
         .per_second(1)
         .burst_size(u32::MAX)
-        .key_extractor(SmartIpKeyExtractor)
         .use_headers()
         .finish()
         .expect("the limit is valid");
@@ -95,15 +96,26 @@ fn rules(count: usize) -> Timed {
         .single()
 }
 
-/// Requests of many clients, with the defaults of both layers and with headers.
-pub(super) fn limited_request(inputs: &Inputs) -> Case {
+pub(super) fn limited_request(inputs: &Inputs) -> Timed {
+    let address = |bits| Ipv4Addr::from_bits(bits as u32).into();
+    many_clients("limited request by address, with headers", inputs, address)
+}
+
+/// Each client has a network of its own, because our layer counts a /64 as one client.
+fn limited_ipv6_request(inputs: &Inputs) -> Timed {
+    let address = |bits| Ipv6Addr::from_bits(0x2a02 << 112 | u128::from(bits) << 48 | 1).into();
+    many_clients("limited request by IPv6 address, with headers", inputs, address)
+}
+
+/// Requests of many clients, with the defaults of both layers and with headers. `address` turns random
+/// bits into the address of a client.
+fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Timed {
     let clients = inputs.small as u64;
     let next_client = move || {
         let mut random = SplitMix::new(0);
         MapRequestLayer::new(move |mut request: Request<Body>| {
-            let address = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
-            let client = Ipv4Addr::from(mix(random.below(clients)) as u32);
-            address.expect("each request has one").0.set_ip(client.into());
+            let peer = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
+            peer.expect("each request has one").0.set_ip(address(mix(random.below(clients))));
             request
         })
     };
@@ -115,7 +127,23 @@ pub(super) fn limited_request(inputs: &Inputs) -> Case {
 
     let ours = layered("voussoir", &(next_client(), RateLimitLayer::new(limiter)));
     let peers = vec![layered("tower_governor", &(next_client(), governor))];
-    Timed::new("limited request by address, with headers", ours, peers).single().into()
+    Timed::new(name, ours, peers).single()
+}
+
+/// The limit is used up for an hour. The times include building the request, which both layers drop.
+fn refused_request() -> Timed {
+    // `per_second` takes the seconds between two requests.
+    let governor =
+        GovernorConfigBuilder::default().per_second(3600).burst_size(1).use_headers().finish();
+    let governor = GovernorLayer::new(governor.expect("the limit is valid"));
+    let ours = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_hour(1)));
+
+    let peers = vec![layered("tower_governor", &governor)];
+    let case = Timed::new("refused request", layered("voussoir", &ours), peers);
+    for contestant in case.contestants() {
+        contestant.run(Span { first: 0, count: 1 });
+    }
+    case.denied().single()
 }
 
 /// Checks the limit without a service.

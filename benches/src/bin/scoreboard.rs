@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use voussoir_benches::area::{AREAS, Area};
+use voussoir_benches::area::{AREAS, Area, growth, instructions};
 use voussoir_benches::harness::report::Report;
 use voussoir_benches::harness::round::Plan;
 use voussoir_benches::harness::{board, row};
@@ -34,10 +34,34 @@ struct Options {
     /// Use the recorded queries in this directory
     #[arg(long, value_name = "DIR")]
     queries: Option<PathBuf>,
+    /// For the area `growth`: only print the memory of a table
+    #[arg(long, hide = true, num_args = 2, value_names = ["TABLE", "KEYS"])]
+    resident_bytes: Vec<String>,
+    /// For the area `instructions`: only run a contestant
+    #[arg(long, hide = true, num_args = 2, value_names = ["CASE", "CONTESTANT"])]
+    run_contestant: Vec<usize>,
 }
 
 fn main() -> ExitCode {
-    let mut options = Options::parse();
+    match run(Options::parse()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(mut options: Options) -> Result<(), String> {
+    if let [table, keys] = &options.resident_bytes[..] {
+        let keys = keys.parse().map_err(|_| format!("invalid keys {keys:?}: expected a number"))?;
+        println!("{}", growth::resident_bytes(table, keys)?);
+        return Ok(());
+    }
+    if let [case, contestant] = options.run_contestant[..] {
+        return instructions::run_contestant(case, contestant);
+    }
+
     if options.area.is_empty() {
         options.area.extend(AREAS);
     }
@@ -63,13 +87,8 @@ fn main() -> ExitCode {
         rows.extend(found);
     }
 
-    if let Some(path) = options.json
-        && let Err(error) = row::write(&path, &rows)
-    {
-        eprintln!("cannot write {}: {error}", path.display());
-        return ExitCode::FAILURE;
-    }
-    ExitCode::SUCCESS
+    let Some(path) = options.json else { return Ok(()) };
+    row::write(&path, &rows).map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
 fn find(name: &str) -> Result<&'static Area, String> {

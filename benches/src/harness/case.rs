@@ -60,6 +60,25 @@ impl Contestant {
         })
     }
 
+    /// Creates a contestant that makes one call after the other on a tokio runtime.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the runtime cannot be created.
+    pub fn calling(name: &str, call: impl AsyncFn() -> bool + Send + Sync + 'static) -> Self {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let runtime = runtime.expect("a runtime without I/O");
+        Self::looping(name, move |span| {
+            runtime.block_on(async {
+                let mut successes = 0;
+                for _ in span.indices() {
+                    successes += u64::from(call().await);
+                }
+                successes
+            })
+        })
+    }
+
     /// Returns the name shown in the table.
     pub fn name(&self) -> &str {
         &self.name

@@ -26,12 +26,15 @@ pub enum Unit {
     /// Milliseconds.
     #[serde(rename = "ms")]
     Millis,
-    /// Allocated bytes per entry.
+    /// Bytes per entry.
     #[serde(rename = "B/entry")]
     BytesPerEntry,
     /// Allocations per operation.
     #[serde(rename = "allocs/op")]
     AllocationsPerOperation,
+    /// Instructions per operation.
+    #[serde(rename = "instr/op")]
+    InstructionsPerOperation,
     /// The load of the busiest node divided by the mean load.
     #[serde(rename = "peak/avg")]
     PeakToAverage,
@@ -51,6 +54,7 @@ impl Unit {
             Self::Millis => "ms",
             Self::BytesPerEntry => "B/entry",
             Self::AllocationsPerOperation => "allocs/op",
+            Self::InstructionsPerOperation => "instr/op",
             Self::PeakToAverage => "peak/avg",
             Self::Percent => "%",
         }
@@ -189,6 +193,7 @@ mod tests {
             Unit::Millis,
             Unit::BytesPerEntry,
             Unit::AllocationsPerOperation,
+            Unit::InstructionsPerOperation,
             Unit::PeakToAverage,
             Unit::Percent,
         ] {

@@ -6,16 +6,20 @@
 use core::cell::Cell;
 use core::time::Duration;
 use std::io::{self, ErrorKind};
+use std::time::Instant;
 
 use backon::{ExponentialBuilder, Retryable as _};
 use failsafe::futures::CircuitBreaker as _;
 use recloser::{AsyncRecloser, Recloser};
 use tokio::time::timeout;
+use tower::retry::budget::{Budget as _, TpsBudget};
 use voussoir::breaker::{
-    Backoff, BreakerState, CircuitBreaker, CircuitBreakerBuilder, Policy, Retry,
+    Backoff, BreakerState, CircuitBreaker, CircuitBreakerBuilder, Policy, PolicyBuilder, Retry,
+    observe,
 };
 
 use crate::harness::case::{Case, Contestant, Span, Timed};
+use crate::harness::recorder;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 const FIRST_DELAY: Duration = Duration::from_millis(1);
@@ -47,56 +51,101 @@ pub(super) fn failing() -> Case {
     case.denied().into()
 }
 
-fn protected(name: &str, policy: Policy, succeeds: fn(u64) -> bool) -> Timed {
+/// Both sides count each call, and record its latency in a histogram.
+pub(super) fn with_metrics() -> Case {
+    recorder::install();
+    let policy = options(CircuitBreaker::builder()).observer(observe::metrics("server"));
+    let ours = ours(policy.build().expect("the options are valid"), |_| true);
+
+    let calls = metrics::counter!("calls");
+    let latencies = metrics::histogram!("latencies");
+    let call = with_recloser(Some(TpsBudget::default()), |_| true);
+    let peer = Contestant::calling("backon + recloser", async move || {
+        let start = Instant::now();
+        let is_success = call().await;
+        calls.increment(1);
+        latencies.record(start.elapsed());
+        is_success
+    });
+
+    Timed::new("protected call with metrics", ours, vec![peer]).single().into()
+}
+
+/// Users of backon often go without a budget.
+pub(in crate::area) fn against_no_budget() -> Case {
+    let ours = ours(policy(CircuitBreaker::builder()), |_| true);
+    let peer = Contestant::calling("backon + recloser", with_recloser(None, |_| true));
+    Timed::new("protected call, against peers without a budget", ours, vec![peer]).single().into()
+}
+
+/// Says for the number of an attempt whether it succeeds.
+type Succeeds = fn(u64) -> bool;
+
+/// Our policy has a retry budget, so the peers get that of tower.
+fn protected(name: &str, policy: Policy, succeeds: Succeeds) -> Timed {
+    let budget = || Some(TpsBudget::default());
+    let peers = vec![
+        Contestant::calling("backon + recloser", with_recloser(budget(), succeeds)),
+        Contestant::calling("backon + failsafe", with_failsafe(budget(), succeeds)),
+    ];
+    Timed::new(name, ours(policy, succeeds), peers).single()
+}
+
+async fn server(succeeds: Succeeds) -> io::Result<()> {
     thread_local!(static ATTEMPTS: Cell<u64> = const { Cell::new(0) });
-    let server = move || async move {
-        tokio::task::yield_now().await;
-        let attempt = ATTEMPTS.replace(ATTEMPTS.get() + 1);
-        if succeeds(attempt) { Ok(()) } else { Err(io::Error::from(ErrorKind::ConnectionReset)) }
-    };
 
-    let ours = calling("voussoir", async move || policy.call_async(|_| server()).await.is_ok());
+    tokio::task::yield_now().await;
+    let attempt = ATTEMPTS.replace(ATTEMPTS.get() + 1);
+    if succeeds(attempt) { Ok(()) } else { Err(io::Error::from(ErrorKind::ConnectionReset)) }
+}
 
+fn ours(policy: Policy, succeeds: Succeeds) -> Contestant {
+    let call = async move || policy.call_async(|_| server(succeeds)).await.is_ok();
+    Contestant::calling("voussoir", call)
+}
+
+fn with_recloser(budget: Option<TpsBudget>, succeeds: Succeeds) -> impl AsyncFn() -> bool {
+    let breaker = AsyncRecloser::from(Recloser::default());
+    async move || {
+        let has_run = |error: &_| matches!(error, recloser::Error::Inner(_));
+        retry_with_backon(budget.as_ref(), || breaker.call(server(succeeds)), has_run).await
+    }
+}
+
+fn with_failsafe(budget: Option<TpsBudget>, succeeds: Succeeds) -> impl AsyncFn() -> bool {
+    let breaker = failsafe::Config::new().build();
+    async move || {
+        let has_run = |error: &_| matches!(error, failsafe::Error::Inner(_));
+        retry_with_backon(budget.as_ref(), || breaker.call(server(succeeds)), has_run).await
+    }
+}
+
+/// Returns whether an attempt has succeeded within the timeout.
+async fn retry_with_backon<E, F: Future<Output = Result<(), E>>>(
+    budget: Option<&TpsBudget>,
+    attempt: impl FnMut() -> F,
+    has_run: impl Fn(&E) -> bool,
+) -> bool {
     let backoff =
         ExponentialBuilder::new().with_min_delay(FIRST_DELAY).with_max_times(2).with_jitter();
-    let breaker = AsyncRecloser::from(Recloser::default());
-    let recloser = calling("backon + recloser", async move || {
-        let call = (|| breaker.call(server())).retry(backoff);
-        let call = call.when(|error| matches!(error, recloser::Error::Inner(_)));
-        matches!(timeout(TIMEOUT, call).await, Ok(Ok(())))
-    });
+    let may_retry = |error: &E| has_run(error) && budget.is_none_or(TpsBudget::withdraw);
 
-    let breaker = failsafe::Config::new().build();
-    let failsafe = calling("backon + failsafe", async move || {
-        let call = (|| breaker.call(server())).retry(backoff);
-        let call = call.when(|error| matches!(error, failsafe::Error::Inner(_)));
-        matches!(timeout(TIMEOUT, call).await, Ok(Ok(())))
-    });
-
-    Timed::new(name, ours, vec![recloser, failsafe]).single()
+    let result = timeout(TIMEOUT, attempt.retry(backoff).when(may_retry)).await;
+    let is_success = matches!(result, Ok(Ok(())));
+    if is_success && let Some(budget) = budget {
+        budget.deposit();
+    }
+    is_success
 }
 
 fn policy(breaker: CircuitBreakerBuilder) -> Policy {
+    options(breaker).build().expect("the options are valid")
+}
+
+fn options(breaker: CircuitBreakerBuilder) -> PolicyBuilder {
     let backoff = Backoff::exponential(FIRST_DELAY).jitter();
     Policy::builder()
         .timeout(TIMEOUT)
         .retry(Retry::new(backoff).max_attempts(3).idempotent())
         .breaker(breaker)
-        .build()
-        .expect("the options are valid")
-}
-
-/// Makes one call after the other.
-fn calling(name: &str, call: impl AsyncFn() -> bool + Send + Sync + 'static) -> Contestant {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-    let runtime = runtime.expect("a runtime without I/O");
-    Contestant::looping(name, move |span| {
-        runtime.block_on(async {
-            let mut successes = 0;
-            for _ in span.indices() {
-                successes += u64::from(call().await);
-            }
-            successes
-        })
-    })
 }

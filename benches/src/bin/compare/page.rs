@@ -81,6 +81,7 @@ fn with_unit(figure: f64, unit: Unit) -> String {
         }
         Unit::RequestsPerCpuSecond => format!("{} k/s", number(figure / 1e3)),
         Unit::BytesPerEntry => format!("{} bytes", number(figure)),
+        Unit::InstructionsPerOperation => format!("{figure:.0}"),
         Unit::Percent => format!("{}%", number(figure)),
         _ => format!("{} {}", number(figure), unit.text()),
     }
