@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::algorithm::rate::{Rate, constructors};
+use crate::algorithm::state::{Algorithm, Log, State};
 use crate::decision::Decision;
-use crate::rate::{Rate, constructors};
-use crate::state::{Algorithm, Log, State};
 
 /// An exact sliding window: allows `limit` requests in any period, by remembering each request.
 ///
