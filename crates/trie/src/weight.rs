@@ -1,3 +1,7 @@
+//! The weights that order results: plain counts, or scores that `decay` with time.
+
+pub(crate) mod decay;
+
 use std::fmt::Debug;
 
 /// The type of the weights of an index: `u64` for counts, or

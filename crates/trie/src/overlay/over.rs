@@ -1,6 +1,6 @@
 use super::node::Node;
 use super::shadow::Shadow;
-use crate::tree::Tree;
+use crate::format::tree::Tree;
 
 /// The entries over an index, and what they hide of it.
 #[derive(Clone, Copy)]

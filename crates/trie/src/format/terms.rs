@@ -8,13 +8,13 @@
 
 use std::cmp::Reverse;
 
-use crate::bytes::{Packed, bit_width, put_varint, take_varint, u32_at};
 use crate::error::BuildError;
 use crate::fold::Fold;
-use crate::header::{Header, Section, Sections};
-use crate::tree::Tree;
+use crate::format::bytes::{Packed, bit_width, put_varint, take_varint, u32_at};
+use crate::format::header::{Header, Section, Sections};
+use crate::format::tree::Tree;
+use crate::format::{stored, write};
 use crate::words::words;
-use crate::{stored, write};
 
 /// Adds the sections for words to an index.
 pub(crate) fn write<'k>(
