@@ -14,10 +14,10 @@ use http_body::Body;
 use tower::{Service, ServiceExt};
 
 use self::body::SimBody;
-use crate::call::{Call, CallKind};
-use crate::cluster::Cluster;
 use crate::error::ServerError;
-use crate::server::{BoxFuture, Rest, Server};
+use crate::model::call::{Call, CallKind};
+use crate::model::cluster::Cluster;
+use crate::model::server::{BoxFuture, Rest, Server};
 
 const MESSAGE_BYTES: usize = 100;
 

@@ -1,15 +1,20 @@
 //! The properties as functions of the runs of a scenario. The crate page has them as a table.
 //!
+//! `property` names them, and `health` computes how much the healthy servers could have served.
+//!
 //! Never widen a margin without a stated reason.
+
+mod health;
+pub(crate) mod property;
 
 use std::time::Duration;
 
-use crate::baseline;
-use crate::fault::{Fault, FaultKind};
-use crate::health::Healthy;
-use crate::property::{Check, Excuse, Property};
-use crate::run::{Answer, Record, Run};
+use self::health::Healthy;
+use self::property::{Check, Excuse, Property};
+use crate::model::baseline;
+use crate::model::run::{Answer, Record, Run};
 use crate::scenario::Scenario;
+use crate::scenario::fault::{Fault, FaultKind};
 use crate::time::{Period, seconds};
 
 /// Up to this utilization, the healthy servers can take all calls.

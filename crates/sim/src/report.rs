@@ -1,15 +1,22 @@
 //! The result of a scenario, and its table and timeline.
+//!
+//! The reports of many seeds become a `summary`, and those of two clients a `comparison`. `chart`
+//! draws reports and comparisons.
+
+mod chart;
+pub(crate) mod comparison;
+pub(crate) mod summary;
 
 use std::fmt;
 
 use voussoir_core::ConfigError;
 
-use crate::baseline;
-use crate::chart::Chart;
+use self::chart::Chart;
 use crate::judge::Evidence;
-use crate::property::Check;
-use crate::run::{Answer, Run, Totals, part_of};
-use crate::runner::{self, NewClient};
+use crate::judge::property::Check;
+use crate::model::baseline;
+use crate::model::run::{Answer, Run, Totals, part_of};
+use crate::model::runner::{self, NewClient};
 use crate::scenario::Scenario;
 use crate::time::Period;
 

@@ -1,5 +1,15 @@
-//! One outage as plain data.
+//! One outage as plain data, so that it can be printed, shrunk, and played with several clients.
+//!
+//! A scenario has each `fault`, the `membership` changes, and a noisy `neighbor`. `generator` draws
+//! one from a seed, and `ingredient` adds the optional parts. `validate` checks it against the
+//! `limits`, and `text` prints it.
 
+pub(crate) mod fault;
+pub(crate) mod generator;
+pub(crate) mod ingredient;
+pub(crate) mod limits;
+pub(crate) mod membership;
+pub(crate) mod neighbor;
 mod text;
 mod validate;
 
@@ -8,19 +18,19 @@ use std::time::Duration;
 
 use voussoir_core::ConfigError;
 
-use crate::bulkhead::ServerBulkhead;
-use crate::call::{Call, CallKind};
-use crate::cluster::Cluster;
-use crate::comparison::Comparison;
+use self::fault::Fault;
+use self::membership::{Change, ChangeKind};
+use self::neighbor::Neighbor;
 use crate::error::CheckError;
-use crate::fault::Fault;
-use crate::membership::{Change, ChangeKind};
-use crate::neighbor::Neighbor;
-use crate::property::Property;
+use crate::judge::property::Property;
+use crate::model::bulkhead::ServerBulkhead;
+use crate::model::call::{Call, CallKind};
+use crate::model::cluster::Cluster;
+use crate::model::runner;
 use crate::random::{Distribution, Latency};
 use crate::report::Report;
-use crate::runner;
-use crate::summary::Summary;
+use crate::report::comparison::Comparison;
+use crate::report::summary::Summary;
 use crate::time::Period;
 
 /// The default deadline of callers, in timeouts. It leaves time for several attempts and their backoff.

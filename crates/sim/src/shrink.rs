@@ -1,12 +1,12 @@
 //! Simplifies a scenario for as long as it violates the same property.
 
-use crate::call::CallKind;
-use crate::ingredient::Ingredient;
-use crate::property::Property;
+use crate::judge::property::Property;
+use crate::model::call::CallKind;
+use crate::model::runner::NewClient;
 use crate::random::Distribution;
 use crate::report::Report;
-use crate::runner::NewClient;
 use crate::scenario::Scenario;
+use crate::scenario::ingredient::Ingredient;
 use crate::simulation::Simulation;
 
 /// Below this utilization, queues play no role.

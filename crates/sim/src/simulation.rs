@@ -5,19 +5,21 @@ use std::time::Duration;
 
 use voussoir_core::ConfigError;
 
-use crate::call::{Call, CallKind};
-use crate::cluster::Cluster;
-use crate::comparison::Comparison;
 use crate::error::CheckError;
-use crate::fault::FaultKind;
-use crate::ingredient::{self, Ingredient};
-use crate::limits::{self, part_within, within};
-use crate::property::Property;
+use crate::judge::property::Property;
+use crate::model::call::{Call, CallKind};
+use crate::model::cluster::Cluster;
+use crate::model::runner;
 use crate::random::{Distribution, Latency};
 use crate::report::Report;
+use crate::report::comparison::Comparison;
+use crate::report::summary::Summary;
+use crate::scenario::fault::FaultKind;
+use crate::scenario::generator;
+use crate::scenario::ingredient::{self, Ingredient};
+use crate::scenario::limits::{self, part_within, within};
 use crate::scenario::{Quota, Scenario};
-use crate::summary::Summary;
-use crate::{generator, runner, shrink};
+use crate::shrink;
 
 /// A seed then has about two ingredients.
 const USUAL_SHARE: f64 = 1.0 / 6.0;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame};
 
-use crate::server::BoxFuture;
+use crate::model::server::BoxFuture;
 
 /// More than clients usually keep for a retry.
 pub(super) const UPLOAD_BYTES: usize = 100_000;

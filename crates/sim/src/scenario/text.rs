@@ -4,10 +4,10 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Quota, Scenario};
-use crate::bulkhead::ServerBulkhead;
-use crate::fault::Fault;
-use crate::membership::ChangeKind;
+use crate::model::bulkhead::ServerBulkhead;
 use crate::random::Distribution;
+use crate::scenario::fault::Fault;
+use crate::scenario::membership::ChangeKind;
 use crate::time::Period;
 
 /// Writes one line, or with `{:#}` one line for each topic.

@@ -5,10 +5,10 @@ use std::time::Duration;
 use voussoir_core::ConfigError;
 
 use super::Scenario;
-use crate::fault::{Fault, FaultKind};
-use crate::limits::{self, part_within, within};
-use crate::membership::ChangeKind;
-use crate::neighbor::Neighbor;
+use crate::scenario::fault::{Fault, FaultKind};
+use crate::scenario::limits::{self, part_within, within};
+use crate::scenario::membership::ChangeKind;
+use crate::scenario::neighbor::Neighbor;
 use crate::time::{Period, TICK};
 
 impl Scenario {

@@ -2,7 +2,7 @@
 
 use voussoir_breaker::Bulkhead;
 
-use crate::call::Call;
+use crate::model::call::Call;
 use crate::scenario::Scenario;
 
 /// The kind of [`Bulkhead`] that each server of a [`Scenario`] has in front of its workers, for load shedding.

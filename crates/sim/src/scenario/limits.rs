@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use voussoir_core::ConfigError;
 
-use crate::call::CallKind;
-use crate::fault::FaultKind;
+use crate::model::call::CallKind;
 use crate::random::Distribution;
+use crate::scenario::fault::FaultKind;
 use crate::time::TICK;
 
 const TEN_MINUTES: Duration = Duration::from_secs(600);

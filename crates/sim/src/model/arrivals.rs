@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use voussoir_core::internal::Random;
 
-use crate::call::{Call, CallKind};
-use crate::fault::FaultKind;
+use crate::model::call::{Call, CallKind};
 use crate::random::Draw;
 use crate::scenario::Scenario;
+use crate::scenario::fault::FaultKind;
 use crate::time::seconds;
 
 // Good callers and the neighbor have separate random streams, so good calls arrive at the same times with and without

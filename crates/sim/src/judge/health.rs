@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::fault::Fault;
-use crate::membership::{Member, preferred, total_weight};
 use crate::scenario::Scenario;
+use crate::scenario::fault::Fault;
+use crate::scenario::membership::{Member, preferred, total_weight};
 use crate::time::{Period, TICK, seconds};
 
 /// The longest time that a breaker may need to notice the end of an outage.

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::judge::most_by_chance;
-use crate::property::Property;
+use crate::judge::property::Property;
+use crate::model::run::{Answer, Tally, Totals};
 use crate::report::Report;
-use crate::run::{Answer, Tally, Totals};
 
 /// A longer list of seeds is cut off.
 const LISTED_SEEDS: usize = 5;

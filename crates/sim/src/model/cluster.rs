@@ -7,11 +7,11 @@ use std::{fmt, mem};
 
 use parking_lot::Mutex;
 
-use crate::call::Call;
 use crate::error::ServerError;
-use crate::membership::{Change, ChangeKind, Member, preferred};
-use crate::server::Server;
-use crate::world::World;
+use crate::model::call::Call;
+use crate::model::server::Server;
+use crate::model::world::World;
+use crate::scenario::membership::{Change, ChangeKind, Member, preferred};
 
 pub(crate) const LOCAL_ZONE: &str = "local";
 pub(crate) const REMOTE_ZONE: &str = "remote";

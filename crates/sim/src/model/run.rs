@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::call::Call;
+use crate::model::call::Call;
+use crate::model::world::Attempts;
 use crate::time::{Period, nearest_tick, seconds};
-use crate::world::Attempts;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Run {

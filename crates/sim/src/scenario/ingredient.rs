@@ -9,14 +9,14 @@ use std::time::Duration;
 use voussoir_core::ConfigError;
 use voussoir_core::internal::Random;
 
-use crate::bulkhead::ServerBulkhead;
-use crate::call::CallKind;
-use crate::fault::FaultKind;
-use crate::generator::longest_service_time;
-use crate::limits;
-use crate::membership::ChangeKind;
+use crate::model::bulkhead::ServerBulkhead;
+use crate::model::call::CallKind;
 use crate::random::{self, Draw, round_up};
 use crate::scenario::Scenario;
+use crate::scenario::fault::FaultKind;
+use crate::scenario::generator::longest_service_time;
+use crate::scenario::limits;
+use crate::scenario::membership::ChangeKind;
 use crate::simulation::Simulation;
 use crate::time::{TICK, seconds};
 

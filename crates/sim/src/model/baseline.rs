@@ -3,11 +3,11 @@
 use tokio::time::timeout;
 use voussoir_core::internal::Random;
 
-use crate::cluster::Cluster;
-use crate::run::Run;
-use crate::runner;
+use crate::model::cluster::Cluster;
+use crate::model::run::Run;
+use crate::model::runner;
+use crate::model::server::Server;
 use crate::scenario::Scenario;
-use crate::server::Server;
 use crate::time::nearest_tick;
 
 /// Makes one attempt with a timeout, by round robin. It follows the weights and the membership, and uses all zones, but

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 use std::time::Duration;
 
-use crate::run::{Run, Totals};
+use crate::model::run::{Run, Totals};
 use crate::scenario::Scenario;
 use crate::time::Period;
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::call::CallKind;
+use crate::model::call::CallKind;
 use crate::time::Period;
 
 /// A noisy neighbor: a caller that shares your client with the good callers.

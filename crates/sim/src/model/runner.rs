@@ -15,15 +15,15 @@ use tokio::time::{sleep, timeout};
 use voussoir_core::Clock;
 use voussoir_core::internal::Random;
 
-use crate::arrivals::{self, Arrival};
-use crate::call::{Call, CallKind};
-use crate::cluster::Cluster;
-use crate::fault::FaultKind;
+use crate::model::arrivals::{self, Arrival};
+use crate::model::call::{Call, CallKind};
+use crate::model::cluster::Cluster;
+use crate::model::run::{Answer, Record, Run};
+use crate::model::world::World;
 use crate::random::{self, Draw};
-use crate::run::{Answer, Record, Run};
 use crate::scenario::Scenario;
+use crate::scenario::fault::FaultKind;
 use crate::time::{TICK, nearest_tick};
-use crate::world::World;
 
 /// After the start of the last call, calls have this long to end, or as long as `PATIENT_TIMEOUTS` timeouts if that is longer.
 const LAST_WAIT: Duration = Duration::from_secs(600);

@@ -14,14 +14,14 @@ use tokio::time::{sleep, timeout};
 use voussoir_breaker::BulkheadPermit;
 use voussoir_core::internal::Random;
 
-use crate::call::{Call, CallKind};
-use crate::cluster::{LOCAL_ZONE, REMOTE_ZONE};
 use crate::error::ServerError;
-use crate::fault::FaultKind;
-use crate::membership::Member;
+use crate::model::call::{Call, CallKind};
+use crate::model::cluster::{LOCAL_ZONE, REMOTE_ZONE};
+use crate::model::world::{Machine, World};
 use crate::random;
+use crate::scenario::fault::FaultKind;
+use crate::scenario::membership::Member;
 use crate::time::{TICK, nearest_tick, seconds};
-use crate::world::{Machine, World};
 
 /// Servers ignore further attempts of a call. A client that retries without a delay would otherwise stop the clock.
 const MAX_ATTEMPTS: u32 = 1_000;

@@ -3,10 +3,10 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use crate::chart::{Chart, Overview};
-use crate::property::Property;
+use crate::judge::property::Property;
 use crate::report::Report;
-use crate::summary::{Summary, compare_failures, list, verdict, write_table};
+use crate::report::chart::{Chart, Overview};
+use crate::report::summary::{Summary, compare_failures, list, verdict, write_table};
 
 /// How two clients did in the same scenarios, with the same calls.
 ///
