@@ -3,7 +3,7 @@
 mod auto_traits;
 mod clocks;
 mod duration;
+mod failure_detector;
 mod failure_window;
 mod observer;
 mod real_clock;
-mod silence;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use voussoir_core::Nanos;
-use voussoir_core::internal::Silence;
+use voussoir_core::internal::FailureDetector;
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -12,27 +12,27 @@ const HOUR: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone)]
 struct Server {
-    silence: Silence,
+    detector: FailureDetector,
     now: Nanos,
 }
 
 impl Server {
     fn new() -> Self {
-        Self { silence: Silence::default(), now: Nanos::from_secs(1_000_000) }
+        Self { detector: FailureDetector::default(), now: Nanos::from_secs(1_000_000) }
     }
 
     fn succeed(&mut self, calls: u32, gap: Duration) {
         for _ in 0..calls {
             self.now = self.now.saturating_add(gap);
-            self.silence.success(self.now);
+            self.detector.success(self.now);
         }
     }
 
     /// Returns how long an outage that begins now would go unnoticed.
     fn detection_time(&self) -> Duration {
-        let mut silence = self.silence.clone();
+        let mut detector = self.detector.clone();
         let mut times = (0..).map(|step| step * 100 * MS);
-        times.find(|time| silence.failure(self.now.saturating_add(*time)) > 0).unwrap()
+        times.find(|time| detector.failure(self.now.saturating_add(*time)) > 0).unwrap()
     }
 }
 
@@ -50,22 +50,22 @@ fn successes_are_overdue_after_six_gaps_but_at_least_a_second() {
 #[test]
 fn a_success_or_a_restart_ends_the_streak() {
     let at = Nanos::from_secs;
-    let mut silence = Silence::default();
-    (0..100).for_each(|_| silence.success(at(0)));
-    assert_eq!([0, 0, 9].map(|time| silence.failure(at(time))), [0, 0, 3]);
+    let mut detector = FailureDetector::default();
+    (0..100).for_each(|_| detector.success(at(0)));
+    assert_eq!([0, 0, 9].map(|time| detector.failure(at(time))), [0, 0, 3]);
 
-    silence.success(at(10));
-    assert_eq!([20, 29].map(|time| silence.failure(at(time))), [0, 2]);
+    detector.success(at(10));
+    assert_eq!([20, 29].map(|time| detector.failure(at(time))), [0, 2]);
 
-    silence.restart();
-    assert_eq!([30, 39].map(|time| silence.failure(at(time))), [0, 2]);
+    detector.restart();
+    assert_eq!([30, 39].map(|time| detector.failure(at(time))), [0, 2]);
 }
 
 /// One client fails all the time, and another one calls rarely.
 #[test]
 fn the_wait_for_the_first_success_counts_as_a_gap_until_there_are_more() {
     let mut server = Server::new();
-    server.silence.failure(server.now);
+    server.detector.failure(server.now);
     server.succeed(1, 5 * SECOND);
     assert_eq!(server.detection_time(), 30 * SECOND);
 

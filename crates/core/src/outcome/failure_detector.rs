@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use crate::Nanos;
 
-/// The shortest silence that is an outage. A shorter one can have a single cause, such as a closed connection.
+/// The shortest time without a success that is an outage. A shorter one can have a single cause,
+/// such as a closed connection.
 const MIN_OUTAGE: f64 = 1.0;
 
 /// Successes are overdue after this many usual gaps. With random arrivals, the usual gap is twice the mean gap, and
@@ -26,9 +27,10 @@ const MIN_MEMORY: f64 = 2.0;
 /// A quiet server needs a longer memory, because a single gap says little.
 const MEMORY_GAPS: f64 = 8.0;
 
-/// The calls to one server since its last success, and how often it usually succeeds.
+/// An accrual failure detector for one server. It tracks the calls since the last success, and how
+/// often the server usually succeeds.
 #[derive(Clone, Debug, Default)]
-pub struct Silence {
+pub struct FailureDetector {
     /// The last success. Before the first one, this is the end of the first call: that success may be the answer to the
     /// only good call among many bad ones, so the wait for it counts as a gap.
     gap_start: Option<Nanos>,
@@ -46,7 +48,7 @@ struct Streak {
     start: Nanos,
 }
 
-impl Silence {
+impl FailureDetector {
     /// Records a success.
     pub fn success(&mut self, now: Nanos) {
         if let Some(since) = self.gap_start {
@@ -68,8 +70,8 @@ impl Silence {
         let streak = self.streak.get_or_insert(Streak { calls: 0, start: now });
         streak.calls = streak.calls.saturating_add(1);
 
-        let silence = now.saturating_duration_since(streak.start).as_secs_f64();
-        if silence >= overdue_after { streak.calls } else { 0 }
+        let streak_time = now.saturating_duration_since(streak.start).as_secs_f64();
+        if streak_time >= overdue_after { streak.calls } else { 0 }
     }
 
     /// Returns whether a success at `now` would change no later answer, because it only repeats the last one.
