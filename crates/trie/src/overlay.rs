@@ -5,8 +5,8 @@ pub(crate) mod fuzzy;
 mod inner;
 pub(crate) mod leaf;
 pub(crate) mod node;
-pub(crate) mod over;
 pub(crate) mod shadow;
+pub(crate) mod view;
 
 use crate::fold::Fold;
 use crate::hit::{Hit, Query, Source};

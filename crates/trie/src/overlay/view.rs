@@ -2,15 +2,15 @@ use super::node::Node;
 use super::shadow::Shadow;
 use crate::format::tree::Tree;
 
-/// The entries over an index, and what they hide of it.
+/// An overlay as a query reads it: its entries, and which strings of the index they hide.
 #[derive(Clone, Copy)]
-pub(crate) struct Over<'a> {
+pub(crate) struct OverlayView<'a> {
     pub(crate) root: &'a Node,
     /// The hidden ranks, and the epoch of the entries.
     pub(crate) shadow: (&'a Shadow, u64),
 }
 
-impl Over<'_> {
+impl OverlayView<'_> {
     /// Returns whether a string of the index below was changed or deleted.
     #[inline]
     pub(crate) fn hides(&self, tree: Tree<'_>, rank: u32) -> bool {
