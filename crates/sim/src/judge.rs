@@ -12,7 +12,7 @@ use std::time::Duration;
 use self::health::Healthy;
 use self::property::{Check, Excuse, Property};
 use crate::model::baseline;
-use crate::model::run::{Answer, Record, Run};
+use crate::model::run::{CallResult, Record, Run};
 use crate::scenario::Scenario;
 use crate::scenario::fault::{Fault, FaultKind};
 use crate::time::{Period, seconds};
@@ -73,7 +73,8 @@ impl Evidence<'_> {
     }
 
     fn recovery(&self) -> Check {
-        let missing = self.client.count(Answer::Missing).max(self.calm.count(Answer::Missing));
+        let missing =
+            self.client.count(CallResult::Missing).max(self.calm.count(CallResult::Missing));
         if missing > 0 {
             return never(Property::Recovery, missing);
         }
@@ -177,7 +178,7 @@ impl Evidence<'_> {
         let trouble = self.scenario.trouble();
         let records = || self.client.records.iter().filter(|record| trouble.contains(record.at));
         let failed_retries = |record: &Record| {
-            let useful = 1 + u32::from(record.answer == Answer::Success);
+            let useful = 1 + u32::from(record.result == CallResult::Success);
             f64::from(record.attempts.sent.saturating_sub(useful))
         };
 

@@ -15,7 +15,7 @@ use self::chart::Chart;
 use crate::judge::Evidence;
 use crate::judge::property::Check;
 use crate::model::baseline;
-use crate::model::run::{Answer, Run, Totals, part_of};
+use crate::model::run::{CallResult, Run, Totals, part_of};
 use crate::model::runner::{self, NewClient};
 use crate::scenario::Scenario;
 use crate::time::Period;
@@ -109,8 +109,8 @@ impl Report {
             lines.push(format!("all {} properties that apply hold", self.checks.len()));
         }
 
-        for (answer, text) in Answer::ODD {
-            let count = self.client.count(answer);
+        for (result, text) in CallResult::ODD {
+            let count = self.client.count(result);
             if count > 0 {
                 lines.push(format!("note: {count} calls {text}"));
             }

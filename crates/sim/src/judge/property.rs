@@ -113,8 +113,13 @@ impl fmt::Display for Check {
     }
 }
 
-/// A situation in which retries, breakers, and balancers cannot hold a property. Reports show it, but checks pass.
+/// The reason why a scenario is exempt from a [`Property`]: its servers are overloaded in a way
+/// that retries, breakers, and balancers cannot repair.
+///
+/// A [`Check`] whose count is too high is no violation if it has an excuse. Reports show such a
+/// check as "excused", and the scenario passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(alias = "exemption")]
 #[non_exhaustive]
 pub enum Excuse {
     /// The healthy servers would be more than 90% busy, and do not shed load. Any failover overloads them (a cascading

@@ -19,14 +19,14 @@ pub(crate) struct Run {
 pub(crate) struct Record {
     pub(crate) call: Call,
     pub(crate) at: Duration,
-    pub(crate) answer: Answer,
+    pub(crate) result: CallResult,
     pub(crate) latency: Duration,
     pub(crate) attempts: Attempts,
 }
 
-/// What the client told the caller.
+/// How a call ended for its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum CallResult {
     Success,
     Failure,
     /// The success came after the caller's deadline.
@@ -37,7 +37,7 @@ pub(crate) enum Answer {
     Missing,
 }
 
-impl Answer {
+impl CallResult {
     /// The failures that a client does not report as such, each with the end of a sentence about their calls.
     pub(crate) const ODD: [(Self, &str); 3] = [
         (Self::LateSuccess, "succeeded after the caller's `deadline`, and count as failed"),
@@ -92,7 +92,7 @@ pub(crate) struct Tally {
 impl Tally {
     pub(crate) fn add(&mut self, record: &Record) {
         self.sums.calls += 1;
-        self.sums.failed += u64::from(record.answer != Answer::Success);
+        self.sums.failed += u64::from(record.result != CallResult::Success);
         self.sums.attempts += u64::from(record.attempts.sent);
         self.sums.retried += u64::from(record.attempts.sent > 1);
         self.sums.waited += record.latency;
@@ -134,9 +134,9 @@ impl Run {
         parts.iter().map(Tally::totals).collect()
     }
 
-    /// Counts the calls with this answer, including those of a noisy neighbor.
-    pub(crate) fn count(&self, answer: Answer) -> usize {
-        self.records.iter().filter(|record| record.answer == answer).count()
+    /// Counts the calls with this result, including those of a noisy neighbor.
+    pub(crate) fn count(&self, result: CallResult) -> usize {
+        self.records.iter().filter(|record| record.result == result).count()
     }
 
     /// Returns the calls of good callers.

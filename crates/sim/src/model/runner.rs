@@ -18,7 +18,7 @@ use voussoir_core::internal::Random;
 use crate::model::arrivals::{self, Arrival};
 use crate::model::call::{Call, CallKind};
 use crate::model::cluster::Cluster;
-use crate::model::run::{Answer, Record, Run};
+use crate::model::run::{CallResult, Record, Run};
 use crate::model::world::World;
 use crate::random::{self, Draw};
 use crate::scenario::Scenario;
@@ -226,18 +226,18 @@ impl Callers {
             let answer = answers[index];
             let attempts = *self.world.ledger[call.id].lock();
             let latency = answer.map_or(now, |(_, at)| at).saturating_sub(at);
-            let answer = match answer {
+            let result = match answer {
                 Some((true, _)) if !attempts.has_succeeded && !has_cache => {
-                    Answer::UnfoundedSuccess
+                    CallResult::UnfoundedSuccess
                 }
                 Some((true, _)) if call.kind.is_good() && nearest_tick(latency) > deadline => {
-                    Answer::LateSuccess
+                    CallResult::LateSuccess
                 }
-                Some((true, _)) => Answer::Success,
-                Some((false, _)) => Answer::Failure,
-                None => Answer::Missing,
+                Some((true, _)) => CallResult::Success,
+                Some((false, _)) => CallResult::Failure,
+                None => CallResult::Missing,
             };
-            Record { call, at, answer, latency, attempts }
+            Record { call, at, result, latency, attempts }
         });
         records.collect()
     }

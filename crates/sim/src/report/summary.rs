@@ -6,7 +6,7 @@ use std::fmt;
 
 use crate::judge::most_by_chance;
 use crate::judge::property::Property;
-use crate::model::run::{Answer, Tally, Totals};
+use crate::model::run::{CallResult, Tally, Totals};
 use crate::report::Report;
 
 /// A longer list of seeds is cut off.
@@ -42,8 +42,8 @@ pub struct Summary {
     properties: BTreeMap<Property, PropertyCounts>,
     allowed: BTreeSet<Property>,
     violating_seeds: Vec<u64>,
-    /// The number of calls for each of [`Answer::ODD`].
-    odd_answers: [usize; Answer::ODD.len()],
+    /// The number of calls for each of [`CallResult::ODD`].
+    odd_results: [usize; CallResult::ODD.len()],
 }
 
 /// In how many scenarios of a [`Summary`] one [`Property`] was checked, and with which results.
@@ -64,8 +64,8 @@ impl Summary {
         self.scenarios += 1;
         report.client.good().for_each(|record| self.client.add(record));
         report.baseline.good().for_each(|record| self.baseline.add(record));
-        for (count, (answer, _)) in self.odd_answers.iter_mut().zip(Answer::ODD) {
-            *count += report.client.count(answer);
+        for (count, (result, _)) in self.odd_results.iter_mut().zip(CallResult::ODD) {
+            *count += report.client.count(result);
         }
 
         for check in report.checks() {
@@ -133,7 +133,7 @@ impl Summary {
                 "\nnote: {client} never retried, so no retry was tested; a `Policy` needs `Retry::idempotent`"
             )?;
         }
-        for (count, (_, text)) in self.odd_answers.into_iter().zip(Answer::ODD) {
+        for (count, (_, text)) in self.odd_results.into_iter().zip(CallResult::ODD) {
             if count > 0 {
                 write!(f, "\nnote: {count} calls of {client} {text}")?;
             }
