@@ -22,7 +22,7 @@ pub(crate) struct Proxy {
 
 #[derive(Clone, Copy)]
 enum Fault {
-    Silence,
+    DropSilently,
     LoseReply,
 }
 
@@ -36,7 +36,7 @@ impl Proxy {
         let proxy = Self {
             port: listener.local_addr().unwrap().port(),
             target: Arc::new(AtomicU16::new(target)),
-            fault: watch::Sender::new(Fault::Silence),
+            fault: watch::Sender::new(Fault::DropSilently),
         };
 
         let target = Arc::clone(&proxy.target);
@@ -65,7 +65,7 @@ impl Proxy {
 
     /// Stops all open connections without closing them, as a NAT gateway does that has forgotten them.
     pub(crate) fn drop_silently(&self) {
-        self.fault.send_replace(Fault::Silence);
+        self.fault.send_replace(Fault::DropSilently);
     }
 
     /// Closes each open connection instead of forwarding its next reply. So the server has run the call.
@@ -94,7 +94,7 @@ async fn forward(
     // The fault that has happened since this connection was opened.
     let current = || fault.has_changed().unwrap_or(false).then(|| *fault.borrow());
     let stay_silent = async || {
-        if let Some(Fault::Silence) = current() {
+        if let Some(Fault::DropSilently) = current() {
             std::future::pending::<()>().await;
         }
     };
