@@ -17,7 +17,7 @@ use super::fetch::{Fetch, is_outage};
 use super::flights::{Member, NextStep, Terms};
 use super::rules::directive;
 use super::store::Lookup;
-use super::{Answer, CacheLayer, from_cache};
+use super::{CacheLayer, ResponseResult, from_cache};
 
 /// The range of the default soft timeout. It ends below the common timeout of 5 s, which the layer may not know of.
 const SHORTEST_PATIENCE: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ impl Miss {
         mut self,
         service: S,
         request: Request<A>,
-    ) -> Answer<B, S::Error>
+    ) -> ResponseResult<B, S::Error>
     where
         S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
         A: Send + 'static,

@@ -15,8 +15,8 @@ use voussoir_core::ManualClock;
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
 use voussoir_tower::{BulkheadLayer, HeaderStyle, RateLimitLayer, Refusal, TimeoutLayer};
 
-type Hello = tower::util::ServiceFn<fn(Request<()>) -> Answer>;
-type Answer = std::future::Ready<Result<Response<()>, Infallible>>;
+type Hello = tower::util::ServiceFn<fn(Request<()>) -> HelloFuture>;
+type HelloFuture = std::future::Ready<Result<Response<()>, Infallible>>;
 
 /// Returns the output of a future that yields at most once.
 fn poll_twice<F: Future>(future: F) -> F::Output {

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use tokio::time::sleep;
 use voussoir_tower::CacheLayer;
 
-use super::origin::{Answer, parse, read, reply};
+use super::origin::{FullResponse, parse, read, reply};
 use crate::support::serve;
 
 /// A process of nginx or Varnish.
@@ -86,7 +86,7 @@ pub(super) async fn forward(to: SocketAddr, mut request: Request) -> http::Respo
     client.request(request).await.map_or_else(|_| reply(502, "", ""), |it| it.map(Body::new))
 }
 
-async fn get(from: SocketAddr, path: &str, headers: &str) -> Answer {
+async fn get(from: SocketAddr, path: &str, headers: &str) -> FullResponse {
     let mut request = Request::get(path).body(Body::empty()).unwrap();
     *request.headers_mut() = parse(&format!("host: shop.example | {headers}"));
     read(forward(from, request).await.map(Into::into)).await
