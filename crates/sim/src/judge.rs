@@ -37,7 +37,7 @@ impl Evidence<'_> {
     pub(crate) fn checks(&self) -> Vec<Check> {
         let healthy = self.scenario.fewest_healthy();
 
-        // This rate costs further runs.
+        // The unavoidable failure rate takes more runs, so compute it only if a property needs it.
         let is_promised = |property| !self.scenario.allow.contains(&property);
         let unavoidable = healthy
             .as_ref()
