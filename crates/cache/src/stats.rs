@@ -36,7 +36,7 @@ impl CacheStats {
     /// Returns the share of reads that found a value, or 0 before the first read.
     ///
     /// ```
-    /// # mod voussoir { pub mod cache { pub use voussoir_cache::*; } }
+    /// # mod voussoir { pub use voussoir_cache as cache; }
     /// use voussoir::cache::Cache;
     ///
     /// let cache = Cache::<u8, u8>::new(10);

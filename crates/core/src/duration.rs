@@ -5,7 +5,7 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! # mod voussoir { pub use voussoir_core::{self as time, *}; }
+//! # mod voussoir { pub use voussoir_core::duration; }
 //! use voussoir::duration;
 //!
 //! assert_eq!(duration::parse("1m30s")?, Duration::from_secs(90));

@@ -12,7 +12,7 @@ use crate::duration;
 ///
 /// ```
 /// use std::time::Duration;
-/// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+/// # mod voussoir { pub use voussoir_core as time; }
 /// use voussoir::time::Nanos;
 ///
 /// let start = Nanos::from_secs(10);
@@ -59,7 +59,7 @@ impl Nanos {
     /// [`Nanos::ZERO`], and times after 2554 become [`Nanos::MAX`].
     ///
     /// ```
-    /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+    /// # mod voussoir { pub use voussoir_core as time; }
     /// use std::time::{Duration, UNIX_EPOCH};
     /// use voussoir::time::Nanos;
     ///

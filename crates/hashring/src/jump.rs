@@ -13,7 +13,7 @@ use crate::node_table::NodeTable;
 /// The algorithm is from Lamping and Veach, "A fast, minimal memory, consistent hash algorithm" (2014).
 ///
 /// ```
-/// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
+/// # mod voussoir { pub use voussoir_hashring as hashring; }
 /// use voussoir::hashring::Jump;
 ///
 /// let three = Jump::new(["shard-0", "shard-1", "shard-2"])?;

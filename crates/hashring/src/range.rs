@@ -42,7 +42,7 @@ impl HashRange {
     /// `(hash ^ (1 << 63)).cast_signed()`, which keeps their order.
     ///
     /// ```
-    /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
+    /// # mod voussoir { pub use voussoir_hashring as hashring; }
     /// use std::collections::BTreeMap;
     /// use voussoir::hashring::Ring;
     ///

@@ -14,7 +14,7 @@ pub(super) type NamedObserver = internal::Observer<dyn Fn(&str, &BreakerEvent) +
 /// configuration file:
 ///
 /// ```
-/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
 /// # #[cfg(feature = "serde")] {
 /// let options: voussoir::breaker::PolicyRegistryBuilder = toml::from_str(
 ///     r#"

@@ -25,7 +25,7 @@ const YIELDS_PER_STEP: u32 = 128;
 ///
 /// ```
 /// use std::time::Duration;
-/// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+/// # mod voussoir { pub use voussoir_core as time; }
 /// use voussoir::time::{Clock, ManualClock, Nanos};
 ///
 /// # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), tokio::task::JoinError> {
@@ -77,7 +77,7 @@ impl ManualClock {
     ///
     /// ```
     /// use std::time::Duration;
-    /// # mod voussoir { pub use voussoir_core::{self as time, *}; }
+    /// # mod voussoir { pub use voussoir_core as time; }
     /// use voussoir::time::{Clock, ManualClock, Nanos};
     ///
     /// # #[tokio::main(flavor = "current_thread")] async fn main() {

@@ -15,7 +15,7 @@ impl Ring {
     /// Returns an error if the rings have different layouts, because their hashes cannot be compared.
     ///
     /// ```
-    /// # mod voussoir { pub mod hashring { pub use voussoir_hashring::*; } }
+    /// # mod voussoir { pub use voussoir_hashring as hashring; }
     /// use voussoir::hashring::Ring;
     ///
     /// let three = Ring::builder().nodes(["a", "b", "c"]).build()?;

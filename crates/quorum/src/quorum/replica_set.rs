@@ -9,7 +9,7 @@ use crate::ConfigError;
 /// these numbers; a [`ReplicaPlan`](crate::ReplicaPlan) maps them to nodes.
 ///
 /// ```
-/// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
+/// # mod voussoir { pub use voussoir_quorum as quorum; }
 /// use voussoir::quorum::ReplicaSet;
 ///
 /// let acked = ReplicaSet::from([0, 2]);

@@ -40,7 +40,7 @@ pub struct Member<N> {
 /// with its own failure detector.
 ///
 /// ```
-/// # mod voussoir { pub mod quorum { pub use voussoir_quorum::*; } }
+/// # mod voussoir { pub use voussoir_quorum as quorum; }
 /// use voussoir::quorum::{MemberState, View};
 ///
 /// let mut view = View::new();

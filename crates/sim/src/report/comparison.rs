@@ -14,7 +14,7 @@ use crate::report::summary::{Summary, compare_failures, list, verdict, write_tab
 /// the current client.
 ///
 /// ```
-/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } }
+/// # mod voussoir { pub use voussoir_breaker as breaker; }
 /// use std::time::Duration;
 /// use voussoir::breaker::{Policy, Retry};
 /// use voussoir_sim::{CallKind, Cluster, FaultKind, Simulation};

@@ -20,7 +20,7 @@ use crate::response_future::ResponseFuture;
 /// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request builder.
 ///
 /// ```no_run
-/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// # mod voussoir { pub use voussoir_breaker as breaker; pub use voussoir_tower as tower; }
 /// use std::time::Duration;
 /// use http::Request;
 /// use reqwest::{Body, Client};

@@ -8,7 +8,7 @@ use http::{Request, Response};
 /// ```
 /// use axum::response::{IntoResponse, Response};
 /// use axum::{Extension, http::StatusCode};
-/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// # mod voussoir { pub use voussoir_tower as tower; }
 /// use voussoir::tower::NoEffect;
 ///
 /// # struct Transaction;

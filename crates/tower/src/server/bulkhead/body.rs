@@ -14,7 +14,7 @@ pin_project! {
     ///
     /// ```
     /// use axum::{Extension, body::Body};
-    /// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+    /// # mod voussoir { pub use voussoir_tower as tower; }
     /// use voussoir::tower::{PermitBody, RequestPermit};
     ///
     /// # fn stream_all_rows() -> Body { Body::empty() }

@@ -12,7 +12,7 @@ use voussoir_breaker::BulkheadPermit;
 ///
 /// ```
 /// use axum::{Extension, Router, routing::get};
-/// # mod voussoir { pub mod breaker { pub use voussoir_breaker::*; } pub mod tower { pub use voussoir_tower::*; } }
+/// # mod voussoir { pub use voussoir_breaker as breaker; pub use voussoir_tower as tower; }
 /// use voussoir::breaker::Bulkhead;
 /// use voussoir::tower::{BulkheadLayer, RequestPermit};
 ///

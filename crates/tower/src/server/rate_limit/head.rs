@@ -16,7 +16,7 @@ const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').
 /// the [`Parts`] of `http` 1, you can also pass those.
 ///
 /// ```
-/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
+/// # mod voussoir { pub use voussoir_tower as tower; }
 /// use voussoir::tower::RequestHead;
 ///
 /// let head = RequestHead::new("POST", "/login?next=/")
