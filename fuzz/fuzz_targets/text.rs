@@ -10,7 +10,6 @@ use voussoir::breaker::Backoff;
 use voussoir::idgen::{Base62, SnowflakeId, worker_of_host};
 use voussoir::quorum::{HlcTime, VectorClock};
 use voussoir::ratelimit::Limit;
-use voussoir::tower::{PathPattern, path_readings};
 
 fn round_trip<T>(text: &str, position: impl Fn(&T::Err) -> usize, end: usize)
 where
@@ -37,7 +36,6 @@ fn unique<T, E>(text: &str, parsed: Result<T, E>, display: impl Fn(T) -> String)
 libfuzzer_sys::fuzz_target!(|text: &str| {
     let characters = text.chars().count();
     round_trip::<Limit>(text, column, characters);
-    round_trip::<PathPattern>(text, column, characters);
     round_trip::<Backoff>(text, column, text.split_whitespace().count());
     match voussoir::duration::parse(text) {
         Ok(duration) => {
@@ -45,12 +43,6 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
             assert_eq!(voussoir::duration::parse(&text), Ok(duration));
         }
         Err(error) => assert!((1..=characters + 1).contains(&column(&error))),
-    }
-    if let Ok(pattern) = text.parse::<PathPattern>() {
-        assert!(pattern.matches(text));
-    }
-    if let Some(mut readings) = path_readings(text) {
-        assert_eq!(readings.next().as_deref(), Some(text));
     }
 
     unique(text, text.parse::<HlcTime>(), |time| time.to_string());

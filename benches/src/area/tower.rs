@@ -22,7 +22,7 @@ use tower::{Layer, Service, service_fn};
 use tower_governor::GovernorLayer;
 use tower_governor::governor::GovernorConfigBuilder;
 use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
-use voussoir::tower::{HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
+use voussoir::tower::{HeaderStyle, RateLimitLayer};
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Span, Timed};
@@ -38,8 +38,6 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         rate_limit_headers().into(),
         limited_ipv6_request(inputs).into(),
         refused_request().into(),
-        rules(1).into(),
-        rules(100).into(),
         headers().into(),
     ];
     cases.extend(bulkhead::cases());
@@ -77,21 +75,6 @@ fn rate_limit_headers() -> Timed {
     let governor = layered("tower_governor", &GovernorLayer::new(governor));
     let ours = layered("voussoir", &RateLimitLayer::new(RateLimiter::new(PLENTY)));
     Timed::new("rate limit with headers", ours, vec![governor])
-        .floor(Floor::Custom(checked_by_hand))
-        .single()
-}
-
-/// Rules for the paths of an API, of which the last one matches. No other crate has rules.
-fn rules(count: usize) -> Timed {
-    let paths =
-        (1..count).map(|number| format!("/api/resource-{number}/{{id}}")).chain(["/".to_owned()]);
-    let rules = paths.map(|path| {
-        Rule::new(&path, PLENTY.into(), RuleKey::client()).path(path.parse().expect("a pattern"))
-    });
-    let set = RuleSet::new(RuleOrder::FirstMatch, rules).expect("the rules are valid");
-    let rules = Rules::new(set, |rule| Ok(RateLimiter::new(rule.plan()))).expect("no errors");
-    let ours = layered("voussoir", &RateLimitLayer::by_rules(rules));
-    Timed::new(format!("rules, the last of {count} matches"), ours, Vec::new())
         .floor(Floor::Custom(checked_by_hand))
         .single()
 }

@@ -10,8 +10,5 @@ pub(crate) mod idempotency;
 pub(crate) mod no_effect;
 pub(crate) mod rate_limit;
 pub(crate) mod refusal;
-#[cfg(feature = "rules")]
-pub(crate) mod rules;
 mod slots;
 pub(crate) mod timeout;
-mod utf8;

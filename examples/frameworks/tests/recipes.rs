@@ -6,10 +6,8 @@ use std::time::{Duration, Instant};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket};
-use voussoir::ratelimit::{ManualClock, RateLimiter};
-use voussoir::tower::{
-    ClientSource, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules, TrustedProxies,
-};
+use voussoir::ratelimit::{Limit, ManualClock, Plan, RateLimiter};
+use voussoir::tower::{ClientSource, RateLimitLayer, TrustedProxies};
 use voussoir_frameworks::{with_poem, with_rocket, with_salvo};
 
 const PROXY: &str = "127.0.0.1";
@@ -92,19 +90,17 @@ async fn rocket() {
     limits_requests(address.await.unwrap(), &HANDLED).await;
 }
 
-/// Returns limits whose clock stands still.
+/// Returns limits whose clock stands still. All paths but `/spaced` have the plan `login`.
 fn limits() -> RateLimitLayer {
-    let rule = |name: &str, limit: &str| {
-        let path = format!("/{name}").parse().unwrap();
-        Rule::new(name, limit.parse().unwrap(), RuleKey::client()).method("GET").path(path)
-    };
-    let rules = [rule("login", "2/min"), rule("spaced", "leaky 5/s queue 1")];
-    let rules = Rules::new(RuleSet::new(RuleOrder::FirstMatch, rules).unwrap(), |rule| {
-        RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
-    });
+    let plan = |name: &str, limit: &str| Plan::new(name, limit.parse::<Limit>().unwrap());
+    let limiter = RateLimiter::builder(plan("login", "2/min"))
+        .plan(plan("/spaced", "leaky 5/s queue 1"))
+        .clock(&ManualClock::new());
 
     let clients = ClientSource::new(TrustedProxies::networks([PROXY.parse().unwrap()]));
-    RateLimitLayer::by_rules(rules.unwrap()).clients(clients)
+    RateLimitLayer::new(limiter.build().unwrap())
+        .plan(|request| Some(request.uri.path()))
+        .clients(clients)
 }
 
 fn handle(handled: &AtomicU32) -> &'static str {

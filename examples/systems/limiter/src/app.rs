@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use common::Error;
 use prometheus_client::registry::Registry;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
-use voussoir::tower::{ClientSource, RateLimitLayer};
+use voussoir::tower::ClientSource;
 
 use crate::backend::Backend;
 use crate::options::Options;
@@ -16,11 +16,9 @@ use crate::throttle::Throttle;
 pub(crate) struct App {
     pub(crate) backend: Backend,
     pub(crate) rule_file: RuleFile,
-    /// Applies the rules of the file.
-    pub(crate) limits: RateLimitLayer,
     pub(crate) throttle: Throttle,
     pub(crate) pipelines: Pipelines,
-    clients: ClientSource,
+    pub(crate) clients: ClientSource,
     /// Any untrusted client can cause a warning, so warnings are rate limited.
     warnings: RateLimiter,
 }
@@ -32,7 +30,6 @@ impl App {
         let clients = options.server.clients();
 
         Ok(Self {
-            limits: RateLimitLayer::by_rules(rule_file.rules.clone()).clients(clients.clone()),
             throttle: Throttle::new(&backend)?,
             pipelines: Pipelines::new(&backend),
             // A wrong setup affects each request, which must not flood the log.

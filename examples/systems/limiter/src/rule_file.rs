@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 
 use common::Error;
 use parking_lot::Mutex;
-use voussoir::tower::{Rule, RuleSet, Rules};
 
 use crate::backend::Backend;
+use crate::rules::{Rule, RuleSet, Rules};
 
 /// The name under which all nodes count the rules in Redis.
 const LIMITER_NAME: &str = "rules";

@@ -4,8 +4,6 @@ use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, Request, Uri};
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 
-use crate::server::utf8::escape_invalid_utf8;
-
 /// The bytes that proxies pass on in a target, but that [`Uri`] refuses or cuts off.
 const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').add(b'>').add(b'`');
 
@@ -27,8 +25,6 @@ const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').
 #[derive(Clone, Debug)]
 pub struct RequestHead {
     pub(super) parts: Parts,
-    /// As the client wrote it, which `parts` cannot always hold.
-    pub(super) path: String,
     pub(super) is_valid: bool,
 }
 
@@ -49,7 +45,7 @@ impl RequestHead {
         parts.method = method.unwrap_or_default();
         parts.uri = uri.unwrap_or_default();
 
-        Self { parts, path: path_of(&escape_invalid_utf8(target)).to_owned(), is_valid }
+        Self { parts, is_valid }
     }
 
     /// Adds headers. Pass all of them, with repeated headers in the order of the request: only the last
@@ -95,18 +91,7 @@ impl RequestHead {
 
 impl From<Parts> for RequestHead {
     fn from(parts: Parts) -> Self {
-        Self { path: parts.uri.path().to_owned(), parts, is_valid: true }
-    }
-}
-
-/// Returns the path of a valid target. A `#` stays, because not all servers cut the path there.
-fn path_of(target: &str) -> &str {
-    let target = target.split_once('?').map_or(target, |(start, _)| start);
-    match target.split_once("://") {
-        Some((_, host_and_path)) if !target.starts_with('/') => {
-            host_and_path.find('/').map_or("/", |start| &host_and_path[start..])
-        }
-        _ => target,
+        Self { parts, is_valid: true }
     }
 }
 

@@ -42,10 +42,10 @@ impl RateLimitVerdict {
         self.refusal
     }
 
-    /// Returns the decision of the strictest limit. Its delay has already passed.
+    /// Returns the decision of the limit. Its delay has already passed.
     ///
-    /// Returns `None` if no limit has decided: no rule applies, the limits are shadows, or the request cannot be
-    /// counted, for example because it lacks its key.
+    /// Returns `None` if the limit is a shadow, or if the request cannot be counted, for example
+    /// because it lacks its key.
     pub fn decision(&self) -> Option<Decision> {
         self.decision
     }

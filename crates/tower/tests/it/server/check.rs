@@ -9,11 +9,8 @@ use http::Request;
 use proptest::prelude::*;
 use proptest::sample::select;
 use tokio::time::Instant;
-use voussoir_ratelimit::{LeakyBucket, ManualClock, RateLimiter, TokenBucket};
-use voussoir_tower::{
-    ClientSource, HeaderStyle, RateLimitLayer, RequestHead, Rule, RuleKey, RuleOrder, RuleSet,
-    Rules, TrustedProxies,
-};
+use voussoir_ratelimit::{LeakyBucket, ManualClock, Plan, RateLimiter, TokenBucket};
+use voussoir_tower::{ClientSource, HeaderStyle, RateLimitLayer, RequestHead, TrustedProxies};
 
 use crate::support::{limit_all, now, send};
 
@@ -25,24 +22,31 @@ fn behind_a_proxy(layer: RateLimitLayer) -> RateLimitLayer {
     layer.clients(ClientSource::new(TrustedProxies::networks(["10.0.0.1".parse().unwrap()])))
 }
 
-fn rules(style: HeaderStyle) -> RateLimitLayer {
-    let rule = |name: &str, key| {
-        Rule::new(name, "2/h".parse().unwrap(), key).path(format!("/{name}").parse().unwrap())
+/// Returns limits with a plan for `/login`, in which only `POST` has a cost.
+fn limits(style: HeaderStyle, is_by_key: bool) -> RateLimitLayer {
+    let limiter = RateLimiter::builder(TokenBucket::per_hour(2))
+        .plan(Plan::new("/login", TokenBucket::per_hour(1)))
+        .clock(&ManualClock::new());
+    let limiter = limiter.build().unwrap();
+
+    let layer = if is_by_key {
+        RateLimitLayer::by_key(limiter, |request| {
+            Some(request.headers.get("x-key")?.to_str().ok()?.into())
+        })
+    } else {
+        behind_a_proxy(RateLimitLayer::new(limiter))
     };
-    let rules = [
-        rule("login", RuleKey::client()).method("POST"),
-        rule("api", RuleKey::header("x-key")).refuse_without_key(),
-    ];
-    let rules = Rules::new(RuleSet::new(RuleOrder::AllMatch, rules).unwrap(), |rule| {
-        RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
-    });
-    behind_a_proxy(RateLimitLayer::by_rules(rules.unwrap())).headers(style)
+    layer
+        .plan(|request| Some(request.uri.path()))
+        .cost(|request| (request.method == "POST").into())
+        .headers(style)
 }
 
 proptest! {
     #[test]
     fn check_answers_like_the_layer(
         style in select(&[HeaderStyle::Draft11, HeaderStyle::Draft06, HeaderStyle::None][..]),
+        is_by_key in any::<bool>(),
         requests in prop::collection::vec((
             select(&["GET", "POST"][..]),
             select(&["/login", "/%2Flogin?a", "http://a/api", "/other"][..]),
@@ -50,8 +54,8 @@ proptest! {
             prop::collection::vec((select(&["x-key", "x-forwarded-for"][..]), "192\\.0\\.2\\.[12]"), 0..3),
         ), 1..12),
     ) {
-        let layer = rules(style);
-        let checker = rules(style);
+        let layer = limits(style, is_by_key);
+        let checker = limits(style, is_by_key);
         for (method, target, peer, headers) in requests {
             let peer = peer.map(|peer| peer.parse::<SocketAddr>().unwrap());
             let mut request = Request::builder().method(method).uri(target);

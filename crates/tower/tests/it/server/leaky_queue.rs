@@ -6,28 +6,17 @@ use futures_util::future::join_all;
 use http::StatusCode;
 use proptest::prelude::*;
 use tokio::time::{Instant, sleep, timeout};
-use voussoir_ratelimit::{LeakyBucket, RateLimiter};
-use voussoir_tower::{RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
+use voussoir_ratelimit::{Key, LeakyBucket, RateLimiter};
+use voussoir_tower::RateLimitLayer;
 
 use crate::support::{get, run, send};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns both kinds of layers that let each path pass once per second, with a queue of 10. With rules,
-/// `/a/denied` has the key of `/a`, but a further rule denies it.
-fn layers() -> [RateLimitLayer; 2] {
-    let bucket = LeakyBucket::per_second(1).queue(10);
-    let by_key =
-        RateLimitLayer::by_key(RateLimiter::new(bucket), |request| Some(request.uri.path().into()));
-
-    let spaced = Rule::new("spaced", bucket.into(), RuleKey::segment("id"));
-    let denied = Rule::new("denied", "blocked".parse().unwrap(), RuleKey::all());
-    let rules =
-        [spaced.path("/{id}/*".parse().unwrap()), denied.path("/a/denied".parse().unwrap())];
-    let set = RuleSet::new(RuleOrder::AllMatch, rules).unwrap();
-    let rules = Rules::new(set, |rule| Ok(RateLimiter::new(rule.plan()))).unwrap();
-
-    [by_key, RateLimitLayer::by_rules(rules)]
+/// Returns a layer that lets each path pass once per second, with a queue of 10.
+fn layer() -> RateLimitLayer {
+    let limiter = RateLimiter::new(LeakyBucket::per_second(1).queue(10));
+    RateLimitLayer::by_key(limiter, |request| Some(request.uri.path().into()))
 }
 
 /// Returns the status, or `None` if the client disconnects first.
@@ -43,32 +32,46 @@ async fn fill_and_abandon(layer: &RateLimitLayer, path: &str) {
 /// As in axios-rate-limit#21.
 #[tokio::test(start_paused = true)]
 async fn disconnected_clients_delay_nobody() {
-    for layer in layers() {
-        fill_and_abandon(&layer, "/a").await;
-        for _ in 0..12 {
-            assert_eq!(request(&layer, "/a", SECOND + SECOND / 100).await, Some(StatusCode::OK));
-        }
+    let layer = layer();
+    fill_and_abandon(&layer, "/a").await;
+    for _ in 0..12 {
+        assert_eq!(request(&layer, "/a", SECOND + SECOND / 100).await, Some(StatusCode::OK));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_slot_stays_with_its_key() {
-    for layer in layers() {
-        fill_and_abandon(&layer, "/a").await;
-        assert_eq!(request(&layer, "/b", SECOND / 100).await, Some(StatusCode::OK));
-    }
+    let layer = layer();
+    fill_and_abandon(&layer, "/a").await;
+    assert_eq!(request(&layer, "/b", SECOND / 100).await, Some(StatusCode::OK));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_another_rule_denies_neither_uses_nor_frees_a_slot() {
-    let [_, layer] = layers();
+async fn a_request_that_another_limit_denies_neither_uses_nor_frees_a_slot() {
+    let layer = layer();
     fill_and_abandon(&layer, "/a").await;
     for _ in 0..20 {
-        assert_eq!(request(&layer, "/a/denied", SECOND).await, Some(StatusCode::TOO_MANY_REQUESTS));
+        assert!(!layer.check_with(&Key::new("/a"), 1, |_, _| async { false }).await);
     }
 
     let statuses = join_all((0..20).map(|_| request(&layer, "/a", 60 * SECOND))).await;
     assert_eq!(statuses.iter().filter(|status| **status == Some(StatusCode::OK)).count(), 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_another_limit_denies_does_not_wait_and_leaves_the_queue() {
+    let layer = layer();
+    let key = Key::new("/a");
+    let start = Instant::now();
+
+    assert!(layer.check_with(&key, 1, |_, _| async { true }).await);
+    assert!(!layer.check_with(&key, 1, |_, _| async { false }).await);
+    assert_eq!(start.elapsed(), Duration::ZERO);
+
+    for seconds in 1..=2 {
+        assert!(layer.check_with(&key, 1, |_, _| async { true }).await);
+        assert_eq!(start.elapsed().as_secs(), seconds);
+    }
 }
 
 proptest! {
@@ -77,16 +80,15 @@ proptest! {
         clients in prop::collection::vec((0..5_000_u64, 1..12_000_u64), 1..40),
     ) {
         run(async {
-            for layer in &layers() {
-                let starts = clients.iter().map(|(arrival, patience)| async move {
-                    sleep(Duration::from_millis(*arrival)).await;
-                    let status = request(layer, "/a", Duration::from_millis(*patience)).await;
-                    (status == Some(StatusCode::OK)).then(Instant::now)
-                });
-                let mut starts: Vec<_> = join_all(starts).await.into_iter().flatten().collect();
-                starts.sort_unstable();
-                assert!(starts.windows(2).all(|pair| pair[1] - pair[0] >= SECOND), "{starts:?}");
-            }
+            let layer = &layer();
+            let starts = clients.iter().map(|(arrival, patience)| async move {
+                sleep(Duration::from_millis(*arrival)).await;
+                let status = request(layer, "/a", Duration::from_millis(*patience)).await;
+                (status == Some(StatusCode::OK)).then(Instant::now)
+            });
+            let mut starts: Vec<_> = join_all(starts).await.into_iter().flatten().collect();
+            starts.sort_unstable();
+            assert!(starts.windows(2).all(|pair| pair[1] - pair[0] >= SECOND), "{starts:?}");
         });
     }
 }

@@ -15,10 +15,7 @@ use hyper_util::rt::TokioExecutor;
 use proptest::prelude::*;
 use voussoir_core::ManualClock;
 use voussoir_ratelimit::{RateLimiter, TokenBucket};
-use voussoir_tower::{
-    ClientSource, RateLimitLayer, Refusal, RefusalReason, Rule, RuleKey, RuleOrder, RuleSet, Rules,
-    TrustedProxies,
-};
+use voussoir_tower::{ClientSource, RateLimitLayer, Refusal, RefusalReason, TrustedProxies};
 
 use crate::support::{get, header, limit_all, now, send, serve};
 
@@ -147,53 +144,20 @@ proptest! {
 #[tokio::test]
 async fn a_request_without_a_key_gets_401() {
     let limiter = RateLimiter::new(FIVE_PER_SECOND);
-    let by_key = RateLimitLayer::by_key(limiter, |request| {
+    let layer = RateLimitLayer::by_key(limiter, |request| {
         Some(request.headers.get("x-api-key")?.to_str().ok()?.into())
     });
 
-    let rule = Rule::new("keys", "5/s".parse().unwrap(), "header:x-api-key".parse().unwrap());
-    let rules = RuleSet::new(RuleOrder::FirstMatch, [rule.refuse_without_key()]).unwrap();
-    let by_rules = RateLimitLayer::by_rules(
-        Rules::new(rules, |rule| {
-            RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
-        })
-        .unwrap(),
-    );
+    let refused = send(&layer, get("/")).await;
+    assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
+    let refusal = refused.extensions().get::<Refusal>().unwrap();
+    assert_eq!((refusal.reason(), refusal.retry_after()), (RefusalReason::KeyMissing, None));
+    assert_eq!(header(refused.headers(), "retry-after"), "");
+    assert_eq!(header(refused.headers(), "www-authenticate"), "ApiKey");
 
-    for layer in [by_key, by_rules] {
-        let refused = send(&layer, get("/")).await;
-        assert_eq!(refused.status(), StatusCode::UNAUTHORIZED);
-        let refusal = refused.extensions().get::<Refusal>().unwrap();
-        assert_eq!((refusal.reason(), refusal.retry_after()), (RefusalReason::KeyMissing, None));
-        assert_eq!(header(refused.headers(), "retry-after"), "");
-        assert_eq!(header(refused.headers(), "www-authenticate"), "ApiKey");
-
-        let mut request = get("/");
-        request.headers_mut().insert("x-api-key", "ada".parse().unwrap());
-        assert_eq!(send(&layer, request).await.status(), StatusCode::OK);
-    }
-}
-
-#[tokio::test]
-async fn a_refused_request_takes_no_tokens_of_other_rules() {
-    let all = Rule::new("all", "10/min".parse().unwrap(), RuleKey::all());
-    let login = Rule::new("login", "1/min".parse().unwrap(), RuleKey::all());
-    let rules = [all, login.path("/login".parse().unwrap())];
-    let rules = RuleSet::new(RuleOrder::AllMatch, rules).unwrap();
-    let limiter = Rules::new(rules, |rule| {
-        RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
-    })
-    .unwrap();
-    let layer = RateLimitLayer::by_rules(limiter);
-
-    assert_eq!(send(&layer, get("/login")).await.status(), StatusCode::OK);
-    for _ in 0..50 {
-        assert_eq!(send(&layer, get("/login")).await.status(), StatusCode::TOO_MANY_REQUESTS);
-    }
-    for _ in 0..9 {
-        assert_eq!(send(&layer, get("/")).await.status(), StatusCode::OK);
-    }
-    assert_eq!(send(&layer, get("/")).await.status(), StatusCode::TOO_MANY_REQUESTS);
+    let mut request = get("/");
+    request.headers_mut().insert("x-api-key", "ada".parse().unwrap());
+    assert_eq!(send(&layer, request).await.status(), StatusCode::OK);
 }
 
 /// Returns how many of 20 requests are admitted if each claims to come from another client.

@@ -11,7 +11,7 @@ use voussoir_ratelimit::{
     Answer, ConfigError, Decision, Key, LeakyBucket, ManualClock, Plan, RateLimit, RateLimiter,
     RateLimiterBuilder, RestartedLimit, StoreError, TokenBucket,
 };
-use voussoir_tower::{HeaderStyle, RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
+use voussoir_tower::{HeaderStyle, RateLimitLayer};
 
 use crate::support::{get, header, limit_all, send};
 
@@ -69,38 +69,6 @@ async fn a_limit_can_come_with_the_request_and_change_without_a_second_burst() {
             let response = send(&layer, request).await;
             assert_eq!(response.status() == StatusCode::OK, index < expected, "{quota}");
             assert_eq!(header(response.headers(), "ratelimit-policy"), policy);
-        }
-    }
-}
-
-#[tokio::test]
-async fn rules_see_paths_and_attributes() {
-    let login = Rule::new("login", "1/min".parse().unwrap(), RuleKey::all());
-    let trial = Rule::new("trial", "3/min".parse().unwrap(), "attribute:tenant".parse().unwrap());
-    let rules = [login.path("/login".parse().unwrap()), trial.attribute("plan", "trial")];
-    let rules = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap();
-    let limiter = Rules::new(rules, |rule| {
-        RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build()
-    })
-    .unwrap();
-    let layer = RateLimitLayer::by_rules(limiter)
-        .attribute("plan", |request| request.extensions.get::<[&str; 2]>().map(|it| it[0]))
-        .attribute("tenant", |request| request.extensions.get::<[&str; 2]>().map(|it| it[1]));
-
-    let requests = [
-        ("/login", ["trial", "ada"], 1, "\"login\""),
-        ("/", ["trial", "ada"], 3, "\"trial\""),
-        ("/", ["trial", "bob"], 3, "\"trial\""),
-        ("/", ["paid", "eve"], 6, ""),
-    ];
-
-    for (path, attributes, quota, name) in requests {
-        for index in 0..6 {
-            let mut request = get(path);
-            request.extensions_mut().insert(attributes);
-            let response = send(&layer, request).await;
-            assert_eq!(response.status() == StatusCode::OK, index < quota, "{path} {attributes:?}");
-            assert!(header(response.headers(), "ratelimit").starts_with(name));
         }
     }
 }

@@ -11,6 +11,7 @@ mod limits;
 mod metrics;
 mod objects;
 mod page;
+mod paths;
 mod quota;
 mod resp;
 mod server;

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use common::paths;
 use http::uri::Uri;
-use voussoir::tower::path_readings;
 
 use crate::protocol::problem::Problem;
 
@@ -48,7 +48,7 @@ pub(crate) fn has_encoded_slash(path: &str) -> bool {
 
 /// Returns the ways in which servers interpret a path. Some decode slashes, for example, and others drop `;parameters`.
 pub(crate) fn readings(path: &str) -> Result<impl Iterator<Item = Cow<'_, str>>, Problem> {
-    path_readings(path).ok_or(Problem::BadRequest("Servers can read the path in too many ways."))
+    paths::readings(path).ok_or(Problem::BadRequest("Servers can read the path in too many ways."))
 }
 
 /// Replaces the segments of a normalized path that `old` has matched.

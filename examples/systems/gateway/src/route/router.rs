@@ -2,9 +2,9 @@
 
 use std::cell::LazyCell;
 
+use common::paths::PathPattern;
 use http::Request;
 use http_body::Body;
-use voussoir::tower::PathPattern;
 
 use crate::config::Route;
 use crate::protocol::headers;

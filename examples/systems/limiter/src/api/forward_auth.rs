@@ -1,15 +1,15 @@
 //! Forward authentication (forward auth): a proxy checks each request here, and forwards it if the status is 200.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::{ConnectInfo, Request, State};
 use common::Problem;
 use http::{HeaderMap, StatusCode};
-use voussoir::tower::RequestHead;
 
 use super::untrusted;
 use crate::app::App;
+use crate::rules::ForwardedRequest;
 
 /// Returns the status and the headers for the request that a proxy asks about.
 pub(super) async fn check(
@@ -24,24 +24,30 @@ pub(super) async fn check(
         if denies_with_403 { StatusCode::MISDIRECTED_REQUEST } else { StatusCode::FORBIDDEN };
     app.authorize(peer.ip()).map_err(|detail| untrusted(refusal, detail))?;
 
-    let head = asked_request(question.headers()).ok_or_else(|| {
+    let request = asked_request(&app, peer.ip(), question.headers()).ok_or_else(|| {
         let detail = "Expected a method in X-Forwarded-Method, and a path in X-Forwarded-Uri.";
         Problem::new(StatusCode::BAD_REQUEST, "limiter:invalid-question", detail)
     })?;
-    let verdict = app.limits.check(head.peer(Some(peer.ip()))).await;
+    let verdict = app.rule_file.rules.check(&request).await;
 
-    let status = match verdict.refusal().map_or(StatusCode::OK, |refusal| refusal.status()) {
+    let status = match verdict.status {
         StatusCode::TOO_MANY_REQUESTS | StatusCode::BAD_REQUEST if denies_with_403 => {
             StatusCode::FORBIDDEN
         }
         status => status,
     };
-    Ok((status, verdict.into_header_map()))
+    Ok((status, verdict.headers))
 }
 
-fn asked_request(question: &HeaderMap) -> Option<RequestHead> {
+fn asked_request<'a>(
+    app: &App,
+    peer: IpAddr,
+    question: &'a HeaderMap,
+) -> Option<ForwardedRequest<'a>> {
     let method = question.get("x-forwarded-method")?.to_str().ok()?;
-    let target = question.get("x-forwarded-uri")?;
+    let target = question.get("x-forwarded-uri")?.as_bytes();
+    let address = app.clients.address(Some(peer), question).unwrap_or(peer);
+    let client = app.clients.network(address);
 
-    Some(RequestHead::new(method, target).headers(question))
+    Some(ForwardedRequest { method, target, client, headers: question })
 }

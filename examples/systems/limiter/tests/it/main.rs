@@ -1,4 +1,4 @@
-//! Tests of the program, over sockets.
+//! Tests of the program over sockets, and of its rules.
 
 mod clients;
 mod conformance;

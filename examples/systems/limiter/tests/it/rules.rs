@@ -1,4 +1,14 @@
-//! The checks of proxies, and the rule file.
+//! The checks of proxies, and the rule file. The modules test the rules without the program.
+
+mod format;
+mod leaky_queue;
+mod matching;
+#[cfg(unix)]
+mod real_routers;
+mod shared;
+mod spellings;
+mod support;
+mod verdicts;
 
 use std::cell::Cell;
 use std::process::Command;

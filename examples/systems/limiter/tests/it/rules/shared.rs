@@ -1,82 +1,82 @@
-//! The rules of `voussoir::tower`, counted in Redis.
+//! Rules that count in Redis.
 
-use std::convert::Infallible;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use http::{Request, Response};
-use tower::{Layer, ServiceExt, service_fn};
-use voussoir_ratelimit::RateLimiter;
-use voussoir_ratelimit::observe::LimiterEvent;
-use voussoir_redis::{SharedLimiter, WhenDown};
-use voussoir_tower::{RateLimitLayer, Rule, RuleKey, RuleOrder, RuleSet, Rules};
+use limiter::rules::{Rule, RuleSet, Rules, Verdict};
+use voussoir::ratelimit::RateLimiter;
+use voussoir::ratelimit::observe::LimiterEvent;
+use voussoir::redis::{Redis, SharedLimiter, WhenDown};
 
-use crate::connect;
-use crate::server::Server;
+use super::support::{ALL_MATCH, Request, rule, rule_set, to};
+use crate::servers::Server;
 
 fn set(everybody: &str, user: &str) -> RuleSet {
-    let everybody = Rule::new("everybody", everybody.parse().unwrap(), RuleKey::all());
-    let user = Rule::new("each: user", user.parse().unwrap(), "header:user".parse().unwrap());
-    RuleSet::new(RuleOrder::AllMatch, [everybody, user]).unwrap()
+    let rules = [rule("everybody", everybody, "all"), rule("each: user", user, "header:user")];
+    rule_set(ALL_MATCH, rules).unwrap()
 }
 
-async fn process(server: &Server, set: RuleSet) -> Rules {
-    let redis = connect(server).await;
+/// Connects as another process would, with a timeout that a busy machine does not reach.
+fn connect(server: &Server) -> Redis {
+    let redis = Redis::connect_lazy(&format!("redis://{}", server.address)).unwrap();
+    redis.with_timeout(Duration::from_secs(10))
+}
+
+fn process(server: &Server, set: RuleSet) -> Rules {
+    let redis = connect(server);
     let limiter = move |rule: &Rule| {
         SharedLimiter::builder("api", rule.plan()).when_down(WhenDown::Deny).build(&redis)
     };
     Rules::new(set, limiter).unwrap()
 }
 
-async fn send(rules: &Rules, user: &str) -> Response<()> {
-    let service = service_fn(async |_| Ok::<_, Infallible>(Response::new(())));
-    let request = Request::builder().header("user", user).body(()).unwrap();
-    RateLimitLayer::by_rules(rules.clone()).layer(service).oneshot(request).await.unwrap()
+async fn send(rules: &Rules, user: &str) -> Verdict {
+    Request { headers: &[("user", user)], ..to("/") }.send(rules).await
 }
 
 #[tokio::test]
 async fn processes_share_rules_and_a_denied_request_counts_in_none() {
-    let Some(server) = Server::start(&[]) else { return };
+    let Some(server) = Server::redis().await else { return };
     for algorithm in ["", "fixed", "sliding", "log"] {
         let set = set(&format!("{algorithm} 3/3650day"), &format!("{algorithm} 2/3650day"));
-        let processes = [process(&server, set.clone()).await, process(&server, set).await];
+        let processes = [process(&server, set.clone()), process(&server, set)];
         let requests =
             [("ada", 200), ("ada", 200), ("ada", 429), ("ada", 429), ("bob", 200), ("bob", 429)];
         for ((user, status), rules) in requests.into_iter().zip(processes.iter().cycle()) {
-            assert_eq!(send(rules, user).await.status(), status, "{algorithm} {user}");
+            assert_eq!(send(rules, user).await.status, status, "{algorithm} {user}");
         }
     }
 }
 
 #[tokio::test]
 async fn new_rules_apply_with_their_headers_and_give_no_second_burst() {
-    let Some(server) = Server::start(&[]) else { return };
-    let rules = process(&server, set("99/h", "1/h")).await;
-    assert_eq!(send(&rules, "ada").await.status(), 200);
+    let Some(server) = Server::redis().await else { return };
+    let rules = process(&server, set("99/h", "1/h"));
+    assert_eq!(send(&rules, "ada").await.status, 200);
 
     assert!(rules.reconfigure(set("1/1500ns", "9/h")).is_err());
-    assert_eq!(send(&rules, "ada").await.status(), 429);
+    assert_eq!(send(&rules, "ada").await.status, 429);
 
     rules.reconfigure(set("99/h", "2/h")).unwrap();
     for status in [200, 429] {
         let response = send(&rules, "ada").await;
-        assert_eq!(response.status(), status);
-        assert_eq!(response.headers()["ratelimit-policy"], "\"each: user\";q=2;w=3600");
+        assert_eq!(response.status, status);
+        assert_eq!(response.headers["ratelimit-policy"], "\"each: user\";q=2;w=3600");
     }
 }
 
 #[tokio::test]
 async fn rules_that_count_nothing_need_no_redis() {
-    let Some(mut server) = Server::start(&[]) else { return };
-    let rules = process(&server, set("unlimited", "unlimited")).await;
-    server.kill();
-    assert_eq!(send(&rules, "ada").await.status(), 200);
+    let Some(server) = Server::redis().await else { return };
+    let rules = process(&server, set("unlimited", "unlimited"));
+    drop(server);
+    assert_eq!(send(&rules, "ada").await.status, 200);
 }
 
 #[tokio::test]
 async fn observers_see_one_decision_per_rule_and_request() {
-    let Some(server) = Server::start(&[]) else { return };
-    let redis = connect(&server).await;
+    let Some(server) = Server::redis().await else { return };
+    let redis = connect(&server);
     let (sender, outcomes) = mpsc::channel();
     let observe = move |event: &LimiterEvent<'_>| sender.send(event.outcome()).unwrap();
     let local = Rules::new(set("1/h", "1/h"), {
@@ -97,18 +97,18 @@ async fn observers_see_one_decision_per_rule_and_request() {
 
 #[tokio::test]
 async fn the_rules_of_a_request_wait_once_for_a_server_that_hangs() {
-    let Some(server) = Server::start(&[]) else { return };
-    let redis = connect(&server).await;
+    let Some(server) = Server::redis().await else { return };
+    let redis = connect(&server);
     let timeout = Duration::from_secs(1);
     let redis = redis.with_timeout(timeout);
     let limiter = move |rule: &Rule| SharedLimiter::builder("api", rule.plan()).build(&redis);
     let rules = Rules::new(set("9/h", "1/h"), limiter).unwrap();
-    assert_eq!(send(&rules, "ada").await.status(), 200);
+    assert_eq!(send(&rules, "ada").await.status, 200);
 
     server.signal("-STOP");
     let start = Instant::now();
     // Two checks and a refund.
-    assert_eq!(send(&rules, "ada").await.status(), 429);
+    assert_eq!(send(&rules, "ada").await.status, 429);
     assert!((timeout..2 * timeout).contains(&start.elapsed()), "{:?}", start.elapsed());
 }
 
@@ -117,14 +117,13 @@ async fn the_rules_of_a_request_wait_once_for_a_server_that_hangs() {
 #[tokio::test(start_paused = true)]
 async fn the_rules_of_a_request_wait_for_one_timeout_at_most_if_the_server_is_dead() {
     let timeout = Duration::from_millis(50);
-    let redis =
-        voussoir_redis::Redis::connect_lazy("unix:///nonexistent").unwrap().with_timeout(timeout);
-    let rule = |number: u32| Rule::new(number.to_string(), "9/h".parse().unwrap(), RuleKey::all());
-    let set = RuleSet::new(RuleOrder::AllMatch, (0..10).map(rule)).unwrap();
+    let redis = Redis::connect_lazy("unix:///nonexistent").unwrap().with_timeout(timeout);
+    let rule = |number: u32| rule(&number.to_string(), "9/h", "all");
+    let set = rule_set(ALL_MATCH, (0..10).map(rule)).unwrap();
     let rules =
         Rules::new(set, move |rule| SharedLimiter::builder("api", rule.plan()).build(&redis));
 
     let start = tokio::time::Instant::now();
-    assert_eq!(send(&rules.unwrap(), "ada").await.status(), 200);
+    assert_eq!(send(&rules.unwrap(), "ada").await.status, 200);
     assert!(start.elapsed() <= timeout, "{:?}", start.elapsed());
 }

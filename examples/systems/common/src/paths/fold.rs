@@ -10,11 +10,13 @@ use super::escapes::decode_lossy;
 use super::readings::trim;
 
 /// One reading of a path, split at its slashes.
-pub(super) struct FoldedPath<'a> {
+#[derive(Debug)]
+pub struct FoldedPath<'a> {
     pub(super) segments: Vec<Segment<'a>>,
     pub(super) has_trailing_slash: bool,
 }
 
+#[derive(Debug)]
 pub(super) struct Segment<'a> {
     pub(super) text: &'a str,
     folded: OnceCell<Cow<'a, str>>,
@@ -23,7 +25,7 @@ pub(super) struct Segment<'a> {
 
 impl<'a> FoldedPath<'a> {
     /// Keeps only the first `depth` segments.
-    pub(super) fn new(reading: &'a str, depth: usize, budget: &'a Budget) -> Self {
+    pub fn new(reading: &'a str, depth: usize, budget: &'a Budget) -> Self {
         let relative = reading.strip_prefix('/').unwrap_or(reading);
         let segments = relative.split_terminator('/').take(depth);
 

@@ -2,8 +2,6 @@
 
 use percent_encoding::percent_encode_byte;
 
-use crate::server::utf8::escape_invalid_utf8;
-
 /// Decodes all escapes. Invalid UTF-8 stays escaped, because another round of decoding may complete it.
 pub(super) fn decode(text: &str) -> String {
     into_text(decode_bytes(text, None))
@@ -41,6 +39,16 @@ pub(super) fn decode_legacy(text: &str) -> String {
         }
     }
     escape_invalid_utf8(&decoded)
+}
+
+/// Converts bytes into a string without losing any.
+pub(super) fn escape_invalid_utf8(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        text.push_str(chunk.valid());
+        text.extend(chunk.invalid().iter().copied().map(percent_encode_byte));
+    }
+    text
 }
 
 /// Like [`escape_invalid_utf8`], but does not copy valid UTF-8.

@@ -1,81 +1,39 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use voussoir_core::ConfigError;
-use voussoir_ratelimit::{Limit, Plan};
+use common::paths::{FoldedPath, Match, PathPattern};
+use serde::{Deserialize, Serialize};
+use voussoir::ConfigError;
+use voussoir::ratelimit::{Limit, Plan};
 
-use super::fold::FoldedPath;
 use super::key::{RuleKey, is_word};
-use super::path::{Match, PathPattern};
 use super::request::RuleRequest;
-use crate::server::refusal::RefusalReason;
+use super::verdict::Refusal;
 
 /// A limit, the requests to which it applies, and the key by which it counts them.
 ///
-/// Without conditions, a rule applies to every request. [`RuleSet::new`](crate::RuleSet::new)
+/// Without conditions, a rule applies to every request. [`RuleSet`](super::RuleSet) describes and
 /// checks the options.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(deny_unknown_fields))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Rule {
     name: String,
     limit: Limit,
     key: RuleKey,
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     methods: Vec<String>,
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     path: Option<PathPattern>,
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, String>,
-    #[cfg_attr(feature = "serde", serde(default))]
-    attributes: BTreeMap<String, String>,
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default)]
     missing: MissingKey,
-    #[cfg_attr(feature = "serde", serde(default))]
+    #[serde(default)]
     shadow: bool,
 }
 
-/// Leaves out the conditions that are not set, except in binary formats, which need every field.
-#[cfg(feature = "serde")]
-impl serde::Serialize for Rule {
-    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        use serde::ser::SerializeStruct;
-
-        let Self { name, limit, key, methods, path, headers, attributes, missing, shadow } = self;
-        let needs_all = !serializer.is_human_readable();
-        let are_empty =
-            [methods.is_empty(), path.is_none(), headers.is_empty(), attributes.is_empty()];
-        let are_written = are_empty.map(|is_empty| needs_all || !is_empty);
-        let [has_methods, has_path, has_headers, has_attributes] = are_written;
-
-        let conditions = are_written.into_iter().filter(|&is_written| is_written).count();
-        let mut fields = serializer.serialize_struct("Rule", 5 + conditions)?;
-        fields.serialize_field("name", name)?;
-        fields.serialize_field("limit", limit)?;
-        fields.serialize_field("key", key)?;
-
-        if has_methods {
-            fields.serialize_field("methods", methods)?;
-        }
-        if has_path {
-            fields.serialize_field("path", path)?;
-        }
-        if has_headers {
-            fields.serialize_field("headers", headers)?;
-        }
-        if has_attributes {
-            fields.serialize_field("attributes", attributes)?;
-        }
-
-        fields.serialize_field("missing", missing)?;
-        fields.serialize_field("shadow", shadow)?;
-        fields.end()
-    }
-}
-
 /// What happens to requests that lack the key of a rule.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 enum MissingKey {
     /// All such requests share one limit. So clients cannot evade the limit by leaving out a
     /// header.
@@ -88,69 +46,6 @@ enum MissingKey {
 }
 
 impl Rule {
-    /// Creates a rule for all requests. Logs, metrics, and HTTP headers contain its `name`.
-    pub fn new(name: impl Into<String>, limit: Limit, key: RuleKey) -> Self {
-        Self {
-            name: name.into(),
-            limit,
-            key,
-            methods: Vec::new(),
-            path: None,
-            headers: BTreeMap::new(),
-            attributes: BTreeMap::new(),
-            missing: MissingKey::default(),
-            shadow: false,
-        }
-    }
-
-    /// Applies the rule only to this method. If you call it several times, all these methods share the limit.
-    ///
-    /// `GET` includes `HEAD`, because most servers answer both with the same handler.
-    #[must_use]
-    pub fn method(mut self, method: impl Into<String>) -> Self {
-        self.methods.push(method.into());
-        self
-    }
-
-    /// Applies the rule only to these paths, in [all their spellings](PathPattern#spellings).
-    #[must_use]
-    pub fn path(self, path: PathPattern) -> Self {
-        Self { path: Some(path), ..self }
-    }
-
-    /// Applies the rule only to requests with this header. You can call it several times.
-    #[must_use]
-    pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.headers.insert(name.into(), value.into());
-        self
-    }
-
-    /// Applies the rule only to requests with this attribute. You can call it several times.
-    #[must_use]
-    pub fn attribute(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.attributes.insert(name.into(), value.into());
-        self
-    }
-
-    /// Answers requests without the key with status 401. By default, they share one limit, so that clients cannot
-    /// evade the limit by leaving out a header.
-    #[must_use]
-    pub fn refuse_without_key(self) -> Self {
-        Self { missing: MissingKey::Refuse, ..self }
-    }
-
-    /// Applies the rule only to requests that have the key.
-    #[must_use]
-    pub fn skip_without_key(self) -> Self {
-        Self { missing: MissingKey::Skip, ..self }
-    }
-
-    /// Sets whether the rule only reports denials, without denying requests.
-    #[must_use]
-    pub fn shadow(self, shadow: bool) -> Self {
-        Self { shadow, ..self }
-    }
-
     /// Returns the name and the limit, for the limiter of this rule.
     pub fn plan(&self) -> Plan {
         Plan::new(&self.name, self.limit)
@@ -167,13 +62,13 @@ impl Rule {
     }
 
     /// Returns whether the rule only reports denials.
-    pub(crate) fn is_shadow(&self) -> bool {
+    pub(super) fn is_shadow(&self) -> bool {
         self.shadow
     }
 
     /// Returns the number of segments of the pattern, if the rule has one.
     pub(super) fn depth(&self) -> Option<usize> {
-        self.path.as_ref().map(PathPattern::len)
+        self.path.as_ref().map(PathPattern::depth)
     }
 
     pub(super) fn has_segment_key(&self) -> bool {
@@ -201,12 +96,11 @@ impl Rule {
     }
 
     fn other_conditions_hold(&self, request: &RuleRequest<'_>) -> bool {
-        (self.methods.is_empty() || self.has_method(request.method()))
+        (self.methods.is_empty() || self.has_method(request.method))
             && self
                 .headers
                 .iter()
                 .all(|(name, value)| request.header(name) == Some(value.as_bytes()))
-            && self.attributes.iter().all(|(name, value)| request.attribute(name) == Some(value))
     }
 
     /// Returns the key of a request, or `None` if the rule skips the request. Without a reading of the path, the segments
@@ -215,22 +109,20 @@ impl Rule {
         &self,
         request: &RuleRequest<'_>,
         path: Option<&FoldedPath<'_>>,
-    ) -> Result<Option<String>, RefusalReason> {
+    ) -> Result<Option<String>, Refusal> {
         let segment = |name: &str| match path {
             Some(path) => self.path.as_ref()?.named_segment(path, name),
             None => Some(""),
         };
         match (self.key.text(request, segment), self.missing) {
             (Some(key), _) => Ok(Some(key)),
-            _ if self.key.has_client() && request.client.is_none() => {
-                Err(RefusalReason::AddressMissing)
-            }
             (None, MissingKey::Share) => Ok(Some(String::new())),
-            (None, MissingKey::Refuse) => Err(RefusalReason::KeyMissing),
+            (None, MissingKey::Refuse) => Err(Refusal::KeyMissing),
             (None, MissingKey::Skip) => Ok(None),
         }
     }
 
+    /// `GET` includes `HEAD`, because most servers answer both with the same handler.
     fn has_method(&self, method: &str) -> bool {
         let is_head = method.eq_ignore_ascii_case("HEAD");
         self.methods.iter().any(|ours| {
@@ -254,7 +146,6 @@ impl Rule {
                 || (!other.methods.is_empty() && other.methods.iter().all(has_method)))
             && self.path.as_ref().is_none_or(covers_path)
             && self.headers.iter().all(has_header)
-            && self.attributes.iter().all(|(name, value)| other.attributes.get(name) == Some(value))
     }
 
     /// Returns whether the keys of this rule and of `other` have the same meaning, so that `other`
@@ -278,7 +169,6 @@ impl Rule {
         }
 
         self.validate_headers()?;
-        self.key.validate()?;
 
         let has_segment =
             |name: &&str| self.path.as_ref().is_some_and(|path| path.has_segment(name));

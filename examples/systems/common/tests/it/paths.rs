@@ -1,7 +1,9 @@
-//! Which paths a pattern matches.
+//! Which paths a pattern matches, and how servers read a path.
 
+use std::collections::BTreeSet;
+
+use common::paths::{self, PathPattern};
 use proptest::prelude::*;
-use voussoir_tower::PathPattern;
 
 fn matches(pattern: &str, path: &str) -> bool {
     pattern.parse::<PathPattern>().expect(pattern).matches(path)
@@ -66,6 +68,16 @@ fn errors_name_the_column_and_what_is_expected() {
     }
 }
 
+#[test]
+fn each_invisible_character_beside_a_slash_is_dropped_in_some_reading() {
+    let invisible = ('\0'..=char::MAX).filter(|char| char.is_whitespace() || char.is_control());
+    for char in invisible.chain(['\u{FEFF}', '\u{FFFD}']) {
+        for path in [format!("/a{char}/b"), format!("/a/{char}b"), format!("/a/b{char}")] {
+            assert!(paths::readings(&path).unwrap().any(|reading| reading == "/a/b"), "{path:?}");
+        }
+    }
+}
+
 /// A simple model of a pattern: a list of segments.
 fn model(pattern: &str, path: &str) -> bool {
     let split = |text: &str| -> Vec<String> {
@@ -91,7 +103,7 @@ proptest! {
         prop_assert_eq!(matches(&pattern, &path), model(&pattern, &path));
     }
 
-    /// The same check as in the fuzz target `text`.
+    /// The same check as in the fuzz target `paths`.
     #[test]
     fn no_text_panics_and_every_pattern_matches_itself(
         text in "\\PC{0,20}|(/[a*{}%/?é]{0,4}){0,4}",
@@ -107,6 +119,16 @@ proptest! {
                 let _ = pattern.matches(&path);
             }
             Err(error) => prop_assert!((1..=text.chars().count() + 1).any(|at| error.given().ends_with(&at.to_string()))),
+        }
+    }
+
+    /// So a chain of proxies finds no path that is not among the readings.
+    #[test]
+    fn the_readings_of_a_reading_are_readings(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
+        let readings = |path| Some(paths::readings(path)?.collect::<BTreeSet<_>>());
+        let Some(all) = readings(&path) else { return Ok(()) };
+        for reading in &all {
+            prop_assert!(readings(reading).is_some_and(|further| further.is_subset(&all)), "{reading}");
         }
     }
 

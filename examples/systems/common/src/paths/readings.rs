@@ -20,8 +20,8 @@ const MAX_READINGS: usize = 64;
 
 /// Returns the paths that servers may see in `path`, starting with `path` itself.
 ///
-/// [`Rules`](crate::Rules) count a request under each of these readings. Call this function if you route or authorize
-/// requests for another server. `path` must not include the query. [`PathPattern`](crate::PathPattern) lists what
+/// The limiter counts a request under each of these readings, and the gateway checks them all.
+/// `path` must not include the query. [`PathPattern`](super::PathPattern#spellings) lists what
 /// servers do to a path.
 ///
 /// Returns `None` if there are more than 64 other readings, or if it is too costly to find them. The path could then
@@ -29,17 +29,17 @@ const MAX_READINGS: usize = 64;
 /// names outside ASCII. A long URL with several levels of escapes and with characters that NFKC changes may not be.
 ///
 /// ```
-/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
-/// use voussoir::tower::path_readings;
+/// use common::paths::readings;
 ///
-/// assert!(path_readings("/users/7").unwrap().eq(["/users/7"]));
-/// assert!(path_readings("/public/..%2Fadmin").unwrap().any(|path| path == "/admin"));
+/// assert!(readings("/users/7").unwrap().eq(["/users/7"]));
+/// assert!(readings("/public/..%2Fadmin").unwrap().any(|path| path == "/admin"));
 /// ```
-pub fn path_readings(path: &str) -> Option<impl Iterator<Item = Cow<'_, str>>> {
-    readings_within(path, &Budget::new())
+pub fn readings(path: &str) -> Option<impl Iterator<Item = Cow<'_, str>>> {
+    readings_within(path, &Budget::default())
 }
 
-pub(super) fn readings_within<'a>(
+/// Returns the [`readings`] of `path`, and charges `budget` for finding them.
+pub fn readings_within<'a>(
     path: &'a str,
     budget: &Budget,
 ) -> Option<impl Iterator<Item = Cow<'a, str>> + use<'a>> {

@@ -1,12 +1,10 @@
-use voussoir_core::ConfigError;
+use common::paths::{Budget, FoldedPath, Match, path_of, readings_within};
+use serde::Deserialize;
+use voussoir::ConfigError;
 
-use super::budget::Budget;
-use super::fold::FoldedPath;
-use super::path::Match;
-use super::readings::readings_within;
-use super::request::RuleRequest;
+use super::request::{ForwardedRequest, RuleRequest};
 use super::rule::Rule;
-use crate::server::refusal::RefusalReason;
+use super::verdict::Refusal;
 
 /// Bounds the memory and the calls to Redis that one request can cause in one rule.
 const MAX_KEYS_PER_RULE: usize = 8;
@@ -20,13 +18,10 @@ pub(super) struct Matches {
     /// Each rule and key once, in the order of the rules.
     pub(super) keys: Vec<RuleAndKey>,
     /// Why the request is refused even if the limits allow it.
-    pub(super) refusal: Option<RefusalReason>,
+    pub(super) refusal: Option<Refusal>,
 }
 
-/// A validated list of rules, for use in [`Rules`](crate::Rules).
-///
-/// With the feature `serde`, you can read a [`RuleSet`] from TOML, JSON, and other formats. Unknown
-/// fields are errors.
+/// A validated list of rules, as in the file of `--rules`. Unknown fields are errors.
 ///
 /// ```toml
 /// order = "first_match"              # or "all_match"
@@ -35,60 +30,78 @@ pub(super) struct Matches {
 /// name = "login"                     # required and unique, 1 to 128 printable ASCII characters
 /// limit = "5/min burst 10"           # required, see `Limit`
 /// key = "client"                     # required, see `RuleKey`
-/// methods = ["POST"]                 # default: any method
+/// methods = ["POST"]                 # default: any method; GET includes HEAD
 /// path = "/login"                    # default: any path, see `PathPattern`
 ///
 /// [[rules]]
 /// name = "free tenants"
 /// limit = "1000/h"
-/// key = "attribute:tenant+segment:project"
+/// key = "header:x-tenant+segment:project"
 /// path = "/projects/{project}/*"
 /// headers = { x-plan = "free" }      # the request must have all of these
-/// attributes = { region = "eu" }     # the request must have all of these
 /// missing = "refuse"                 # without the key: "share" (default), "refuse", or "skip"
 /// shadow = true                      # only report denials, default: false
 /// ```
 ///
 /// # Which rule decides?
 ///
-/// A rule applies to a request if its methods, path, headers, and attributes all match.
+/// A rule applies to a request if its methods, path, and headers all match.
 ///
-/// * With [`RuleOrder::FirstMatch`], the first rule that applies decides alone. Write specific
+/// * With `first_match`, the first rule that applies decides alone. Write specific
 ///   rules before general ones. A rule that can never be reached is an error.
-/// * With [`RuleOrder::AllMatch`], every rule that applies must allow the request. If one denies
+/// * With `all_match`, every rule that applies must allow the request. If one denies
 ///   it, the earlier rules get their tokens back. Other requests lack these tokens for that moment, and
 ///   with Redis, the tokens stay used if the client disconnects meanwhile. So **write rules for single clients before
 ///   rules for everybody**.
 ///
 /// If no rule applies, the request is allowed.
 ///
-/// To try out a limit before you enforce it, make it a **shadow rule**. It decides on requests and
-/// reports to the observer of its limiter, but never denies a request or hides the rules after
-/// it.
+/// To try out a limit before you enforce it, make it a **shadow rule**. It counts its decisions,
+/// but never denies a request or hides the rules after it.
+///
+/// # Spellings
+///
+/// Rules need not know your server: they count a request under **every** path that a server may
+/// [read](common::paths::PathPattern#spellings) in it.
+///
+/// * **A spelling never makes a limit more generous.** With `first_match`, a rule only hides later
+///   rules if the path is written like the pattern. `/health/` and `/HEALTH` count in the rule for
+///   `/health` and also in the rule for all other paths, because your server may route them to
+///   another handler. If your routes end with a slash, write `/health/*`.
+/// * **A spelling is not a new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so
+///   do `/users/7` and `/users/007`.
+/// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb`
+///   counts for `a/b` and also for `a`, because servers that decode first see the latter.
+/// * **The work for a path is bounded.** A path whose readings are
+///   [too costly to find](common::paths::readings()), or that has more than 8 keys in one rule,
+///   counts as a possible match of every pattern, so any of those rules can refuse it. If one of
+///   them needs a segment as its key, the request gets status 400, or 429 once it exceeds a limit.
+///   A long escaped URL as the value of such a segment can already be too costly at about 1.3 KB,
+///   even in a shadow rule.
+///
+/// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and
+/// `/index.php/login` need their own rules.
 ///
 /// # Security
 ///
 /// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a request in
-///   [several ways](crate::PathPattern#spellings), it must pass the rules of each reading. This includes a repeated
+///   [several ways](#spellings), it must pass the rules of each reading. This includes a repeated
 ///   header, of which some servers read the first line and some the last.
 /// * The work for a path is bounded, and a request that gets status 400 for its path still counts against the limits.
 /// * Rules trust what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
 /// * If your server lets a header or a form field override the method, write its rules without methods.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(try_from = "Unchecked"))]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "Unchecked")]
 pub struct RuleSet {
     order: RuleOrder,
     rules: Vec<Rule>,
 }
 
 /// Which of the rules that apply to a request decide.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
-#[non_exhaustive]
-pub enum RuleOrder {
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum RuleOrder {
     /// The first rule decides.
     #[default]
     FirstMatch,
@@ -99,15 +112,9 @@ pub enum RuleOrder {
 impl RuleSet {
     /// Creates a set from rules in this order.
     ///
-    /// # Errors
-    ///
     /// Returns the first rule that has an invalid option, has the name of another, or can never be
     /// reached because an earlier rule always decides.
-    pub fn new(
-        order: RuleOrder,
-        rules: impl IntoIterator<Item = Rule>,
-    ) -> Result<Self, ConfigError> {
-        let rules: Vec<_> = rules.into_iter().collect();
+    fn new(order: RuleOrder, rules: Vec<Rule>) -> Result<Self, ConfigError> {
         for (index, rule) in rules.iter().enumerate() {
             let error = |error: ConfigError| {
                 let given = format!("{} in rule `{}`", error.given(), rule.name());
@@ -141,9 +148,9 @@ impl RuleSet {
     }
 
     /// Returns the rules and keys that count a request.
-    pub(super) fn matches(&self, request: RuleRequest<'_>) -> Matches {
+    pub(super) fn matches(&self, request: &ForwardedRequest<'_>) -> Matches {
         let mut matches = match self.match_each_reading(request) {
-            Some(Matches { refusal: Some(RefusalReason::PathAmbiguous), .. }) | None => {
+            Some(Matches { refusal: Some(Refusal::PathAmbiguous), .. }) | None => {
                 self.match_any_path(request)
             }
             // A request that only lacks a key takes no tokens.
@@ -158,14 +165,14 @@ impl RuleSet {
     }
 
     /// Returns `None` if that is too costly.
-    fn match_each_reading(&self, request: RuleRequest<'_>) -> Option<Matches> {
+    fn match_each_reading(&self, request: &ForwardedRequest<'_>) -> Option<Matches> {
         let Some(depth) = self.rules.iter().filter_map(Rule::depth).max() else {
             return Some(self.match_any_path(request));
         };
 
-        let budget = Budget::new();
+        let budget = Budget::default();
         let mut matches = Matches::default();
-        for reading in readings_within(request.path, &budget)? {
+        for reading in readings_within(&path_of(request.target), &budget)? {
             // One more segment shows that the path is longer than all patterns.
             let path = FoldedPath::new(&reading, depth + 1, &budget);
             for request in request.header_readings() {
@@ -175,7 +182,7 @@ impl RuleSet {
         (!budget.is_used_up()).then_some(matches)
     }
 
-    fn match_any_path(&self, request: RuleRequest<'_>) -> Matches {
+    fn match_any_path(&self, request: &ForwardedRequest<'_>) -> Matches {
         let mut matches = Matches::default();
         for request in request.header_readings() {
             self.add_keys(&request, None, &mut matches);
@@ -208,7 +215,7 @@ impl RuleSet {
             matches.refusal = matches.refusal.or(added.err());
             // The request has not paid for the real value of the segment, so it would evade that value's limit.
             if path.is_none() && rule.has_segment_key() {
-                matches.refusal = Some(RefusalReason::PathAmbiguous);
+                matches.refusal = Some(Refusal::PathAmbiguous);
             }
 
             // After a match that is only possible, a strict server routes the request like a later rule.
@@ -219,12 +226,12 @@ impl RuleSet {
     }
 }
 
-fn add_key(keys: &mut Vec<RuleAndKey>, new: RuleAndKey) -> Result<(), RefusalReason> {
+fn add_key(keys: &mut Vec<RuleAndKey>, new: RuleAndKey) -> Result<(), Refusal> {
     if keys.contains(&new) {
         return Ok(());
     }
     if keys.iter().filter(|(index, _)| *index == new.0).count() == MAX_KEYS_PER_RULE {
-        return Err(RefusalReason::PathAmbiguous);
+        return Err(Refusal::PathAmbiguous);
     }
 
     keys.push(new);
@@ -232,8 +239,7 @@ fn add_key(keys: &mut Vec<RuleAndKey>, new: RuleAndKey) -> Result<(), RefusalRea
 }
 
 /// A [`RuleSet`] as it appears in a configuration file.
-#[cfg(feature = "serde")]
-#[derive(serde::Deserialize)]
+#[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename = "RuleSet")]
 struct Unchecked {
     #[serde(default)]
@@ -241,7 +247,6 @@ struct Unchecked {
     rules: Vec<Rule>,
 }
 
-#[cfg(feature = "serde")]
 impl TryFrom<Unchecked> for RuleSet {
     type Error = ConfigError;
 

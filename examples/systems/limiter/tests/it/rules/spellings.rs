@@ -1,38 +1,26 @@
 //! No spelling of a request evades a rule, reaches a more generous rule, or gets a new key. Other requests are unharmed.
 
-use std::collections::BTreeSet;
-
+use limiter::rules::Rules;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proptest::prelude::*;
-use voussoir_ratelimit::{ManualClock, RateLimiter};
-use voussoir_tower::{
-    RateLimitLayer, RefusalReason, RequestHead, Rule, RuleOrder, RuleSet, Rules, path_readings,
-};
 
-use crate::support::now;
+use super::support::{self, FIRST_MATCH, Request, RuleFields, frozen, to};
 
 /// Returns a rule that is named after its path.
-fn rule(path: &str, limit: &str, key: &str) -> Rule {
-    Rule::new(
-        format!("rule {}", path.escape_default()),
-        limit.parse().unwrap(),
-        key.parse().unwrap(),
-    )
-    .path(path.parse().unwrap())
+fn rule(path: &str, limit: &str, key: &str) -> RuleFields {
+    support::rule(&format!("rule {}", path.escape_default()), limit, key).path(path)
 }
 
-fn first_match(rules: impl IntoIterator<Item = Rule>) -> Rules {
-    let set = RuleSet::new(RuleOrder::FirstMatch, rules).unwrap();
-    Rules::new(set, |rule| RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build())
-        .unwrap()
+fn first_match(rules: impl IntoIterator<Item = RuleFields>) -> Rules {
+    frozen(FIRST_MATCH, rules)
 }
 
-fn status_of(rules: &Rules, head: RequestHead) -> u16 {
-    now(RateLimitLayer::by_rules(rules.clone()).check(head)).status()
+fn status_of(rules: &Rules, request: Request<'_>) -> u16 {
+    request.send_now(rules).status.as_u16()
 }
 
 fn status(rules: &Rules, target: &str) -> u16 {
-    status_of(rules, RequestHead::new("GET", target))
+    status_of(rules, to(target))
 }
 
 /// Sends each spelling, and then `path`, which must find its only token taken.
@@ -69,16 +57,6 @@ fn no_spelling_evades_a_rule() {
 
     let spellings = "/Stra%C3%9Fe/caf%c3%a9 /STRASSE/CAFÉ /straẞe/cafe%CC%81 /straße/caf%C3%25A9";
     assert_counted_like("/straße/café", "all", "/straße/café", spellings);
-}
-
-#[test]
-fn each_invisible_character_beside_a_slash_is_dropped_in_some_reading() {
-    let invisible = ('\0'..=char::MAX).filter(|char| char.is_whitespace() || char.is_control());
-    for char in invisible.chain(['\u{FEFF}', '\u{FFFD}']) {
-        for path in [format!("/a{char}/b"), format!("/a/{char}b"), format!("/a/b{char}")] {
-            assert!(path_readings(&path).unwrap().any(|reading| reading == "/a/b"), "{path:?}");
-        }
-    }
 }
 
 #[test]
@@ -160,14 +138,11 @@ fn a_path_with_too_many_readings_or_keys_is_counted_and_refused_if_a_rule_needs_
 
     for path in [many_readings, long_readings, many_keys] {
         let enforced = || rule("/{id}/*", "1/h", "segment:id");
-        let limits = RateLimitLayer::by_rules(first_match([enforced()]));
-        let verdict = now(limits.check(RequestHead::new("GET", &path)));
-        assert_eq!(verdict.status(), 400);
-        assert_eq!(verdict.refusal().unwrap().reason(), RefusalReason::PathAmbiguous);
-        assert_eq!(now(limits.check(RequestHead::new("GET", &path))).status(), 429);
+        let rules = first_match([enforced()]);
+        assert_eq!([status(&rules, &path), status(&rules, &path)], [400, 429]);
 
-        let all = Rule::new("all", "1/h".parse().unwrap(), "all".parse().unwrap());
-        let rules = first_match([enforced().shadow(true), all]);
+        let all = support::rule("all", "1/h", "all");
+        let rules = first_match([enforced().shadow(), all]);
         assert_eq!([status(&rules, &path), status(&rules, &path)], [200, 429]);
     }
 }
@@ -257,20 +232,19 @@ fn ordinary_paths_of_2_kb_count_only_under_their_own_rules() {
 
 #[test]
 fn a_repeated_header_neither_evades_a_rule_nor_gets_a_new_key() {
-    let head = |values: &[&str]| {
-        RequestHead::new("GET", "/").headers(values.iter().map(|value| ("x-key", value)))
-    };
+    let ada = Request { headers: &[("x-key", "ada")], ..to("/") };
     for values in [["ada", "invented"], ["invented", "ada"]] {
+        let repeated = Request { headers: &values.map(|value| ("x-key", value)), ..ada };
         let by_key = rule("/", "1/h", "header:x-key");
         for rule in [by_key, rule("/", "1/h", "all").header("x-key", "ada")] {
             let rules = first_match([rule]);
-            assert_eq!(status_of(&rules, head(&values)), 200);
-            assert_eq!(status_of(&rules, head(&["ada"])), 429, "{values:?}");
+            assert_eq!(status_of(&rules, repeated), 200);
+            assert_eq!(status_of(&rules, ada), 429, "{values:?}");
         }
 
         let exempt = rule("/", "unlimited", "all").header("x-key", "invented");
         let rules = first_match([exempt, rule("/*", "blocked", "all")]);
-        assert_eq!(status_of(&rules, head(&values)), 429, "{values:?}");
+        assert_eq!(status_of(&rules, repeated), 429, "{values:?}");
     }
 }
 
@@ -287,20 +261,10 @@ proptest! {
         prop_assert_eq!(status(&rules, &path), 429);
     }
 
-    /// So a chain of proxies finds no path that the rules have not seen.
-    #[test]
-    fn the_readings_of_a_reading_are_readings(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
-        let readings = |path| Some(path_readings(path)?.collect::<BTreeSet<_>>());
-        let Some(all) = readings(&path) else { return Ok(()) };
-        for reading in &all {
-            prop_assert!(readings(reading).is_some_and(|further| further.is_subset(&all)), "{reading}");
-        }
-    }
-
     #[test]
     fn no_target_panics(target in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'%'), Just(b'/')], 0..24)) {
         let rules = first_match([rule("/{id}/*", "1/h", "segment:id")]);
-        let status = status_of(&rules, RequestHead::new("GET", [b"/", &target[..]].concat()));
+        let status = status_of(&rules, to(&[b"/", &target[..]].concat()));
         prop_assert!(matches!(status, 200 | 400));
     }
 }

@@ -1,12 +1,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The decisions of one rule, from [`Rules::stats`](crate::Rules::stats).
+/// The decisions of one rule, from [`Rules::stats`](super::Rules::stats).
 ///
 /// A request that only other rules deny is in neither count, because it takes no tokens of this rule. The same holds
 /// for a request that is refused before a limiter decides, for example because it lacks a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize))]
-#[non_exhaustive]
 pub struct RuleStats {
     /// The name of the rule.
     pub name: String,

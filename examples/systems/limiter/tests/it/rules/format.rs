@@ -1,9 +1,13 @@
 //! Rules in configuration files.
-use voussoir_tower::{Rule, RuleOrder, RuleSet};
+
+use limiter::rules::RuleSet;
+use serde_json::json;
+
+use super::support::{ALL_MATCH, FIRST_MATCH, rule, rule_set};
 
 /// Returns the example in the documentation of the module.
 fn documented() -> String {
-    let page = include_str!("../../../src/server/rules/set.rs").lines();
+    let page = include_str!("../../../src/rules/set.rs").lines();
     let toml = page.skip_while(|line| *line != "/// ```toml").skip(1);
     let lines: Vec<_> = toml
         .take_while(|line| *line != "/// ```")
@@ -13,18 +17,13 @@ fn documented() -> String {
 }
 
 fn documented_set() -> RuleSet {
-    let rule = |name: &str, limit: &str, key: &str| {
-        Rule::new(name, limit.parse().expect(limit), key.parse().expect(key))
-    };
-    let login = rule("login", "5/min burst 10", "client").method("POST");
-    let login = login.path("/login".parse().expect("a pattern"));
-    let free = rule("free tenants", "1000/h", "attribute:tenant+segment:project")
-        .path("/projects/{project}/*".parse().expect("a pattern"))
+    let login = rule("login", "5/min burst 10", "client").method("POST").path("/login");
+    let free = rule("free tenants", "1000/h", "header:x-tenant+segment:project")
+        .path("/projects/{project}/*")
         .header("x-plan", "free")
-        .attribute("region", "eu")
-        .refuse_without_key()
-        .shadow(true);
-    RuleSet::new(RuleOrder::FirstMatch, [login, free]).expect("valid")
+        .missing("refuse")
+        .shadow();
+    rule_set(FIRST_MATCH, [login, free]).expect("valid")
 }
 
 #[test]
@@ -33,20 +32,28 @@ fn the_documented_configuration_is_read() {
 }
 
 #[test]
-fn sets_are_read_back_from_toml_and_json() {
+fn rules_are_shown_without_the_conditions_that_they_lack() {
     let set = documented_set();
-    let text = toml::to_string(&set).expect("TOML");
-    assert_eq!(toml::from_str::<RuleSet>(&text).expect(&text), set);
-    let text = serde_json::to_string(&set).expect("JSON");
-    assert_eq!(serde_json::from_str::<RuleSet>(&text).expect(&text), set);
+    let expected = json!([
+        {
+            "name": "login", "limit": "5/min burst 10", "key": "client",
+            "methods": ["POST"], "path": "/login", "missing": "share", "shadow": false,
+        },
+        {
+            "name": "free tenants", "limit": "1000/h", "key": "header:x-tenant+segment:project",
+            "path": "/projects/{project}/*", "headers": { "x-plan": "free" },
+            "missing": "refuse", "shadow": true,
+        },
+    ]);
+    assert_eq!(json!(set.rules()), expected);
 }
 
 #[test]
 fn the_order_is_optional() {
     let set: RuleSet = toml::from_str("rules = []").expect("no rules");
-    assert_eq!(Ok(set), RuleSet::new(RuleOrder::FirstMatch, []));
+    assert_eq!(set, rule_set(FIRST_MATCH, []).unwrap());
     let set: RuleSet = toml::from_str("order = \"all_match\"\nrules = []").expect("no rules");
-    assert_eq!(Ok(set), RuleSet::new(RuleOrder::AllMatch, []));
+    assert_eq!(set, rule_set(ALL_MATCH, []).unwrap());
 }
 
 #[test]

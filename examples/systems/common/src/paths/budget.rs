@@ -1,4 +1,4 @@
-//! The bound on the work for one path. Rules do this work before any limit can refuse the request.
+//! The bound on the work for one path. It is done before any limit can refuse the request.
 
 use std::cell::Cell;
 
@@ -19,13 +19,16 @@ pub(super) enum Work {
 }
 
 /// The work that a path may still cause.
-pub(super) struct Budget(Cell<usize>);
+#[derive(Debug)]
+pub struct Budget(Cell<usize>);
 
-impl Budget {
-    pub(super) fn new() -> Self {
+impl Default for Budget {
+    fn default() -> Self {
         Self(Cell::new(UNITS))
     }
+}
 
+impl Budget {
     /// Returns a budget for the operator's own patterns.
     pub(super) fn unlimited() -> Self {
         Self(Cell::new(usize::MAX))
@@ -45,7 +48,8 @@ impl Budget {
         })
     }
 
-    pub(super) fn is_used_up(&self) -> bool {
+    /// Returns whether work was left undone, so that the results mean nothing.
+    pub fn is_used_up(&self) -> bool {
         self.0.get() == 0
     }
 

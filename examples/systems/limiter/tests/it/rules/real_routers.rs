@@ -8,33 +8,31 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
-use std::{env, fs, thread};
+use std::{fs, thread};
 
-use http::{Request, StatusCode, Uri};
+use common::paths::PathPattern;
+use limiter::rules::Rules;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use tempfile::TempDir;
-use voussoir_ratelimit::{ManualClock, RateLimiter};
-use voussoir_tower::{
-    PathPattern, RateLimitLayer, RequestHead, Rule, RuleKey, RuleOrder, RuleSet, Rules,
-};
+use testing::{has_python, installed, is_long, require};
 
-use crate::support::{now, send};
+use super::support::{FIRST_MATCH, Request, frozen, rule, to};
 
-const SITES: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/systems/testing/clients/sites");
+const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/clients/sites");
 
 #[test]
 fn no_spelling_reaches_a_handler_of_flask_uncounted() {
-    if succeeds(&["python3", "-c", "import flask, gunicorn"]) {
+    if has_python(&["flask", "gunicorn"]) {
         try_spellings("python3 -B -m gunicorn --no-control-socket flask_routes:app --bind");
     }
 }
 
 #[test]
 fn no_spelling_reaches_a_handler_of_express_uncounted() {
-    if succeeds(&["node", "-e", "require.resolve('express')"]) {
+    let exists = Path::new(SITES).join("../node_modules/express").is_dir();
+    if installed("node") && require(exists, "run `npm ci` in examples/systems/testing/clients") {
         try_spellings("node express_routes.mjs");
     }
 }
@@ -51,22 +49,18 @@ const ROUTES: [(&str, &str, &str); 5] = [
 fn rules() -> Rules {
     let rules = ROUTES.map(|(name, pattern, _)| {
         let limit = if name == "health" { "unlimited" } else { "1/day" };
-        let key = if pattern.contains("{id}") { RuleKey::segment("id") } else { RuleKey::all() };
-        Rule::new(name, limit.parse().unwrap(), key).method("GET").path(pattern.parse().unwrap())
+        let key = if pattern.contains("{id}") { "segment:id" } else { "all" };
+        rule(name, limit, key).method("GET").path(pattern)
     });
-    let other = Rule::new("other", "1000/day".parse().unwrap(), RuleKey::all());
-    let set = RuleSet::new(RuleOrder::FirstMatch, rules.into_iter().chain([other])).unwrap();
-
-    Rules::new(set, |rule| RateLimiter::builder(rule.plan()).clock(&ManualClock::new()).build())
-        .unwrap()
+    frozen(FIRST_MATCH, rules.into_iter().chain([rule("other", "1000/day", "all")]))
 }
 
 fn try_spellings(command: &str) {
     let directory = TempDir::new().unwrap();
     let site = Server::site(command, directory.path());
-    let nginx = succeeds(&["nginx", "-v"]).then(|| Server::nginx(&site, directory.path()));
+    let nginx = installed("nginx").then(|| Server::nginx(&site, directory.path()));
 
-    let cases = if env::var_os("VOUSSOIR_LONG").is_some() { 10_000 } else { 600 };
+    let cases = if is_long() { 10_000 } else { 600 };
     for server in [&site].into_iter().chain(&nginx) {
         let teeth = Mutex::new(Teeth::default());
         let config = Config { cases, failure_persistence: None, ..Config::default() };
@@ -104,41 +98,18 @@ fn try_spelling(
     teeth: &mut Teeth,
 ) -> Result<(), TestCaseError> {
     // With forward authentication, the limiter and the server both get the bytes of the client.
-    let handled = server.send(method, target);
-    if let Some(handled) = &handled {
-        teeth.add(handled, target);
-        assert_counted(handled, target, |limits| {
-            now(limits.check(RequestHead::new(method, target))).status().try_into().unwrap()
-        })?;
-    }
+    let Some(handled) = server.send(method, target) else { return Ok(()) };
+    teeth.add(&handled, target);
 
-    // A proxy with the layer passes on what hyper has parsed.
-    let Ok(uri) = Uri::try_from(target) else { return Ok(()) };
-    let Some(parsed) = uri.path_and_query().map(ToString::to_string) else { return Ok(()) };
-    let is_same = parsed.as_bytes() == target;
-    if let Some(handled) = if is_same { handled } else { server.send(method, parsed.as_bytes()) } {
-        assert_counted(&handled, target, |limits| {
-            let request = Request::builder().method(method).uri(uri).body("".into()).unwrap();
-            now(send(limits, request)).status()
-        })?;
-    }
-    Ok(())
-}
-
-/// Checks that the request, which `send` sends, takes the token of its handler and id, unless it is refused.
-fn assert_counted(
-    handled: &Handled,
-    target: &[u8],
-    send: impl FnOnce(&RateLimitLayer) -> StatusCode,
-) -> Result<(), TestCaseError> {
+    // The request takes the token of its handler and id, unless it is refused.
     let rules = rules();
-    let limits = RateLimitLayer::by_rules(rules.clone());
-    if send(&limits) == StatusCode::BAD_REQUEST {
+    let request = Request { method, ..to(target) };
+    if request.send_now(&rules).status == 400 {
         return Ok(());
     }
 
     let Handled { handler, id } = handled;
-    let is_denied = |path: String| now(limits.check(RequestHead::new("GET", path))).status() == 429;
+    let is_denied = |path: String| to(&path).send_now(&rules).status == 429;
     let is_counted = match handler.as_str() {
         "health" => true,
         "other" => rules.stats().iter().any(|rule| rule.name != "health" && rule.allowed == 1),
@@ -382,17 +353,4 @@ impl Drop for Server {
         let _ = Command::new("kill").arg(self.process.id().to_string()).status();
         let _ = self.process.wait();
     }
-}
-
-/// Returns whether a command succeeds. If not, says that a test is skipped, or panics in CI.
-fn succeeds(command: &[&str]) -> bool {
-    let output = Command::new(command[0]).args(&command[1..]).current_dir(SITES).output();
-    let succeeds = output.is_ok_and(|output| output.status.success());
-    if !succeeds {
-        let reason =
-            format!("`{}` fails in examples/systems/testing/clients/sites", command.join(" "));
-        assert!(env::var_os("CI").is_none(), "{reason}");
-        test_support::report_skipped_test(&reason);
-    }
-    succeeds
 }

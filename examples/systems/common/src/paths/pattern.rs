@@ -4,14 +4,15 @@ use std::fmt;
 use std::str::FromStr;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
-use voussoir_core::ConfigError;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use voussoir::ConfigError;
 
 use super::budget::Budget;
 use super::escapes::decode;
 use super::fold::{FoldedPath, Segment, fold};
 use super::segments::{is_dots, is_same, split};
 
-/// A pattern for the paths to which a rule applies.
+/// A pattern for the paths to which a route or a rule applies.
 ///
 /// | Pattern | Matches | Does not match |
 /// |---|---|---|
@@ -20,26 +21,25 @@ use super::segments::{is_dots, is_same, split};
 /// | `/api/*` | `/api`, `/api/`, `/api/users/7` | `/apis` |
 /// | `/*` | every path | |
 ///
-/// `{name}` matches one segment, which a [`RuleKey`](crate::RuleKey) can use. `*` matches any
+/// `{name}` matches one segment, which the key of a rule can use. `*` matches any
 /// number of segments at the end.
 ///
 /// ```
-/// # mod voussoir { pub mod tower { pub use voussoir_tower::*; } }
-/// use voussoir::tower::PathPattern;
+/// use common::paths::PathPattern;
 ///
 /// let posts: PathPattern = "/users/{id}/posts".parse()?;
 /// assert!(posts.matches("/users/7/posts/"));
 ///
 /// let error = "/users/{id".parse::<PathPattern>().unwrap_err();
 /// assert_eq!(error.to_string(), "invalid path `/users/{id` at column 8: expected {name} as a whole segment, or %7B");
-/// # Ok::<(), voussoir_ratelimit::ConfigError>(())
+/// # Ok::<(), voussoir::ConfigError>(())
 /// ```
 ///
 /// # Spellings
 ///
-/// Servers accept many spellings of a path, and they disagree about which. [`Rules`](crate::Rules) need not know your
-/// server: they count a request under **every** path that a server may read in it. A rule for `/login` applies to all
-/// of these, and to their combinations:
+/// Servers accept many spellings of a path, and they disagree about which. If you
+/// [`compare`](Self::compare) the pattern `/login` with each [reading](super::readings()) of a
+/// path, it matches all of these, and their combinations:
 ///
 /// | Some servers | Spellings |
 /// |---|---|
@@ -52,23 +52,7 @@ use super::segments::{is_dots, is_same, split};
 /// | stop at NUL, or drop whitespace, control characters, and a final dot | `/login%00x`, `/login%20`, `/log%09in`, `/login.` |
 /// | accept invalid escapes and overlong UTF-8 | `/%u006Cogin`, `/%C1%ACogin`, `/login%FF` |
 ///
-/// Other servers do none of this, so a rule for `/api/*` also applies to `/api/../x`.
-///
-/// * **A spelling never makes a limit more generous.** With [`FirstMatch`](crate::RuleOrder::FirstMatch), a rule only
-///   hides later rules if the path is written like the pattern. `/health/` and `/HEALTH` count in the rule for `/health`
-///   and also in the rule for all other paths, because your server may route them to another handler. If your routes
-///   end with a slash, write `/health/*`.
-/// * **A spelling is not a new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so do `/users/7` and
-///   `/users/007`. If your handler equates further values, limit by an [attribute](crate::RuleKey::attribute).
-/// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb` counts for `a/b` and
-///   also for `a`, because servers that decode first see the latter. An attribute avoids this, too.
-/// * **The work for a path is bounded.** A path whose readings are [too costly to find](crate::path_readings), or that has more
-///   than 8 keys in one rule, counts as a possible match of every pattern, so any of those rules can refuse it. If one
-///   of them needs a segment as its key, the request gets status 400, or 429 once it exceeds a limit. A long
-///   escaped URL as the value of such a segment can already be too costly at about 1.3 KB, even in a shadow rule.
-///
-/// Routes that your framework adds are other paths, not spellings: `/login.json` in Rails and `/index.php/login` need
-/// their own rules.
+/// Other servers do none of this, so `/api/*` also matches a reading of `/api/../x`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PathPattern {
     text: String,
@@ -107,17 +91,19 @@ const ESCAPED: &AsciiSet = &CONTROLS
 
 /// How many servers would route a path like a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Match {
+pub enum Match {
+    /// No server.
     Never,
     /// Only lenient servers, for example those that ignore case or a trailing slash.
     Possible,
+    /// All servers.
     Certain,
 }
 
 impl PathPattern {
     /// Returns whether the pattern matches `path` after the normalization of RFC 3986 §6.2.2, without empty segments.
     ///
-    /// This suits a router. To guard another server, also try the other [readings](crate::path_readings) of the path.
+    /// This suits a router. To guard another server, also try the other [readings](super::readings()) of the path.
     pub fn matches(&self, path: &str) -> bool {
         if self.is_open && self.segments.is_empty() {
             return true;
@@ -132,7 +118,7 @@ impl PathPattern {
     }
 
     /// Compares the pattern with one reading of a path.
-    pub(super) fn compare(&self, path: &FoldedPath<'_>) -> Match {
+    pub fn compare(&self, path: &FoldedPath<'_>) -> Match {
         if !self.fits_length(path.segments.len()) {
             return Match::Never;
         }
@@ -150,20 +136,16 @@ impl PathPattern {
     }
 
     /// Returns the folded value of `{name}`.
-    pub(super) fn named_segment<'p>(
-        &self,
-        path: &'p FoldedPath<'_>,
-        name: &str,
-    ) -> Option<&'p str> {
+    pub fn named_segment<'p>(&self, path: &'p FoldedPath<'_>, name: &str) -> Option<&'p str> {
         Some(path.segments.get(self.position(name)?)?.folded())
     }
 
     fn fits_length(&self, segments: usize) -> bool {
-        if self.is_open { segments >= self.len() } else { segments == self.len() }
+        if self.is_open { segments >= self.depth() } else { segments == self.depth() }
     }
 
     /// Returns whether the pattern contains `{name}`.
-    pub(super) fn has_segment(&self, name: &str) -> bool {
+    pub fn has_segment(&self, name: &str) -> bool {
         self.position(name).is_some()
     }
 
@@ -174,7 +156,7 @@ impl PathPattern {
     }
 
     /// Returns the number of segments.
-    pub(super) fn len(&self) -> usize {
+    pub fn depth(&self) -> usize {
         self.segments.len()
     }
 
@@ -182,9 +164,9 @@ impl PathPattern {
     pub fn covers(&self, other: &Self) -> bool {
         let mut segments = self.segments.iter().zip(&other.segments);
         let has_length = if self.is_open {
-            other.len() >= self.len()
+            other.depth() >= self.depth()
         } else {
-            other.len() == self.len() && !other.is_open
+            other.depth() == self.depth() && !other.is_open
         };
 
         has_length
@@ -312,5 +294,14 @@ fn segment(
     }
 }
 
-#[cfg(feature = "serde")]
-voussoir_core::serde_as_text!(PathPattern);
+impl Serialize for PathPattern {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for PathPattern {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+    }
+}

@@ -1,0 +1,50 @@
+//! The status and the headers with which rules answer.
+
+use futures_util::FutureExt;
+use proptest::prelude::*;
+use proptest::sample::select;
+use voussoir::ratelimit::{Limit, ManualClock, Plan, RateLimiter};
+use voussoir::tower::{RateLimitLayer, RequestHead};
+
+use super::support::{FIRST_MATCH, Request, frozen, rule, to};
+
+proptest! {
+    /// The requests are allowed, denied, invalid, or without a key.
+    #[test]
+    fn a_rule_answers_like_the_middleware(
+        limit in select(&["2/h", "blocked", "unlimited"][..]),
+        requests in prop::collection::vec((
+            select(&["GET", "GET", "POST", "", "G T"][..]),
+            select(&["/", "/ \"<>#ä", "http://a/b", "*", "", "login", "not a path"][..]),
+            prop::option::weighted(0.8, select(&["ada", "bob"][..])),
+        ), 1..24),
+    ) {
+        let rules = frozen(FIRST_MATCH, [rule("keys", limit, "header:x-key").missing("refuse")]);
+        let plan = Plan::new("keys", limit.parse::<Limit>().unwrap());
+        let limiter = RateLimiter::builder(plan).clock(&ManualClock::new()).build().unwrap();
+        let layer = RateLimitLayer::by_key(limiter, |request| {
+            Some(request.headers.get("x-key")?.to_str().ok()?.into())
+        });
+
+        for (method, target, key) in requests {
+            let header = key.map(|key| ("x-key", key));
+            let head = RequestHead::new(method, target).headers(header);
+            let expected = layer.check(head).now_or_never().unwrap();
+
+            let request = Request { method, headers: header.as_slice(), ..to(target) };
+            let verdict = request.send_now(&rules);
+            prop_assert_eq!(verdict.status, expected.status());
+            prop_assert_eq!(verdict.headers, expected.into_header_map());
+        }
+    }
+}
+
+#[test]
+fn the_refusal_of_an_ambiguous_path_shows_its_limit_and_is_not_stored() {
+    let rules = frozen(FIRST_MATCH, [rule("ids", "2/h", "segment:id").path("/{id}")]);
+    let verdict = to(&format!("/%{}61", "25".repeat(100))).send_now(&rules);
+
+    assert_eq!(verdict.status, 400);
+    assert_eq!(verdict.headers["cache-control"], "no-store");
+    assert_eq!(verdict.headers["ratelimit"], "\"ids\";r=1;t=1800");
+}
