@@ -16,6 +16,8 @@ use crate::response_future::ResponseFuture;
 
 /// A reqwest client as a service for the layers of this crate.
 ///
+/// It needs the feature `reqwest`.
+///
 /// Use it with `Balanced`, or with other tower middleware. If you only need a policy, the
 /// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request builder.
 ///
