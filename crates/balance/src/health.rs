@@ -45,7 +45,8 @@ impl HealthOptions {
         Self { unhealthy_after: checks, ..self }
     }
 
-    /// Sets the number of consecutive successes that make a backend healthy again. The default is 2.
+    /// Sets the number of consecutive successes that make a backend healthy again. The default
+    /// is 2.
     pub fn healthy_after(self, checks: u32) -> Self {
         Self { healthy_after: checks, ..self }
     }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use voussoir_core::Clock;
 
-/// A mode has ended once no pick has used it for this long. Near its threshold, it can change with each call, which would
-/// flood the log.
+/// A mode has ended once no pick has used it for this long. Near its threshold, it can change with
+/// each call, which would flood the log.
 const QUIET_TIME: Duration = Duration::from_secs(5);
 
 /// What the observers know about a mode. It has no effect on picks.
@@ -18,7 +18,8 @@ pub(crate) struct ReportedMode {
 }
 
 impl ReportedMode {
-    /// Notes whether a pick uses the mode. Returns `true` if the caller must report that as a change.
+    /// Notes whether a pick uses the mode. Returns `true` if the caller must report that as a
+    /// change.
     #[inline]
     pub(crate) fn update(&self, is_used: bool, clock: &Clock) -> bool {
         let was_on = self.is_on.load(Relaxed);

@@ -1,7 +1,7 @@
 //! Lets calls spill over from the caller's zone while that zone looks overloaded.
 //!
-//! The balancer does not know the capacity of a zone. So it moves calls out when local calls fail, and slowly brings
-//! them back.
+//! The balancer does not know the capacity of a zone. So it moves calls out when local calls fail,
+//! and slowly brings them back.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,11 +9,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use voussoir_core::Nanos;
 
-/// A failure raises the level by this, times the square of the score that its backend had before. So rare errors hardly
-/// matter, and the five failures that eject a backend reach the highest level.
+/// A failure raises the level by this, times the square of the score that its backend had before.
+/// So rare errors hardly matter, and the five failures that eject a backend reach the highest
+/// level.
 const STEP: f64 = 0.04;
 
-/// The level needs this time to fall from 1 to 0. It must be longer than the time in which an overload becomes visible.
+/// The level needs this time to fall from 1 to 0. It must be longer than the time in which an
+/// overload becomes visible.
 const FADE_TIME: Duration = Duration::from_secs(60);
 
 /// It also needs this many calls, so that a quiet service does not forget between two of them.

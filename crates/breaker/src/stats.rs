@@ -44,19 +44,21 @@ impl fmt::Display for BreakerState {
 pub struct BreakerStats {
     /// The current state.
     pub state: BreakerState,
-    /// The number of calls in the window, for [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate). Canceled
-    /// calls do not count. The window starts again when the breaker closes.
+    /// The number of calls in the window, for
+    /// [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate). Canceled calls do not count.
+    /// The window starts again when the breaker closes.
     pub calls: u64,
     /// The number of failed calls among them.
     pub failures: u64,
-    /// The number of consecutive calls that failed, timed out, or were canceled, for the
-    /// [default rule](crate::CircuitBreaker#states). It starts again with the first probe after each open time.
+    /// The number of consecutive calls that failed, timed out, or were canceled, for the [default
+    /// rule](crate::CircuitBreaker#states). It starts again with the first probe after each open
+    /// time.
     pub calls_without_success: u32,
     /// The time since the first of these calls ended, or zero if there is none.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub time_without_success: Duration,
-    /// The usual time between two successes, or `None` if no call has ever succeeded. Successes are overdue after six
-    /// such gaps, and at least 1 s.
+    /// The usual time between two successes, or `None` if no call has ever succeeded. Successes are
+    /// overdue after six such gaps, and at least 1 s.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
     pub usual_gap: Option<Duration>,
 }

@@ -4,7 +4,8 @@ use crate::event::RemovalCause;
 
 /// Exact counts of what a cache has done since it was built.
 ///
-/// `inserted` equals the number of current entries plus `replaced`, `evicted`, `expired`, and `removed`.
+/// `inserted` equals the number of current entries plus `replaced`, `evicted`, `expired`, and
+/// `removed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default))]
@@ -28,7 +29,8 @@ pub struct CacheStats {
     pub removed: u64,
     /// Values that were not stored.
     pub rejected: u64,
-    /// Loads that were dropped because of [`background_timeout`](crate::CacheBuilder::background_timeout).
+    /// Loads that were dropped because of
+    /// [`background_timeout`](crate::CacheBuilder::background_timeout).
     pub background_timeouts: u64,
 }
 

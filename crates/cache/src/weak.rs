@@ -9,7 +9,8 @@ use crate::cache::{Cache, Shared};
 pub struct WeakCache<K, V>(Weak<Shared<K, V>>);
 
 impl<K, V> Cache<K, V> {
-    /// Returns a handle for a background task that should end when all clones of the cache have been dropped.
+    /// Returns a handle for a background task that should end when all clones of the cache have
+    /// been dropped.
     pub fn downgrade(&self) -> WeakCache<K, V> {
         WeakCache(Arc::downgrade(&self.0))
     }

@@ -1,7 +1,7 @@
 //! Human-readable durations: `"250ms"`, `"1.5s"`, `"1m30s"`, `"1 day"`.
 //!
-//! All limits, configurations, and messages of voussoir use this format. With the feature `serde`, you can
-//! use the module in your own types: `#[serde(with = "voussoir::duration")]`.
+//! All limits, configurations, and messages of voussoir use this format. With the feature `serde`,
+//! you can use the module in your own types: `#[serde(with = "voussoir::duration")]`.
 //!
 //! ```
 //! use std::time::Duration;
@@ -40,9 +40,9 @@ const MAX_LENGTH: &str = "less than 2^64 seconds";
 
 /// Parses a duration: one or more numbers, each with its unit, larger units first.
 ///
-/// Numbers may have a fraction, which is rounded down to nanoseconds. Spaces are allowed between numbers
-/// and units. The units are `ns`, `us` (`µs`), `ms`, `s`, `m` (`min`), `h`, `d`, and their English names.
-/// A day has 24 hours.
+/// Numbers may have a fraction, which is rounded down to nanoseconds. Spaces are allowed between
+/// numbers and units. The units are `ns`, `us` (`µs`), `ms`, `s`, `m` (`min`), `h`, `d`, and their
+/// English names. A day has 24 hours.
 ///
 /// # Errors
 ///
@@ -78,7 +78,8 @@ pub fn parse(text: &str) -> Result<Duration, ConfigError> {
     }
 }
 
-/// Returns a value that prints `duration` in the format of [`parse`], without loss: `1h30m`, `1s500ms`, `0s`.
+/// Returns a value that prints `duration` in the format of [`parse`], without loss: `1h30m`,
+/// `1s500ms`, `0s`.
 pub fn text(duration: Duration) -> impl fmt::Display {
     Text(duration)
 }

@@ -5,10 +5,11 @@ use crate::duration;
 
 /// A point in time, as nanoseconds since the origin of the [`Clock`](crate::Clock) that was read.
 ///
-/// It fits into one atomic `u64` and covers 584 years. All operations saturate, so a clock that goes
-/// backward never causes a panic or an overflow.
+/// It fits into one atomic `u64` and covers 584 years. All operations saturate, so a clock that
+/// goes backward never causes a panic or an overflow.
 ///
-/// Only compare times of clocks with the same origin. `Clock::system` and `Clock::wall` have different ones.
+/// Only compare times of clocks with the same origin. `Clock::system` and `Clock::wall` have
+/// different ones.
 ///
 /// ```
 /// use std::time::Duration;
@@ -55,8 +56,8 @@ impl Nanos {
         Self(whole.saturating_add(since_origin.subsec_nanos() as u64))
     }
 
-    /// Converts a time of day to the time that [`Clock::wall`](crate::Clock::wall) shows then. Times before 1970 become
-    /// [`Nanos::ZERO`], and times after 2554 become [`Nanos::MAX`].
+    /// Converts a time of day to the time that [`Clock::wall`](crate::Clock::wall) shows then.
+    /// Times before 1970 become [`Nanos::ZERO`], and times after 2554 become [`Nanos::MAX`].
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_core as time; }
@@ -73,8 +74,8 @@ impl Nanos {
         Self::from_duration(time.duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 
-    /// Converts a time of [`Clock::wall`](crate::Clock::wall) to the time of day. For a time of `Clock::system`, the
-    /// result has no meaning.
+    /// Converts a time of [`Clock::wall`](crate::Clock::wall) to the time of day. For a time of
+    /// `Clock::system`, the result has no meaning.
     pub fn to_system_time(self) -> SystemTime {
         UNIX_EPOCH + self.as_duration()
     }

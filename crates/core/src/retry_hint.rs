@@ -5,8 +5,8 @@ use crate::duration;
 
 /// The end of a rejection's message: `; retry after 1s500ms`, or nothing if the time is unknown.
 ///
-/// Rounds up to whole milliseconds, so that messages are readable and a retry at the printed time is
-/// never too early.
+/// Rounds up to whole milliseconds, so that messages are readable and a retry at the printed time
+/// is never too early.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryHint(pub Option<Duration>);
 

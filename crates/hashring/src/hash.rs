@@ -1,4 +1,5 @@
-//! The hash of keys and labels, and the random numbers that place a node. Any change here moves data.
+//! The hash of keys and labels, and the random numbers that place a node. Any change here moves
+//! data.
 
 pub(crate) use xxhash_rust::xxh3::xxh3_64 as hash;
 
@@ -12,7 +13,8 @@ pub(crate) fn sequence(label: &str) -> impl Iterator<Item = u64> + use<> {
     (1_u64..).map(move |number| mix(seed.wrapping_add(number.wrapping_mul(0x9E37_79B9_7F4A_7C15))))
 }
 
-/// Mixes the bits of `x`. A bijection: the finalizer of `SplitMix64` (Steele, Lea, and Flood, 2014).
+/// Mixes the bits of `x`. A bijection: the finalizer of `SplitMix64` (Steele, Lea, and Flood,
+/// 2014).
 #[inline]
 pub(crate) const fn mix(x: u64) -> u64 {
     let x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

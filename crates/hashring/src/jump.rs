@@ -6,11 +6,12 @@ use crate::node_table::NodeTable;
 
 /// Jump consistent hashing, for numbered shards.
 ///
-/// It needs no table and distributes keys very evenly, but you can add and remove nodes only at the end
-/// of the list. Adding a node moves keys only to the new node. All nodes have the same weight. A lookup
-/// takes O(log nodes).
+/// It needs no table and distributes keys very evenly, but you can add and remove nodes only at the
+/// end of the list. Adding a node moves keys only to the new node. All nodes have the same weight.
+/// A lookup takes O(log nodes).
 ///
-/// The algorithm is from Lamping and Veach, "A fast, minimal memory, consistent hash algorithm" (2014).
+/// The algorithm is from Lamping and Veach, "A fast, minimal memory, consistent hash algorithm"
+/// (2014).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_hashring as hashring; }
@@ -34,8 +35,8 @@ impl Jump {
     ///
     /// # Errors
     ///
-    /// Returns an error if a weight is not 1, if two nodes have the same id or label, or if an id, label, or
-    /// zone is too long.
+    /// Returns an error if a weight is not 1, if two nodes have the same id or label, or if an id,
+    /// label, or zone is too long.
     pub fn new(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Result<Self, ConfigError> {
         let nodes: Vec<Node> = nodes.into_iter().map(Into::into).collect();
         if let Some(node) = nodes.iter().find(|node| node.weight() != 1) {

@@ -2,17 +2,17 @@ use std::fmt;
 
 /// The points of a ring, sorted by hash, with 8 bytes per point.
 ///
-/// The top `bits` bits of a hash select one of `2^bits` buckets. The points do not store these bits but
-/// use the space for the index of the owner:
+/// The top `bits` bits of a hash select one of `2^bits` buckets. The points do not store these bits
+/// but use the space for the index of the owner:
 ///
 /// ```text
 /// hash   | 63 … 64-bits: bucket | 63-bits … 0: rest |
 /// word   | 63 …           bits: rest | bits-1 … 0: owner |
 /// ```
 ///
-/// The words in a bucket are sorted. Points with equal hashes are therefore sorted by owner, and the
-/// owner with the smaller id comes first. There are at least as many buckets as nodes, so that every
-/// index fits.
+/// The words in a bucket are sorted. Points with equal hashes are therefore sorted by owner, and
+/// the owner with the smaller id comes first. There are at least as many buckets as nodes, so that
+/// every index fits.
 ///
 /// A lookup reads the start of a bucket and compares the one or two words in it, regardless of the
 /// number of points.
@@ -20,16 +20,16 @@ use std::fmt;
 pub(crate) struct Points {
     /// The words, followed by [`PADDING`] copies of the first word. Empty if there are no points.
     ///
-    /// The copies handle the wrap around the end of the ring, and let a lookup read a fixed number of
-    /// words in the last bucket.
+    /// The copies handle the wrap around the end of the ring, and let a lookup read a fixed number
+    /// of words in the last bucket.
     words: Box<[u64]>,
     /// The start of each bucket in `words`, followed by the end of the last bucket.
     starts: Box<[u32]>,
     bits: u32,
 }
 
-/// The number of words that a lookup compares without branching on the size of the bucket. Between 1
-/// in 180 and 1 in 4,000 buckets are larger.
+/// The number of words that a lookup compares without branching on the size of the bucket. Between
+/// 1 in 180 and 1 in 4,000 buckets are larger.
 const PADDING: usize = 4;
 
 /// Enough for 40,000 nodes with 400 points each.
@@ -45,7 +45,8 @@ impl Points {
             return Self { words: Box::default(), starts: Box::default(), bits };
         }
 
-        // A counting sort by bucket: count the points, find the end of each bucket, and fill it from there.
+        // A counting sort by bucket: count the points, find the end of each bucket, and fill it
+        // from there.
         let bucket = |hash: u64| (hash >> (64 - bits)) as usize;
         let mut starts = vec![0_u32; (1 << bits) + 1];
         for &(hash, _) in points {
@@ -107,7 +108,8 @@ impl Points {
         self.words.get(index).map(|word| (word & ((1 << self.bits) - 1)) as u32)
     }
 
-    /// Returns the owner of the point that is `steps` after the index `start`, or `None` after a full turn.
+    /// Returns the owner of the point that is `steps` after the index `start`, or `None` after a
+    /// full turn.
     #[inline]
     pub(crate) fn owner_after(&self, start: usize, steps: usize) -> Option<u32> {
         let index = start + steps;

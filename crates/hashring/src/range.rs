@@ -3,12 +3,12 @@ use std::ops::RangeInclusive;
 
 /// A range of hashes: all hashes after `after`, up to and including `through`.
 ///
-/// Hashes form a circle, so a range can continue at 0 after the highest hash. If `after` and `through`
-/// are equal, the range contains all hashes. Ranges are never empty. To query a sorted index, use
-/// [`parts`](Self::parts).
+/// Hashes form a circle, so a range can continue at 0 after the highest hash. If `after` and
+/// `through` are equal, the range contains all hashes. Ranges are never empty. To query a sorted
+/// index, use [`parts`](Self::parts).
 ///
-/// With the feature `serde`, human-readable formats contain the hashes as hexadecimal strings, because
-/// JavaScript rounds numbers above 2^53.
+/// With the feature `serde`, human-readable formats contain the hashes as hexadecimal strings,
+/// because JavaScript rounds numbers above 2^53.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(deny_unknown_fields))]

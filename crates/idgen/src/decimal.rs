@@ -1,7 +1,7 @@
 use crate::CodeError;
 
-/// Reads a number of up to 19 digits. Unlike `str::parse`, rejects `+7` and `007`, so that an id has one
-/// encoding.
+/// Reads a number of up to 19 digits. Unlike `str::parse`, rejects `+7` and `007`, so that an id
+/// has one encoding.
 pub(crate) fn decode(text: &[u8]) -> Result<u64, CodeError> {
     CodeError::check_length(text.len(), 1, 19)?;
 

@@ -8,8 +8,8 @@ use crate::SnowflakeId;
 
 /// The bit layout of an id: how its 63 bits are divided into timestamp, worker, and sequence.
 ///
-/// [`time`](Self::time) and [`parts`](Self::parts) read an id. Never change the layout of stored ids:
-/// another epoch or other widths would read them wrongly.
+/// [`time`](Self::time) and [`parts`](Self::parts) read an id. Never change the layout of stored
+/// ids: another epoch or other widths would read them wrongly.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }

@@ -1,7 +1,7 @@
 //! The binary format that clocks and sibling sets share.
 //!
-//! A message is a byte for its kind, the content, and a checksum of 4 bytes. Every value has exactly one
-//! encoding: integers are LEB128 varints of minimal length.
+//! A message is a byte for its kind, the content, and a checksum of 4 bytes. Every value has
+//! exactly one encoding: integers are LEB128 varints of minimal length.
 
 use thiserror::Error;
 
@@ -46,9 +46,9 @@ pub enum DecodeError {
 
 /// Hashes `bytes` to detect accidental corruption. It does not protect against forgery.
 ///
-/// A multilinear hash over little-endian words. The last word holds the remaining 0 to 7 bytes and is
-/// padded with zeros. The multipliers are the odd multiples of 2^64 divided by the golden ratio, so that
-/// swapped words change the sum. The function is part of the format and must never change.
+/// A multilinear hash over little-endian words. The last word holds the remaining 0 to 7 bytes and
+/// is padded with zeros. The multipliers are the odd multiples of 2^64 divided by the golden ratio,
+/// so that swapped words change the sum. The function is part of the format and must never change.
 fn checksum(bytes: &[u8]) -> u32 {
     const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 
@@ -145,8 +145,8 @@ impl<'a> Reader<'a> {
         Err(self.truncated())
     }
 
-    /// Reads the number of entries that follow. Each takes at least `min_bytes`, so a forged number cannot
-    /// cause a large allocation.
+    /// Reads the number of entries that follow. Each takes at least `min_bytes`, so a forged number
+    /// cannot cause a large allocation.
     pub(crate) fn count(&mut self, min_bytes: usize) -> Result<usize, DecodeError> {
         let count = self.varint()?;
         let max = self.rest.len() / min_bytes;

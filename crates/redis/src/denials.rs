@@ -1,4 +1,5 @@
-//! A short-lived cache of the requests that Redis has just denied, so that a flood of requests does not reach it.
+//! A short-lived cache of the requests that Redis has just denied, so that a flood of requests does
+//! not reach it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,11 +12,12 @@ use voussoir_ratelimit::{Decision, Denied, Plan};
 
 use crate::stored_plan::StoredPlan;
 
-/// Other processes can return tokens, and Redis can restart, so all denials are forgotten after this time.
-/// That also bounds their memory.
+/// Other processes can return tokens, and Redis can restart, so all denials are forgotten after
+/// this time. That also bounds their memory.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(1);
 
-/// The denials of a limiter, in shards, so that threads with different keys rarely wait for each other.
+/// The denials of a limiter, in shards, so that threads with different keys rarely wait for each
+/// other.
 #[derive(Default)]
 pub(crate) struct ShardedDenials(Box<[CachePadded<Mutex<Denials>>; 32]>);
 

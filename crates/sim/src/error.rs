@@ -8,7 +8,8 @@ use voussoir_core::ConfigError;
 
 use crate::report::Report;
 
-/// The error of [`Simulation::check`](crate::Simulation::check) and [`Scenario::check`](crate::Scenario::check).
+/// The error of [`Simulation::check`](crate::Simulation::check) and
+/// [`Scenario::check`](crate::Scenario::check).
 ///
 /// `Debug` prints the same text as `Display`, so `unwrap` and `?` in a test show the whole report.
 ///
@@ -47,7 +48,8 @@ fn help(report: &Report) -> String {
         help: the documentation of voussoir-sim explains each property, and `allow` skips one\n\
         help: the client must use tokio's clock, because `std::time::Instant` stands almost still in a simulation";
 
-    // Only a scenario that was generated from a seed has this field. One that was written by hand needs no replay.
+    // Only a scenario that was generated from a seed has this field. One that was written by hand
+    // needs no replay.
     if report.scenario.trouble.is_none() {
         return GENERAL.to_owned();
     }
@@ -77,8 +79,8 @@ pub enum ServerError {
 }
 
 impl ServerError {
-    /// Returns whether the error proves that the server has not executed the call. Then even a call that is not
-    /// idempotent can be retried.
+    /// Returns whether the error proves that the server has not executed the call. Then even a call
+    /// that is not idempotent can be retried.
     pub fn is_refusal(self) -> bool {
         matches!(self, Self::ConnectionRefused | Self::Status { code: 429, .. })
     }

@@ -22,20 +22,22 @@ use crate::model::server::{BoxFuture, Rest, Server};
 const MESSAGE_BYTES: usize = 100;
 
 impl Call {
-    /// Sends the call as an HTTP request through a stack of tower middleware, and returns whether it succeeded.
+    /// Sends the call as an HTTP request through a stack of tower middleware, and returns whether
+    /// it succeeded.
     ///
-    /// A [`Cluster`] or its servers must be at the bottom of the stack. They find the call in the extensions of the
-    /// request, so a layer that copies the request must copy its extensions, too.
+    /// A [`Cluster`] or its servers must be at the bottom of the stack. They find the call in the
+    /// extensions of the request, so a layer that copies the request must copy its extensions, too.
     ///
-    /// With gRPC, each request is a `POST`. Then the paths of exactly the idempotent calls contain `/Get` or `/Put`.
-    /// Statuses 429, 503, and 504 become `RESOURCE_EXHAUSTED`, `UNAVAILABLE`, and `DEADLINE_EXCEEDED`, all others
-    /// become `INTERNAL`, and `Retry-After` becomes `RetryInfo`.
+    /// With gRPC, each request is a `POST`. Then the paths of exactly the idempotent calls contain
+    /// `/Get` or `/Put`. Statuses 429, 503, and 504 become `RESOURCE_EXHAUSTED`, `UNAVAILABLE`, and
+    /// `DEADLINE_EXCEEDED`, all others become `INTERNAL`, and `Retry-After` becomes `RetryInfo`.
     ///
     /// A stream succeeds as soon as it begins. A task then reads its body to the end.
     ///
     /// # Panics
     ///
-    /// Panics if a stream is sent outside the client's future, for example in a task of `tokio::spawn`.
+    /// Panics if a stream is sent outside the client's future, for example in a task of
+    /// `tokio::spawn`.
     pub async fn send<S, B>(self, service: S) -> bool
     where
         S: Service<Request<SimBody>, Response = Response<B>>,

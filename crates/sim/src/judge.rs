@@ -108,8 +108,8 @@ impl Evidence<'_> {
         Some(by_chance(Property::Isolation, self.client.totals().failed as f64, expected))
     }
 
-    /// Returns the share of calls that fails even if the healthy servers get them all, or `None` if failover is not
-    /// expected.
+    /// Returns the share of calls that fails even if the healthy servers get them all, or `None` if
+    /// failover is not expected.
     fn failure_rate_after_failover(&self, healthy: &Healthy) -> Option<f64> {
         let is_expected = self.client.chooses_servers
             && self.scenario.neighbor.is_none()
@@ -122,7 +122,8 @@ impl Evidence<'_> {
 
     fn failover(&self, unavoidable: f64) -> Option<Check> {
         let scenario = self.scenario;
-        // A retry comes too late if the response has begun, or if the caller cancels before the attempt times out.
+        // A retry comes too late if the response has begun, or if the caller cancels before the
+        // attempt times out.
         let cancels_early = scenario.patience.is_some_and(|time| time <= scenario.timeout);
         let defeats_retries = |fault: &Fault| {
             fault.kind == FaultKind::BrokenBody || (cancels_early && fault.kind.delays_calls())
@@ -209,7 +210,8 @@ impl Evidence<'_> {
     }
 }
 
-/// Returns the expected count, plus three standard deviations of the difference of two such counts, plus 5.
+/// Returns the expected count, plus three standard deviations of the difference of two such counts,
+/// plus 5.
 pub(crate) fn most_by_chance(expected: f64) -> f64 {
     expected + 3.0 * (2.0 * expected).sqrt() + 5.0
 }

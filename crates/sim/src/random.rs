@@ -20,9 +20,11 @@ pub enum Distribution {
     Uniform,
     /// Exponential: 1% of the calls take more than 4.6 times the mean.
     Exponential,
-    /// Log-normal with σ = 1, which has a long tail of latencies: 1% of the calls take more than 6.2 times the mean.
+    /// Log-normal with σ = 1, which has a long tail of latencies: 1% of the calls take more than
+    /// 6.2 times the mean.
     LogNormal,
-    /// Log-normal with a tail of any length. [`Scenario::latency`](crate::Scenario::latency) derives it from percentiles.
+    /// Log-normal with a tail of any length. [`Scenario::latency`](crate::Scenario::latency)
+    /// derives it from percentiles.
     Tail {
         /// The 99th percentile divided by the median, from 1 to 1,000.
         ratio: f64,

@@ -25,9 +25,9 @@ const COLUMNS: usize = 60;
 
 /// What happened in one [`Scenario`], with your client and with the baseline.
 ///
-/// `Display` and `Debug` print the scenario, a table with the p99 latency, and the violations. In the timeline, each
-/// character is the share of the calls that failed: `.` for none, a digit for tenths, and `#` for all. Below it, `^`
-/// marks a fault, and `n` a noisy neighbor.
+/// `Display` and `Debug` print the scenario, a table with the p99 latency, and the violations. In
+/// the timeline, each character is the share of the calls that failed: `.` for none, a digit for
+/// tenths, and `#` for all. Below it, `^` marks a fault, and `n` a noisy neighbor.
 #[derive(Clone, PartialEq)]
 #[must_use = "a violation goes unnoticed unless you look at the report"]
 pub struct Report {
@@ -101,7 +101,8 @@ impl Report {
         chart.to_string()
     }
 
-    /// Returns a line for each check that is violated or excused, and for each oddity of the client.
+    /// Returns a line for each check that is violated or excused, and for each oddity of the
+    /// client.
     fn findings(&self) -> Vec<String> {
         let exceeded = self.checks.iter().filter(|check| check.found > check.allowed);
         let mut lines: Vec<_> = exceeded.map(ToString::to_string).collect();

@@ -33,13 +33,14 @@ use crate::report::comparison::Comparison;
 use crate::report::summary::Summary;
 use crate::time::Period;
 
-/// The default deadline of callers, in timeouts. It leaves time for several attempts and their backoff.
+/// The default deadline of callers, in timeouts. It leaves time for several attempts and their
+/// backoff.
 const DEADLINE_TIMEOUTS: u32 = 10;
 
 /// One outage: the servers, the traffic, and what goes wrong.
 ///
-/// Write it by hand, or let [`Simulation::scenario`](crate::Simulation::scenario) draw it from a seed. The
-/// [crate page](crate#defaults) lists the defaults.
+/// Write it by hand, or let [`Simulation::scenario`](crate::Simulation::scenario) draw it from a
+/// seed. The [crate page](crate#defaults) lists the defaults.
 ///
 /// ```
 /// use std::time::Duration;
@@ -56,8 +57,8 @@ const DEADLINE_TIMEOUTS: u32 = 10;
 /// # Ok::<(), voussoir_sim::ConfigError>(())
 /// ```
 ///
-/// A seed names a scenario only within one version of this crate. To keep a scenario as a regression test, write it
-/// by hand, or save it with the feature `serde`.
+/// A seed names a scenario only within one version of this crate. To keep a scenario as a
+/// regression test, write it by hand, or save it with the feature `serde`.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -107,7 +108,8 @@ pub struct Scenario {
 
     pub(crate) faults: Vec<Fault>,
     pub(crate) neighbor: Option<Neighbor>,
-    /// A time that counts as trouble even without a fault. So a scenario keeps its length when it loses a fault.
+    /// A time that counts as trouble even without a fault. So a scenario keeps its length when it
+    /// loses a fault.
     pub(crate) trouble: Option<Period>,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) observe_for: Duration,
@@ -170,7 +172,8 @@ impl Scenario {
         Self::default()
     }
 
-    /// Sets the seed of the arrivals, the service times, and the random decisions of voussoir's types.
+    /// Sets the seed of the arrivals, the service times, and the random decisions of voussoir's
+    /// types.
     pub fn seed(self, seed: u64) -> Self {
         Self { seed, ..self }
     }
@@ -180,12 +183,14 @@ impl Scenario {
         Self { servers: count, ..self }
     }
 
-    /// Sets how many calls a server with weight 1 executes concurrently. Further calls wait in its queue.
+    /// Sets how many calls a server with weight 1 executes concurrently. Further calls wait in its
+    /// queue.
     pub fn workers(self, count: usize) -> Self {
         Self { workers: count, ..self }
     }
 
-    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status 503 (load shedding).
+    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status
+    /// 503 (load shedding).
     pub fn queue(self, places: usize) -> Self {
         Self { queue: Some(places), ..self }
     }
@@ -200,12 +205,14 @@ impl Scenario {
         Self { retry_after: enabled, ..self }
     }
 
-    /// Sets whether servers still execute a call that the client has canceled, as most databases do.
+    /// Sets whether servers still execute a call that the client has canceled, as most databases
+    /// do.
     pub fn finish_canceled(self, enabled: bool) -> Self {
         Self { finish_canceled: enabled, ..self }
     }
 
-    /// Sets the mean time for which a call occupies a worker, which is its latency without queueing.
+    /// Sets the mean time for which a call occupies a worker, which is its latency without
+    /// queueing.
     pub fn service_time(self, mean: Duration) -> Self {
         Self { service_time: mean, ..self }
     }
@@ -215,8 +222,9 @@ impl Scenario {
         Self { distribution, ..self }
     }
 
-    /// Sets the [`service_time`](Self::service_time) and its [`distribution`](Self::distribution) from the median and the
-    /// 99th percentile of the latency. Queueing adds to them, so measure them at a low load.
+    /// Sets the [`service_time`](Self::service_time) and its [`distribution`](Self::distribution)
+    /// from the median and the 99th percentile of the latency. Queueing adds to them, so measure
+    /// them at a low load.
     pub fn latency(self, p50: Duration, p99: Duration) -> Self {
         let latency = Latency { p50, p99 };
         self.service_time(latency.mean()).distribution(latency.distribution())
@@ -229,31 +237,36 @@ impl Scenario {
 
     /// Gives the service a rate limit, in calls per second for all servers together.
     ///
-    /// [`Cluster::rate_limit`] tells the client the `published` limit. The servers allow `granted` calls per second,
-    /// with a burst of one second, and answer the excess with status 429 and `Retry-After: 1`. They grant less than
-    /// they publish if, for example, another process uses the same quota.
+    /// [`Cluster::rate_limit`] tells the client the `published` limit. The servers allow `granted`
+    /// calls per second, with a burst of one second, and answer the excess with status 429 and
+    /// `Retry-After: 1`. They grant less than they publish if, for example, another process uses
+    /// the same quota.
     pub fn rate_limit(self, published: u32, granted: u32) -> Self {
         Self { rate_limit: Some(Quota { published, granted }), ..self }
     }
 
-    /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier calls (open loop).
+    /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier
+    /// calls (open loop).
     pub fn rate(self, per_second: f64) -> Self {
         Self { rate: per_second, ..self }
     }
 
-    /// Sets the number of client processes. Each has a client of its own, and each call goes to a random one.
+    /// Sets the number of client processes. Each has a client of its own, and each call goes to a
+    /// random one.
     ///
-    /// The [`rate`](Self::rate) is that of all processes together. Each of them must notice a fault by itself, so some
-    /// [margins](crate#properties) grow with their number.
+    /// The [`rate`](Self::rate) is that of all processes together. Each of them must notice a fault
+    /// by itself, so some [margins](crate#properties) grow with their number.
     #[doc(alias = "replicas", alias = "instances")]
     pub fn processes(self, count: u32) -> Self {
         Self { processes: count, ..self }
     }
 
-    /// Sends the calls of good callers from a pool of workers, each of which waits for its own call (closed loop).
+    /// Sends the calls of good callers from a pool of workers, each of which waits for its own call
+    /// (closed loop).
     ///
-    /// The [`rate`](Self::rate) then fills a queue of jobs, and a [spike](crate::FaultKind::Spike) makes a batch. A client
-    /// that fails fast gets the next job sooner. The time and the latency of a call count from when a worker takes it.
+    /// The [`rate`](Self::rate) then fills a queue of jobs, and a [spike](crate::FaultKind::Spike)
+    /// makes a batch. A client that fails fast gets the next job sooner. The time and the latency
+    /// of a call count from when a worker takes it.
     pub fn worker_pool(self, workers: usize) -> Self {
         Self { worker_pool: Some(workers), ..self }
     }
@@ -263,7 +276,8 @@ impl Scenario {
         self.worker_pool.is_some()
     }
 
-    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more frequent.
+    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more
+    /// frequent.
     pub fn calls(self, mix: impl IntoIterator<Item = CallKind>) -> Self {
         Self { calls: mix.into_iter().collect(), ..self }
     }
@@ -283,11 +297,12 @@ impl Scenario {
         Self { patience: Some(time), ..self }
     }
 
-    /// Sets the caller's deadline: a success that takes longer counts as a failure. `Duration::MAX` turns it off.
+    /// Sets the caller's deadline: a success that takes longer counts as a failure. `Duration::MAX`
+    /// turns it off.
     ///
-    /// The default is ten times the [`timeout`](Self::timeout), or the [`patience`](Self::patience) if that is longer.
-    /// Unlike the patience, the deadline cancels no call. It does not apply to a [`worker_pool`](Self::worker_pool),
-    /// because nobody waits for a single call of a batch.
+    /// The default is ten times the [`timeout`](Self::timeout), or the [`patience`](Self::patience)
+    /// if that is longer. Unlike the patience, the deadline cancels no call. It does not apply to a
+    /// [`worker_pool`](Self::worker_pool), because nobody waits for a single call of a batch.
     pub fn deadline(self, time: Duration) -> Self {
         Self { deadline: Some(time), ..self }
     }
@@ -297,10 +312,11 @@ impl Scenario {
         Self { client_start: at, ..self }
     }
 
-    /// Sets whether your client has a cache, so that a call can succeed although no server has served it.
+    /// Sets whether your client has a cache, so that a call can succeed although no server has
+    /// served it.
     ///
-    /// The baseline is then the same service without a cache, and `NoHarm` has no grace. Calls carry no data, so derive
-    /// the keys of the cache from [`Call::key`].
+    /// The baseline is then the same service without a cache, and `NoHarm` has no grace. Calls
+    /// carry no data, so derive the keys of the cache from [`Call::key`].
     pub fn cache(self, enabled: bool) -> Self {
         Self { cache: enabled, ..self }
     }
@@ -315,8 +331,9 @@ impl Scenario {
         Self { weights: weights.into_iter().collect(), ..self }
     }
 
-    /// Makes the servers with these ids standbys: they have a lower [priority](crate::Server::priority), and are meant to
-    /// get calls only if no primary server works. The baseline never fails over to them.
+    /// Makes the servers with these ids standbys: they have a lower
+    /// [priority](crate::Server::priority), and are meant to get calls only if no primary server
+    /// works. The baseline never fails over to them.
     pub fn standby(self, servers: impl IntoIterator<Item = usize>) -> Self {
         Self { standby: servers.into_iter().collect(), ..self }
     }
@@ -331,8 +348,8 @@ impl Scenario {
         Self { remote_latency: time, ..self }
     }
 
-    /// Makes servers cold after they join or restart: their service time begins three times as long, and is back to
-    /// normal after `time`.
+    /// Makes servers cold after they join or restart: their service time begins three times as
+    /// long, and is back to normal after `time`.
     ///
     /// A server restarts at the end of the faults `Down`, `Hang`, and `Crash`.
     pub fn warm_up(self, time: Duration) -> Self {
@@ -408,7 +425,8 @@ impl Scenario {
     ///
     /// # Errors
     ///
-    /// Returns an error if the client violates a property, or if an option is outside its [limits](crate#limits).
+    /// Returns an error if the client violates a property, or if an option is outside its
+    /// [limits](crate#limits).
     pub fn check<C>(&self, new_client: impl Fn(Cluster) -> C + Sync) -> Result<Summary, CheckError>
     where
         C: AsyncFn(Call) -> bool + 'static,
@@ -420,7 +438,8 @@ impl Scenario {
         Ok(Summary::from_iter([report]))
     }
 
-    /// Plays the scenario with two clients, like [`Simulation::compare`](crate::Simulation::compare).
+    /// Plays the scenario with two clients, like
+    /// [`Simulation::compare`](crate::Simulation::compare).
     ///
     /// # Errors
     ///
@@ -482,7 +501,8 @@ impl Scenario {
         self.faults.iter().filter(move |fault| fault.time.contains(at))
     }
 
-    /// Returns the utilization of the slowest servers if servers with this total weight share all calls.
+    /// Returns the utilization of the slowest servers if servers with this total weight share all
+    /// calls.
     pub(crate) fn utilization(&self, weight: f64) -> f64 {
         self.rate * self.service_time.as_secs_f64() / (self.workers as f64 * weight)
     }

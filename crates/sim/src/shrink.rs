@@ -31,7 +31,8 @@ pub(crate) fn shrink(
     }
 }
 
-/// Returns the scenarios that are one step simpler and keep the user's facts. No step undoes another, so shrinking ends.
+/// Returns the scenarios that are one step simpler and keep the user's facts. No step undoes
+/// another, so shrinking ends.
 fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
     let mut all = Vec::new();
     let mut step = |change: &dyn Fn(&mut Scenario)| {

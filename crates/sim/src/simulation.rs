@@ -26,7 +26,8 @@ const USUAL_SHARE: f64 = 1.0 / 6.0;
 
 /// A search for outages that your client handles badly.
 ///
-/// State the facts that you know about your dependency. Each seed [draws all others](crate#what-a-seed-draws).
+/// State the facts that you know about your dependency. Each seed [draws all
+/// others](crate#what-a-seed-draws).
 ///
 /// ```
 /// use std::time::Duration;
@@ -37,8 +38,8 @@ const USUAL_SHARE: f64 = 1.0 / 6.0;
 /// # Ok::<(), voussoir_sim::ConfigError>(())
 /// ```
 ///
-/// With the feature `serde`, you can read it from a file. The keys are the names of the methods, except that
-/// `ingredients` is a table of shares.
+/// With the feature `serde`, you can read it from a file. The keys are the names of the methods,
+/// except that `ingredients` is a table of shares.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -72,7 +73,8 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// Creates a simulation in which the seed chooses everything. It has no optional [`Ingredient`].
+    /// Creates a simulation in which the seed chooses everything. It has no optional
+    /// [`Ingredient`].
     pub fn new() -> Self {
         Self::default()
     }
@@ -94,10 +96,11 @@ impl Simulation {
         Self { utilization: Some(share), ..self }
     }
 
-    /// Sets the mean time for which a call occupies a worker, which is its latency without queueing.
+    /// Sets the mean time for which a call occupies a worker, which is its latency without
+    /// queueing.
     ///
-    /// Also set a longer [`timeout`](Self::timeout). A seed can choose one as short as 250 ms, and a scenario in which
-    /// most calls time out without a fault tests little.
+    /// Also set a longer [`timeout`](Self::timeout). A seed can choose one as short as 250 ms, and
+    /// a scenario in which most calls time out without a fault tests little.
     pub fn service_time(self, mean: Duration) -> Self {
         Self { service_time: Some(mean), ..self }
     }
@@ -107,15 +110,18 @@ impl Simulation {
         Self { distribution: Some(distribution), ..self }
     }
 
-    /// Sets the median and the 99th percentile of the latency. Queueing adds to them, so measure them at a low load.
+    /// Sets the median and the 99th percentile of the latency. Queueing adds to them, so measure
+    /// them at a low load.
     ///
-    /// Use it in place of [`service_time`](Self::service_time) and [`distribution`](Self::distribution), and also set the
-    /// [`timeout`](Self::timeout). In a file, write `latency = { p50 = "20ms", p99 = "300ms" }`.
+    /// Use it in place of [`service_time`](Self::service_time) and
+    /// [`distribution`](Self::distribution), and also set the [`timeout`](Self::timeout). In a
+    /// file, write `latency = { p50 = "20ms", p99 = "300ms" }`.
     pub fn latency(self, p50: Duration, p99: Duration) -> Self {
         Self { latency: Some(Latency { p50, p99 }), ..self }
     }
 
-    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status 503 (load shedding).
+    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status
+    /// 503 (load shedding).
     ///
     /// For servers that never shed load, pass 1,000,000.
     pub fn queue(self, places: usize) -> Self {
@@ -127,7 +133,8 @@ impl Simulation {
         Self { retry_after: Some(enabled), ..self }
     }
 
-    /// Sets whether servers still execute a call that the client has canceled, as most databases do.
+    /// Sets whether servers still execute a call that the client has canceled, as most databases
+    /// do.
     pub fn finish_canceled(self, enabled: bool) -> Self {
         Self { finish_canceled: Some(enabled), ..self }
     }
@@ -162,7 +169,8 @@ impl Simulation {
 
     /// Sets the caller's deadline: a success that takes longer counts as a failure.
     ///
-    /// The default is ten times the timeout. It does not apply to a worker pool. See [`Scenario::deadline`].
+    /// The default is ten times the timeout. It does not apply to a worker pool. See
+    /// [`Scenario::deadline`].
     pub fn deadline(self, time: Duration) -> Self {
         Self { deadline: Some(time), ..self }
     }
@@ -174,12 +182,14 @@ impl Simulation {
         Self { timeout: Some(time), ..self }
     }
 
-    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more frequent.
+    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more
+    /// frequent.
     pub fn calls(self, mix: impl IntoIterator<Item = CallKind>) -> Self {
         Self { calls: Some(mix.into_iter().collect()), ..self }
     }
 
-    /// Plays only this kind of fault, and no noisy neighbor. The seed still chooses the servers and the times.
+    /// Plays only this kind of fault, and no noisy neighbor. The seed still chooses the servers and
+    /// the times.
     pub fn fault(self, kind: FaultKind) -> Self {
         Self { fault: Some(kind), ..self }
     }
@@ -204,15 +214,16 @@ impl Simulation {
         self
     }
 
-    /// Plays the scenario of each seed, and stops at the first violation. If there is none, returns a [`Summary`], which
-    /// shows whether your client also does better than the baseline.
+    /// Plays the scenario of each seed, and stops at the first violation. If there is none, returns
+    /// a [`Summary`], which shows whether your client also does better than the baseline.
     ///
     /// `new_client` must [create a new client](crate#writing-a-client) each time.
     ///
     /// # Errors
     ///
-    /// Returns the first violation after shrinking: its scenario is simplified for as long as it violates the same
-    /// property. Also returns an error if `seeds` is empty, or if an option is outside its [limits](crate#limits).
+    /// Returns the first violation after shrinking: its scenario is simplified for as long as it
+    /// violates the same property. Also returns an error if `seeds` is empty, or if an option is
+    /// outside its [limits](crate#limits).
     pub fn check<C>(
         &self,
         seeds: impl IntoIterator<Item = u64>,
@@ -257,7 +268,8 @@ impl Simulation {
 
     /// Plays the same seeds with two clients, such as today's configuration and a proposed one.
     ///
-    /// A violation is not an error here. The [`Comparison`] counts those of both clients, and has an example.
+    /// A violation is not an error here. The [`Comparison`] counts those of both clients, and has
+    /// an example.
     ///
     /// # Errors
     ///

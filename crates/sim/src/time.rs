@@ -14,7 +14,8 @@ pub(crate) fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).map_or(NEVER, |time| time.min(NEVER))
 }
 
-/// Rounds to the nearest tick. The timer would round up, which makes short calls slower than they should be.
+/// Rounds to the nearest tick. The timer would round up, which makes short calls slower than they
+/// should be.
 pub(crate) fn nearest_tick(time: Duration) -> Duration {
     Duration::from_millis((time + TICK / 2).as_millis() as u64)
 }

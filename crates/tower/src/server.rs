@@ -1,4 +1,5 @@
-//! Middleware that protects a service from its clients. It refuses a request with a response, never with an error.
+//! Middleware that protects a service from its clients. It refuses a request with a response, never
+//! with an error.
 
 pub(crate) mod bulkhead;
 #[cfg(feature = "cache")]

@@ -1,6 +1,7 @@
 use folder::Folder;
 
-/// The options of case folding and Unicode normalization, which ignore differences in case, accents, width, and more.
+/// The options of case folding and Unicode normalization, which ignore differences in case,
+/// accents, width, and more.
 ///
 /// An index matches and sorts strings by their folded key, and shows them as they were added. It
 /// folds queries the same way. For text that users type, use [`Fold::ALL`].

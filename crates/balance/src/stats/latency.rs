@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use voussoir_core::{Nanos, Outcome};
 
-/// After this many seconds without calls, 1/e of the mean is left, so that a slow backend is tried again. As in
-/// Finagle.
+/// After this many seconds without calls, 1/e of the mean is left, so that a slow backend is tried
+/// again. As in Finagle.
 const DECAY: f64 = 10.0;
 
-/// The assumed latency, in seconds, of a backend whose first call is in flight. It is longer than any real time, so
-/// that a single call tests a new backend.
+/// The assumed latency, in seconds, of a backend whose first call is in flight. It is longer than
+/// any real time, so that a single call tests a new backend.
 const UNTESTED: f64 = 1e20;
 
 /// The assumed latency, in seconds, of a backend whose first call failed or was refused.
@@ -44,7 +44,8 @@ impl Latency {
             (Outcome::TimedOut | Outcome::Abandoned, _) if time > last.unwrap_or(0.0) * kept => {
                 time
             }
-            // Stop the decay. Otherwise, a backend that fails immediately would soon seem to be the fastest.
+            // Stop the decay. Otherwise, a backend that fails immediately would soon seem to be the
+            // fastest.
             (Outcome::Failure, _) => last.unwrap_or(NEVER_SUCCEEDED).max(time),
             (Outcome::Refused, _) => last.unwrap_or(NEVER_SUCCEEDED),
             _ => return,

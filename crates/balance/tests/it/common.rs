@@ -48,7 +48,8 @@ pub(crate) fn assert_share(count: u64, picks: u64, share: f64) {
     assert!(is_close, "{count} of {picks}, expected {mean} ± {deviation}");
 }
 
-/// Calls `pick` this often, and asserts the share of each backend. Each call ends without an outcome.
+/// Calls `pick` this often, and asserts the share of each backend. Each call ends without an
+/// outcome.
 #[track_caller]
 pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -> Pick<usize>) {
     let mut counts = vec![0; shares.len()];
@@ -63,7 +64,8 @@ pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -
     }
 }
 
-/// Picks this backend as if the balancer had chosen it. If the backend is ejected, a probe must be due.
+/// Picks this backend as if the balancer had chosen it. If the backend is ejected, a probe must be
+/// due.
 pub(crate) fn pick_at<T>(balancer: &Balancer<T>, id: &str) -> Pick<T> {
     balancer.pick_if(|backend| backend.id() == id).expect("the backend accepts a call")
 }

@@ -13,8 +13,8 @@ const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 const GOOD: (Outcome, Duration) = (Outcome::Success, Duration::from_millis(5));
 
-/// Makes calls at an even rate without retries, and returns how many did not succeed. `serve` gets the index of the
-/// backend, and returns the outcome and the latency.
+/// Makes calls at an even rate without retries, and returns how many did not succeed. `serve` gets
+/// the index of the backend, and returns the outcome and the latency.
 fn traffic(
     balancer: &Balancer<usize>,
     clock: &ManualClock,

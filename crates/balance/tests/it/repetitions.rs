@@ -19,7 +19,8 @@ fn history(bursts: &[Burst], step: Duration) -> Vec<String> {
 
     for &(backend, outcome, calls) in bursts {
         for _ in 0..calls {
-            // With a new key for each call, all failures count. An ejected backend gets the call anyway.
+            // With a new key for each call, all failures count. An ejected backend gets the call
+            // anyway.
             let candidates = [backend.to_string(), format!("key {}", history.len())];
             balancer.pick_ordered(candidates).expect("healthy").finish(outcome);
 

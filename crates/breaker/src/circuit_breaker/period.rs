@@ -28,7 +28,8 @@ impl Period {
         self.remaining(now).is_zero()
     }
 
-    /// Moves the period forward by a multiple of its length, so that it contains `now`. The length must not be zero.
+    /// Moves the period forward by a multiple of its length, so that it contains `now`. The length
+    /// must not be zero.
     pub(super) fn repeat_until(&mut self, now: Nanos) {
         let elapsed = now.saturating_duration_since(self.start).as_nanos() % self.length.as_nanos();
         self.start = now.saturating_sub(Duration::from_nanos(elapsed as u64));

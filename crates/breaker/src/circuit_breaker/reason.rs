@@ -5,8 +5,8 @@ use std::time::Duration;
 
 /// The rule that opened a [`CircuitBreaker`](crate::CircuitBreaker), with its evidence.
 ///
-/// It is a part of [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). `Display` prints a line for a log,
-/// such as "20 calls without a success in 1.9 s; usual gap 50 ms".
+/// It is a part of [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). `Display`
+/// prints a line for a log, such as "20 calls without a success in 1.9 s; usual gap 50 ms".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OpenReason {
@@ -20,7 +20,8 @@ pub enum OpenReason {
         /// The usual time between two successes, or `None` if no call has ever succeeded.
         usual_gap: Option<Duration>,
     },
-    /// The threshold [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures) was reached.
+    /// The threshold [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures)
+    /// was reached.
     #[non_exhaustive]
     ConsecutiveFailures {
         /// The number of consecutive failures.
@@ -34,7 +35,8 @@ pub enum OpenReason {
         /// The number of failed calls among them.
         failures: u64,
     },
-    /// Too many probes failed for the [thresholds](crate::CircuitBreaker#thresholds) of a half-open breaker.
+    /// Too many probes failed for the [thresholds](crate::CircuitBreaker#thresholds) of a half-open
+    /// breaker.
     #[non_exhaustive]
     FailedProbes {
         /// The number of probes that succeeded or failed.

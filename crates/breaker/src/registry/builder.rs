@@ -10,8 +10,8 @@ use crate::policy::builder::PolicyBuilder;
 
 pub(super) type NamedObserver = internal::Observer<dyn Fn(&str, &BreakerEvent) + Send + Sync>;
 
-/// The options of a [`PolicyRegistry`](crate::PolicyRegistry). With the feature `serde`, you can read them from a
-/// configuration file:
+/// The options of a [`PolicyRegistry`](crate::PolicyRegistry). With the feature `serde`, you can
+/// read them from a configuration file:
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_breaker as breaker; }
@@ -64,7 +64,8 @@ impl PolicyRegistryBuilder {
 
     /// Adds a closure that is called for each event of any policy, with the name of its policy.
     ///
-    /// For logs and metrics, pass `tracing_by_name` or `metrics_by_name` of [`observe`](crate::observe).
+    /// For logs and metrics, pass `tracing_by_name` or `metrics_by_name` of
+    /// [`observe`](crate::observe).
     pub fn observer(
         mut self,
         observe: impl Fn(&str, &BreakerEvent) + Send + Sync + 'static,

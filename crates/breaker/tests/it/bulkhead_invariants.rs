@@ -1,4 +1,5 @@
-//! Random sequences of operations on a bulkhead, with an executor that polls a future only if it was woken.
+//! Random sequences of operations on a bulkhead, with an executor that polls a future only if it
+//! was woken.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ enum Step {
     TogglePolling(usize),
     SetLimit(u32),
     Advance(u32),
-    /// Polls the calls that were woken. Without this step, calls are canceled and permits returned in between.
+    /// Polls the calls that were woken. Without this step, calls are canceled and permits returned
+    /// in between.
     Run,
 }
 
@@ -211,7 +213,8 @@ impl World {
         }
     }
 
-    /// Returns a waiting call that may have a free permit by the documented rules, whether or not its key is slow.
+    /// Returns a waiting call that may have a free permit by the documented rules, whether or not
+    /// its key is slow.
     fn eligible_call(&self) -> Option<Client> {
         let free = self.bulkhead.available();
         let headroom = (self.bulkhead.limit() / 5).max(1);

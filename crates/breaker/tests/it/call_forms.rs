@@ -1,4 +1,5 @@
-//! The calls that real programs make. Each runs inside `tokio::spawn`, which needs a future that is `Send`.
+//! The calls that real programs make. Each runs inside `tokio::spawn`, which needs a future that is
+//! `Send`.
 
 use std::error::Error;
 use std::future::{pending, ready};

@@ -33,7 +33,8 @@ proptest! {
             let outcome = if is_success { Outcome::Success } else { Outcome::Failure };
 
             for _ in 0..calls {
-                // This takes the lock, so each outcome of the exact breaker passes through the rules.
+                // This takes the lock, so each outcome of the exact breaker passes through the
+                // rules.
                 exact.stats();
 
                 match (exact.try_acquire(), lagging.try_acquire()) {

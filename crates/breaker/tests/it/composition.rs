@@ -96,8 +96,8 @@ async fn the_other_branch_of_a_select_does_not_wait_for_a_held_future() {
     progresses(held).await;
 }
 
-/// Regression: held futures were woken one after the other, with a longer pause the more of them waited: 100
-/// delayed another call by 100 seconds.
+/// Regression: held futures were woken one after the other, with a longer pause the more of them
+/// waited: 100 delayed another call by 100 seconds.
 #[tokio::test(start_paused = true)]
 async fn many_held_futures_delay_another_only_a_little() {
     let pool = pool(1);
@@ -138,7 +138,8 @@ async fn held_futures_cause_little_work() {
     assert!(polls <= 200, "{polls} polls for 50 calls");
 }
 
-/// Regression: calls that waited for the bulkhead still reached the callee after its breaker had opened.
+/// Regression: calls that waited for the bulkhead still reached the callee after its breaker had
+/// opened.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_notice_that_the_breaker_opened() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);

@@ -189,8 +189,8 @@ fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
     assert_answers(&database(4, &[good(1, 0.9)]), 0.97);
 }
 
-/// Nothing distinguishes these keys from those of new clients, so they do harm. But they must not starve the known
-/// keys.
+/// Nothing distinguishes these keys from those of new clients, so they do harm. But they must not
+/// starve the known keys.
 #[test]
 fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
     let scene = Scene {

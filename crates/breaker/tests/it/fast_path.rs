@@ -1,4 +1,5 @@
-//! What the documentation promises about the cost of a call: few reads of the clock, and no lock for most successes.
+//! What the documentation promises about the cost of a call: few reads of the clock, and no lock
+//! for most successes.
 
 use std::fmt::{self, Write};
 use std::future::pending;

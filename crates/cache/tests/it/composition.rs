@@ -1,5 +1,5 @@
-//! Futures of the cache inside `buffer_unordered`, `select!`, and `join!`, rarely polled, dropped, and
-//! mixed with threads. A caller waits only while the key that it needs is being loaded.
+//! Futures of the cache inside `buffer_unordered`, `select!`, and `join!`, rarely polled, dropped,
+//! and mixed with threads. A caller waits only while the key that it needs is being loaded.
 
 use std::convert::Infallible;
 use std::pin::pin;

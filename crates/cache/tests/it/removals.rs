@@ -1,5 +1,5 @@
-//! Random calls of tasks and threads while the data changes: after a `remove`, `clear`, or `retain`, no later call
-//! returns an older value.
+//! Random calls of tasks and threads while the data changes: after a `remove`, `clear`, or
+//! `retain`, no later call returns an older value.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};

@@ -15,8 +15,8 @@ static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Converts an `Instant` to the time since the origin, which lies a year before the first reading.
 ///
-/// A test can pause tokio's time before the first reading of the process. With a later origin, its clock
-/// would show 0 until it has caught up.
+/// A test can pause tokio's time before the first reading of the process. With a later origin, its
+/// clock would show 0 until it has caught up.
 #[inline]
 pub(super) fn since_origin(instant: Instant) -> Nanos {
     let first = Nanos::from_duration(YEAR);

@@ -11,17 +11,17 @@ use parking_lot::Mutex;
 
 use crate::Nanos;
 
-/// How often sleeping tasks yield before the clock takes a step. One round is not enough, because tokio polls the main
-/// future of a test only after 61 other polls.
+/// How often sleeping tasks yield before the clock takes a step. One round is not enough, because
+/// tokio polls the main future of a test only after 61 other polls.
 const YIELDS_PER_STEP: u32 = 128;
 
 /// A mock clock that you advance manually, for tests and simulations.
 ///
-/// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from one of
-/// them. The clock starts at 0, which counts as midnight UTC.
+/// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from
+/// one of them. The clock starts at 0, which counts as midnight UTC.
 ///
-/// Pass it to any builder with `.clock(&manual)`. A task that sleeps waits until you move the clock. To test async
-/// retries without doing so, use [`auto_advance`](Self::auto_advance).
+/// Pass it to any builder with `.clock(&manual)`. A task that sleeps waits until you move the
+/// clock. To test async retries without doing so, use [`auto_advance`](Self::auto_advance).
 ///
 /// ```
 /// use std::time::Duration;
@@ -65,15 +65,18 @@ impl ManualClock {
         Self::default()
     }
 
-    /// Creates a clock that also moves by itself while a task sleeps, so that delays take no real time.
+    /// Creates a clock that also moves by itself while a task sleeps, so that delays take no real
+    /// time.
     ///
-    /// The delay before a retry, the wait for a rate limit, and [`Clock::sleep`](crate::Clock::sleep) advance the
-    /// clock. Concurrent sleeps end in the order of their end times. The clock cannot see whether a task on another
-    /// thread is still running, so use a runtime with one thread if you assert exact times.
+    /// The delay before a retry, the wait for a rate limit, and
+    /// [`Clock::sleep`](crate::Clock::sleep) advance the clock. Concurrent sleeps end in the order
+    /// of their end times. The clock cannot see whether a task on another thread is still running,
+    /// so use a runtime with one thread if you assert exact times.
     ///
-    /// Timeouts do not advance it. So unlike tokio's paused time, it lets a call wait for real I/O without timing out.
-    /// That holds only while no other task sleeps on this clock: the retry delay or the rate limit of a concurrent call
-    /// advances it for all. To cause a timeout, let the work sleep on this clock, or call [`advance`](Self::advance).
+    /// Timeouts do not advance it. So unlike tokio's paused time, it lets a call wait for real I/O
+    /// without timing out. That holds only while no other task sleeps on this clock: the retry
+    /// delay or the rate limit of a concurrent call advances it for all. To cause a timeout, let
+    /// the work sleep on this clock, or call [`advance`](Self::advance).
     ///
     /// ```
     /// use std::time::Duration;
@@ -95,7 +98,8 @@ impl ManualClock {
         self.0.lock().now
     }
 
-    /// Moves the time forward, at most to [`Nanos::MAX`], and wakes the tasks whose sleep has ended.
+    /// Moves the time forward, at most to [`Nanos::MAX`], and wakes the tasks whose sleep has
+    /// ended.
     pub fn advance(&self, by: Duration) {
         self.change(|now| now.saturating_add(by));
     }
@@ -134,7 +138,8 @@ impl ManualClock {
         poll_fn(|context| {
             let poll = sleep.poll(context.waker());
             if advances && poll.is_pending() {
-                // The tasks that the last step has woken run first, because they may begin shorter sleeps.
+                // The tasks that the last step has woken run first, because they may begin shorter
+                // sleeps.
                 if time_of_last_poll == Some(self.now()) {
                     self.count_yield();
                 }

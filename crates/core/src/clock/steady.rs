@@ -1,5 +1,5 @@
-//! A clock that never goes back. Otherwise, a clock that is set back by a day would keep values, delay writes, and hold
-//! circuit breakers open for a day.
+//! A clock that never goes back. Otherwise, a clock that is set back by a day would keep values,
+//! delay writes, and hold circuit breakers open for a day.
 
 use parking_lot::Mutex;
 

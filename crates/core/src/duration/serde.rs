@@ -57,7 +57,8 @@ pub mod positive {
     }
 }
 
-/// Like [`duration`](super), for an `Option`: `#[serde(default, with = "voussoir::duration::optional")]`.
+/// Like [`duration`](super), for an `Option`:
+/// `#[serde(default, with = "voussoir::duration::optional")]`.
 pub mod optional {
     use std::time::Duration;
 

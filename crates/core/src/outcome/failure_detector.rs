@@ -1,8 +1,8 @@
 //! Tells an outage from a burst of failures, and from one client whose calls fail.
 //!
-//! A client can add failures, but it cannot take away the successes of others. So the proof of an outage is that
-//! successes are overdue. This is an accrual failure detector (Hayashibara and others, 2004), with successes as its
-//! heartbeats.
+//! A client can add failures, but it cannot take away the successes of others. So the proof of an
+//! outage is that successes are overdue. This is an accrual failure detector (Hayashibara and
+//! others, 2004), with successes as its heartbeats.
 //!
 //! Lengths of time that are an `f64` are in seconds.
 
@@ -14,11 +14,12 @@ use crate::Nanos;
 /// such as a closed connection.
 const MIN_OUTAGE: f64 = 1.0;
 
-/// Successes are overdue after this many usual gaps. With random arrivals, the usual gap is twice the mean gap, and
-/// one gap in 160,000 is twelve times the mean.
+/// Successes are overdue after this many usual gaps. With random arrivals, the usual gap is twice
+/// the mean gap, and one gap in 160,000 is twelve times the mean.
 const OVERDUE_GAPS: f64 = 6.0;
 
-/// The longest usual gap. Without a limit, a quiet night would hide the outages of the next morning.
+/// The longest usual gap. Without a limit, a quiet night would hide the outages of the next
+/// morning.
 const MAX_USUAL_GAP: f64 = 60.0;
 
 /// The usual gap is an average over this time, plus `MEMORY_GAPS` gaps.
@@ -31,8 +32,8 @@ const MEMORY_GAPS: f64 = 8.0;
 /// often the server usually succeeds.
 #[derive(Clone, Debug, Default)]
 pub struct FailureDetector {
-    /// The last success. Before the first one, this is the end of the first call: that success may be the answer to the
-    /// only good call among many bad ones, so the wait for it counts as a gap.
+    /// The last success. Before the first one, this is the end of the first call: that success may
+    /// be the answer to the only good call among many bad ones, so the wait for it counts as a gap.
     gap_start: Option<Nanos>,
     /// The usual time between two successes.
     usual_gap: f64,
@@ -44,7 +45,8 @@ pub struct FailureDetector {
 #[derive(Clone, Copy, Debug)]
 struct Streak {
     calls: u32,
-    /// When the first of them ended. The time before does not count, because the server may have had no calls.
+    /// When the first of them ended. The time before does not count, because the server may have
+    /// had no calls.
     start: Nanos,
 }
 
@@ -61,8 +63,8 @@ impl FailureDetector {
         self.streak = None;
     }
 
-    /// Records a call that did not succeed. Returns the number of such calls since the last success if successes are
-    /// overdue, and otherwise 0.
+    /// Records a call that did not succeed. Returns the number of such calls since the last success
+    /// if successes are overdue, and otherwise 0.
     pub fn failure(&mut self, now: Nanos) -> u32 {
         self.gap_start.get_or_insert(now);
 
@@ -74,7 +76,8 @@ impl FailureDetector {
         if streak_time >= overdue_after { streak.calls } else { 0 }
     }
 
-    /// Returns whether a success at `now` would change no later answer, because it only repeats the last one.
+    /// Returns whether a success at `now` would change no later answer, because it only repeats the
+    /// last one.
     pub fn is_repetition(&self, now: Nanos) -> bool {
         // A gap of zero has no weight, except among the first gaps.
         let knows_usual_gap = f64::from(self.successes) > MEMORY_GAPS;
@@ -114,8 +117,8 @@ impl FailureDetector {
     fn usual_gap_after(&self, gap: f64) -> f64 {
         let usual = self.usual_gap;
 
-        // The first gaps cannot tell yet what is long, so their plain mean counts. It replaces the wait for the first
-        // success, which may have been an outage.
+        // The first gaps cannot tell yet what is long, so their plain mean counts. It replaces the
+        // wait for the first success, which may have been an outage.
         let gaps = f64::from(self.successes.max(1));
         if gaps <= MEMORY_GAPS {
             return usual + (gap - usual) / gaps;
@@ -123,7 +126,8 @@ impl FailureDetector {
 
         // An outage is a long gap, too, and must not hide the next outage.
         let gap = gap.min(self.overdue_after());
-        // A gap counts by its length. Otherwise, a burst of successes would make the next normal pause an outage.
+        // A gap counts by its length. Otherwise, a burst of successes would make the next normal
+        // pause an outage.
         let weight = gap / (gap + MIN_MEMORY + MEMORY_GAPS * usual);
         usual + weight * (gap - usual)
     }

@@ -1,7 +1,7 @@
 //! The one place that decides what the end of an attempt says about its server.
 //!
-//! Policies and middleware only collect [`AttemptFacts`]. The table in docs/DESIGN.md describes [`judge`] row by row,
-//! and a test compares the two.
+//! Policies and middleware only collect [`AttemptFacts`]. The table in docs/DESIGN.md describes
+//! [`judge`] row by row, and a test compares the two.
 
 use crate::Outcome;
 
@@ -39,7 +39,8 @@ pub enum Ending {
     ReportedTimeout,
     /// The connection broke before the response headers.
     BrokenConnection,
-    /// The server answered with status 503 or a gRPC error. Unlike 500 and 502, these never answer a stalled upload.
+    /// The server answered with status 503 or a gRPC error. Unlike 500 and 502, these never answer
+    /// a stalled upload.
     Unavailable,
     /// Any other failure, including a broken response body and a panic.
     Error,
@@ -52,7 +53,8 @@ pub enum TimeLimit {
     Fair,
     /// The attempt had less time, or the caller's own deadline limits it.
     Short,
-    /// The limit was short, and has passed. Work that obeys its deadline then returns an error itself.
+    /// The limit was short, and has passed. Work that obeys its deadline then returns an error
+    /// itself.
     Expired,
 }
 
@@ -81,8 +83,8 @@ impl AttemptFacts {
 }
 
 impl Ending {
-    /// Returns whether this is an error or a timeout. For other endings, nobody needs to look at the time, the upload,
-    /// or the reader.
+    /// Returns whether this is an error or a timeout. For other endings, nobody needs to look at
+    /// the time, the upload, or the reader.
     pub const fn is_failure(self) -> bool {
         self.is_timeout()
             || matches!(self, Self::BrokenConnection | Self::Unavailable | Self::Error)
@@ -95,8 +97,8 @@ impl Ending {
 
 /// Returns the outcome that counts for the server.
 ///
-/// A failure that the caller may have caused is `Abandoned`, not `Ignored`: if calls that end in this way were
-/// invisible, a server that hangs would look idle and attract all of them.
+/// A failure that the caller may have caused is `Abandoned`, not `Ignored`: if calls that end in
+/// this way were invisible, a server that hangs would look idle and attract all of them.
 #[inline]
 pub fn judge(facts: AttemptFacts) -> Outcome {
     let AttemptFacts { ending, time, upload, response_has_begun, reader_is_slow } = facts;
@@ -117,7 +119,8 @@ pub fn judge(facts: AttemptFacts) -> Outcome {
         _ if reader_is_slow => Outcome::Abandoned,
         // The server's timeout includes the upload. Ours restarts with each part.
         Ending::ReportedTimeout if upload.was_slow => Outcome::Abandoned,
-        // Servers close the connection if they reject a long upload, and their response is often lost.
+        // Servers close the connection if they reject a long upload, and their response is often
+        // lost.
         Ending::BrokenConnection if upload.is_long => Outcome::Abandoned,
         Ending::Unavailable => Outcome::Failure,
         _ if upload.is_stalled => Outcome::Abandoned,

@@ -1,4 +1,5 @@
-//! The clocks of the operating system agree with each other. The gate also runs this file without `test-util`.
+//! The clocks of the operating system agree with each other. The gate also runs this file without
+//! `test-util`.
 
 use std::time::{Duration, Instant};
 

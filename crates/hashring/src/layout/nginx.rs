@@ -9,8 +9,8 @@ pub(super) fn hash(key: &[u8]) -> u64 {
     u64::from(crc32fast::hash(key)) << 32
 }
 
-/// Each point is the CRC-32 of the host, a zero byte, the port, and the previous point in little-endian
-/// order. The point before the first is 0.
+/// Each point is the CRC-32 of the host, a zero byte, the port, and the previous point in
+/// little-endian order. The point before the first is 0.
 pub(super) fn for_each_point(node: &Node, vnodes: u32, mut add: impl FnMut(u64)) {
     let (host, port) = split_port(node.label());
     let mut base = Hasher::new();

@@ -5,8 +5,8 @@ use crate::node_table::NodeTable;
 /// Marks a slot without an owner. There are at most 2^22 nodes, so no index has this value.
 const FREE: u32 = u32::MAX;
 
-/// The order in which a node prefers the slots: `next`, `next + skip`, `next + 2 × skip`, and so on,
-/// modulo the size of the table. The size is a prime, so every slot occurs once.
+/// The order in which a node prefers the slots: `next`, `next + skip`, `next + 2 × skip`, and so
+/// on, modulo the size of the table. The size is a prime, so every slot occurs once.
 struct Preference {
     node: u32,
     next: u32,
@@ -16,10 +16,12 @@ struct Preference {
     credit: u64,
 }
 
-/// Fills the table. The nodes take turns, and on its turn each node takes the free slot that it prefers.
+/// Fills the table. The nodes take turns, and on its turn each node takes the free slot that it
+/// prefers.
 ///
-/// In each round, a node earns its weight as credit, and a turn costs the highest weight of all nodes.
-/// The nodes start one unit short of a turn, so that even the lightest gets a slot in the first round.
+/// In each round, a node earns its weight as credit, and a turn costs the highest weight of all
+/// nodes. The nodes start one unit short of a turn, so that even the lightest gets a slot in the
+/// first round.
 pub(super) fn table(nodes: &NodeTable, slots: u32) -> Box<[u32]> {
     let turn_cost = nodes.nodes().iter().map(Node::weight).max().unwrap_or(0).into();
     let mut preferences: Vec<Preference> = nodes

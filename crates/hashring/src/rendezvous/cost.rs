@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 /// probability of this is proportional to its weight.
 ///
 /// The logarithm uses integers and a table with linear interpolation, because `f64::ln` returns
-/// different results on different platforms. A higher score never has a higher cost, so nodes with equal
-/// weights are in the order of their scores.
+/// different results on different platforms. A higher score never has a higher cost, so nodes with
+/// equal weights are in the order of their scores.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cost {
     negative_log: u64,
@@ -49,8 +49,8 @@ const FRACTION_BITS: u32 = 56;
 const INDEX_BITS: u32 = 10;
 
 /// `log2(1 + i / 1024)` with [`FRACTION_BITS`] digits, rounded down. Interpolation is at most
-/// `log2(e) / 8 / 1024^2` = 1.7e-7 below the exact value. For scores near 2^64, which the best of many
-/// nodes have, the relative error is below 1 in 2,000.
+/// `log2(e) / 8 / 1024^2` = 1.7e-7 below the exact value. For scores near 2^64, which the best of
+/// many nodes have, the relative error is below 1 in 2,000.
 static LOG2: [u64; (1 << INDEX_BITS) + 1] = log2_table();
 
 /// Returns `64 - log2(score)` with [`FRACTION_BITS`] digits. A score of 0 counts as 1.

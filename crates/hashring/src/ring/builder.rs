@@ -37,7 +37,8 @@ impl RingBuilder {
         self
     }
 
-    /// Sets the number of virtual nodes (points) for each unit of weight. The default is [`Ring::DEFAULT_VNODES`].
+    /// Sets the number of virtual nodes (points) for each unit of weight. The default is
+    /// [`Ring::DEFAULT_VNODES`].
     #[doc(alias = "virtual_nodes")]
     pub fn vnodes(self, vnodes: u32) -> Self {
         Self { vnodes: Some(vnodes), ..self }
@@ -52,8 +53,9 @@ impl RingBuilder {
     ///
     /// # Errors
     ///
-    /// Returns an error if two nodes have the same id or label, if an id, label, or zone is too long, if the
-    /// ring needs more than 2^24 points, or if `vnodes` is 0 or not the number that the layout requires.
+    /// Returns an error if two nodes have the same id or label, if an id, label, or zone is too
+    /// long, if the ring needs more than 2^24 points, or if `vnodes` is 0 or not the number that
+    /// the layout requires.
     pub fn build(self) -> Result<Ring, ConfigError> {
         let Self { nodes, layout, vnodes } = self;
         let vnodes = match (layout.required_vnodes(), vnodes) {

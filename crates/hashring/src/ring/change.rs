@@ -3,18 +3,19 @@ use voussoir_core::ConfigError;
 use super::Ring;
 use crate::node::Node;
 
-/// Methods that return a changed ring. They take O(points). To change the weight of a node, remove it and add
-/// it again.
+/// Methods that return a changed ring. They take O(points). To change the weight of a node, remove
+/// it and add it again.
 impl Ring {
     /// Returns a new ring with one more node. Keys move only to that node.
     ///
-    /// The [layout](crate::RingLayout) `Ketama` is an exception: it can also move keys between the other
-    /// nodes, especially if their weights differ. [`diff`](Self::diff) lists every range that moves.
+    /// The [layout](crate::RingLayout) `Ketama` is an exception: it can also move keys between the
+    /// other nodes, especially if their weights differ. [`diff`](Self::diff) lists every range that
+    /// moves.
     ///
     /// # Errors
     ///
-    /// Returns an error if another node has the same id or label, if the id, label, or zone is too long, or if
-    /// the ring needs more than 2^24 points.
+    /// Returns an error if another node has the same id or label, if the id, label, or zone is too
+    /// long, or if the ring needs more than 2^24 points.
     #[doc(alias = "add", alias = "insert")]
     #[must_use = "this returns a new ring, and leaves the original unchanged"]
     pub fn with_node(&self, node: impl Into<Node>) -> Result<Self, ConfigError> {

@@ -12,7 +12,8 @@ impl Ring {
     ///
     /// # Errors
     ///
-    /// Returns an error if the rings have different layouts, because their hashes cannot be compared.
+    /// Returns an error if the rings have different layouts, because their hashes cannot be
+    /// compared.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_hashring as hashring; }
@@ -28,12 +29,13 @@ impl Ring {
         self.diff_replicas(next, 1)
     }
 
-    /// Returns the exact ranges of hashes that have different replicas in the ring `next`, if each key is
-    /// stored on `count` nodes.
+    /// Returns the exact ranges of hashes that have different replicas in the ring `next`, if each
+    /// key is stored on `count` nodes.
     ///
     /// # Errors
     ///
-    /// Returns an error if the rings have different layouts, because their hashes cannot be compared.
+    /// Returns an error if the rings have different layouts, because their hashes cannot be
+    /// compared.
     pub fn diff_replicas(&self, next: &Self, count: usize) -> Result<MigrationPlan, ConfigError> {
         if self.layout != next.layout {
             let expected = format!("{:?}, as in the other ring", self.layout);

@@ -7,8 +7,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::common::{nodes, size};
 
-/// The table of the paper, with an explicit list of all slots for each node. In each round, nodes earn
-/// their weight, and a turn costs the highest weight.
+/// The table of the paper, with an explicit list of all slots for each node. In each round, nodes
+/// earn their weight, and a turn costs the highest weight.
 fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
     let mut nodes: Vec<&Node> = nodes.iter().filter(|node| node.weight() > 0).collect();
     nodes.sort_by_key(|node| node.id());
@@ -66,7 +66,8 @@ proptest! {
         }
     }
 
-    /// Except for almost equal costs, because the integer logarithm has an error of up to 1 in 2,000.
+    /// Except for almost equal costs, because the integer logarithm has an error of up to 1 in
+    /// 2,000.
     #[test]
     fn rendezvous_prefers_the_lowest_cost(nodes in nodes(14), keys in any::<[[u8; 8]; 20]>()) {
         let without_zones: Vec<Node> = nodes

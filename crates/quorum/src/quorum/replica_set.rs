@@ -5,8 +5,8 @@ use crate::ConfigError;
 
 /// A set of up to 64 replicas, stored in one word.
 ///
-/// Replicas are numbered from 0, in the order of the key's preference list. The coordinators know only
-/// these numbers; a [`ReplicaPlan`](crate::ReplicaPlan) maps them to nodes.
+/// Replicas are numbered from 0, in the order of the key's preference list. The coordinators know
+/// only these numbers; a [`ReplicaPlan`](crate::ReplicaPlan) maps them to nodes.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }

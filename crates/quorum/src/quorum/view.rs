@@ -9,8 +9,8 @@ use siphasher::sip::SipHasher13;
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum MemberState {
-    /// Receives writes and existing data. Its replies to reads count only in addition to those of the full
-    /// members.
+    /// Receives writes and existing data. Its replies to reads count only in addition to those of
+    /// the full members.
     Joining,
     /// Is a full member.
     Up,
@@ -35,9 +35,9 @@ pub struct Member<N> {
 
 /// The members of the cluster, as far as one node knows them.
 ///
-/// Nodes exchange their views, for example by gossip with `foca`. Views [merge](Self::merge) to the same
-/// result in any order. Whether a member currently responds is not part of the view: each node decides that
-/// with its own failure detector.
+/// Nodes exchange their views, for example by gossip with `foca`. Views [merge](Self::merge) to the
+/// same result in any order. Whether a member currently responds is not part of the view: each node
+/// decides that with its own failure detector.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -66,7 +66,8 @@ impl<N: Ord + Clone> View<N> {
 
     /// Creates a view with the latest state of each node.
     pub(crate) fn from_members(mut members: Vec<Member<N>>) -> Self {
-        // Inserting the members one by one would take quadratic time, and other nodes choose how many there are.
+        // Inserting the members one by one would take quadratic time, and other nodes choose how
+        // many there are.
         members.sort_by(|one, other| {
             let latest_first = (other.incarnation, other.state).cmp(&(one.incarnation, one.state));
             one.node.cmp(&other.node).then(latest_first)
@@ -78,8 +79,8 @@ impl<N: Ord + Clone> View<N> {
 
     /// Sets the state of a node and returns whether the view changed.
     ///
-    /// A state that is not later than the known one is ignored: a higher incarnation is later, and within an
-    /// incarnation, a higher [`MemberState`].
+    /// A state that is not later than the known one is ignored: a higher incarnation is later, and
+    /// within an incarnation, a higher [`MemberState`].
     pub fn set(&mut self, node: N, incarnation: u64, state: MemberState) -> bool {
         match self.members.binary_search_by(|member| member.node.cmp(&node)) {
             Err(at) => self.members.insert(at, Member { node, incarnation, state }),
@@ -104,12 +105,14 @@ impl<N: Ord + Clone> View<N> {
 
     /// Returns a hash of all members and their states, to send with each request.
     ///
-    /// A coordinator with a stale view asks the wrong replicas: its reads miss writes, and other reads miss its
-    /// writes. So a replica rejects a request whose version differs from its own. Both nodes then
-    /// [merge](Self::merge) each other's views, and the coordinator makes a new plan.
+    /// A coordinator with a stale view asks the wrong replicas: its reads miss writes, and other
+    /// reads miss its writes. So a replica rejects a request whose version differs from its own.
+    /// Both nodes then [merge](Self::merge) each other's views, and the coordinator makes a new
+    /// plan.
     ///
-    /// Versions have no order, because each of two views can know a change that the other lacks. They depend on
-    /// the `Display` output of the nodes, and not on the platform. The call takes O(members), so keep the result.
+    /// Versions have no order, because each of two views can know a change that the other lacks.
+    /// They depend on the `Display` output of the nodes, and not on the platform. The call takes
+    /// O(members), so keep the result.
     pub fn version(&self) -> u64
     where
         N: fmt::Display,

@@ -7,18 +7,18 @@ use voussoir_core::{Clock, duration};
 
 use crate::{ConfigError, HlcTime};
 
-/// A hybrid logical clock (HLC): its timestamps always increase, stay close to the wall clock, and are later than
-/// every remote timestamp it has observed.
+/// A hybrid logical clock (HLC): its timestamps always increase, stay close to the wall clock, and
+/// are later than every remote timestamp it has observed.
 ///
-/// [`tick`](Self::tick) returns a timestamp, and [`observe`](Self::observe) returns one that is later than a
-/// given time. **[`check`](Self::check) the timestamp of everything that you receive before you store it.**
-/// Otherwise, one wrong clock makes values that no other node can overwrite.
+/// [`tick`](Self::tick) returns a timestamp, and [`observe`](Self::observe) returns one that is
+/// later than a given time. **[`check`](Self::check) the timestamp of everything that you receive
+/// before you store it.** Otherwise, one wrong clock makes values that no other node can overwrite.
 ///
-/// Use one clock per process. Clones share their timestamps. To continue after a restart, `observe` the newest
-/// stored time.
+/// Use one clock per process. Clones share their timestamps. To continue after a restart, `observe`
+/// the newest stored time.
 ///
-/// Each timestamp is the current millisecond of the wall clock, or the last timestamp plus one if that is
-/// later (Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical physical clocks", 2014).
+/// Each timestamp is the current millisecond of the wall clock, or the last timestamp plus one if
+/// that is later (Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical physical clocks", 2014).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -64,7 +64,8 @@ impl Hlc {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`check`](Self::check) and [`tick`](Self::tick). The clock is then unchanged.
+    /// Returns the errors of [`check`](Self::check) and [`tick`](Self::tick). The clock is then
+    /// unchanged.
     pub fn observe(&self, remote: HlcTime) -> Result<HlcTime, HlcError> {
         let mut last = self.0.last.lock();
         // A thread that read the wall clock before the lock could report that it was set back.
@@ -89,7 +90,8 @@ impl Hlc {
     /// # Errors
     ///
     /// Returns [`HlcError::DriftExceeded`] if every later timestamp would be more than
-    /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. Reject the data that came with it.
+    /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. Reject the data that came with
+    /// it.
     pub fn check(&self, remote: HlcTime) -> Result<(), HlcError> {
         self.check_against(self.wall(), remote)
     }
@@ -159,7 +161,8 @@ impl HlcBuilder {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HlcError {
-    /// A remote timestamp is too far ahead of the wall clock. Reject the data that came with it, too.
+    /// A remote timestamp is too far ahead of the wall clock. Reject the data that came with it,
+    /// too.
     #[error(
         "remote time {remote} is {} ahead of the wall clock: expected at most the max_drift of {}",
         duration::text(*ahead),
@@ -173,8 +176,9 @@ pub enum HlcError {
         /// How far it may be ahead.
         max: Duration,
     },
-    /// The wall clock was set back by more than `max_drift`, so other nodes would reject the next timestamp.
-    /// Wait for the wall clock, or build a new clock and take a new [`ActorId`](crate::ActorId).
+    /// The wall clock was set back by more than `max_drift`, so other nodes would reject the next
+    /// timestamp. Wait for the wall clock, or build a new clock and take a new
+    /// [`ActorId`](crate::ActorId).
     #[error("wall clock is {} behind the last timestamp: wait, or restart", duration::text(*by))]
     ClockBehind {
         /// The difference between the wall clock and the last timestamp.

@@ -1,4 +1,5 @@
-//! Hints and Merkle trees bring replicas up to date, within their limits, and sweeps remove tombstones.
+//! Hints and Merkle trees bring replicas up to date, within their limits, and sweeps remove
+//! tombstones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,6 +1,8 @@
-//! Division by a number that rarely changes. On many CPUs, the divisions of a check take as long as all the rest of it.
+//! Division by a number that rarely changes. On many CPUs, the divisions of a check take as long as
+//! all the rest of it.
 
-/// A divisor with its reciprocal, so that a division needs only two multiplications (Barrett reduction).
+/// A divisor with its reciprocal, so that a division needs only two multiplications (Barrett
+/// reduction).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Divisor {
     value: u64,

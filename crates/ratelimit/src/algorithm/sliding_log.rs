@@ -33,8 +33,8 @@ use crate::decision::Decision;
 ///
 /// # Memory
 ///
-/// A key needs 64 bytes, plus 16 to 32 bytes for each request of its busiest period, whatever its cost, and space for at
-/// least four requests. A check takes constant time on average.
+/// A key needs 64 bytes, plus 16 to 32 bytes for each request of its busiest period, whatever its
+/// cost, and space for at least four requests. A check takes constant time on average.
 /// Denying a cost of `n` looks at up to `n` requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SlidingWindowLog {
@@ -44,7 +44,8 @@ pub struct SlidingWindowLog {
 constructors!(SlidingWindowLog, limit, "`limit` requests");
 
 impl SlidingWindowLog {
-    /// Allows `limit` requests in any time of length `period`, which is clamped to 1 ns to 10,000 days.
+    /// Allows `limit` requests in any time of length `period`, which is clamped to 1 ns to 10,000
+    /// days.
     pub const fn new(limit: u32, period: Duration) -> Self {
         Self { rate: Rate::new(limit, period) }
     }

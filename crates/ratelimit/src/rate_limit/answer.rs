@@ -4,8 +4,8 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// The result of a [`RateLimit`](crate::RateLimit), which you can `.await`. Only a limiter that has to wait allocates a
-/// future.
+/// The result of a [`RateLimit`](crate::RateLimit), which you can `.await`. Only a limiter that has
+/// to wait allocates a future.
 #[must_use = "a limiter may do nothing until you await its answer"]
 #[non_exhaustive]
 pub enum Answer<T> {

@@ -4,7 +4,8 @@ use std::fmt;
 
 use crate::limit::Limit;
 
-/// A limit that starts from scratch after `reconfigure`: all keys have its whole capacity, whatever they used before.
+/// A limit that starts from scratch after `reconfigure`: all keys have its whole capacity, whatever
+/// they used before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestartedLimit {

@@ -1,4 +1,5 @@
-//! Logs in again on open connections, because hosted services close a connection whose token has expired.
+//! Logs in again on open connections, because hosted services close a connection whose token has
+//! expired.
 
 use futures_util::future::join_all;
 use redis::{Cmd, ConnectionAddr};

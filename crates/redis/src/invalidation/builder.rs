@@ -47,7 +47,8 @@ impl CacheInvalidator<(), ()> {
 }
 
 impl CacheInvalidatorBuilder {
-    /// Sets how often this node reads the log, and so how long it may serve a removed value. The default is 100 ms.
+    /// Sets how often this node reads the log, and so how long it may serve a removed value. The
+    /// default is 100 ms.
     ///
     /// Each poll is one call to Redis. The node's own removals are sent immediately.
     pub fn poll_interval(self, interval: Duration) -> Self {
@@ -56,8 +57,9 @@ impl CacheInvalidatorBuilder {
 
     /// Clears the cache whenever this node has been unable to read the log for `time`.
     ///
-    /// While Redis is down, a removed value is then served for at most `time`, at the price of more loads and of losing
-    /// the stale values. By default, the node keeps its values, so a Redis outage adds no load to the database.
+    /// While Redis is down, a removed value is then served for at most `time`, at the price of more
+    /// loads and of losing the stale values. By default, the node keeps its values, so a Redis
+    /// outage adds no load to the database.
     ///
     /// It does not help if only the node that removes the value is cut off from Redis.
     pub fn max_staleness(self, time: Duration) -> Self {
@@ -68,8 +70,8 @@ impl CacheInvalidatorBuilder {
     ///
     /// # Errors
     ///
-    /// Returns an error if `poll_interval` is not 1 ms to 1 day, or if `max_staleness` is less than twice that interval
-    /// or more than 1 day.
+    /// Returns an error if `poll_interval` is not 1 ms to 1 day, or if `max_staleness` is less than
+    /// twice that interval or more than 1 day.
     ///
     /// # Panics
     ///

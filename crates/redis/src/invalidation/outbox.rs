@@ -1,5 +1,5 @@
-//! The removals of this node that Redis has not confirmed yet. Their memory is bounded, because removing everything can
-//! stand in for any number of keys.
+//! The removals of this node that Redis has not confirmed yet. Their memory is bounded, because
+//! removing everything can stand in for any number of keys.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -8,7 +8,8 @@ use serde::Serialize;
 
 const MAX_BYTES: usize = 256 * 1024;
 
-/// A batch of this size takes one round trip even on a new TCP connection, so it needs no longer timeout than a check.
+/// A batch of this size takes one round trip even on a new TCP connection, so it needs no longer
+/// timeout than a check.
 const BATCH_BYTES: usize = 8 * 1024;
 
 /// The line of [`Removal::All`]. It is not JSON, so no key has the same line.
@@ -22,7 +23,8 @@ pub(super) enum Removal {
 }
 
 impl Removal {
-    /// Returns the removal of `key`, or why it cannot be sent. The reason does not contain the key, which may be secret.
+    /// Returns the removal of `key`, or why it cannot be sent. The reason does not contain the key,
+    /// which may be secret.
     pub(super) fn of_key(key: &(impl Serialize + ?Sized)) -> Result<Self, String> {
         let json = serde_json::to_string(key)
             .map_err(|error| format!("a key cannot be written as JSON: {error}"))?;
@@ -53,7 +55,8 @@ pub(super) struct Batch {
 
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The batch that is sent until Redis confirms it. Redis may already have it, so it covers no later removal.
+    /// The batch that is sent until Redis confirms it. Redis may already have it, so it covers no
+    /// later removal.
     sending: Batch,
     /// The later removals, with their tickets.
     queue: VecDeque<(u64, Removal)>,
@@ -88,7 +91,8 @@ impl Outbox {
         true
     }
 
-    /// Returns the batch to send, which may be empty. It stays the same until [`confirm`](Self::confirm).
+    /// Returns the batch to send, which may be empty. It stays the same until
+    /// [`confirm`](Self::confirm).
     pub(super) fn batch(&mut self) -> Batch {
         if self.sending.len > 0 {
             return self.sending.clone();

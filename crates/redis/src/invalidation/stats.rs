@@ -9,25 +9,29 @@ const STALENESS: &str = "cache_invalidation_staleness_seconds";
 #[cfg(feature = "metrics")]
 const PENDING: &str = "cache_invalidation_pending";
 
-/// The state and the counters of a [`CacheInvalidator`](crate::CacheInvalidator). The counters start at 0 and only grow.
+/// The state and the counters of a [`CacheInvalidator`](crate::CacheInvalidator). The counters
+/// start at 0 and only grow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct InvalidatorStats {
-    /// The time since this node last read the log to its end, or since its start. It has applied all removals that
-    /// reached Redis before then. While Redis works, this is at most about the poll interval.
+    /// The time since this node last read the log to its end, or since its start. It has applied
+    /// all removals that reached Redis before then. While Redis works, this is at most about the
+    /// poll interval.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub staleness: Duration,
     /// The removals of this node that Redis has not confirmed yet.
     pub pending: u64,
-    /// The removals that Redis has confirmed. Those of the same key count as one if they waited together.
+    /// The removals that Redis has confirmed. Those of the same key count as one if they waited
+    /// together.
     pub sent: u64,
     /// The removals of other nodes that this node has applied.
     pub received: u64,
-    /// How often this node has cleared its cache because it may have missed a removal. Its start does not count.
+    /// How often this node has cleared its cache because it may have missed a removal. Its start
+    /// does not count.
     pub resets: u64,
-    /// How often this node has cleared the caches of the others because it could not deliver a key: its outbox was full,
-    /// the key was too long, or Redis has lost it.
+    /// How often this node has cleared the caches of the others because it could not deliver a key:
+    /// its outbox was full, the key was too long, or Redis has lost it.
     pub escalations: u64,
 }
 

@@ -125,7 +125,8 @@ impl Certificates {
         Self::with(Self::ELLIPTIC, "IP:127.0.0.1")
     }
 
-    /// Like `new`, with the kind of the keys and the name in the certificate, both in the notation of openssl.
+    /// Like `new`, with the kind of the keys and the name in the certificate, both in the notation
+    /// of openssl.
     pub(crate) fn with(key: &str, name: &str) -> Option<Self> {
         if !cfg!(feature = "tls") || Command::new("openssl").arg("version").output().is_err() {
             assert!(std::env::var_os("CI").is_none(), "openssl or the feature `tls` is missing");
@@ -153,7 +154,8 @@ impl Certificates {
         self.0.path().join(name).display().to_string()
     }
 
-    /// Returns the options of a server that also accepts TLS on `port`, and asks for the client's certificate.
+    /// Returns the options of a server that also accepts TLS on `port`, and asks for the client's
+    /// certificate.
     pub(crate) fn server_options(&self, port: u16) -> Vec<String> {
         let [ca, cert, key] = ["ca.pem", "leaf.pem", "leaf.key"].map(|name| self.path(name));
         words(&format!(

@@ -1,4 +1,5 @@
-//! A flood of calls for one key is not an outage of Redis, but a server that is too slow for many keys is.
+//! A flood of calls for one key is not an outage of Redis, but a server that is too slow for many
+//! keys is.
 //!
 //! A proxy with latency makes the queue take longer than the timeout, however fast the machine is.
 
@@ -31,7 +32,8 @@ fn one_key() -> impl Iterator<Item = String> {
     std::iter::repeat_n("flood".to_owned(), FLOOD)
 }
 
-/// Floods two processes, while another client asks one of them. Then checks `burst` new keys concurrently.
+/// Floods two processes, while another client asks one of them. Then checks `burst` new keys
+/// concurrently.
 pub(crate) async fn flood_two_processes(processes: [Redis; 2], burst: usize) {
     let build = |redis| options("3000/365day").when_down(WhenDown::default()).build(redis).unwrap();
     let [one, other] = processes.each_ref().map(build);
@@ -68,7 +70,8 @@ async fn two_processes_admit_exactly_the_limit_of_a_flood_and_deny_no_other_clie
 async fn a_flood_is_exact_with_the_default_timeouts() {
     let Some(server) = Server::start(&[]) else { return };
     let process = async || crate::try_connect(&server.url()).await.unwrap();
-    // Without optimization, 4,096 checks take this process about 200 ms, after which a backlog of many keys falls back.
+    // Without optimization, 4,096 checks take this process about 200 ms, after which a backlog of
+    // many keys falls back.
     flood_two_processes([process().await, process().await], 1_024).await;
 }
 
@@ -97,8 +100,8 @@ async fn a_flood_beyond_the_queue_timeout_is_denied_but_other_keys_are_not() {
     }
 }
 
-/// The server is never silent for the timeout, but needs 4.8 s for all calls. With these timeouts, a fixed queue timeout of
-/// 2 s would expire before the server counts as slow.
+/// The server is never silent for the timeout, but needs 4.8 s for all calls. With these timeouts,
+/// a fixed queue timeout of 2 s would expire before the server counts as slow.
 #[tokio::test]
 async fn a_slow_server_is_an_outage_in_which_when_down_decides() {
     let Some(server) = Server::start(&[]) else { return };

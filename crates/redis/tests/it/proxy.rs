@@ -63,12 +63,14 @@ impl Proxy {
         self.target.store(port, Ordering::SeqCst);
     }
 
-    /// Stops all open connections without closing them, as a NAT gateway does that has forgotten them.
+    /// Stops all open connections without closing them, as a NAT gateway does that has forgotten
+    /// them.
     pub(crate) fn drop_silently(&self) {
         self.fault.send_replace(Fault::DropSilently);
     }
 
-    /// Closes each open connection instead of forwarding its next reply. So the server has run the call.
+    /// Closes each open connection instead of forwarding its next reply. So the server has run the
+    /// call.
     pub(crate) fn lose_next_replies(&self) {
         self.fault.send_replace(Fault::LoseReply);
     }

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use redis::FromRedisValue;
 use tempfile::TempDir;
 
-/// A Redis server on a free port, with its data in a temporary directory. It stops when this value is dropped.
+/// A Redis server on a free port, with its data in a temporary directory. It stops when this value
+/// is dropped.
 pub(crate) struct Server {
     process: Child,
     port: u16,
@@ -81,7 +82,8 @@ impl Server {
         redis::Client::open(self.url()).unwrap().get_connection().unwrap()
     }
 
-    /// Waits until the server answers anything but that it is still loading. Returns `false` if it exits instead.
+    /// Waits until the server answers anything but that it is still loading. Returns `false` if it
+    /// exits instead.
     fn wait_until_ready(&mut self) -> bool {
         let start = Instant::now();
         let ping = || {
@@ -109,7 +111,8 @@ impl Drop for Server {
     }
 }
 
-/// Returns a free port. It is below those of outgoing connections, so it stays free while its server restarts.
+/// Returns a free port. It is below those of outgoing connections, so it stays free while its
+/// server restarts.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {

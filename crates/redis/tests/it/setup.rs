@@ -83,7 +83,8 @@ async fn the_documented_acl_is_enough_for_each_type() {
     assert_eq!(redis.stats().failed_calls, 0);
 }
 
-/// The commands come from the source code, so that the check at the start cannot fall behind the scripts.
+/// The commands come from the source code, so that the check at the start cannot fall behind the
+/// scripts.
 #[tokio::test]
 async fn connect_names_each_missing_permission() {
     let Some(server) = Server::start(&[]) else { return };

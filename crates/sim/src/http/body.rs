@@ -15,7 +15,8 @@ pub(super) const UPLOAD_BYTES: usize = 100_000;
 
 static ZEROS: [u8; UPLOAD_BYTES] = [0; UPLOAD_BYTES];
 
-/// The body of the requests of [`Call::send`](crate::Call::send), and of the responses of simulated servers.
+/// The body of the requests of [`Call::send`](crate::Call::send), and of the responses of simulated
+/// servers.
 ///
 /// Its data means nothing. The default is an empty body.
 #[derive(Default)]

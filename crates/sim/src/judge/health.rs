@@ -1,4 +1,5 @@
-//! What the healthy servers of a scenario could do. The properties ask no more of a client than that.
+//! What the healthy servers of a scenario could do. The properties ask no more of a client than
+//! that.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,11 +12,13 @@ use crate::time::{Period, TICK, seconds};
 /// The longest time that a breaker may need to notice the end of an outage.
 const LONGEST_GRACE: Duration = Duration::from_secs(5);
 
-/// The members without a fault at one moment. Standbys count only if no primary server is among them.
+/// The members without a fault at one moment. Standbys count only if no primary server is among
+/// them.
 pub(crate) struct Healthy {
     pub(crate) members: Vec<Member>,
     pub(crate) are_all: bool,
-    /// Their utilization if they got all calls. Cold servers count with the capacity that they have at that moment.
+    /// Their utilization if they got all calls. Cold servers count with the capacity that they have
+    /// at that moment.
     pub(crate) utilization: f64,
 }
 
@@ -47,7 +50,8 @@ impl Scenario {
         self.faults.iter().filter(ends_outage).map(grace).collect()
     }
 
-    /// Returns whether overloaded servers refuse calls, and answer the others within half of the time that they have.
+    /// Returns whether overloaded servers refuse calls, and answer the others within half of the
+    /// time that they have.
     pub(crate) fn sheds_load(&self) -> bool {
         let time = self.timeout.min(self.patience.unwrap_or(Duration::MAX));
         self.queue.is_some_and(|queue| {
@@ -56,7 +60,8 @@ impl Scenario {
         })
     }
 
-    /// Returns the time after which each process has sent this many calls to each server, by round robin.
+    /// Returns the time after which each process has sent this many calls to each server, by round
+    /// robin.
     pub(crate) fn time_for_calls_per_server(&self, calls: f64, at: Duration) -> Duration {
         let members = preferred(&self.members_at(at));
         let smallest = members.iter().map(|member| member.weight).min().unwrap_or(1);

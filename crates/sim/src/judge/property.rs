@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-/// Something that a client should do in every outage. The [crate page](crate#properties) has the exact margins.
+/// Something that a client should do in every outage. The [crate page](crate#properties) has the
+/// exact margins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -122,11 +123,11 @@ impl fmt::Display for Check {
 #[doc(alias = "exemption")]
 #[non_exhaustive]
 pub enum Excuse {
-    /// The healthy servers would be more than 90% busy, and do not shed load. Any failover overloads them (a cascading
-    /// failure), and only a concurrency limit helps.
+    /// The healthy servers would be more than 90% busy, and do not shed load. Any failover
+    /// overloads them (a cascading failure), and only a concurrency limit helps.
     Cascade,
-    /// The servers execute a long queue of canceled calls, and the baseline fails at least as often. No client can
-    /// take that work back.
+    /// The servers execute a long queue of canceled calls, and the baseline fails at least as
+    /// often. No client can take that work back.
     Backlog,
 }
 

@@ -10,8 +10,8 @@ use crate::scenario::Scenario;
 use crate::scenario::fault::FaultKind;
 use crate::time::seconds;
 
-// Good callers and the neighbor have separate random streams, so good calls arrive at the same times with and without
-// the neighbor.
+// Good callers and the neighbor have separate random streams, so good calls arrive at the same
+// times with and without the neighbor.
 const GOOD_STREAM: u64 = 0xA11;
 const NEIGHBOR_STREAM: u64 = 0xBAD;
 
@@ -21,7 +21,8 @@ pub(crate) struct Arrival {
     pub(crate) call: Call,
 }
 
-/// Returns all calls in the order of their arrival, including those before the client starts. Their ids have no gaps.
+/// Returns all calls in the order of their arrival, including those before the client starts. Their
+/// ids have no gaps.
 pub(crate) fn draw(scenario: &Scenario) -> Vec<Arrival> {
     let calls = good_calls(scenario).into_iter().chain(noisy_calls(scenario));
     let mut arrivals: Vec<_> = calls

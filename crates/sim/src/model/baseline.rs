@@ -10,11 +10,11 @@ use crate::model::server::Server;
 use crate::scenario::Scenario;
 use crate::time::nearest_tick;
 
-/// Makes one attempt with a timeout, by round robin. It follows the weights and the membership, and uses all zones, but
-/// no standby.
+/// Makes one attempt with a timeout, by round robin. It follows the weights and the membership, and
+/// uses all zones, but no standby.
 ///
-/// For a client that chooses among servers, it also picks at random, and the worse run counts. Random picks make longer
-/// queues, and that is not harm that the client's protections cause.
+/// For a client that chooses among servers, it also picks at random, and the worse run counts.
+/// Random picks make longer queues, and that is not harm that the client's protections cause.
 pub(crate) fn play(scenario: &Scenario, client: &Run) -> Run {
     let in_turn = play_with(scenario, Cluster::next_server);
     if scenario.all_servers() == 1 || !client.chooses_servers {

@@ -5,10 +5,12 @@ use voussoir_breaker::Bulkhead;
 use crate::model::call::Call;
 use crate::scenario::Scenario;
 
-/// The kind of [`Bulkhead`] that each server of a [`Scenario`] has in front of its workers, for load shedding.
+/// The kind of [`Bulkhead`] that each server of a [`Scenario`] has in front of its workers, for
+/// load shedding.
 ///
-/// It has a permit for each worker, and the [`queue`](Scenario::queue) of the server. A call waits for at most the
-/// timeout, and holds its permit until the work ends. A refused call gets status 503.
+/// It has a permit for each worker, and the [`queue`](Scenario::queue) of the server. A call waits
+/// for at most the timeout, and holds its permit until the work ends. A refused call gets
+/// status 503.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]

@@ -7,8 +7,8 @@ const GOOD_ACCOUNTS: usize = 20;
 
 /// A call that your client has to deliver.
 ///
-/// Pass it to [`Cluster::call`](crate::Cluster::call) or [`Server::call`](crate::Server::call), once for each
-/// attempt. For a tower stack, [`send`](Self::send) turns it into an HTTP request.
+/// Pass it to [`Cluster::call`](crate::Cluster::call) or [`Server::call`](crate::Server::call),
+/// once for each attempt. For a tower stack, [`send`](Self::send) turns it into an HTTP request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Call {
     pub(crate) id: usize,
@@ -40,8 +40,8 @@ impl Call {
 
 /// What a [`Call`] asks for.
 ///
-/// Good callers send the first five kinds. A noisy [`Neighbor`](crate::Neighbor) sends one of the others. Of
-/// those, only `Heavy` calls can succeed.
+/// Good callers send the first five kinds. A noisy [`Neighbor`](crate::Neighbor) sends one of the
+/// others. Of those, only `Heavy` calls can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -65,10 +65,11 @@ pub enum CallKind {
     Impatient,
     /// An idempotent write whose request body never ends.
     StalledUpload,
-    /// A read that adds load: it occupies a worker for the service time times the [`cost`](crate::Neighbor::cost).
+    /// A read that adds load: it occupies a worker for the service time times the
+    /// [`cost`](crate::Neighbor::cost).
     Heavy,
-    /// A read of a resource that has used up a rate limit of its own, such as one recipient. Every server answers with
-    /// status 429 and `Retry-After: 1`.
+    /// A read of a resource that has used up a rate limit of its own, such as one recipient. Every
+    /// server answers with status 429 and `Retry-After: 1`.
     LimitedResource,
 }
 

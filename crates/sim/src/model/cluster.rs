@@ -20,8 +20,9 @@ type Watcher = Box<dyn FnMut(ServerChange) + Send>;
 
 /// The simulated dependency of your client. Clones share their state.
 ///
-/// If your client knows one address, use [`call`](Self::call), or use the cluster as the HTTP service at the bottom of
-/// a tower stack. If your client balances the load itself, give it the [`servers`](Self::servers).
+/// If your client knows one address, use [`call`](Self::call), or use the cluster as the HTTP
+/// service at the bottom of a tower stack. If your client balances the load itself, give it the
+/// [`servers`](Self::servers).
 #[derive(Clone)]
 pub struct Cluster(Arc<Shared>);
 
@@ -35,7 +36,8 @@ struct Shared {
 
 /// What service discovery tells a client, through [`Cluster::watch`].
 ///
-/// The enum is exhaustive on purpose: a client that ignored a new kind of change would fail for no visible reason.
+/// The enum is exhaustive on purpose: a client that ignored a new kind of change would fail for no
+/// visible reason.
 #[derive(Clone, Debug)]
 pub enum ServerChange {
     /// A server has joined, or a known server is announced again without a change.
@@ -58,8 +60,8 @@ impl Cluster {
         }))
     }
 
-    /// Makes one attempt at the next server, like a proxy with weighted round robin and without health checks.
-    /// So it never fails over to a standby.
+    /// Makes one attempt at the next server, like a proxy with weighted round robin and without
+    /// health checks. So it never fails over to a standby.
     ///
     /// # Errors
     ///
@@ -70,8 +72,9 @@ impl Cluster {
 
     /// Returns the servers that are members now, in the order of their ids. There is at least one.
     ///
-    /// A client that calls this method counts as one that chooses among servers, so [`Failover`](crate::Property::Failover)
-    /// and [`Avoidance`](crate::Property::Avoidance) apply to it.
+    /// A client that calls this method counts as one that chooses among servers, so
+    /// [`Failover`](crate::Property::Failover) and [`Avoidance`](crate::Property::Avoidance) apply
+    /// to it.
     pub fn servers(&self) -> Vec<Server> {
         self.0.has_listed_servers.store(true, Relaxed);
         self.members()
@@ -90,7 +93,8 @@ impl Cluster {
         self.0.world.scenario.timeout
     }
 
-    /// Returns how long a server is cold after it joins or restarts. This is the time for a balancer's slow start.
+    /// Returns how long a server is cold after it joins or restarts. This is the time for a
+    /// balancer's slow start.
     pub fn warm_up(&self) -> Duration {
         self.0.world.scenario.warm_up
     }
@@ -197,7 +201,8 @@ impl fmt::Debug for Cluster {
 struct Rotation {
     members: Vec<Member>,
     total_weight: u32,
-    /// Each member earns its weight in each turn. The richest one gets the call, and pays the total weight.
+    /// Each member earns its weight in each turn. The richest one gets the call, and pays the total
+    /// weight.
     credits: Vec<i64>,
 }
 

@@ -38,7 +38,8 @@ pub(crate) enum CallResult {
 }
 
 impl CallResult {
-    /// The failures that a client does not report as such, each with the end of a sentence about their calls.
+    /// The failures that a client does not report as such, each with the end of a sentence about
+    /// their calls.
     pub(crate) const ODD: [(Self, &str); 3] = [
         (Self::LateSuccess, "succeeded after the caller's `deadline`, and count as failed"),
         (Self::UnfoundedSuccess, "returned true without a server's success, and count as failed"),
@@ -52,7 +53,8 @@ impl CallResult {
 pub struct Totals {
     /// The number of calls.
     pub calls: u64,
-    /// The number of calls that did not succeed within the caller's [deadline](crate::Scenario::deadline).
+    /// The number of calls that did not succeed within the caller's
+    /// [deadline](crate::Scenario::deadline).
     pub failed: u64,
     /// The number of attempts that were sent to a server.
     pub attempts: u64,
@@ -60,7 +62,8 @@ pub struct Totals {
     pub retried: u64,
     /// The sum of the latencies: how long the callers waited in total.
     pub waited: Duration,
-    /// The 99th percentile of the latencies, including those of failed calls, in whole milliseconds.
+    /// The 99th percentile of the latencies, including those of failed calls, in whole
+    /// milliseconds.
     pub p99_latency: Duration,
 }
 
@@ -70,7 +73,8 @@ impl Totals {
         self.failed as f64 / self.calls.max(1) as f64
     }
 
-    /// Returns the mean number of attempts. Retries raise it above 1, and calls that the client rejects lower it.
+    /// Returns the mean number of attempts. Retries raise it above 1, and calls that the client
+    /// rejects lower it.
     pub fn attempts_per_call(self) -> f64 {
         self.attempts as f64 / self.calls.max(1) as f64
     }

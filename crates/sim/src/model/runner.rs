@@ -25,7 +25,8 @@ use crate::scenario::Scenario;
 use crate::scenario::fault::FaultKind;
 use crate::time::{TICK, nearest_tick};
 
-/// After the start of the last call, calls have this long to end, or as long as `PATIENT_TIMEOUTS` timeouts if that is longer.
+/// After the start of the last call, calls have this long to end, or as long as `PATIENT_TIMEOUTS`
+/// timeouts if that is longer.
 const LAST_WAIT: Duration = Duration::from_secs(600);
 const PATIENT_TIMEOUTS: u32 = 60;
 
@@ -43,15 +44,16 @@ pub(crate) fn boxed(client: impl AsyncFn(Call) -> bool + 'static) -> Client {
 
 /// Plays a valid scenario.
 ///
-/// Each run has a new thread. The caller may be inside a runtime, where no other can start, and no thread-local
-/// state may pass from one run to the next.
+/// Each run has a new thread. The caller may be inside a runtime, where no other can start, and no
+/// thread-local state may pass from one run to the next.
 pub(crate) fn play(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     let play_here = || {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime =
             runtime.expect("a runtime without I/O and without threads needs no resources");
 
-        // Destructors of the client run when the tasks are dropped. Outside the runtime, they would see real time.
+        // Destructors of the client run when the tasks are dropped. Outside the runtime, they would
+        // see real time.
         let _context = runtime.enter();
         let tasks = LocalSet::new();
         tasks.block_on(&runtime, drive(scenario, new_client))

@@ -23,7 +23,8 @@ use crate::scenario::fault::FaultKind;
 use crate::scenario::membership::Member;
 use crate::time::{TICK, nearest_tick, seconds};
 
-/// Servers ignore further attempts of a call. A client that retries without a delay would otherwise stop the clock.
+/// Servers ignore further attempts of a call. A client that retries without a delay would otherwise
+/// stop the clock.
 const MAX_ATTEMPTS: u32 = 1_000;
 
 /// The time in each `Retry-After`.
@@ -36,8 +37,8 @@ pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One simulated server of a [`Cluster`](crate::Cluster).
 ///
-/// A closure uses [`call`](Self::call). For a tower stack, the server is also an HTTP service, which answers the
-/// requests of [`Call::send`].
+/// A closure uses [`call`](Self::call). For a tower stack, the server is also an HTTP service,
+/// which answers the requests of [`Call::send`].
 #[derive(Clone)]
 pub struct Server {
     pub(crate) world: Arc<World>,
@@ -65,12 +66,14 @@ impl Server {
         self.member.id
     }
 
-    /// Returns the capacity of the server in relation to the others, as it was when you got this value.
+    /// Returns the capacity of the server in relation to the others, as it was when you got this
+    /// value.
     pub fn weight(&self) -> u32 {
         self.member.weight
     }
 
-    /// Returns `"local"` if the server is in the [zone of the client](crate::Cluster::zone), and otherwise `"remote"`.
+    /// Returns `"local"` if the server is in the [zone of the client](crate::Cluster::zone), and
+    /// otherwise `"remote"`.
     pub fn zone(&self) -> &'static str {
         if self.member.is_remote { REMOTE_ZONE } else { LOCAL_ZONE }
     }
@@ -145,8 +148,8 @@ impl Server {
         })
     }
 
-    /// Counts an attempt, and returns its random stream. The first attempt of a call gets the same random numbers in
-    /// each run.
+    /// Counts an attempt, and returns its random stream. The first attempt of a call gets the same
+    /// random numbers in each run.
     async fn begin_attempt(&self, call: Call) -> Result<Random, ServerError> {
         // The client may have kept a call of another run.
         let attempts = self.world.ledger.get(call.id).ok_or(ServerError::ConnectionRefused)?;
@@ -205,7 +208,8 @@ impl Server {
         Ok(damage)
     }
 
-    /// Fails the calls that get no worker: those of most noisy neighbors, and those that find the queue full.
+    /// Fails the calls that get no worker: those of most noisy neighbors, and those that find the
+    /// queue full.
     ///
     /// If the server has a bulkhead, waits for its permit.
     async fn admit(&self, call: Call) -> Result<Option<BulkheadPermit>, ServerError> {
@@ -322,7 +326,8 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Work that continues in a task of its own if the client cancels it. A task for each call would be slower.
+/// Work that continues in a task of its own if the client cancels it. A task for each call would be
+/// slower.
 struct Uncancelable(Option<BoxFuture<Result<(), ServerError>>>);
 
 impl Future for Uncancelable {

@@ -49,7 +49,8 @@ pub(crate) struct Chart<'a> {
     pub(crate) findings: Vec<String>,
 }
 
-/// The totals of many scenarios, which are drawn as bars above the one in which the runs differ most.
+/// The totals of many scenarios, which are drawn as bars above the one in which the runs differ
+/// most.
 pub(crate) struct Overview {
     pub(crate) scenarios: u64,
     /// In the order of the runs.

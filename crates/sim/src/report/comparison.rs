@@ -10,8 +10,8 @@ use crate::report::summary::{Summary, compare_failures, list, verdict, write_tab
 
 /// How two clients did in the same scenarios, with the same calls.
 ///
-/// `Display` and `Debug` print a table, and [`to_svg`](Self::to_svg) draws a chart. The baseline in the table is that of
-/// the current client.
+/// `Display` and `Debug` print a table, and [`to_svg`](Self::to_svg) draws a chart. The baseline in
+/// the table is that of the current client.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_breaker as breaker; }
@@ -75,17 +75,20 @@ impl Comparison {
         &self.proposed
     }
 
-    /// Returns the seeds in which the proposed client fails fewer calls, beyond the [margin for chance](crate#properties).
+    /// Returns the seeds in which the proposed client fails fewer calls, beyond the [margin for
+    /// chance](crate#properties).
     pub fn better_seeds(&self) -> &[u64] {
         &self.better_seeds
     }
 
-    /// Returns the seeds in which the proposed client fails more calls, beyond the [margin for chance](crate#properties).
+    /// Returns the seeds in which the proposed client fails more calls, beyond the [margin for
+    /// chance](crate#properties).
     pub fn worse_seeds(&self) -> &[u64] {
         &self.worse_seeds
     }
 
-    /// Returns an SVG chart of the totals, and of the scenario in which the numbers of failed calls differ most.
+    /// Returns an SVG chart of the totals, and of the scenario in which the numbers of failed calls
+    /// differ most.
     ///
     /// The chart follows the light or dark theme of its viewer, and has a text alternative.
     pub fn to_svg(&self) -> String {

@@ -12,10 +12,11 @@ use crate::report::Report;
 /// A longer list of seeds is cut off.
 const LISTED_SEEDS: usize = 5;
 
-/// How your client and the baseline did in a number of scenarios, and what these scenarios have tested.
+/// How your client and the baseline did in a number of scenarios, and what these scenarios have
+/// tested.
 ///
-/// A client that protects nothing does no harm, so it can hold all properties. Print the summary, and assert on the
-/// numbers that you care about. `Display` and `Debug` print the same table.
+/// A client that protects nothing does no harm, so it can hold all properties. Print the summary,
+/// and assert on the numbers that you care about. `Display` and `Debug` print the same table.
 ///
 /// ```
 /// use tokio::time::timeout;
@@ -32,8 +33,8 @@ const LISTED_SEEDS: usize = 5;
 /// # Ok::<(), voussoir_sim::CheckError>(())
 /// ```
 ///
-/// The table calls a client *better* or *worse* if the numbers of failed calls differ by more than the
-/// [margin for chance](crate#properties).
+/// The table calls a client *better* or *worse* if the numbers of failed calls differ by more than
+/// the [margin for chance](crate#properties).
 #[derive(Clone, Default, PartialEq)]
 pub struct Summary {
     scenarios: u64,
@@ -50,7 +51,8 @@ pub struct Summary {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PropertyCounts {
-    /// The number of scenarios to which the property applied. If it is 0, the property was not tested.
+    /// The number of scenarios to which the property applied. If it is 0, the property was not
+    /// tested.
     pub applied: u64,
     /// The number of scenarios that violated it.
     pub violated: u64,
@@ -106,7 +108,8 @@ impl Summary {
         &self.violating_seeds
     }
 
-    /// Returns a string such as "held in 9 of 10, 1 violated", or `None` if the property never applied.
+    /// Returns a string such as "held in 9 of 10, 1 violated", or `None` if the property never
+    /// applied.
     pub(crate) fn result_of(&self, property: Property) -> Option<String> {
         let PropertyCounts { applied, violated, excused } = self.properties.get(&property)?;
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::time::Period;
 
-/// A fault to inject into a [`Scenario`](crate::Scenario): what goes wrong, on which servers, and when.
+/// A fault to inject into a [`Scenario`](crate::Scenario): what goes wrong, on which servers, and
+/// when.
 ///
 /// ```
 /// use std::time::Duration;
@@ -66,7 +67,8 @@ pub enum FaultKind {
         /// The factor for the service time, from 1 to 1,000.
         factor: f64,
     },
-    /// The server answers immediately with an error. Except with status 429, it may have executed the call.
+    /// The server answers immediately with an error. Except with status 429, it may have executed
+    /// the call.
     Status {
         /// The HTTP status: 429, or from 500 to 599.
         code: u16,
@@ -77,9 +79,11 @@ pub enum FaultKind {
     },
     /// The server reads the request, and then resets the connection. It may have executed the call.
     Crash,
-    /// The response headers arrive, but the body is cut off. With gRPC, the trailers have the status `INTERNAL`.
+    /// The response headers arrive, but the body is cut off. With gRPC, the trailers have the
+    /// status `INTERNAL`.
     BrokenBody,
-    /// The server resets its calls in flight once, at the start of the fault. The time can be an empty range.
+    /// The server resets its calls in flight once, at the start of the fault. The time can be an
+    /// empty range.
     Reset,
     /// All servers share a rate limit, and answer the excess with status 429 and `Retry-After: 1`.
     SharedLimit {
@@ -94,7 +98,8 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// Returns whether the fault concerns the whole service, so that it cannot be limited to some servers.
+    /// Returns whether the fault concerns the whole service, so that it cannot be limited to some
+    /// servers.
     pub(crate) fn is_global(self) -> bool {
         matches!(self, Self::SharedLimit { .. } | Self::Spike { .. })
     }

@@ -1,6 +1,7 @@
 //! The optional parts of a scenario.
 //!
-//! Each ingredient has its own random stream. So a seed keeps its faults and its traffic, whichever ingredients it has.
+//! Each ingredient has its own random stream. So a seed keeps its faults and its traffic, whichever
+//! ingredients it has.
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,54 +23,62 @@ use crate::time::{TICK, seconds};
 
 /// An optional part of the scenarios of a [`Simulation`].
 ///
-/// All are off by default, because a client that ignores weights, for example, would fail through no fault of its own.
-/// Add those that your deployment has, with [`Simulation::ingredient`].
+/// All are off by default, because a client that ignores weights, for example, would fail through
+/// no fault of its own. Add those that your deployment has, with [`Simulation::ingredient`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Ingredient {
-    /// Servers differ in capacity, as [`Server::weight`](crate::Server::weight) tells. In half of these scenarios, a
-    /// weight changes at run time. Needs two or more servers.
+    /// Servers differ in capacity, as [`Server::weight`](crate::Server::weight) tells. In half of
+    /// these scenarios, a weight changes at run time. Needs two or more servers.
     Weights,
-    /// Some servers are in another [zone](crate::Server::zone), and up to 10 ms farther away. Without a fault, the
-    /// local zone can carry the traffic alone. Needs two or more servers.
+    /// Some servers are in another [zone](crate::Server::zone), and up to 10 ms farther away.
+    /// Without a fault, the local zone can carry the traffic alone. Needs two or more servers.
     Zones,
-    /// Servers that join or restart are cold for 2 to 20 s, as [`Cluster::warm_up`](crate::Cluster::warm_up) tells.
+    /// Servers that join or restart are cold for 2 to 20 s, as
+    /// [`Cluster::warm_up`](crate::Cluster::warm_up) tells.
     SlowStart,
-    /// Servers join, leave, are replaced, or are announced again, as [`Cluster::watch`](crate::Cluster::watch) tells.
-    /// The capacity never falls below that at the start.
+    /// Servers join, leave, are replaced, or are announced again, as
+    /// [`Cluster::watch`](crate::Cluster::watch) tells. The capacity never falls below that at the
+    /// start.
     Membership,
     /// [`Call::send`](crate::Call::send) uses gRPC.
     Grpc,
     /// The client starts during the trouble, so it has never seen a healthy service.
     StartInOutage,
-    /// Early cancellation: good callers cancel their calls before the timeout, usually in less than 1 s.
+    /// Early cancellation: good callers cancel their calls before the timeout, usually in less than
+    /// 1 s.
     ShortPatience,
-    /// The service has a rate limit above the usual traffic, as [`Cluster::rate_limit`](crate::Cluster::rate_limit)
-    /// tells. In half of these scenarios, it grants only half of that limit. Pass the limit to the `rate_limit` of your
-    /// policy. For a fixed limit, use [`Simulation::rate_limit`].
+    /// The service has a rate limit above the usual traffic, as
+    /// [`Cluster::rate_limit`](crate::Cluster::rate_limit) tells. In half of these scenarios, it
+    /// grants only half of that limit. Pass the limit to the `rate_limit` of your policy. For a
+    /// fixed limit, use [`Simulation::rate_limit`].
     RateLimit,
-    /// The noisy neighbor adds load: it sends up to three times the capacity of the servers, in calls that cost up to 20
-    /// times as much as others. The servers have a long queue, and a [fair bulkhead](ServerBulkhead::ByAccount). Needs a
-    /// seed with a neighbor.
+    /// The noisy neighbor adds load: it sends up to three times the capacity of the servers, in
+    /// calls that cost up to 20 times as much as others. The servers have a long queue, and a [fair
+    /// bulkhead](ServerBulkhead::ByAccount). Needs a seed with a neighbor.
     ///
-    /// No bulkhead can take a worker back. So unless you state the service time, a heavy call takes at most a tenth of
-    /// the time that good callers have, on average.
+    /// No bulkhead can take a worker back. So unless you state the service time, a heavy call takes
+    /// at most a tenth of the time that good callers have, on average.
     HeavyNeighbor,
-    /// Good callers are a [pool of workers](Scenario::worker_pool) that wait for their own calls. It has 2 to 20 times
-    /// the workers that the usual traffic needs.
+    /// Good callers are a [pool of workers](Scenario::worker_pool) that wait for their own calls.
+    /// It has 2 to 20 times the workers that the usual traffic needs.
     ///
-    /// While servers hang, the workers of the baseline wait, and leave the other jobs for later. So a client that fails
-    /// fast can violate `NoHarm`. Give its policy `wait_for_breaker`, and allow `FailFast`.
+    /// While servers hang, the workers of the baseline wait, and leave the other jobs for later. So
+    /// a client that fails fast can violate `NoHarm`. Give its policy `wait_for_breaker`, and allow
+    /// `FailFast`.
     WorkerPool,
-    /// The noisy neighbor calls a [single resource that answers with status 429](CallKind::LimitedResource), up to 5
-    /// times per second. Needs a seed with a neighbor that is not heavy.
+    /// The noisy neighbor calls a [single resource that answers with status
+    /// 429](CallKind::LimitedResource), up to 5 times per second. Needs a seed with a neighbor that
+    /// is not heavy.
     LimitedResource,
-    /// Servers that hang do so for only [10 to 99% of the attempts](FaultKind::PartialHang). Needs a seed with a hang.
+    /// Servers that hang do so for only [10 to 99% of the attempts](FaultKind::PartialHang). Needs
+    /// a seed with a hang.
     PartialHang,
-    /// Up to half of the servers are [standbys](Scenario::standby), as [`Server::priority`](crate::Server::priority)
-    /// tells. Without a fault, the others can carry the traffic alone. Needs two or more servers.
+    /// Up to half of the servers are [standbys](Scenario::standby), as
+    /// [`Server::priority`](crate::Server::priority) tells. Without a fault, the others can carry
+    /// the traffic alone. Needs two or more servers.
     Standby,
 }
 
@@ -204,7 +213,8 @@ pub(crate) fn add_all(facts: &Simulation, scenario: &mut Scenario) {
     }
 }
 
-/// Changes which servers carry the traffic, and sizes them so that they are as busy as before, if possible.
+/// Changes which servers carry the traffic, and sizes them so that they are as busy as before, if
+/// possible.
 fn keeping_utilization(
     scenario: &mut Scenario,
     facts: &Simulation,
@@ -223,7 +233,8 @@ fn keeping_utilization(
     scenario.service_time = stretched.min(longest).max(scenario.service_time);
 }
 
-/// Gives the local zone at least as many workers and queue slots as it had with another total weight.
+/// Gives the local zone at least as many workers and queue slots as it had with another total
+/// weight.
 fn spread_workers(scenario: &mut Scenario, weight_before: f64) {
     let weight = scenario.local_weight();
     let workers_before = scenario.workers as f64;
@@ -342,7 +353,8 @@ fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut 
 
     let Some(mut neighbor) = scenario.neighbor else { return };
 
-    // No bulkhead can take a worker back, so good callers must have the time to wait for a heavy call.
+    // No bulkhead can take a worker back, so good callers must have the time to wait for a heavy
+    // call.
     let longest_call = scenario.patience.unwrap_or(scenario.timeout) / 10;
     if facts.mean_service_time().is_none() {
         shorten_calls(scenario, (longest_call / 2).max(TICK));

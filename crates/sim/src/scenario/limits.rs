@@ -1,4 +1,5 @@
-//! The valid values of the options. They keep all arithmetic in range, and bound the memory of a run.
+//! The valid values of the options. They keep all arithmetic in range, and bound the memory of a
+//! run.
 
 use std::fmt::Debug;
 use std::ops::RangeInclusive;
@@ -22,7 +23,8 @@ pub(crate) const RATE: RangeInclusive<f64> = 0.001..=100_000.0;
 pub(crate) const UTILIZATION: RangeInclusive<f64> = 0.01..=1.0;
 pub(crate) const FACTOR: RangeInclusive<f64> = 1.0..=1_000.0;
 pub(crate) const SHARE: RangeInclusive<f64> = 0.001..=1.0;
-/// A seed draws service times down to a fiftieth of the timeout, and none can be shorter than a tick.
+/// A seed draws service times down to a fiftieth of the timeout, and none can be shorter than a
+/// tick.
 pub(crate) const TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(50)..=TEN_MINUTES;
 pub(crate) const SHORT_TIME: RangeInclusive<Duration> = TICK..=TEN_MINUTES;
 pub(crate) const TIME: RangeInclusive<Duration> =

@@ -86,7 +86,8 @@ impl Scenario {
         }
     }
 
-    /// Returns the weight that carries the traffic while all is well: that of the first primary servers in the local zone.
+    /// Returns the weight that carries the traffic while all is well: that of the first primary
+    /// servers in the local zone.
     pub(crate) fn local_weight(&self) -> f64 {
         total_weight(self.first_members().iter().filter(|it| !it.is_remote && !it.is_standby))
     }

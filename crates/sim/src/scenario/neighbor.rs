@@ -8,9 +8,9 @@ use crate::time::Period;
 
 /// A noisy neighbor: a caller that shares your client with the good callers.
 ///
-/// Most kinds of its calls never succeed and take no worker. If good callers fail because of them, the client is the
-/// cause. [`Heavy`](CallKind::Heavy) calls do add load, so the servers or the client need a fair
-/// [bulkhead](crate::Scenario::bulkhead).
+/// Most kinds of its calls never succeed and take no worker. If good callers fail because of them,
+/// the client is the cause. [`Heavy`](CallKind::Heavy) calls do add load, so the servers or the
+/// client need a fair [bulkhead](crate::Scenario::bulkhead).
 ///
 /// ```
 /// use std::time::Duration;
@@ -38,7 +38,8 @@ const fn usual_cost() -> f64 {
 }
 
 impl Neighbor {
-    /// Creates a neighbor that sends 10 single calls per second. The times count from the start of the scenario.
+    /// Creates a neighbor that sends 10 single calls per second. The times count from the start of
+    /// the scenario.
     pub fn new(kind: CallKind, time: Range<Duration>) -> Self {
         Self { kind, time: time.into(), burst: 1, rate: 10.0, cost: usual_cost() }
     }
@@ -53,8 +54,8 @@ impl Neighbor {
         Self { rate: per_second, ..self }
     }
 
-    /// Sets how many times as long as a good call each [`Heavy`](CallKind::Heavy) call occupies a worker: from 1, which
-    /// is the default, to 1,000.
+    /// Sets how many times as long as a good call each [`Heavy`](CallKind::Heavy) call occupies a
+    /// worker: from 1, which is the default, to 1,000.
     pub fn cost(self, factor: f64) -> Self {
         Self { cost: factor, ..self }
     }

@@ -168,7 +168,8 @@ fn fault_kind() -> impl Strategy<Value = FaultKind> {
     ]
 }
 
-/// Sets up to three options to the edges of their ranges, or beyond. More would hardly ever be valid together.
+/// Sets up to three options to the edges of their ranges, or beyond. More would hardly ever be
+/// valid together.
 fn scenario() -> impl Strategy<Value = Scenario> {
     let option = (0..22, count(), count(), time(), period(), number(), fault_kind());
     prop::collection::vec(option, 1..4).prop_map(|options| {

@@ -1,4 +1,5 @@
-//! Weights, zones, cold servers, membership, and callers act as documented, and cause no false alarms.
+//! Weights, zones, cold servers, membership, and callers act as documented, and cause no false
+//! alarms.
 
 use std::sync::Arc;
 use std::time::Duration;

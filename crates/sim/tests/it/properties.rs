@@ -22,7 +22,8 @@ fn assert_tells_apart<B, G>(
     assert_holds(&scenario.run(good).unwrap(), property);
 }
 
-/// Asks the servers in the order of their ids, so that the first one takes all calls while it works.
+/// Asks the servers in the order of their ids, so that the first one takes all calls while it
+/// works.
 fn first_that_works(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     async move |call| {
         for server in cluster.servers() {

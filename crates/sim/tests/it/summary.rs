@@ -1,4 +1,5 @@
-//! A summary shows what a client gains and what was tested, and a comparison shows the same for two clients.
+//! A summary shows what a client gains and what was tested, and a comparison shows the same for two
+//! clients.
 
 use std::time::Duration;
 

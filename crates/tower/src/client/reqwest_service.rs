@@ -18,8 +18,9 @@ use crate::response_future::ResponseFuture;
 ///
 /// It needs the feature `reqwest`.
 ///
-/// Use it with `Balanced`, or with other tower middleware. If you only need a policy, the
-/// [feature `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request builder.
+/// Use it with `Balanced`, or with other tower middleware. If you only need a policy, the [feature
+/// `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request
+/// builder.
 ///
 /// ```no_run
 /// # mod voussoir { pub use voussoir_breaker as breaker; pub use voussoir_tower as tower; }
@@ -52,10 +53,11 @@ use crate::response_future::ResponseFuture;
 /// # }
 /// ```
 ///
-/// You can also use reqwest's request builder: `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
+/// You can also use reqwest's request builder:
+/// `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
 ///
-/// reqwest gets each body as a stream. So it never retries a request itself, and it returns status 307 or 308 to a
-/// request with a body instead of following the redirect.
+/// reqwest gets each body as a stream. So it never retries a request itself, and it returns status
+/// 307 or 308 to a request with a body instead of following the redirect.
 #[derive(Clone, Debug)]
 pub struct ReqwestService {
     client: Client,
@@ -102,7 +104,8 @@ pub(super) fn timeout_of(request: &dyn Any) -> Option<Duration> {
     reqwest::Request::try_from(reader).ok()?.timeout().copied()
 }
 
-/// Converts a response, and keeps its URL in an extension, where `reqwest::Response::from` finds it again.
+/// Converts a response, and keeps its URL in an extension, where `reqwest::Response::from` finds it
+/// again.
 pub(super) fn into_http(response: reqwest::Response) -> Response<reqwest::Body> {
     let mut with_url = Response::builder().url(response.url().clone());
     let url = with_url.extensions_mut().map(mem::take).unwrap_or_default();

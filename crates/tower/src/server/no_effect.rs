@@ -2,8 +2,9 @@
 
 use http::{Request, Response};
 
-/// A response extension by which a handler tells an [`IdempotencyLayer`](crate::IdempotencyLayer) that the request had no
-/// effect. The layer then frees the key, whatever the status is, so a retry runs.
+/// A response extension by which a handler tells an [`IdempotencyLayer`](crate::IdempotencyLayer)
+/// that the request had no effect. The layer then frees the key, whatever the status is, so a retry
+/// runs.
 ///
 /// ```
 /// use axum::response::{IntoResponse, Response};
@@ -30,18 +31,20 @@ use http::{Request, Response};
 ///
 /// Without axum, call `response.extensions_mut().insert(NoEffect)`.
 ///
-/// Add it only with proof, such as a rollback, or a connection that was never opened. A timeout, a reset connection, and
-/// status 5xx of another service prove nothing.
+/// Add it only with proof, such as a rollback, or a connection that was never opened. A timeout, a
+/// reset connection, and status 5xx of another service prove nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NoEffect;
 
 /// Marks a request whose idempotency key was granted.
 ///
-/// A `Refusal` alone is no proof: after its effect, a handler may call another service and return that one's refusal.
+/// A `Refusal` alone is no proof: after its effect, a handler may call another service and return
+/// that one's refusal.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyGranted;
 
-/// Adds [`NoEffect`] to the response of a layer that has not passed `request` on, if the request holds a key.
+/// Adds [`NoEffect`] to the response of a layer that has not passed `request` on, if the request
+/// holds a key.
 pub(crate) fn rejected<A, B>(request: &Request<A>, mut response: Response<B>) -> Response<B> {
     if request.extensions().get::<KeyGranted>().is_some() {
         response.extensions_mut().insert(NoEffect);

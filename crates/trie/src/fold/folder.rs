@@ -1,8 +1,8 @@
 //! Folds text that is not ASCII.
 //!
-//! The text is decomposed, each character is replaced until no rule applies to it, and the result is
-//! composed again. So the rules may feed each other in any order (`㎒` becomes `MHz` and then `mhz`),
-//! and a second folding finds nothing to replace.
+//! The text is decomposed, each character is replaced until no rule applies to it, and the result
+//! is composed again. So the rules may feed each other in any order (`㎒` becomes `MHz` and then
+//! `mhz`), and a second folding finds nothing to replace.
 
 use std::borrow::Cow;
 
@@ -42,7 +42,8 @@ impl Folder {
             if c.is_ascii() {
                 self.keep(self.fold.ascii(c));
             } else if let Some(keys) = hangul::keys(c) {
-                // Keys are final, because their compatibility forms would be replaced by keys again.
+                // Keys are final, because their compatibility forms would be replaced by keys
+                // again.
                 self.keep(keys.chars());
             } else if let Some(replacement) = self.replacement(c) {
                 self.push_str(&replacement);
@@ -66,7 +67,8 @@ impl Folder {
         let Fold { case, diacritics, width, variants, punctuation, invisible } = self.fold;
 
         // Case is first, so that strings that differ only in case get the same key from every fold.
-        // Punctuation and variants precede width, which turns `™` into `TM`, and `゛` into a space and a mark.
+        // Punctuation and variants precede width, which turns `™` into `TM`, and `゛` into a space
+        // and a mark.
         None.or_else(|| case.then(|| rules::case(c))?)
             .or_else(|| invisible.then(|| rules::invisible(c))?)
             .or_else(|| punctuation.then(|| rules::punctuation(c))?)

@@ -1,10 +1,11 @@
 //! Writes Korean as the keys that are pressed for it on the standard keyboard (two-set layout).
 //!
 //! While a user types 과자, the text is ㄱ, 고, 과, 괒, and 과자. Unicode's decomposition does not make
-//! these prefixes of each other: it has different letters for a consonant at the start of a syllable, at
-//! its end, and alone, and one letter for some pairs of keys.
+//! these prefixes of each other: it has different letters for a consonant at the start of a
+//! syllable, at its end, and alone, and one letter for some pairs of keys.
 
-/// The letters from U+1100, U+1161, and U+11A8, in the form that stands alone. Unicode never composes it.
+/// The letters from U+1100, U+1161, and U+11A8, in the form that stands alone. Unicode never
+/// composes it.
 const INITIALS: &str = "ㄱㄲㄴㄷㄸㄹㅁㅂㅃㅅㅆㅇㅈㅉㅊㅋㅌㅍㅎ";
 const VOWELS: &str = "ㅏㅐㅑㅒㅓㅔㅕㅖㅗㅘㅙㅚㅛㅜㅝㅞㅟㅠㅡㅢㅣ";
 const FINALS: &str = "ㄱㄲㄳㄴㄵㄶㄷㄹㄺㄻㄼㄽㄾㄿㅀㅁㅂㅄㅅㅆㅇㅈㅊㅋㅌㅍㅎ";
@@ -22,7 +23,8 @@ pub(crate) fn keys(c: char) -> Option<&'static str> {
     letter.chars().find_map(pair).or(Some(letter))
 }
 
-/// Returns the keys of a letter that needs two. Ignoring width turns ㅀ and ㅄ into the two old letters.
+/// Returns the keys of a letter that needs two. Ignoring width turns ㅀ and ㅄ into the two old
+/// letters.
 fn pair(c: char) -> Option<&'static str> {
     Some(match c {
         'ㄳ' => "ㄱㅅ",

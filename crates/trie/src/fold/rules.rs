@@ -1,5 +1,5 @@
-//! One rule for each option of a `Fold`. A rule takes a character of decomposed text, and returns its
-//! replacement, or `None` if it does not apply.
+//! One rule for each option of a `Fold`. A rule takes a character of decomposed text, and returns
+//! its replacement, or `None` if it does not apply.
 
 use std::borrow::Cow;
 

@@ -1,9 +1,10 @@
 //! Detects that an index was written with other Unicode data than its reader has.
 //!
-//! The keys and words of an index depend on the data of the compiler and of several crates. Comparing
-//! their versions would make each upgrade invalidate all indexes, although a new version of Unicode
-//! changes little but unassigned characters. So an index stores its *alphabet*, the characters that it
-//! contains, and a fingerprint of how the writer treated them. The reader computes it again.
+//! The keys and words of an index depend on the data of the compiler and of several crates.
+//! Comparing their versions would make each upgrade invalidate all indexes, although a new version
+//! of Unicode changes little but unassigned characters. So an index stores its *alphabet*, the
+//! characters that it contains, and a fingerprint of how the writer treated them. The reader
+//! computes it again.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,8 @@
 use smallvec::SmallVec;
 
-/// The maximum number of children of an inner node. Changing a shared node increments the reference count
-/// of each child, and the counts are far apart in memory, so fewer children and another level cost less.
+/// The maximum number of children of an inner node. Changing a shared node increments the reference
+/// count of each child, and the counts are far apart in memory, so fewer children and another level
+/// cost less.
 pub(crate) const FAN: usize = 8;
 
 /// The border between two neighbors: greater than all keys of the first, and at most the first key

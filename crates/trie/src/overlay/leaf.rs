@@ -16,7 +16,8 @@ const ROOM: usize = 32;
 pub(crate) struct Leaf {
     entries: Vec<Entry>,
     bytes: Vec<u8>,
-    /// Where each key ends in `bytes`. Separate from the entries, so that a search does not load them.
+    /// Where each key ends in `bytes`. Separate from the entries, so that a search does not load
+    /// them.
     ends: [u16; LEAF],
 }
 

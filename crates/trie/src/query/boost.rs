@@ -1,7 +1,7 @@
 //! Changes the weights of a few strings for one query.
 //!
-//! The strings are looked up and merged with the other hits. Waiting for them to appear among the hits would
-//! read the whole index if its weights are equal.
+//! The strings are looked up and merged with the other hits. Waiting for them to appear among the
+//! hits would read the whole index if its weights are equal.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

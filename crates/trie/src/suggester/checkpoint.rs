@@ -13,8 +13,8 @@ use crate::weight::Weight;
 /// [`Suggester`](crate::Suggester) since then, so that [`swap`](crate::Suggester::swap) can apply
 /// them to that index.
 ///
-/// It keeps one record for each changed string, however often the string changes: its length and at most
-/// 120 bytes. Dropping the checkpoint and its clones frees them, and ends the recording.
+/// It keeps one record for each changed string, however often the string changes: its length and at
+/// most 120 bytes. Dropping the checkpoint and its clones frees them, and ends the recording.
 #[derive(Clone)]
 #[must_use = "pass it to `swap`; dropping it ends the recording of changes"]
 pub struct Checkpoint<W = u64> {
@@ -81,8 +81,8 @@ impl<W: Weight> Journals<W> {
     pub(super) fn record(&mut self, key: &[u8], change: Change<W>, result: Option<Value<W>>) {
         self.open.retain(|journal| {
             let Some(journal) = journal.upgrade() else { return false };
-            // A compaction must not change any weight, but decayed weights that are added in another
-            // order may be rounded differently.
+            // A compaction must not change any weight, but decayed weights that are added in
+            // another order may be rounded differently.
             let change = if journal.compacts.is_some() { Change::Replace(result) } else { change };
 
             let mut changes = journal.changes.lock();

@@ -25,16 +25,17 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         Ok((reader.compact()?, checkpoint))
     }
 
-    /// Starts recording changes, so that they survive the [`swap`](Self::swap) to an index from elsewhere.
+    /// Starts recording changes, so that they survive the [`swap`](Self::swap) to an index from
+    /// elsewhere.
     ///
-    /// Call it at the moment when you take the snapshot of your data. An [increase](Self::increase) that
-    /// follows the checkpoint and is also in the snapshot counts twice.
+    /// Call it at the moment when you take the snapshot of your data. An [increase](Self::increase)
+    /// that follows the checkpoint and is also in the snapshot counts twice.
     pub fn checkpoint(&self) -> Checkpoint<W> {
         self.shared.journals.lock().start()
     }
 
-    /// Replaces the index, and applies the changes since `checkpoint` to the new one. Readers see either
-    /// the old or the new index.
+    /// Replaces the index, and applies the changes since `checkpoint` to the new one. Readers see
+    /// either the old or the new index.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -62,8 +63,8 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// | [`upsert_with_payload`](Self::upsert_with_payload) | sets both |
     /// | [`update`](Self::update), [`update_with_payload`](Self::update_with_payload) | that of an upsert or a removal with the result; the closure does not run again |
     ///
-    /// You can [compact](Self::compact) while another index is being built. To discard all changes, pass a
-    /// new checkpoint.
+    /// You can [compact](Self::compact) while another index is being built. To discard all changes,
+    /// pass a new checkpoint.
     ///
     /// Complexity: O(strings that changed since the checkpoint). Writers wait for that long.
     ///
@@ -71,7 +72,8 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     ///
     /// Returns [`SwapError::FoldMismatch`] if the index folds differently,
     /// [`SwapError::ForeignCheckpoint`] if the checkpoint is from another suggester, and
-    /// [`SwapError::StaleCompaction`] if a compacted index would undo the swap to an index from elsewhere.
+    /// [`SwapError::StaleCompaction`] if a compacted index would undo the swap to an index from
+    /// elsewhere.
     pub fn swap<C: Into<B>>(
         &self,
         index: Index<C, W>,

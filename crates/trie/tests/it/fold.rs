@@ -106,7 +106,8 @@ fn all_default_ignorable_characters_are_ignored() {
     }
 }
 
-/// Otherwise, a new mark belongs to a letter for folding, but not for highlights. If this fails, update both crates.
+/// Otherwise, a new mark belongs to a letter for folding, but not for highlights. If this fails,
+/// update both crates.
 #[test]
 fn normalization_and_segmentation_know_the_same_version_of_unicode() {
     let (normalization, ..) = unicode_normalization::UNICODE_VERSION;

@@ -1,5 +1,5 @@
-//! `Fold::ALL` compared with the foldings of Lucene and ICU, which run over all code points. The page of
-//! `Fold` shows the results.
+//! `Fold::ALL` compared with the foldings of Lucene and ICU, which run over all code points. The
+//! page of `Fold` shows the results.
 //!
 //! ```text
 //! apt-get install default-jdk-headless liblucene8-java libicu4j-java liblucene3-contrib-java libicu4j-4.4-java
@@ -33,7 +33,8 @@ const DIFFERENCES: [(&str, usize); 9] = [
     ("PersianNormalizationFilter", 0),
 ];
 
-/// Returns the characters that each folding changes, with their results, or `None` if a library is missing.
+/// Returns the characters that each folding changes, with their results, or `None` if a library is
+/// missing.
 fn run_peers() -> Option<BTreeMap<String, Vec<(char, String)>>> {
     let mut peers = BTreeMap::<_, Vec<_>>::new();
     for (program, libraries) in PROGRAMS {

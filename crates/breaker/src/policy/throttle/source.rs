@@ -1,4 +1,5 @@
-//! What [`PolicyBuilder::rate_limit`](crate::PolicyBuilder::rate_limit) accepts: limits, or a limiter.
+//! What [`PolicyBuilder::rate_limit`](crate::PolicyBuilder::rate_limit) accepts: limits, or a
+//! limiter.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,8 +7,8 @@ use std::sync::Arc;
 use voussoir_core::Clock;
 use voussoir_ratelimit::{Limit, Plan, RateLimit, RateLimiter};
 
-/// A value that [`PolicyBuilder::rate_limit`](crate::PolicyBuilder::rate_limit) accepts: a limit such as a
-/// `TokenBucket`, a [`Plan`], or any [`RateLimit`].
+/// A value that [`PolicyBuilder::rate_limit`](crate::PolicyBuilder::rate_limit) accepts: a limit
+/// such as a `TokenBucket`, a [`Plan`], or any [`RateLimit`].
 ///
 /// The compiler infers `Kind`, which only keeps the two implementations apart.
 #[diagnostic::on_unimplemented(
@@ -35,7 +36,8 @@ impl<L: RateLimit> IntoRateLimit<RateLimiter> for L {
 /// The option `rate_limit` or `cost_limit`. Not part of the public API.
 #[derive(Clone)]
 pub enum Source {
-    /// Each policy counts for itself. The plan has the default name, because a file has only its limits.
+    /// Each policy counts for itself. The plan has the default name, because a file has only its
+    /// limits.
     Limits(Plan),
     /// All policies with this option use the same limiter.
     Limiter(Arc<dyn RateLimit>),

@@ -1,6 +1,7 @@
 use std::time::Duration;
 
-/// The response of a node to a [`TombstoneSweep`](crate::TombstoneSweep): what it has for the key of a tombstone.
+/// The response of a node to a [`TombstoneSweep`](crate::TombstoneSweep): what it has for the key
+/// of a tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -21,8 +22,9 @@ pub enum TombstoneStatus {
 impl TombstoneStatus {
     /// Compares a tombstone with the version that this node has `stored` for the key.
     ///
-    /// The duration is the time since that version last changed **on this node**, which can be long after
-    /// the deletion. Store the time of the change with the key, and keep it if a merge changes nothing.
+    /// The duration is the time since that version last changed **on this node**, which can be long
+    /// after the deletion. Store the time of the change with the key, and keep it if a merge
+    /// changes nothing.
     pub fn new<S: PartialEq>(tombstone: &S, stored: Option<(&S, Duration)>) -> Self {
         match stored {
             None => Self::Absent,

@@ -3,14 +3,17 @@ use std::time::Duration;
 
 use super::TombstoneStatus;
 
-/// How many times a removal is sent. After that, a node is probably down, and a later sweep continues.
+/// How many times a removal is sent. After that, a node is probably down, and a later sweep
+/// continues.
 const MAX_REMOVALS: u8 = 8;
 
-/// Coordinates the removal of a batch of tombstones from all nodes. [`TombstoneGc`](crate::TombstoneGc) has an example.
+/// Coordinates the removal of a batch of tombstones from all nodes.
+/// [`TombstoneGc`](crate::TombstoneGc) has an example.
 ///
-/// For each [`next_round`](Self::next_round), send the round and the [`tombstones`](Self::tombstones) to
-/// all nodes, and report their responses with [`on_reply`](Self::on_reply). Give each request a timeout.
-/// A sweep has at most 9 rounds, and usually 3.
+/// For each [`next_round`](Self::next_round), send the round and the
+/// [`tombstones`](Self::tombstones) to all nodes, and report their responses with
+/// [`on_reply`](Self::on_reply). Give each request a timeout. A sweep has at most 9 rounds, and
+/// usually 3.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a sweep removes nothing unless its rounds are carried out"]
 pub struct TombstoneSweep<N, T> {
@@ -24,8 +27,8 @@ pub struct TombstoneSweep<N, T> {
     phase: Phase,
 }
 
-/// The request that a [`TombstoneSweep`] sends to all nodes. A node responds to both kinds with a [`TombstoneStatus`]
-/// for each tombstone.
+/// The request that a [`TombstoneSweep`] sends to all nodes. A node responds to both kinds with a
+/// [`TombstoneStatus`] for each tombstone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -38,8 +41,8 @@ pub enum SweepRound {
 }
 
 impl SweepRound {
-    /// Returns whether a node with this status must remove the key. No write of the key may come between
-    /// reading the status and the removal.
+    /// Returns whether a node with this status must remove the key. No write of the key may come
+    /// between reading the status and the removal.
     pub const fn removes(self, status: TombstoneStatus) -> bool {
         matches!(self, Self::Remove) && status.is_stored()
     }
@@ -68,7 +71,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
             return None;
         }
 
-        // One objection keeps a tombstone from being removed, and one copy makes the removal repeat.
+        // One objection keeps a tombstone from being removed, and one copy makes the removal
+        // repeat.
         let is_asking = self.phase == Phase::Asking;
         self.continues = vec![is_asking; self.tombstones.len()];
         self.silent.clone_from(&self.nodes);
@@ -82,7 +86,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
     }
 
     /// Reports the response of a node in the current round: one status for each of the
-    /// [`tombstones`](Self::tombstones), in their order. A response of a different length is ignored.
+    /// [`tombstones`](Self::tombstones), in their order. A response of a different length is
+    /// ignored.
     pub fn on_reply(&mut self, node: &N, statuses: &[TombstoneStatus]) {
         if statuses.len() != self.tombstones.len() || !self.silent.remove(node) {
             return;
@@ -98,8 +103,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
         }
     }
 
-    /// Iterates over the nodes that have not responded in the last round. Log them after the sweep, because
-    /// no tombstone is removed until they respond.
+    /// Iterates over the nodes that have not responded in the last round. Log them after the sweep,
+    /// because no tombstone is removed until they respond.
     pub fn silent(&self) -> impl ExactSizeIterator<Item = &N> {
         self.silent.iter()
     }

@@ -14,8 +14,8 @@ pub enum PutError {
         /// The maximum number of siblings.
         max: usize,
     },
-    /// The context has seen writes of this actor that the replica does not know: the replica has lost
-    /// data and needs a new id.
+    /// The context has seen writes of this actor that the replica does not know: the replica has
+    /// lost data and needs a new id.
     #[error(
         "unknown context: it has seen {seen} writes of this actor, which has made {known}; the replica lost data and needs a new id"
     )]

@@ -1,5 +1,5 @@
-//! A key is deleted while a replica is down. Tombstones are removed, the replica returns, and replicas
-//! synchronize.
+//! A key is deleted while a replica is down. Tombstones are removed, the replica returns, and
+//! replicas synchronize.
 
 use std::time::Duration;
 

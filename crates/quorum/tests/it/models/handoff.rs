@@ -1,5 +1,5 @@
-//! A write for a replica that is down. A fallback stores a hint, can crash at any moment, and hands the
-//! hint over. After a crash, it has only what was on disk.
+//! A write for a replica that is down. A fallback stores a hint, can crash at any moment, and hands
+//! the hint over. After a crash, it has only what was on disk.
 
 use stateright::{Checker, Model, Property};
 use voussoir_quorum::{
@@ -51,7 +51,8 @@ enum Action {
     Crash,
 }
 
-/// Returns whether a real `HintStore` still has a hint, depending on whether the target acknowledged it.
+/// Returns whether a real `HintStore` still has a hint, depending on whether the target
+/// acknowledged it.
 fn still_stored(acknowledged: bool) -> bool {
     let mut hints = HintStore::new();
     hints.push(Nanos::ZERO, "replica", (), 1).expect("it fits");

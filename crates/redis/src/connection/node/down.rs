@@ -5,10 +5,12 @@ use std::time::Duration;
 use crate::connection::call::Call;
 use crate::connection::endpoint::ConnectError;
 
-/// A server that has missed a timeout. It is down until it has caught up, or until there is a new connection.
+/// A server that has missed a timeout. It is down until it has caught up, or until there is a new
+/// connection.
 pub(super) struct Down {
     pub(super) error: ConnectError,
-    /// Calls with a longer timeout still try: a server that is too slow for checks may be fast enough for locks.
+    /// Calls with a longer timeout still try: a server that is too slow for checks may be fast
+    /// enough for locks.
     pub(super) missed_timeout: Duration,
     /// The calls that were in flight when that timeout was last missed, and still are.
     pub(super) owed_replies: usize,

@@ -109,8 +109,8 @@ pub(super) const FAULTS: &[Fault] = &[
     }),
 ];
 
-/// Faults for cache invalidation only. The other types do not promise to survive a loss of data, or to find the end of a
-/// partition immediately.
+/// Faults for cache invalidation only. The other types do not promise to survive a loss of data, or
+/// to find the end of a partition immediately.
 #[cfg(feature = "cache")]
 pub(super) const INVALIDATION_FAULTS: &[Fault] = &[
     Fault::new("no fault", Layout::Server, |_| {}).without_outage(),
@@ -166,7 +166,8 @@ impl Site {
     pub(super) async fn start(fault: &Fault, uses_tls: bool) -> Option<Self> {
         let certificates = if uses_tls { Some(Certificates::new()?) } else { None };
         let options = || {
-            // Checking the certificates of clients would make the handshakes of all scenes keep a core busy.
+            // Checking the certificates of clients would make the handshakes of all scenes keep a
+            // core busy.
             let tls = certificates.iter().flat_map(|it| {
                 [it.server_options(free_port()), deployment::words("--tls-auth-clients no")]
                     .concat()

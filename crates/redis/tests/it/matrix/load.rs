@@ -1,4 +1,5 @@
-//! The rows in which load is the fault: a large fleet, a slow server, a flood, a burst, and a busy process.
+//! The rows in which load is the fault: a large fleet, a slow server, a flood, a burst, and a busy
+//! process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::deployment::{self, Certificates, words};
 use crate::server::{Server, free_port};
 use crate::{options, try_connect};
 
-/// Floods and bursts are played this many times slower, so that the noise of the machine does not matter.
+/// Floods and bursts are played this many times slower, so that the noise of the machine does not
+/// matter.
 const SLOW_MOTION: u32 = 10;
 
 /// The CPU time of Redis for a check.
@@ -121,7 +123,8 @@ fn fallbacks(fleet: &[Redis]) -> u64 {
     fleet.iter().map(|redis| redis.stats().fallback_decisions).sum()
 }
 
-/// Stalls Redis once, and requires that under 5% of the checks fall back from `recovery` on. Returns the new connections.
+/// Stalls Redis once, and requires that under 5% of the checks fall back from `recovery` on.
+/// Returns the new connections.
 async fn stall_fleet(
     server: &Server,
     url: &str,
@@ -155,8 +158,8 @@ async fn stall_fleet(
     new_connections
 }
 
-/// Lets the processes take turns at checking new keys, `rate` per second in all, and requires that none is denied. Returns
-/// the 99th percentile of the latency.
+/// Lets the processes take turns at checking new keys, `rate` per second in all, and requires that
+/// none is denied. Returns the 99th percentile of the latency.
 async fn send_checks(fleet: &[Redis], rate: u32, time: Duration) -> Duration {
     let build = |redis| options("1000000/s").when_down(WhenDown::Allow).build(redis).unwrap();
     let limiters: Vec<_> = fleet.iter().map(build).collect();
@@ -186,8 +189,8 @@ async fn timed_check(limiter: SharedLimiter, key: usize) -> (bool, Duration) {
     (limiter.check(&key.to_string()).await.is_allowed(), start.elapsed())
 }
 
-/// Starts all checks together, under a limit of 3,000 for each key, while another client asks steadily. Requires that
-/// none falls back.
+/// Starts all checks together, under a limit of 3,000 for each key, while another client asks
+/// steadily. Requires that none falls back.
 async fn admitted_in_slow_motion(
     server: &Server,
     processes: u32,
@@ -222,7 +225,8 @@ async fn admitted_in_slow_motion(
     results.iter().filter(|(is_allowed, _)| *is_allowed).count()
 }
 
-/// A proxy that models the costs of Redis. It has its own thread, so that a busy client does not slow it down.
+/// A proxy that models the costs of Redis. It has its own thread, so that a busy client does not
+/// slow it down.
 struct Model {
     url: String,
     runtime: Option<Runtime>,

@@ -1,5 +1,5 @@
-//! Cache invalidation between three processes, in each fault: a removed value is gone everywhere within 250 ms, or within
-//! 1.5 s after an outage has ended, or 7 s behind a silent proxy.
+//! Cache invalidation between three processes, in each fault: a removed value is gone everywhere
+//! within 250 ms, or within 1.5 s after an outage has ended, or 7 s behind a silent proxy.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -59,7 +59,8 @@ fn a_removed_value_is_gone_in_three_processes_in_time() {
     }
 }
 
-/// Lets the nodes take turns at removing keys before, during, and after a fault. Returns the longest delay.
+/// Lets the nodes take turns at removing keys before, during, and after a fault. Returns the
+/// longest delay.
 fn play(fault: &Fault) -> Duration {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let Some(mut site) = runtime.block_on(Site::start(fault, false)) else {
@@ -101,7 +102,8 @@ fn play(fault: &Fault) -> Duration {
     longest
 }
 
-/// The program of a node. It gets commands on its standard input, and notes when each key leaves its cache.
+/// The program of a node. It gets commands on its standard input, and notes when each key leaves
+/// its cache.
 fn serve(url: &str) {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let _guard = runtime.enter();

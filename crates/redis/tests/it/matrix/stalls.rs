@@ -1,4 +1,5 @@
-//! The times at which the machine of the test was too busy, so that the library is not blamed for them.
+//! The times at which the machine of the test was too busy, so that the library is not blamed for
+//! them.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -39,7 +40,8 @@ impl Stalls {
         stalls
     }
 
-    /// Pings the servers that are alive, each through a connection of its own. Call it after the fault.
+    /// Pings the servers that are alive, each through a connection of its own. Call it after the
+    /// fault.
     pub(super) fn watch_servers(&self, servers: &[Server]) {
         for server in servers {
             let client = redis::Client::open(server.url()).unwrap();
@@ -56,8 +58,9 @@ impl Stalls {
         }
     }
 
-    /// Returns how long the runtime and the servers were stalled between two times. A call may wait behind others while
-    /// a slow server keeps answering. A server that the fault itself stops is not watched yet.
+    /// Returns how long the runtime and the servers were stalled between two times. A call may wait
+    /// behind others while a slow server keeps answering. A server that the fault itself stops is
+    /// not watched yet.
     pub(super) fn between(&self, start: Instant, end: Instant) -> Duration {
         overlap(&self.runtime, start, end) + overlap(&self.servers, start, end)
     }

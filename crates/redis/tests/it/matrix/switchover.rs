@@ -36,7 +36,8 @@ async fn charged_twice(min_replicas: u32) -> Option<usize> {
     eventually("a payment succeeds", async || payments.call(0).await.is_ok()).await;
     wait_until("the replica has its key", || new.query::<u32>("DBSIZE") > 0);
 
-    // No payment meets the promotion itself, because no option saves a write that is on its way to the replica.
+    // No payment meets the promotion itself, because no option saves a write that is on its way to
+    // the replica.
     sentinel.run("SENTINEL FAILOVER main");
     wait_until("the replica has left", || old.info("connected_slaves") == Some(0));
 

@@ -14,7 +14,8 @@ use crate::client::error::RequestError;
 use crate::client::replay_body::ReplayBody;
 use crate::client::reqwest_service::into_http;
 
-/// Sends the requests of a `ClientWithMiddleware` with the policy. See [`PolicyLayer`](PolicyLayer#reqwest).
+/// Sends the requests of a `ClientWithMiddleware` with the policy. See
+/// [`PolicyLayer`](PolicyLayer#reqwest).
 #[async_trait::async_trait]
 impl Middleware for PolicyLayer {
     async fn handle(
@@ -28,8 +29,8 @@ impl Middleware for PolicyLayer {
             return next.run(request, extensions).await;
         };
 
-        // A body in memory stays in the request. As a stream, later middleware could not sign it, and reqwest could
-        // not send it again after status 307.
+        // A body in memory stays in the request. As a stream, later middleware could not sign it,
+        // and reqwest could not send it again after status 307.
         let stream = request.body_mut().take_if(|body| body.as_bytes().is_none());
         let is_stream = stream.is_some();
 
@@ -58,7 +59,8 @@ struct Chain<'a> {
     template: Request,
     is_stream: bool,
     next: Next<'a>,
-    /// Hedged attempts run concurrently, so each attempt works on a copy, which it stores here at its end.
+    /// Hedged attempts run concurrently, so each attempt works on a copy, which it stores here at
+    /// its end.
     extensions: Mutex<&'a mut Extensions>,
 }
 
@@ -96,7 +98,8 @@ impl From<ChainError> for BoxError {
     }
 }
 
-/// Unwraps the errors of reqwest and of other middleware, so that methods such as `is_connect` keep working.
+/// Unwraps the errors of reqwest and of other middleware, so that methods such as `is_connect` keep
+/// working.
 fn into_middleware_error(error: RequestError) -> Error {
     let mut error = error.into_call_error();
     if let AttemptError::Inner(inner) = error.cause {

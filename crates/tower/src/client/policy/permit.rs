@@ -1,8 +1,9 @@
 //! Passes the outcome of a response body to the circuit breaker, even if nobody reads the body.
 //!
-//! A body only notices that it has become long when it is polled. If callers hold their responses unread, or
-//! backpressure stops them, a breaker would see nothing but the failures of other requests. So a task reports the
-//! success in time. A task for each response would be expensive, and is only needed while the breaker misses successes.
+//! A body only notices that it has become long when it is polled. If callers hold their responses
+//! unread, or backpressure stops them, a breaker would see nothing but the failures of other
+//! requests. So a task reports the success in time. A task for each response would be expensive,
+//! and is only needed while the breaker misses successes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -16,8 +17,8 @@ use crate::client::classify::Classify;
 use crate::client::progress::AttemptProgress;
 use crate::client::report::{LONG_BODY, Recipient, Report};
 
-/// Returns the report for an attempt whose response headers have just arrived. `can_stall` is whether its body has a
-/// timeout.
+/// Returns the report for an attempt whose response headers have just arrived. `can_stall` is
+/// whether its body has a timeout.
 pub(super) fn follow_body(
     permit: Permit,
     can_stall: bool,
@@ -59,7 +60,8 @@ impl Recipient for BodyPermit {
 
 /// A permit to which both the body and a task report.
 struct Shared {
-    /// `None` while one of them reports. A report can call the observer of the breaker, so it must not hold the lock.
+    /// `None` while one of them reports. A report can call the observer of the breaker, so it must
+    /// not hold the lock.
     permit: Option<BodyPermit>,
     /// The outcomes that the holder of the permit has yet to report.
     queue: VecDeque<Outcome>,

@@ -35,15 +35,18 @@ pin_project! {
 }
 
 impl<B> PermitBody<B> {
-    /// Wraps a body. `permit` is a [`RequestPermit`] or a [`BulkheadPermit`](voussoir_breaker::BulkheadPermit).
+    /// Wraps a body. `permit` is a [`RequestPermit`] or a
+    /// [`BulkheadPermit`](voussoir_breaker::BulkheadPermit).
     pub fn new(body: B, permit: impl Into<RequestPermit>) -> Self {
         Self { body, permit: Some(permit.into()), is_held_by_chunks: false }
     }
 
-    /// Keeps the permit until the server has also sent the last chunk, so that the bulkhead bounds memory.
+    /// Keeps the permit until the server has also sent the last chunk, so that the bulkhead bounds
+    /// memory.
     ///
-    /// A body ends when it hands its last chunk to the server, which can be long before a slow client has read it.
-    /// With this option, each chunk holds the permit. So do not use it behind middleware that stores the chunks.
+    /// A body ends when it hands its last chunk to the server, which can be long before a slow
+    /// client has read it. With this option, each chunk holds the permit. So do not use it behind
+    /// middleware that stores the chunks.
     #[must_use]
     pub fn until_sent(self) -> Self {
         Self { is_held_by_chunks: true, ..self }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use http::Extensions;
 use voussoir_breaker::BulkheadPermit;
 
-/// The permit of a request that a [`BulkheadLayer`](crate::BulkheadLayer) has admitted. It ends with its last clone.
+/// The permit of a request that a [`BulkheadLayer`](crate::BulkheadLayer) has admitted. It ends
+/// with its last clone.
 ///
-/// The layer stores it in the extensions of the request. When a client disconnects, the server cancels the handler, but
-/// tasks and threads keep running. Move the permit into them, or the client can start any amount of work.
+/// The layer stores it in the extensions of the request. When a client disconnects, the server
+/// cancels the handler, but tasks and threads keep running. Move the permit into them, or the
+/// client can start any amount of work.
 ///
 /// ```
 /// use axum::{Extension, Router, routing::get};
@@ -30,8 +32,8 @@ use voussoir_breaker::BulkheadPermit;
 ///     .layer(BulkheadLayer::new(Bulkhead::builder(4).build()));
 /// ```
 ///
-/// Behind several of these layers, it holds the permits of all. A copy of the request or of its extensions is a clone,
-/// too. So before you keep one beyond the work, remove the permit from it.
+/// Behind several of these layers, it holds the permits of all. A copy of the request or of its
+/// extensions is a clone, too. So before you keep one beyond the work, remove the permit from it.
 #[derive(Clone, Debug)]
 #[must_use = "the permit ends when its last clone is dropped"]
 pub struct RequestPermit {

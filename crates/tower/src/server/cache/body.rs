@@ -1,4 +1,5 @@
-//! A body that comes from the cache, or from the service and is then copied into the cache while it is sent.
+//! A body that comes from the cache, or from the service and is then copied into the cache while it
+//! is sent.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -15,7 +16,8 @@ use voussoir_core::internal::timeout;
 
 use super::store::{Budget, Insertion};
 
-/// The largest frame of a stored body. A server may copy a frame and keep it for as long as its client reads nothing.
+/// The largest frame of a stored body. A server may copy a frame and keep it for as long as its
+/// client reads nothing.
 const FRAME_BYTES: usize = 64 << 10;
 
 pin_project! {
@@ -94,7 +96,8 @@ impl<B: Body> CachedBody<B> {
 }
 
 impl<B: Body<Data = Bytes>> CachedBody<B> {
-    /// Reads the body into the cache for at most `time`, and returns a body that has the same content.
+    /// Reads the body into the cache for at most `time`, and returns a body that has the same
+    /// content.
     pub(super) async fn read_ahead(
         self,
         clock: &Clock,
@@ -129,8 +132,8 @@ impl<B: Body<Data = Bytes>> CachedBody<B> {
 }
 
 impl PartialCopy {
-    /// Servers do not poll a body again after its last byte, so the response is stored as soon as it is known to be
-    /// complete.
+    /// Servers do not poll a body again after its last byte, so the response is stored as soon as
+    /// it is known to be complete.
     fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> BodyCopy {
         let length = (self.data.len() + data.len()) as u64;
         if !self.insertion.budget.reserve(length.max(self.content_length.unwrap_or(0))) {
@@ -207,7 +210,8 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
     }
 }
 
-/// Passes a body on without storing it, so that routes with and without a cache can have the same type.
+/// Passes a body on without storing it, so that routes with and without a cache can have the same
+/// type.
 impl<B: Body> From<B> for CachedBody<B> {
     fn from(body: B) -> Self {
         Self { inner: Some(body), ..Self::default() }

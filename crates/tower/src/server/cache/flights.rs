@@ -1,7 +1,8 @@
-//! Request collapsing: which of the requests for one missing response call the service, and which wait.
+//! Request collapsing: which of the requests for one missing response call the service, and which
+//! wait.
 //!
-//! No response passes through here. A waiter is only told when to look into the store again, so the rules of the store
-//! alone decide what is shared.
+//! No response passes through here. A waiter is only told when to look into the store again, so the
+//! rules of the store alone decide what is shared.
 
 use std::collections::{BTreeMap, HashMap};
 use std::mem;
@@ -15,7 +16,8 @@ use voussoir_core::{Backoff, Nanos};
 
 use super::store::Key;
 
-/// The time between two fetches that hang doubles up to this one, which limits how late a recovery is noticed.
+/// The time between two fetches that hang doubles up to this one, which limits how late a recovery
+/// is noticed.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
 /// The flights of all keys that have requests in progress.
@@ -29,8 +31,8 @@ pub(super) struct Flights {
 struct Flight {
     /// The requests that call the service, with the time at which they began.
     fetches: BTreeMap<u64, Nanos>,
-    /// The last waiter is the next to fetch. After an outage, the one that has waited longest would be canceled by its
-    /// timeout before the service answers, and so would each of its successors.
+    /// The last waiter is the next to fetch. After an outage, the one that has waited longest would
+    /// be canceled by its timeout before the service answers, and so would each of its successors.
     waiters: BTreeMap<Rank, Arc<Notify>>,
     /// The time since which no fetch has stored a response.
     since: Nanos,
@@ -65,7 +67,8 @@ pub(super) enum NextStep {
     },
 }
 
-/// The place of a request in a flight: first among the waiters, and perhaps later among the fetches.
+/// The place of a request in a flight: first among the waiters, and perhaps later among the
+/// fetches.
 pub(super) struct Member {
     flights: Arc<Flights>,
     key: Key,
@@ -88,7 +91,8 @@ impl Flights {
         Member { flights: Arc::clone(self), key, rank, wake, since: flight.since }
     }
 
-    /// Sends all waiters back to the store, because the service has answered a request from the time `sent`.
+    /// Sends all waiters back to the store, because the service has answered a request from the
+    /// time `sent`.
     pub(super) fn complete(&self, key: &Key, sent: Nanos) {
         self.change(key, |flight| flight.complete(sent));
     }
@@ -217,8 +221,9 @@ impl Flight {
     }
 
     fn fail(&mut self, id: u64, is_outage: bool) {
-        // Two waiters replace each failure, so that they do not fail one after the other. But a fetch that is refused
-        // while an earlier one is still being served is no reason to give up on that one.
+        // Two waiters replace each failure, so that they do not fail one after the other. But a
+        // fetch that is refused while an earlier one is still being served is no reason to give up
+        // on that one.
         let began = self.fetches.remove(&id);
         if self.fetches.values().all(|&other| Some(other) >= began) {
             self.spare_turns = (self.spare_turns + 2).min(self.waiters.len());

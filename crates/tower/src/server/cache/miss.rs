@@ -1,5 +1,5 @@
-//! A request without a fresh response: it waits for the fetch of another request, calls the service itself, or gets a
-//! stale response.
+//! A request without a fresh response: it waits for the fetch of another request, calls the service
+//! itself, or gets a stale response.
 
 use std::mem;
 use std::pin::pin;
@@ -19,14 +19,16 @@ use super::rules::directive;
 use super::store::Lookup;
 use super::{CacheLayer, ResponseResult, from_cache};
 
-/// The range of the default soft timeout. It ends below the common timeout of 5 s, which the layer may not know of.
+/// The range of the default soft timeout. It ends below the common timeout of 5 s, which the layer
+/// may not know of.
 const SHORTEST_PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The shortest default of [`CacheLayer::max_wait`] for a request without a deadline.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The default wait ends this long after the deadline, so that a request that times out never reaches the service.
+/// The default wait ends this long after the deadline, so that a request that times out never
+/// reaches the service.
 const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -116,7 +118,8 @@ impl Miss {
 
     /// Fetches a new response in the background, unless another request does that.
     ///
-    /// A `HEAD` fetches nothing. It must not become a `GET`, because a router may have chosen `service` for its method.
+    /// A `HEAD` fetches nothing. It must not become a `GET`, because a router may have chosen
+    /// `service` for its method.
     pub(super) fn refresh<S, A, B>(self, service: S, request: Request<A>)
     where
         S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
@@ -158,7 +161,8 @@ impl Miss {
         }
     }
 
-    /// Returns `None` if the service has answered another request with a response that this one cannot use.
+    /// Returns `None` if the service has answered another request with a response that this one
+    /// cannot use.
     async fn wait_in_flight(&mut self, lifetime: Duration) -> Option<Waited> {
         let member = self.join();
         let terms = self.terms(self.arrived.as_duration().checked_sub(lifetime));
@@ -174,7 +178,8 @@ impl Miss {
                 return Some(Waited::Response(response));
             }
 
-            // Only a request that has just arrived starts a fetch although it may have a stale response.
+            // Only a request that has just arrived starts a fetch although it may have a stale
+            // response.
             let now = self.layer.clock.now();
             let is_outage = overdue <= now || member.is_outage();
             if is_outage
@@ -204,7 +209,8 @@ impl Miss {
         }
     }
 
-    /// Returns a member if no other request is fetching a successor of the stored response. Never waits.
+    /// Returns a member if no other request is fetching a successor of the stored response. Never
+    /// waits.
     fn try_to_lead(&self) -> Option<Member> {
         if self.lookup.found.is_none() || !self.can_store() {
             return None;
@@ -233,7 +239,8 @@ impl Miss {
         }
     }
 
-    /// Returns the stored response if it was fresh when the request arrived, or is newer than the request.
+    /// Returns the stored response if it was fresh when the request arrived, or is newer than the
+    /// request.
     fn fresh_response(&self) -> Option<Response<Bytes>> {
         let stored = self.lookup.find(&self.client)?;
         let now = self.layer.clock.now();
@@ -251,7 +258,8 @@ impl Miss {
         self.lookup.find(&self.client).is_some_and(|old| old.is_usable(now, old.grace.if_error))
     }
 
-    /// Returns the stored response in place of a failure, unless it was invalidated while the request waited.
+    /// Returns the stored response in place of a failure, unless it was invalidated while the
+    /// request waited.
     fn stale_response(&self) -> Option<Response<Bytes>> {
         let old = self.lookup.find(&self.client)?;
         let now = self.layer.clock.now();

@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Counts of what a [`CacheLayer`](crate::CacheLayer) and its clones have done.
 ///
-/// Each request counts once among `hits`, `stale_hits`, `misses`, and `bypassed`. Alert on `stale_on_error`, because
-/// these responses hide an outage from the metrics of your clients.
+/// Each request counts once among `hits`, `stale_hits`, `misses`, and `bypassed`. Alert on
+/// `stale_on_error`, because these responses hide an outage from the metrics of your clients.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
@@ -18,7 +18,8 @@ pub struct CacheLayerStats {
     pub misses: u64,
     /// Misses that got the response to another request (request collapsing).
     pub collapsed: u64,
-    /// Misses that waited for the whole [`max_wait`](crate::CacheLayer::max_wait), and then called the service.
+    /// Misses that waited for the whole [`max_wait`](crate::CacheLayer::max_wait), and then called
+    /// the service.
     pub wait_timeouts: u64,
     /// Misses that got a stale response because the service failed or was late (`stale-if-error`).
     pub stale_on_error: u64,
@@ -33,8 +34,8 @@ pub struct CacheLayerStats {
 }
 
 impl CacheLayerStats {
-    /// Returns the share of `hits` and `stale_hits` among the requests that did not bypass the cache, or 0 before the
-    /// first one.
+    /// Returns the share of `hits` and `stale_hits` among the requests that did not bypass the
+    /// cache, or 0 before the first one.
     pub fn hit_ratio(&self) -> f64 {
         let hits = self.hits.saturating_add(self.stale_hits);
         hits as f64 / hits.saturating_add(self.misses).max(1) as f64

@@ -11,7 +11,8 @@ pub(super) fn hops(line: &[u8]) -> impl Iterator<Item = Hop> {
     rsplit_outside_quotes(line, b',').map(|element| hop(element).unwrap_or(Hop::Unknown))
 }
 
-/// Reads an element such as `for=192.0.2.1;proto=https`. Returns `None` if any part of it is malformed.
+/// Reads an element such as `for=192.0.2.1;proto=https`. Returns `None` if any part of it is
+/// malformed.
 fn hop(element: &[u8]) -> Option<Hop> {
     let mut node = None;
     // The grammar forbids whitespace around the semicolon, but it is common.
@@ -65,7 +66,8 @@ fn is_token(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Removes the backslashes from the text between two quotes. Returns `None` if it contains a quote without one.
+/// Removes the backslashes from the text between two quotes. Returns `None` if it contains a quote
+/// without one.
 fn unescape(quoted: &[u8]) -> Option<Vec<u8>> {
     let mut bytes = quoted.iter();
     let mut plain = Vec::new();

@@ -12,7 +12,8 @@ use crate::server::refusal::RefusalReason;
 
 type NextFrame = Option<Result<Frame<Bytes>, BoxError>>;
 
-/// The body of a request or a response that has passed an [`IdempotencyLayer`](crate::IdempotencyLayer).
+/// The body of a request or a response that has passed an
+/// [`IdempotencyLayer`](crate::IdempotencyLayer).
 #[derive(Debug)]
 pub struct BufferedBody<B> {
     data: BytesMut,

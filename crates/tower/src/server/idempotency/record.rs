@@ -2,8 +2,8 @@
 //!
 //! A record begins with the fingerprint of the request. Then it has one of these:
 //!
-//! * A line with the status, two lines for each header, an empty line, and the body. Headers cannot contain line
-//!   breaks.
+//! * A line with the status, two lines for each header, an empty line, and the body. Headers cannot
+//!   contain line breaks.
 //! * Nothing, if the response could not be kept.
 //! * [`UNKNOWN`], if nobody knows whether the request had its effect.
 

@@ -10,8 +10,8 @@ const NOT_IN_URI: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'#').add(b'<').
 /// The method, target, headers, and peer address of a request in any framework, for
 /// [`RateLimitLayer::check`](crate::RateLimitLayer::check).
 ///
-/// It takes strings and bytes, so your framework's version of the crate `http` does not matter. If your framework has
-/// the [`Parts`] of `http` 1, you can also pass those.
+/// It takes strings and bytes, so your framework's version of the crate `http` does not matter. If
+/// your framework has the [`Parts`] of `http` 1, you can also pass those.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_tower as tower; }
@@ -31,8 +31,9 @@ pub struct RequestHead {
 impl RequestHead {
     /// Creates the head of a request without headers.
     ///
-    /// `target` is the path and query **as the client sent them**, not decoded. It can also be an absolute URL or `*`.
-    /// A request with another target or with an invalid method gets status 400.
+    /// `target` is the path and query **as the client sent them**, not decoded. It can also be an
+    /// absolute URL or `*`. A request with another target or with an invalid method gets
+    /// status 400.
     pub fn new(method: impl AsRef<str>, target: impl AsRef<[u8]>) -> Self {
         let target = target.as_ref();
         let method = Method::from_bytes(method.as_ref().as_bytes()).ok();
@@ -48,8 +49,8 @@ impl RequestHead {
         Self { parts, is_valid }
     }
 
-    /// Adds headers. Pass all of them, with repeated headers in the order of the request: only the last
-    /// `X-Forwarded-For` comes from your proxy.
+    /// Adds headers. Pass all of them, with repeated headers in the order of the request: only the
+    /// last `X-Forwarded-For` comes from your proxy.
     ///
     /// Headers with invalid names are ignored, and control characters in values become spaces.
     #[must_use]
@@ -69,8 +70,8 @@ impl RequestHead {
 
     /// Sets the address of the other end of the connection, or `None` for a Unix socket.
     ///
-    /// Do not pass the "real IP" of your framework, which clients can often forge. To find clients behind proxies, call
-    /// [`RateLimitLayer::clients`](crate::RateLimitLayer::clients).
+    /// Do not pass the "real IP" of your framework, which clients can often forge. To find clients
+    /// behind proxies, call [`RateLimitLayer::clients`](crate::RateLimitLayer::clients).
     #[must_use]
     pub fn peer(mut self, peer: Option<IpAddr>) -> Self {
         match peer {
@@ -80,8 +81,8 @@ impl RequestHead {
         self
     }
 
-    /// Adds a value, such as an authenticated account. The functions that you gave the layer find it in
-    /// `request.extensions`.
+    /// Adds a value, such as an authenticated account. The functions that you gave the layer find
+    /// it in `request.extensions`.
     #[must_use]
     pub fn extension(mut self, value: impl Clone + Send + Sync + 'static) -> Self {
         self.parts.extensions.insert(value);
@@ -95,7 +96,8 @@ impl From<Parts> for RequestHead {
     }
 }
 
-/// Keeps even an invalid line. Without the line of the proxy, an earlier line that the client forged would count.
+/// Keeps even an invalid line. Without the line of the proxy, an earlier line that the client
+/// forged would count.
 fn header_value(bytes: &[u8]) -> HeaderValue {
     HeaderValue::from_bytes(bytes).unwrap_or_else(|_| {
         let printable = bytes.iter().map(|byte| if byte.is_ascii_control() { b' ' } else { *byte });

@@ -3,8 +3,8 @@ use voussoir_ratelimit::Decision;
 
 use crate::server::refusal::Refusal;
 
-/// The result of [`RateLimitLayer::check`](crate::RateLimitLayer::check): whether to serve a request, and the headers
-/// for its response.
+/// The result of [`RateLimitLayer::check`](crate::RateLimitLayer::check): whether to serve a
+/// request, and the headers for its response.
 #[derive(Clone, Debug)]
 #[must_use = "a rate limit has no effect unless you refuse the requests that are not allowed"]
 pub struct RateLimitVerdict {
@@ -27,7 +27,8 @@ impl RateLimitVerdict {
 
     /// Returns the headers to set on the response, whether or not the request is allowed.
     ///
-    /// Each name occurs once, in lower case. Names and values are valid in HTTP, and contain only ASCII.
+    /// Each name occurs once, in lower case. Names and values are valid in HTTP, and contain only
+    /// ASCII.
     pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
         self.headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
     }

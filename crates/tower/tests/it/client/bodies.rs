@@ -107,7 +107,8 @@ async fn a_response_that_nobody_reads_closes_the_breaker() {
     assert_eq!(breaker.state(), BreakerState::Closed);
 }
 
-/// A task reports the success of a body that nobody reads. If it held a lock meanwhile, this observer would deadlock.
+/// A task reports the success of a body that nobody reads. If it held a lock meanwhile, this
+/// observer would deadlock.
 #[tokio::test(start_paused = true)]
 async fn an_observer_may_read_the_body_that_closes_the_breaker() {
     let unread: Arc<Mutex<Option<Body>>> = Arc::default();
@@ -146,7 +147,8 @@ async fn a_stream_may_end_at_the_deadline_of_its_caller() {
     }
 }
 
-/// Returns after how many broken streams a backend is ejected. Each lasts 3 s, and its reader begins after `delay`.
+/// Returns after how many broken streams a backend is ejected. Each lasts 3 s, and its reader
+/// begins after `delay`.
 async fn broken_streams_until_ejection(ejection: EjectionOptions, delay: Duration) -> u32 {
     let server = |end| service_fn(move |_: Request<Body>| response(3_000 * MS, end));
     let balancer = Balancer::builder(Algorithm::RoundRobin)
@@ -169,7 +171,8 @@ async fn a_long_body_that_breaks_is_one_failure_of_its_backend() {
     let ejection = EjectionOptions::default().failures(10);
     let broken = broken_streams_until_ejection(ejection, Duration::ZERO).await;
 
-    // The first stream may count twice: its success is taken back, although it could not lower a score of 0.
+    // The first stream may count twice: its success is taken back, although it could not lower a
+    // score of 0.
     assert!((9..=10).contains(&broken), "{broken}");
 }
 

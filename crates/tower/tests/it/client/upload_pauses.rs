@@ -16,8 +16,8 @@ use voussoir_tower::{PolicyLayer, ReplayBody};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns after how many seconds an upload to a server that hangs times out. The body pauses before its data, and again
-/// before its end.
+/// Returns after how many seconds an upload to a server that hangs times out. The body pauses
+/// before its data, and again before its end.
 async fn timed_out_after(layer: &PolicyLayer, [before, after]: [u32; 2]) -> u64 {
     let data = stream::once(sleep(before * SECOND)).map(|()| Ok(Frame::data(Bytes::from("data"))));
     let end = stream::once(sleep((before + after) * SECOND)).flat_map(|()| stream::empty());

@@ -200,10 +200,11 @@ async fn exchange(connection: &mut TcpStream) -> bool {
     response.starts_with(b"HTTP/1.1 200")
 }
 
-/// Lets each connection send `rounds` requests, one after the other, to a handler that computes for 5 ms.
+/// Lets each connection send `rounds` requests, one after the other, to a handler that computes for
+/// 5 ms.
 ///
-/// Returns the latency of each served request. It is counted in handlers that ran meanwhile, so the load of the machine
-/// does not change it.
+/// Returns the latency of each served request. It is counted in handlers that ran meanwhile, so the
+/// load of the machine does not change it.
 async fn compute(limit: u32, rounds: usize) -> Vec<u32> {
     let finished = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&finished);

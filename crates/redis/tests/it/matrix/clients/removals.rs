@@ -1,4 +1,5 @@
-//! Two nodes with a cache each. A call removes a new key on one, and waits until it is gone on the other.
+//! Two nodes with a cache each. A call removes a new key on one, and waits until it is gone on the
+//! other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +15,8 @@ pub(super) const DEADLINE: Duration = Duration::from_millis(250);
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A key that no call removes. It shows that no removal has only arrived because the cache was cleared.
+/// A key that no call removes. It shows that no removal has only arrived because the cache was
+/// cleared.
 const BYSTANDER: u32 = u32::MAX;
 
 struct Removals {

@@ -163,7 +163,8 @@ async fn one_private_response_does_not_end_the_caching_of_chunked_bodies() {
     assert_eq!(origin.calls(), 2);
 }
 
-/// A timeout around the cache ended slow downloads, because the cache read the body before it returned the headers.
+/// A timeout around the cache ended slow downloads, because the cache read the body before it
+/// returned the headers.
 #[tokio::test(start_paused = true)]
 async fn a_slow_body_of_known_length_is_stored_while_it_is_sent() {
     let origin = Origin::new(|_, _| async {

@@ -1,4 +1,5 @@
-//! The tests of <https://cache-tests.fyi>, from the npm package `http-cache-tests`, against the layer, nginx, and Varnish.
+//! The tests of <https://cache-tests.fyi>, from the npm package `http-cache-tests`, against the
+//! layer, nginx, and Varnish.
 
 use std::env;
 use std::io::{BufRead, BufReader, Write};
@@ -16,10 +17,12 @@ use crate::support::serve;
 const DIRECTORY: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/systems/testing/clients/cache-tests");
 
-/// Two below the score on the page of `CacheLayer`, because tests with lifetimes of 1 or 2 s can fail on a busy machine.
+/// Two below the score on the page of `CacheLayer`, because tests with lifetimes of 1 or 2 s can
+/// fail on a busy machine.
 const REQUIRED_TESTS_THAT_PASS: u32 = 132;
 
-/// Runs the suite through a cache, prints its report, and returns how many required tests have passed.
+/// Runs the suite through a cache, prints its report, and returns how many required tests have
+/// passed.
 async fn score(cache: &str) -> Option<u32> {
     let mut suite = Command::new("node")
         .args(["--no-warnings", "run.mjs"])

@@ -49,7 +49,8 @@ impl Proxy {
             fs::write(directory.path().join("nginx.conf"), config).unwrap();
             "-e stderr -c nginx.conf -p".to_owned()
         } else {
-            // As in the setup of http-cache-tests, Varnish guesses no times, and keeps old responses to validate them.
+            // As in the setup of http-cache-tests, Varnish guesses no times, and keeps old
+            // responses to validate them.
             let times = "-p default_ttl=0 -p default_grace=0 -p default_keep=3600";
             format!("-F -j none -a {address} -b {upstream} {times} -p vsl_space=1M -n")
         };
@@ -135,8 +136,9 @@ async fn check_chain(front: &str, behind: &str) {
         assert_eq!(get(front.address, path, "").await.body, body, "{path}");
     }
 
-    // A response spends three of its four seconds in the cache behind ours. Varnish says so in `Age`, and nginx only
-    // by the old `Date`. nginx also ignores `Age`, so only Varnish can show in front that we pass the age on.
+    // A response spends three of its four seconds in the cache behind ours. Varnish says so in
+    // `Age`, and nginx only by the old `Date`. nginx also ignores `Age`, so only Varnish can show
+    // in front that we pass the age on.
     let reader = if behind == "nginx" { front.address } else { ours };
     assert_eq!(get(back.address, "/short", "").await.body, "1");
     let created = Instant::now();

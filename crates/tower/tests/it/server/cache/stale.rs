@@ -149,7 +149,8 @@ async fn client_errors_are_not_replaced() {
     assert_eq!(origin.get("").await.status, 404);
 }
 
-/// Returns a service that answers its first request immediately, and needs `time` for each later one.
+/// Returns a service that answers its first request immediately, and needs `time` for each later
+/// one.
 fn slows_down(layer: CacheLayer, headers: &'static str, time: Duration) -> Origin {
     Origin::with_layer(layer, move |_, number| async move {
         sleep(if number == 1 { Duration::ZERO } else { time }).await;

@@ -14,7 +14,8 @@ use crate::support::run;
 const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Returns whether the layer takes the second request for a retry. Each has a content type and a body.
+/// Returns whether the layer takes the second request for a retry. Each has a content type and a
+/// body.
 fn is_repeat(layer: IdempotencyLayer, requests: [(&str, &str); 2]) -> bool {
     let app = app(layer);
     let [first, second] = requests.map(|(content_type, body)| {

@@ -22,7 +22,8 @@ use crate::support::run;
 #[derive(Clone, Copy, Debug)]
 enum Limit {
     None,
-    /// It passes its deadline on. The callee gives up a little early, and the handler reports this status.
+    /// It passes its deadline on. The callee gives up a little early, and the handler reports this
+    /// status.
     Deadline(StatusCode),
     /// It has a timeout of its own, and reports it with status 504.
     Own(Duration),
