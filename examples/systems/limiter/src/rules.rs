@@ -19,8 +19,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, FutureExt as _, join_all, select};
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use voussoir::ConfigError;
 use voussoir::ratelimit::{Decision, Key, Limit, Plan, RateLimit, RateLimiter, RestartedLimit};
 use voussoir::tower::{HeaderStyle, RateLimitLayer, RequestHead};
@@ -103,9 +104,7 @@ impl Rules {
         let current = self.current.load();
         let Matches { keys, refusal } = current.set.matches(request);
 
-        let mut answers = Vec::with_capacity(keys.len());
-        current.ask(&keys, &mut answers).await;
-        Verdict::new(strictest(answers), refusal)
+        Verdict::new(strictest(current.check(&keys).await), refusal)
     }
 
     /// Replaces the rules. A rule with the name and the key of an old rule keeps its limiter, which
@@ -175,36 +174,35 @@ impl ActiveRules {
         Ok(Self { set, limiters, counters })
     }
 
-    /// Adds the answer for each key to `answers`, and returns whether the request is allowed.
-    ///
-    /// Each rule asks the later ones before it ends, like nested middleware. So it gets its token
-    /// back if one of them denies the request.
-    fn ask<'a>(
-        &'a self,
-        keys: &'a [RuleAndKey],
-        answers: &'a mut Vec<RuleAnswer>,
-    ) -> BoxFuture<'a, bool> {
-        Box::pin(async move {
-            let is_denied = answers.iter().any(RuleAnswer::denies);
-            let Some(((index, key), later_keys)) = keys.split_first() else {
-                self.count(answers, is_denied);
-                return !is_denied;
-            };
+    /// Asks the rule of each key in turn. Then it waits for all leaky buckets, or returns all tokens
+    /// if a rule has denied the request.
+    async fn check(&self, keys: &[RuleAndKey]) -> Vec<RuleAnswer> {
+        let (verdict_sender, verdict) = oneshot::channel();
+        let all_allow = verdict.map(|all_allow| all_allow == Ok(true)).shared();
 
-            let RuleLimiter { limiter, layer } = &self.limiters[*index];
+        let mut answers = Vec::with_capacity(keys.len());
+        let mut open_checks = Vec::with_capacity(keys.len());
+        let mut is_denied = false;
+
+        for (index, key) in keys {
+            let rule_limiter = &self.limiters[*index];
             let key = Key::new(key.as_str());
             // After a denial, take no more tokens, but find the rules that ask for a longer wait.
-            if is_denied && limiter.peek_n(&key, 0).await.0.remaining() > 0 {
-                return self.ask(later_keys, answers).await;
+            if is_denied && rule_limiter.limiter.peek_n(&key, 0).await.0.remaining() > 0 {
+                continue;
             }
 
+            let (decision, plan, check) = rule_limiter.begin_check(key, all_allow.clone()).await;
             let is_shadow = self.set.rules()[*index].is_shadow();
-            let checked = layer.check_with(&key, 1, move |decision, plan| {
-                answers.push(RuleAnswer { index: *index, is_shadow, decision, plan });
-                self.ask(later_keys, answers)
-            });
-            checked.await
-        })
+            is_denied |= !is_shadow && !decision.is_allowed();
+            answers.push(RuleAnswer { index: *index, is_shadow, decision, plan });
+            open_checks.push(check);
+        }
+
+        self.count(&answers, is_denied);
+        let _ = verdict_sender.send(!is_denied);
+        join_all(open_checks).await;
+        answers
     }
 
     /// Counts a request once in each rule, however many keys it has there.
@@ -220,9 +218,27 @@ impl ActiveRules {
     }
 }
 
-impl RuleAnswer {
-    fn denies(&self) -> bool {
-        !self.is_shadow && !self.decision.is_allowed()
+impl RuleLimiter {
+    /// Returns the decision on a request, and the rest of the check, which needs `all_allow`.
+    ///
+    /// Asking the later rules inside `check_with` would be shorter, but many rules would then
+    /// overflow the stack.
+    async fn begin_check<'a>(
+        &'a self,
+        key: Key<'a>,
+        all_allow: impl Future<Output = bool> + Send + 'a,
+    ) -> (Decision, Plan, BoxFuture<'a, bool>) {
+        let (sender, answer) = oneshot::channel();
+        let pass_on = |decision, plan| {
+            let _ = sender.send((decision, plan));
+            all_allow
+        };
+
+        let check = async move { self.layer.check_with(&key, 1, pass_on).await }.boxed();
+        match select(check, answer).await {
+            Either::Right((Ok((decision, plan)), check)) => (decision, plan, check),
+            _ => unreachable!("the check passes its decision on, and then awaits `all_allow`"),
+        }
     }
 }
 
