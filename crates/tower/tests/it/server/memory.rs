@@ -77,6 +77,7 @@ fn a_bulkhead_allocates_only_the_shared_permit_and_the_futures_of_a_refusal() {
     });
     let bulkhead = Bulkhead::builder(1).build();
     let layer = BulkheadLayer::new(bulkhead.clone());
+    drop(bulkhead.try_acquire()); // creates the reference count of this thread
     let (count, response) = allocations(&layer, Request::default());
     assert_eq!((count, response.status()), (permit.count_total, StatusCode::OK));
 
