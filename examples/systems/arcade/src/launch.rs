@@ -19,6 +19,9 @@ pub(crate) struct Launch {
     options: Vec<String>,
     /// The secrets are here, because every user of the machine can read a command line.
     environment: Vec<(String, String)>,
+    /// The variables that name the servers of a system that runs alone. If it inherited them here,
+    /// it would write demo data to those servers.
+    server_variables: [String; 2],
 }
 
 impl Launch {
@@ -63,13 +66,19 @@ impl Launch {
         let mut options = options.of(name);
         defaults.retain(|default| options.iter().all(|given| key(given) != key(default)));
         options.extend(defaults);
-        Ok(Self { program: current_exe()?, options, environment })
+
+        let server_variables = ["store", "redis"].map(|it| format!("{name}_{it}").to_uppercase());
+        Ok(Self { program: current_exe()?, options, environment, server_variables })
     }
 
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(&self.program);
         command.args(self.options.iter().map(|option| format!("--{option}")));
         command.envs(self.environment.iter().cloned());
+        for variable in &self.server_variables {
+            command.env_remove(variable);
+        }
+
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // Ctrl-C then only reaches the arcade, which stops the systems before the gateway.
         #[cfg(unix)]

@@ -74,7 +74,9 @@ impl Arcade {
 
         let log = data.directory().join("log");
         let options = ports.options();
-        let script = r#"cd "${0%/*}"; unset RUST_LOG; exec "$@" 2>>"$0""#;
+        // The chat would not start if it inherited this database.
+        let script = r#"cd "${0%/*}"; unset RUST_LOG; export CHAT_STORE=postgres://127.0.0.1:1/none
+            exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.to_str().unwrap(), ARCADE];
         let options: Vec<_> = options.iter().map(String::as_str).chain(more.to_vec()).collect();
 
