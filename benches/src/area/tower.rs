@@ -96,11 +96,7 @@ fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Time
     let clients = inputs.small as u64;
     let next_client = move || {
         let mut random = SplitMix::new(0);
-        MapRequestLayer::new(move |mut request: Request<Body>| {
-            let peer = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
-            peer.expect("each request has one").0.set_ip(address(mix(random.below(clients))));
-            request
-        })
+        MapRequestLayer::new(move |request| from(address(mix(random.below(clients))), request))
     };
 
     let governor =
@@ -121,8 +117,10 @@ fn refused_request() -> Timed {
     let governor = GovernorLayer::new(governor.expect("the limit is valid"));
     let ours = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_hour(1)));
 
-    let peers = vec![layered("tower_governor", &governor)];
-    let case = Timed::new("refused request", layered("voussoir", &ours), peers);
+    // Another case can have left a request with another address.
+    let same_client = MapRequestLayer::new(|request| from(CLIENT.into(), request));
+    let peers = vec![layered("tower_governor", &(same_client.clone(), governor))];
+    let case = Timed::new("refused request", layered("voussoir", &(same_client, ours)), peers);
     for contestant in case.contestants() {
         contestant.run(Span { first: 0, count: 1 });
     }
@@ -183,6 +181,13 @@ thread_local! {
 fn request() -> Request<Body> {
     let mut request = Request::new(Body::empty());
     request.extensions_mut().insert(ConnectInfo(SocketAddr::from((CLIENT, 443))));
+    request
+}
+
+/// Changes the address that a request comes from.
+fn from(client: IpAddr, mut request: Request<Body>) -> Request<Body> {
+    let peer = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
+    peer.expect("each request has one").0.set_ip(client);
     request
 }
 
