@@ -96,7 +96,11 @@ fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Time
     let clients = inputs.small as u64;
     let next_client = move || {
         let mut random = SplitMix::new(0);
-        MapRequestLayer::new(move |request| from(address(mix(random.below(clients))), request))
+        MapRequestLayer::new(move |mut request: Request<Body>| {
+            let peer = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
+            peer.expect("each request has one").0.set_ip(address(mix(random.below(clients))));
+            request
+        })
     };
 
     let governor =
@@ -117,10 +121,8 @@ fn refused_request() -> Timed {
     let governor = GovernorLayer::new(governor.expect("the limit is valid"));
     let ours = RateLimitLayer::new(RateLimiter::new(TokenBucket::per_hour(1)));
 
-    // Another case can have left a request with another address.
-    let same_client = MapRequestLayer::new(|request| from(CLIENT.into(), request));
-    let peers = vec![layered("tower_governor", &(same_client.clone(), governor))];
-    let case = Timed::new("refused request", layered("voussoir", &(same_client, ours)), peers);
+    let peers = vec![layered("tower_governor", &governor)];
+    let case = Timed::new("refused request", layered("voussoir", &ours), peers);
     for contestant in case.contestants() {
         contestant.run(Span { first: 0, count: 1 });
     }
@@ -184,13 +186,6 @@ fn request() -> Request<Body> {
     request
 }
 
-/// Changes the address that a request comes from.
-fn from(client: IpAddr, mut request: Request<Body>) -> Request<Body> {
-    let peer = request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>();
-    peer.expect("each request has one").0.set_ip(client);
-    request
-}
-
 /// The service behind the layers.
 fn answer(request: Request<Body>) -> Answer {
     REQUEST.set(Some(request));
@@ -221,6 +216,9 @@ where
 {
     let service = Mutex::new(service);
     Contestant::looping(name, move |span| {
+        // Another case can have left a request with another address.
+        REQUEST.set(None);
+
         let mut service = service.lock();
         let mut context = Context::from_waker(Waker::noop());
         let serve = |_| {
