@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use voussoir_ratelimit::{
-    Answer, Key, Limit, ManualClock, RateLimit, RateLimiter, RateLimiterBuilder, TokenBucket,
-};
+#[cfg(feature = "serde")]
+use voussoir_ratelimit::RateLimiterBuilder;
+use voussoir_ratelimit::{Answer, Key, Limit, ManualClock, RateLimit, RateLimiter, TokenBucket};
 
 use crate::{manual, plan};
 
