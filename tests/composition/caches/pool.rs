@@ -35,7 +35,7 @@ pub(super) struct Database {
 pub(super) struct Pool {
     database: Database,
     connections: Arc<Semaphore>,
-    pub(super) fault: Range<Instant>,
+    fault: Range<Instant>,
 }
 
 impl Pool {

@@ -1,13 +1,13 @@
 //! A `Cache` must not prolong the outage of a pool.
 
+use std::collections::HashMap;
 use std::error::Error;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 use voussoir::breaker::Bulkhead;
-use voussoir::cache::Cache;
+use voussoir::cache::{Cache, MaybeStale};
 use voussoir_core::internal::Random;
 
 use super::pool::{Database, Fault, Pool, is_on_hung_shard};
@@ -35,10 +35,15 @@ fn stale_keys_do_not_keep_a_busy_pool_overloaded() {
 fn a_shard_that_hangs_does_not_keep_other_keys_stale() {
     for seed in seeds().step_by(3) {
         let scene = Scene::busy(seed, Fault::HungShard);
-        let loads = scene.play().healthy_loads;
-        let usual = Scene::busy(seed, Fault::None).play().healthy_loads;
-        assert!(usual > 0 && 10 * loads >= 9 * usual, "{loads} of {usual} in {scene:?}");
+        let stale_time = scene.play().longest_stale_time;
+        assert!(stale_time < scene.hang_time(), "{stale_time:?} in {scene:?}");
     }
+}
+
+#[test]
+fn a_bulkhead_that_all_shards_share_can_keep_other_keys_stale() {
+    let scene = |seed| Scene { has_bulkhead: true, ..Scene::busy(seed, Fault::HungShard) };
+    assert!((90..120).map(scene).any(|scene| scene.play().longest_stale_time >= scene.hang_time()));
 }
 
 #[test]
@@ -82,8 +87,9 @@ struct Scene {
 
 struct Report {
     recovery: Duration,
-    /// The loads that succeeded during the fault, without the keys of the shard that can hang.
-    healthy_loads: u32,
+    /// The longest time from the first read that got a stale value to the last one, without the
+    /// keys of the shard that can hang.
+    longest_stale_time: Duration,
 }
 
 impl Scene {
@@ -154,11 +160,16 @@ impl Scene {
         }
     }
 
+    /// Returns how long a load runs if its query hangs.
+    fn hang_time(self) -> Duration {
+        self.background_timeout.min(self.loader_timeout)
+    }
+
     #[tokio::main(flavor = "current_thread", start_paused = true)]
     async fn play(self) -> Report {
         Random::seed_thread(self.seed);
         // With one shard, the seed alone decides which reads refresh.
-        let cache = Cache::<u32, ()>::builder(10_000)
+        let cache = Cache::<u32, LoadTime>::builder(10_000)
             .max_shards(1)
             .ttl(self.ttl)
             .refresh_ahead(self.refresh_ahead)
@@ -168,7 +179,7 @@ impl Scene {
             .unwrap();
         if self.is_warm {
             for key in 0..self.keys {
-                cache.insert(key, ());
+                cache.insert(key, Instant::now());
                 sleep(self.ttl / self.keys).await;
             }
         }
@@ -178,25 +189,34 @@ impl Scene {
             pool: Pool::new(self.database),
             bulkhead: self.has_bulkhead.then(|| bulkhead.build()),
             timeout: self.loader_timeout,
-            healthy_loads: AtomicU32::new(0),
         });
-        tokio::spawn(self.read(cache, Arc::clone(&loader)));
+        let stale_reads = Arc::new(Mutex::new(StaleReads::default()));
+        tokio::spawn(self.read(cache, Arc::clone(&loader), Arc::clone(&stale_reads)));
 
         let recovery = loader.pool.time_to_recover(self.request_timeout).await;
-        Report { recovery, healthy_loads: loader.healthy_loads.load(Relaxed) }
+        Report { recovery, longest_stale_time: stale_reads.lock().unwrap().longest_time }
     }
 
-    async fn read(self, cache: Cache<u32, ()>, loader: Arc<Loader>) {
+    async fn read(
+        self,
+        cache: Cache<u32, LoadTime>,
+        loader: Arc<Loader>,
+        stale_reads: Arc<Mutex<StaleReads>>,
+    ) {
         let mut random = Random::seeded(self.seed);
         loop {
             let key = random.below(self.keys);
             let accepts_stale = random.fraction() < self.stale_share;
             let cache = cache.clone();
+            let stale_reads = Arc::clone(&stale_reads);
             let query = Arc::clone(&loader).load(key);
 
             tokio::spawn(timeout(self.request_timeout, async move {
                 if accepts_stale {
-                    _ = cache.get_or_stale_async(&key, 200 * MS, |_| query).await;
+                    let found = cache.get_or_stale_async(&key, 200 * MS, |_| query).await;
+                    if let Ok(MaybeStale { value, is_stale: true, .. }) = found {
+                        stale_reads.lock().unwrap().record(key, value);
+                    }
                 } else {
                     _ = cache.get_or_load_async(&key, |_| query).await;
                 }
@@ -206,24 +226,37 @@ impl Scene {
     }
 }
 
+/// The value of a key, which tells its loads apart.
+type LoadTime = Instant;
+
+#[derive(Default)]
+struct StaleReads {
+    first_reads: HashMap<(u32, LoadTime), Instant>,
+    longest_time: Duration,
+}
+
+impl StaleReads {
+    fn record(&mut self, key: u32, value: LoadTime) {
+        if !is_on_hung_shard(key) {
+            let first_read = self.first_reads.entry((key, value)).or_insert_with(Instant::now);
+            self.longest_time = self.longest_time.max(first_read.elapsed());
+        }
+    }
+}
+
 struct Loader {
     pool: Pool,
     bulkhead: Option<Bulkhead>,
     timeout: Duration,
-    healthy_loads: AtomicU32,
 }
 
 impl Loader {
-    async fn load(self: Arc<Self>, key: u32) -> Result<(), Box<dyn Error + Send + Sync>> {
+    async fn load(self: Arc<Self>, key: u32) -> Result<LoadTime, Box<dyn Error + Send + Sync>> {
         let _permit = match &self.bulkhead {
             Some(bulkhead) => Some(bulkhead.acquire_async().await?),
             None => None,
         };
         timeout(self.timeout, self.pool.query(key)).await?;
-
-        if self.pool.fault.contains(&Instant::now()) && !is_on_hung_shard(key) {
-            self.healthy_loads.fetch_add(1, Relaxed);
-        }
-        Ok(())
+        Ok(Instant::now())
     }
 }
