@@ -49,7 +49,7 @@ async fn a_fleet_with_tls_recovers_from_a_long_stall() {
     assert!(connections <= 2 * 300);
 }
 
-#[ignore = "needs a quiet machine; `.ci/run long` runs it"]
+#[ignore = "needs a quiet machine and an optimized build; `.ci/run long` runs it"]
 #[tokio::test]
 async fn a_slow_server_denies_no_check() {
     for (rate, command_millis) in [(7_000, 30), (16_000, 12)] {
