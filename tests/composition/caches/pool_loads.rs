@@ -28,7 +28,15 @@ fn without_a_background_timeout_loads_that_hang_keep_the_pool() {
 
 #[test]
 fn stale_keys_do_not_keep_a_busy_pool_overloaded() {
-    seeds().map(|seed| Scene::busy(seed, Fault::LockedTable)).for_each(assert_recovery);
+    for seed in seeds() {
+        let scene = Scene::busy(seed, Fault::LockedTable);
+        // No caller joins a refresh, so a key that expires during one has two queries in the queue.
+        let queries_per_key = if scene.refresh_ahead.is_zero() { 1 } else { 2 };
+        let bar = queries_per_key * scene.background_timeout + 5 * SECOND;
+
+        let recovery = scene.play().recovery;
+        assert!(recovery <= bar, "{recovery:?} in {scene:?}");
+    }
 }
 
 #[test]
