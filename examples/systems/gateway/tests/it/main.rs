@@ -42,3 +42,4 @@ mod slow_readers;
 mod support;
 mod tls;
 mod transcode;
+mod wasted_requests;
