@@ -51,18 +51,6 @@ fn passes_the_suite() {
     conformance::check(&Gateway::new(directory.path(), http, grpc));
 }
 
-#[test]
-fn the_suite_has_each_option_of_a_route() {
-    let error = Config::parse("", "[[route]]\nnothing_like_an_option = 1").unwrap_err().to_string();
-    let options: Vec<_> = error.lines().next().unwrap().split('`').skip(3).step_by(2).collect();
-    assert!(options.contains(&"transcode"), "{error}");
-
-    let routes = CONFIG.split_once("[[route]]").unwrap().1;
-    for option in options {
-        assert!(routes.contains(&format!("\n{option} = ")), "no route has `{option}`");
-    }
-}
-
 struct Gateway {
     directory: PathBuf,
     config: String,

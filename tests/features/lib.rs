@@ -1,1 +1,0 @@
-//! This package has no code. Its manifest explains why it exists.
