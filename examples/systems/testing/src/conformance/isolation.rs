@@ -14,11 +14,9 @@ use super::route::{Access, Route};
 use super::system::System;
 use super::{Result, largest};
 
-/// The threshold for the median latency of each request of the probe.
-const LATENCY: Duration = Duration::from_millis(300);
-
-/// The same without optimization, where it only detects a probe that starves. Such a build is about ten times slower,
-/// and on a busy machine, even the requests within a client's rate limit take all of its CPU time.
+/// The threshold for the probe's median latency without optimization, where it only detects a probe that starves. Such a
+/// build is about ten times slower, and on a busy machine, even the requests within a client's rate limit take all of
+/// its CPU time.
 const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(10);
 
 /// The minimum number of times that the probe runs during an attack, and the pause after each.
@@ -147,7 +145,8 @@ async fn withstand(
         return Err(format!("it got {violation}").into());
     }
 
-    let bar = if deployment.description.is_optimized { LATENCY } else { UNOPTIMIZED_LATENCY };
+    let description = &deployment.description;
+    let bar = if description.is_optimized { description.latency } else { UNOPTIMIZED_LATENCY };
     let (latency, line) = slowest_median(probe.take_log()).ok_or("the probe sent no request")?;
     ensure!(
         latency < bar,

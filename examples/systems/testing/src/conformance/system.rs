@@ -83,6 +83,7 @@ pub struct Description {
     pub(super) http2_port: Option<&'static str>,
     pub(super) deadline: Duration,
     pub(super) lease: Duration,
+    pub(super) latency: Duration,
     pub(super) memory: u64,
     pub(super) caches: u64,
     pub(super) quota: u64,
@@ -116,6 +117,7 @@ impl Description {
             http2_port: None,
             deadline: Duration::from_secs(30),
             lease: Duration::ZERO,
+            latency: Duration::from_millis(300),
             memory: 100_000_000,
             caches: 0,
             quota: 1_000_000,
@@ -196,6 +198,14 @@ impl Description {
     /// Sets the documented wait for a lease, which a recovery may take in addition to its 15 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
+        self
+    }
+
+    /// Sets the threshold for the median latency of each request of the probe during an attack. The default is 300 ms.
+    ///
+    /// It applies only to optimized programs. For the others, the threshold is 10 s.
+    pub fn latency(mut self, latency: Duration) -> Self {
+        self.latency = latency;
         self
     }
 
