@@ -5,11 +5,13 @@ mod heavy_clients;
 mod link;
 mod quiet_streams;
 mod servers;
+mod shared_connections;
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
@@ -141,6 +143,8 @@ impl System for Gateway {
                 .depends_on(Dependency::Redis, "redis_available")
                 // Only counts bound most memory. `memory.rs` attacks a gateway with lower ones.
                 .memory(3 << 30)
+                // As in nginx, a flood slows everybody down. The other clients must only not starve.
+                .latency(Duration::from_secs(3))
                 .routes(proxy_routes())
                 .routes(console_routes())
                 .readme_setup(&self.readme_setup());

@@ -136,7 +136,7 @@ async fn the_unread_end_of_a_response_counts_as_a_running_request() {
 }
 
 #[tokio::test]
-async fn an_idle_http2_connection_is_closed_although_it_answers_pings() {
+async fn an_idle_http2_connection_is_closed() {
     let server = slow_readers::large().await;
     let gateway =
         gateway("[timeouts]\nrequest_head = '1s'\nsend = '500ms'\n", &[server.address]).await;

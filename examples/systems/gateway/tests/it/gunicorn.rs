@@ -47,11 +47,22 @@ pub(crate) async fn nginx_with(
     protocol: &str,
     location: &str,
 ) -> Site {
+    nginx_with_zones(directory, address, protocol, "", location).await
+}
+
+/// Like [`nginx_with`], with more directives for the `http` block, where nginx declares its zones.
+pub(crate) async fn nginx_with_zones(
+    directory: &Path,
+    address: SocketAddr,
+    protocol: &str,
+    zones: &str,
+    location: &str,
+) -> Site {
     let config = format!(
         "daemon off; master_process off; pid nginx.pid;
          events {{ worker_connections 12000; }}
          http {{
-             access_log off; client_max_body_size 0; proxy_http_version 1.1;
+             access_log off; client_max_body_size 0; proxy_http_version 1.1; {zones}
              client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
              server {{ listen {address} {protocol}; location / {{ {location} }} }}
          }}"
