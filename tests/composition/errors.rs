@@ -108,7 +108,8 @@ fn check_policies(checked: &mut Checked) {
     let plain = Policy::builder().timeout(Duration::from_secs(30)).build().unwrap();
     let retrying = Policy::builder()
         .timeout(Duration::from_secs(30))
-        .retry(Retry::new(MS).idempotent())
+        .retry(Retry::new(MS))
+        .idempotent()
         .clock(&ManualClock::new())
         .build()
         .unwrap();
@@ -140,7 +141,8 @@ async fn check_caches(checked: &mut Checked) {
     // A cache in front of a policy, as in the README.
     let policy = Policy::builder()
         .timeout(Duration::from_secs(30))
-        .retry(Retry::new(MS).idempotent())
+        .retry(Retry::new(MS))
+        .idempotent()
         .clock(&ManualClock::new())
         .build()
         .unwrap();

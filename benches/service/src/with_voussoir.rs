@@ -35,7 +35,8 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
         client: Client::builder().retry(reqwest::retry::never()).build()?,
         policy: Policy::builder()
             .timeout(Duration::from_secs(2))
-            .retry(Retry::new(backoff).max_attempts(3).idempotent())
+            .retry(Retry::new(backoff).max_attempts(3))
+            .idempotent()
             .breaker(CircuitBreaker::builder())
             .build()?,
         partner,

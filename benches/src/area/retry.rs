@@ -75,7 +75,7 @@ fn work(index: usize, succeeds_at: u32) -> impl FnMut() -> Result<usize, fmt::Er
 }
 
 fn retry() -> Retry {
-    Retry::new(backoff().cap(Duration::ZERO)).idempotent()
+    Retry::new(backoff().cap(Duration::ZERO))
 }
 
 fn backon() -> backon::ExponentialBuilder {
@@ -84,7 +84,7 @@ fn backon() -> backon::ExponentialBuilder {
 
 /// Retries until a deadline.
 fn attempts(name: &str, succeeds_at: u32) -> Timed {
-    let policy = Policy::builder().timeout(TIMEOUT).retry(retry()).build();
+    let policy = Policy::builder().timeout(TIMEOUT).retry(retry()).idempotent().build();
     let policy = policy.expect("the options are valid");
     let ours = Contestant::each("voussoir", move |index| {
         let mut work = work(index, succeeds_at);
@@ -115,7 +115,8 @@ fn plain(name: &str, succeeds_at: u32) -> Timed {
 fn policy() -> Timed {
     let policy = Policy::builder()
         .timeout(TIMEOUT)
-        .retry(Retry::new(backoff()).idempotent())
+        .retry(Retry::new(backoff()))
+        .idempotent()
         .breaker(CircuitBreaker::builder())
         .bulkhead(Bulkhead::builder(64))
         .build()

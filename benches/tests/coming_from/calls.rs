@@ -63,8 +63,9 @@ fn delays_are_the_same() {
 
 /// Returns the delays of a call that always fails, and may take 20 s.
 fn delays(max_attempts: u32, class: ErrorClass) -> Vec<Duration> {
-    let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(max_attempts).idempotent();
-    let options = Policy::builder().retry(retry).timeout(20 * SECOND).clock(&ManualClock::new());
+    let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(max_attempts);
+    let options =
+        Policy::builder().retry(retry).idempotent().timeout(20 * SECOND).clock(&ManualClock::new());
     let policy = options.build().expect("valid options");
 
     let mut delays = Vec::new();

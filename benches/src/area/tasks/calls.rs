@@ -146,6 +146,7 @@ fn options(breaker: CircuitBreakerBuilder) -> PolicyBuilder {
     let backoff = Backoff::exponential(FIRST_DELAY).jitter();
     Policy::builder()
         .timeout(TIMEOUT)
-        .retry(Retry::new(backoff).max_attempts(3).idempotent())
+        .retry(Retry::new(backoff).max_attempts(3))
+        .idempotent()
         .breaker(breaker)
 }

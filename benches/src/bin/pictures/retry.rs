@@ -79,12 +79,13 @@ const SECONDS: u64 = 60;
 /// Returns the attempts per second at a server with 100 calls per second that fails from 15 s to 40 s.
 fn simulate(has_budget: bool) -> Vec<u32> {
     let clock = &ManualClock::new();
-    let retry = Retry::new(Backoff::exponential(BASE).jitter()).idempotent().max_attempts(4);
+    let retry = Retry::new(Backoff::exponential(BASE).jitter()).max_attempts(4);
     let new_policy = || {
         Policy::builder()
             .timeout(Duration::from_secs(30))
             .attempt_timeout(Duration::from_secs(10))
             .retry(retry.clone())
+            .idempotent()
             .clock(clock)
             .build()
     };

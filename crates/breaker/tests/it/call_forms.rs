@@ -36,7 +36,7 @@ impl Client {
 }
 
 fn retrying() -> Policy {
-    let policy = Policy::builder().timeout(30 * SECOND).retry(Retry::new(SECOND).idempotent());
+    let policy = Policy::builder().timeout(30 * SECOND).retry(Retry::new(SECOND)).idempotent();
     policy.breaker(CircuitBreaker::builder()).build().unwrap()
 }
 
@@ -95,12 +95,12 @@ async fn a_retry_loop_keeps_its_delay_if_the_wait_is_canceled() {
 #[tokio::test(start_paused = true)]
 async fn a_retry_loop_counts_the_attempts_that_were_canceled() {
     let cases = [
-        (Retry::new(MS), 1, StopReason::NotIdempotent),
-        (Retry::new(MS).idempotent(), 3, StopReason::MaxAttempts),
+        (Policy::builder(), 1, StopReason::NotIdempotent),
+        (Policy::builder().idempotent(), 3, StopReason::MaxAttempts),
     ];
-    for (retry, expected_runs, stop) in cases {
+    for (options, expected_runs, stop) in cases {
         let mut call =
-            Policy::builder().timeout(30 * SECOND).retry(retry).build().unwrap().retry_loop();
+            options.timeout(30 * SECOND).retry(Retry::new(MS)).build().unwrap().retry_loop();
         let mut runs = 0;
 
         let result = loop {
@@ -242,8 +242,8 @@ async fn a_plain_retry_waits_as_long_as_its_closure_says() {
 
 #[tokio::test(start_paused = true)]
 async fn no_timeout_makes_all_attempts_and_ends_none() {
-    let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(10).idempotent();
-    let options = Policy::builder().retry(retry).no_timeout();
+    let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(10);
+    let options = Policy::builder().retry(retry).idempotent().no_timeout();
     let slow = |_| async {
         tokio::time::sleep(3_600 * SECOND).await;
         Err::<(), _>("down")
@@ -269,9 +269,13 @@ fn a_policy_without_a_timeout_needs_no_timer() {
 #[tokio::test]
 async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
     let clock = ManualClock::auto_advance();
-    let retry = Retry::new(Backoff::exponential(SECOND)).idempotent();
-    let policy =
-        Policy::builder().timeout(30 * SECOND).retry(retry).hedge(Hedge::new(MS)).clock(&clock);
+    let retry = Retry::new(Backoff::exponential(SECOND));
+    let policy = Policy::builder()
+        .timeout(30 * SECOND)
+        .retry(retry)
+        .idempotent()
+        .hedge(Hedge::new(MS))
+        .clock(&clock);
 
     // The work waits for something other than the clock, as real I/O does.
     let work = |attempt: voussoir_breaker::Attempt| async move {

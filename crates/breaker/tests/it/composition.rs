@@ -204,7 +204,8 @@ async fn calls_that_wait_for_the_breaker_can_be_dropped_at_any_time() {
 async fn drop_calls(options: PolicyBuilder, max_millis: u32) {
     let policy = options
         .timeout(Duration::from_secs(30))
-        .retry(Retry::new(MS).idempotent())
+        .retry(Retry::new(MS))
+        .idempotent()
         .hedge(Hedge::new(3 * MS))
         .bulkhead(Bulkhead::builder(3).queue(1_000, Duration::MAX))
         .attempt_timeout(7 * MS)

@@ -28,7 +28,8 @@ async fn the_chain_of_each_error_names_each_cause_once() {
     let plain = Policy::builder().timeout(30 * SECOND).build().unwrap();
     let retrying = Policy::builder()
         .timeout(30 * SECOND)
-        .retry(Retry::new(SECOND / 1_000).idempotent())
+        .retry(Retry::new(SECOND / 1_000))
+        .idempotent()
         .clock(&voussoir_breaker::ManualClock::new())
         .build()
         .unwrap();
@@ -93,8 +94,8 @@ fn the_chain_of_a_rate_limited_call_has_one_error() {
 #[test]
 fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
     let clock = ManualClock::new();
-    let options = || Policy::builder().timeout(30 * SECOND).clock(&clock);
-    let retry = || Retry::new(SECOND).idempotent();
+    let options = || Policy::builder().timeout(30 * SECOND).idempotent().clock(&clock);
+    let retry = || Retry::new(SECOND);
     let breaker = || CircuitBreaker::builder().consecutive_failures(1).open_for(20 * SECOND);
     let asks = |seconds| ErrorClass::Refused { retry_after: Some(seconds * SECOND) };
 

@@ -69,9 +69,12 @@ impl<F: FnMut() -> fmt::Result> Write for SlowLog<F> {
 #[test]
 fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
     let clock = ManualClock::new();
-    let retry = Retry::new(Duration::ZERO).idempotent();
-    let policy =
-        Policy::builder().timeout(30 * SECOND).retry(retry).breaker(CircuitBreaker::builder());
+    let retry = Retry::new(Duration::ZERO);
+    let policy = Policy::builder()
+        .timeout(30 * SECOND)
+        .retry(retry)
+        .idempotent()
+        .breaker(CircuitBreaker::builder());
     let policy = policy.clock(&clock).build().unwrap();
     let succeed = |calls: u32| (0..calls).for_each(|_| policy.call(|_| Ok::<_, ()>(())).unwrap());
 

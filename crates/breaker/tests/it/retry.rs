@@ -13,11 +13,13 @@ use crate::common::{MS, SECOND};
 
 #[tokio::test(start_paused = true)]
 async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
-    let careful = Retry::new(Backoff::exponential(SECOND));
+    let retry = Retry::new(Backoff::exponential(SECOND));
+    let careful = Policy::builder().timeout(30 * SECOND).retry(retry.clone());
     let idempotent = careful.clone().idempotent();
+    let endless = idempotent.clone().retry(retry.max_attempts(u32::MAX));
     let asks = |time| Refused { retry_after: Some(time) };
 
-    for (retry, class, expected) in [
+    for (options, class, expected) in [
         (&careful, Transient, (1, NotIdempotent, 0)),
         (&careful, TimedOut, (1, NotIdempotent, 0)),
         (&careful, Unsent, (3, MaxAttempts, 3)),
@@ -29,9 +31,8 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
         (&idempotent, Transient, (3, MaxAttempts, 3)),
         (&idempotent, TimedOut, (3, MaxAttempts, 3)),
         (&idempotent, Permanent, (1, StopReason::Permanent, 0)),
-        (&idempotent.clone().max_attempts(u32::MAX), Transient, (5, Timeout(30 * SECOND), 15)),
+        (&endless, Transient, (5, Timeout(30 * SECOND), 15)),
     ] {
-        let options = Policy::builder().timeout(30 * SECOND).retry(retry.clone());
         let clock = ManualClock::new();
         let start = Instant::now();
         let policy = options.clone().clock(&clock).build().unwrap();
@@ -48,7 +49,7 @@ async fn threads_tasks_and_retry_loops_follow_the_same_rules() {
         assert_eq!((result, start.elapsed().as_secs()), (Err(error), expected.2), "{class:?}");
 
         let clock = ManualClock::auto_advance();
-        let mut call = options.clock(&clock).build().unwrap().retry_loop();
+        let mut call = options.clone().clock(&clock).build().unwrap().retry_loop();
         let result = loop {
             let attempt = call.attempt_with(|_| ready(Err::<(), _>(())), |()| class, |_, _| {});
             if let Some(result) = attempt.await {
@@ -65,7 +66,8 @@ async fn a_task_can_log_each_error_with_its_delay() {
     let policy = Policy::builder()
         .timeout(30 * SECOND)
         .attempt_timeout(10 * SECOND)
-        .retry(Retry::new(Backoff::exponential(MS)).idempotent())
+        .retry(Retry::new(Backoff::exponential(MS)))
+        .idempotent()
         .build()
         .unwrap();
     let work = |attempt: Attempt| async move {

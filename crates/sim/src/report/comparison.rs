@@ -20,11 +20,12 @@ use crate::report::summary::{Summary, compare_failures, list, verdict, write_tab
 /// use voussoir_sim::{CallKind, Cluster, FaultKind, Simulation};
 ///
 /// let client = |attempts, cluster: Cluster| {
-///     let retry = Retry::default().max_attempts(attempts).idempotent();
+///     let retry = Retry::default().max_attempts(attempts);
 ///     let policy = Policy::builder()
 ///         .timeout(Duration::from_secs(30))
 ///         .attempt_timeout(cluster.timeout())
 ///         .retry(retry)
+///         .idempotent()
 ///         .build()
 ///         .unwrap();
 ///     async move |call| policy.call_async(|_| cluster.call(call)).await.is_ok()

@@ -133,7 +133,7 @@ impl Summary {
         if self.client().retried == 0 {
             write!(
                 f,
-                "\nnote: {client} never retried, so no retry was tested; a `Policy` needs `Retry::idempotent`"
+                "\nnote: {client} never retried, so no retry was tested; a `Policy` needs `PolicyBuilder::idempotent`"
             )?;
         }
         for (count, (_, text)) in self.odd_results.into_iter().zip(CallResult::ODD) {

@@ -12,9 +12,8 @@ fn play(seed: u64) -> Report {
         let policy = Policy::builder()
             .timeout(Duration::from_secs(30))
             .attempt_timeout(cluster.timeout())
-            .retry(
-                Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()).idempotent(),
-            )
+            .retry(Retry::new(Backoff::exponential(Duration::from_millis(50)).jitter()))
+            .idempotent()
             .breaker(CircuitBreaker::builder().failure_rate(0.5))
             .build()
             .unwrap();

@@ -83,7 +83,8 @@ fn the_margins_for_many_processes_still_tell_good_clients_from_bad_ones() {
     let retries = Policy::builder()
         .timeout(secs(30))
         .attempt_timeout(secs(1))
-        .retry(Retry::default().idempotent());
+        .retry(Retry::default())
+        .idempotent();
     let cases = [
         (FaultKind::Crash, Property::Amplification, retries.clone()),
         (FaultKind::Hang, Property::FailFast, retries.breaker(CircuitBreaker::builder())),

@@ -89,6 +89,8 @@ pub(crate) fn retry(max_attempts: u32) -> PolicyBuilder {
     Policy::builder()
         .timeout(Duration::from_secs(30))
         .retry(Retry::new(Duration::from_millis(1)).max_attempts(max_attempts))
+        // The layer must ignore this option, so the tests of what is never repeated run with it.
+        .idempotent()
 }
 
 /// Returns a policy that always hedges, after a short time.

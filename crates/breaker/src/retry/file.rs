@@ -1,0 +1,39 @@
+//! The options of retries as a configuration file has them.
+
+use serde::de::{Error, IgnoredAny};
+use serde::{Deserialize, Deserializer};
+use voussoir_core::Backoff;
+
+use super::{Retry, default_budget, default_max_attempts, share};
+
+#[derive(Deserialize)]
+#[serde(rename = "Retry", expecting = "struct Retry", deny_unknown_fields)]
+pub(super) struct RetryFile {
+    backoff: Backoff,
+    #[serde(default = "default_max_attempts")]
+    max_attempts: u32,
+    #[serde(default = "default_budget", with = "share")]
+    budget: f64,
+    /// An option of the policy. It is listed here only so that its error can say where it belongs.
+    #[serde(default, rename = "idempotent", deserialize_with = "reject_idempotent")]
+    _idempotent: (),
+}
+
+impl From<RetryFile> for Retry {
+    fn from(file: RetryFile) -> Self {
+        Self { backoff: file.backoff, max_attempts: file.max_attempts, budget: file.budget }
+    }
+}
+
+fn reject_idempotent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
+    // A binary format such as postcard has no keys, and asks for every field in turn.
+    if !deserializer.is_human_readable() {
+        return Ok(());
+    }
+
+    IgnoredAny::deserialize(deserializer)?;
+    Err(D::Error::custom(
+        "`idempotent` is not an option of `retry`: expected it in the policy itself, \
+         next to `timeout`",
+    ))
+}
