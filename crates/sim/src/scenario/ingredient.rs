@@ -66,8 +66,8 @@ pub enum Ingredient {
     /// It has 2 to 20 times the workers that the usual traffic needs.
     ///
     /// While servers hang, the workers of the baseline wait, and leave the other jobs for later. So
-    /// a client that fails fast can violate `NoHarm`. Give its policy `wait_for_breaker`, and allow
-    /// `FailFast`.
+    /// a client that fails fast can violate `NoHarm`. Give its policy `wait_for_breaker` and a
+    /// breaker with `consecutive_failures`, and allow `FailFast`.
     WorkerPool,
     /// The noisy neighbor calls a [single resource that answers with status
     /// 429](CallKind::LimitedResource), up to 5 times per second. Needs a seed with a neighbor that
