@@ -5,11 +5,14 @@ use std::future::pending;
 use std::time::Duration;
 use std::{io, iter};
 
+use proptest::prelude::*;
+use tokio::time::sleep;
 use voussoir_breaker::{
-    Bulkhead, CallError, CircuitBreaker, Deadline, ErrorClass, ManualClock, Policy, Retry,
+    Attempt, AttemptError, Bulkhead, CallError, CircuitBreaker, Deadline, ErrorClass, Hedge,
+    ManualClock, Policy, Retry,
 };
 
-use crate::common::SECOND;
+use crate::common::{MS, SECOND, sized};
 
 #[derive(Debug, thiserror::Error)]
 #[error("query failed")]
@@ -139,4 +142,56 @@ fn the_seconds_for_retry_after_are_rounded_up() {
             policy.call_with(|_| Err::<(), _>(()), |()| class, |_, _| {}).unwrap_err();
         assert_eq!(error.retry_after_secs(), Some(seconds), "{retry_after:?}");
     }
+}
+
+/// Makes a call whose attempts all fail after `latency`, and returns the cause of its error.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
+async fn cause_of_failure(policy: &Policy, latency: Duration) -> AttemptError<&'static str> {
+    let work = async |_| {
+        sleep(latency).await;
+        Err::<(), _>("wrong password")
+    };
+    policy.call_async(work).await.unwrap_err().cause
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(sized(200, 10_000) as u32))]
+
+    #[test]
+    fn the_error_names_the_cause_wherever_the_timeout_falls(
+        timeout in 200..1_000_u32,
+        latency in 20..90_u32,
+        max_attempts in prop_oneof![2..8_u32, Just(u32::MAX)],
+        hedge in prop::option::of(1..90_u32),
+    ) {
+        let retry = Retry::new(50 * MS).max_attempts(max_attempts).budget(f64::INFINITY);
+        let mut options = Policy::builder().timeout(timeout * MS).retry(retry).idempotent();
+        if let Some(delay) = hedge {
+            options = options.hedge(Hedge::new(delay * MS));
+        }
+
+        let cause = cause_of_failure(&options.build().unwrap(), latency * MS);
+        prop_assert_eq!(cause, AttemptError::Inner("wrong password"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_error_hides_no_timeout_that_the_caller_must_know_of() {
+    let options = |delay| Policy::builder().timeout(10 * SECOND).retry(Retry::new(delay));
+    let patient = options(8 * SECOND).idempotent().build().unwrap();
+    let cases = [
+        ("a real hang", options(SECOND).idempotent().build().unwrap()),
+        ("work that may have run", options(8 * SECOND).build().unwrap()),
+        ("the caller's deadline", patient.until(Deadline::within(9 * SECOND))),
+    ];
+
+    let work = async |attempt: Attempt| match attempt.number {
+        1 => Err::<(), _>("connection refused"),
+        _ => pending().await,
+    };
+    let calls = cases.iter().map(async |(name, policy)| {
+        let result = policy.call_async_with(work, |_| ErrorClass::Unsent, |_, _| {}).await;
+        assert!(matches!(result.unwrap_err().cause, AttemptError::TimedOut(_)), "{name}");
+    });
+    futures_util::future::join_all(calls).await;
 }
