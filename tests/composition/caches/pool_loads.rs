@@ -1,12 +1,14 @@
 //! A `Cache` must not prolong the outage of a pool.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::error::Error;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
-use voussoir::breaker::Bulkhead;
+use voussoir::breaker::{Bulkhead, Policy, Retry};
 use voussoir::cache::{Cache, MaybeStale};
 use voussoir_core::internal::Random;
 
@@ -66,6 +68,14 @@ fn without_a_bulkhead_plain_loads_with_a_timeout_can_keep_a_pool_overloaded() {
     assert!((90..120).map(Scene::plain).any(stays_overloaded));
 }
 
+#[test]
+fn the_bulkhead_of_the_guide_also_works_as_part_of_a_policy_with_retries() {
+    let scene = |seed, has_bulkhead| Scene { has_policy: true, has_bulkhead, ..Scene::plain(seed) };
+
+    seeds().step_by(6).map(|seed| scene(seed, true)).for_each(assert_recovery);
+    assert!((90..120).map(|seed| scene(seed, false)).any(stays_overloaded));
+}
+
 fn assert_recovery(scene: Scene) {
     let recovery = scene.play().recovery;
     assert!(recovery <= scene.background_timeout + 5 * SECOND, "{recovery:?} in {scene:?}");
@@ -91,6 +101,8 @@ struct Scene {
     background_timeout: Duration,
     loader_timeout: Duration,
     has_bulkhead: bool,
+    /// Whether the loader's timeout and its bulkhead are parts of a policy.
+    has_policy: bool,
 }
 
 struct Report {
@@ -124,6 +136,7 @@ impl Scene {
             background_timeout: SECOND * one_of(random, &[1, 5, 10, 30]),
             loader_timeout: Duration::MAX,
             has_bulkhead: false,
+            has_policy: false,
         }
     }
 
@@ -156,6 +169,7 @@ impl Scene {
             background_timeout,
             loader_timeout: one_of(random, &[Duration::MAX, background_timeout * 9 / 10]),
             has_bulkhead: false,
+            has_policy: false,
         }
     }
 
@@ -193,7 +207,13 @@ impl Scene {
         }
 
         let bulkhead = Bulkhead::builder(self.database.connections).queue(1000, SECOND);
+        let mut policy =
+            Policy::builder().timeout(self.loader_timeout).retry(Retry::default()).idempotent();
+        if self.has_bulkhead {
+            policy = policy.bulkhead(bulkhead.clone());
+        }
         let loader = Arc::new(Loader {
+            policy: self.has_policy.then(|| policy.build().unwrap()),
             pool: Pool::new(self.database),
             bulkhead: self.has_bulkhead.then(|| bulkhead.build()),
             timeout: self.loader_timeout,
@@ -253,6 +273,8 @@ impl StaleReads {
 }
 
 struct Loader {
+    /// Replaces the bulkhead and the timeout.
+    policy: Option<Policy>,
     pool: Pool,
     bulkhead: Option<Bulkhead>,
     timeout: Duration,
@@ -260,6 +282,11 @@ struct Loader {
 
 impl Loader {
     async fn load(self: Arc<Self>, key: u32) -> Result<LoadTime, Box<dyn Error + Send + Sync>> {
+        if let Some(policy) = &self.policy {
+            policy.call_async(|_| self.pool.query(key).map(Ok::<_, Infallible>)).await?;
+            return Ok(Instant::now());
+        }
+
         let _permit = match &self.bulkhead {
             Some(bulkhead) => Some(bulkhead.acquire_async().await?),
             None => None,
