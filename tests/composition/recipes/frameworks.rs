@@ -1,0 +1,30 @@
+//! The advice of "Rate limits in other frameworks". `examples/frameworks` tests its middleware.
+
+use voussoir::ratelimit::{Plan, RateLimiter, TokenBucket};
+use voussoir::tower::{RateLimitLayer, RequestHead};
+
+#[derive(Clone)]
+struct Route(&'static str);
+
+#[tokio::test(start_paused = true)]
+async fn another_spelling_of_a_path_evades_its_plan_unless_the_route_chooses_the_plan() {
+    let limits = || {
+        let limiter = RateLimiter::builder(Plan::new("default", TokenBucket::per_second(100)))
+            .plan(Plan::new("/login", TokenBucket::per_hour(1)));
+        RateLimitLayer::new(limiter.build().unwrap())
+    };
+    let allowed_logins = async |limits: RateLimitLayer| {
+        let mut allowed = 0;
+        for path in ["/login", "/login", "/login/", "//login"] {
+            let head = RequestHead::new("POST", path)
+                .peer(Some([192, 0, 2, 1].into()))
+                .extension(Route("/login"));
+            allowed += u32::from(limits.check(head).await.is_allowed());
+        }
+        allowed
+    };
+
+    let by_route = limits().plan(|request| Some(request.extensions.get::<Route>()?.0));
+    assert_eq!(allowed_logins(by_route).await, 1);
+    assert_eq!(allowed_logins(limits().plan(|request| Some(request.uri.path()))).await, 3);
+}
