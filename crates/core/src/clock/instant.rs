@@ -1,7 +1,10 @@
 //! Converts an [`Instant`] to [`Nanos`].
 
-// On Linux, only the clock of tokio returns an `Instant`.
-#![cfg_attr(all(target_os = "linux", not(feature = "tokio")), allow(dead_code))]
+// On Linux and in browsers, only tokio's clock returns an `Instant`.
+#![cfg_attr(
+    all(any(target_os = "linux", target_os = "unknown"), not(feature = "tokio")),
+    allow(dead_code)
+)]
 
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};

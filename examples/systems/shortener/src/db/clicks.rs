@@ -35,8 +35,9 @@ db::from_row!(Click { id, link, domain, at, url, agent, network, referrer });
 impl Click {
     pub(crate) fn new(link: &LinkId, domain: &Domain, visit: &Visit, at: i64) -> Self {
         let truncate = |text: &str| text[..text.floor_char_boundary(MAX_FIELD)].to_owned();
+        let random = getrandom::u64().expect("the operating system should provide random numbers");
         Self {
-            id: ClickId(fastrand::i64(0..)),
+            id: ClickId((random >> 1).cast_signed()),
             link: link.clone(),
             domain: domain.clone(),
             at,
