@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use voussoir_breaker::ErrorClass::{Permanent, Refused, TimedOut, Transient, Unavailable, Unsent};
 use voussoir_breaker::StopReason::{self, MaxAttempts, NotIdempotent, Timeout};
-use voussoir_breaker::{Attempt, Backoff, Caller, ErrorFacts, ManualClock, Policy, Retry};
+use voussoir_breaker::internal::ErrorFacts;
+use voussoir_breaker::{Attempt, Backoff, Caller, ManualClock, Policy, Retry};
 
 use crate::common::{MS, SECOND};
 
