@@ -90,7 +90,7 @@ fn gateway(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result
          upstream = [{{ id = 'only', url = 'http://{upstream}' }}]"
     );
     fs::write(directory.join("gateway.toml"), config)?;
-    let mut command = Command::new(build("examples/systems/gateway")?);
+    let mut command = Command::new(build("systems/gateway")?);
     command.current_dir(directory).args(["--workers", "1", "--config", "gateway.toml"]);
     Ok(command)
 }
