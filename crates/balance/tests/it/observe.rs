@@ -132,9 +132,9 @@ mod tracing_adapter {
                 r#"INFO message=returned balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="1""#,
-                r#"WARN message=ignoring health balancer="shop""#,
+                r#"WARN message=too few backends are healthy, so unhealthy ones get calls, too balancer="shop""#,
                 r#"INFO message=healthy balancer="shop" backend="1""#,
-                r#"INFO message=respecting health balancer="shop""#,
+                r#"INFO message=only healthy backends get calls again balancer="shop""#,
             ]
         );
     }
