@@ -3,7 +3,8 @@ use std::time::Duration;
 use thiserror::Error;
 use voussoir_core::internal::RetryHint;
 
-/// The error that a pick returns if no backend can take the call.
+/// The error that a pick returns if no backend can take the call. Its fields count the backends by
+/// the reason why they could not be picked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "no backend available: {backends} backends, of which {unhealthy} unhealthy, {ejected} ejected, \
@@ -14,25 +15,27 @@ use voussoir_core::internal::RetryHint;
 pub struct NoBackend {
     /// The total number of backends.
     pub backends: usize,
-    /// The number of backends that are unhealthy.
+    /// The number of backends that are unhealthy, but not ejected.
     pub unhealthy: usize,
-    /// The number of backends that are healthy but ejected.
+    /// The number of backends that outlier detection has ejected.
     pub ejected: usize,
     /// The number of backends that are draining or have weight 0.
     pub draining: usize,
-    /// The number of available backends that the caller excluded.
+    /// The number of backends that were available, but that the caller ruled out, for example with
+    /// [`pick_if`](crate::Balancer::pick_if).
     pub excluded: usize,
     pub(crate) retry_after: Option<Duration>,
 }
 
 impl NoBackend {
-    /// Returns the time until an ejected backend can be probed, or `None` if no backend is ejected.
+    /// Returns the time until an ejected backend is due for its next probe, or `None` if no backend
+    /// is waiting for a probe.
     pub fn retry_after(&self) -> Option<Duration> {
         self.retry_after
     }
 }
 
-/// The error of an operation on a backend that the balancer does not know.
+/// The error that a balancer returns if it has no backend with the given id.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("unknown backend `{id}`")]
 #[non_exhaustive]

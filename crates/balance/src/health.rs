@@ -2,7 +2,8 @@ use std::fmt;
 
 use voussoir_core::Outcome;
 
-/// Whether a backend can serve calls.
+/// A backend's health, according to the active health checks that you
+/// [report](crate::Balancer::report).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -23,7 +24,7 @@ impl fmt::Display for Health {
     }
 }
 
-/// How many consecutive active health checks change the health of a backend.
+/// The number of consecutive active health checks that it takes to change a backend's health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -40,13 +41,13 @@ impl Default for HealthOptions {
 }
 
 impl HealthOptions {
-    /// Sets the number of consecutive failures that make a backend unhealthy. The default is 3.
+    /// Sets how many checks in a row a backend must fail to become unhealthy. The default is 3.
     pub fn unhealthy_after(self, checks: u32) -> Self {
         Self { unhealthy_after: checks, ..self }
     }
 
-    /// Sets the number of consecutive successes that make a backend healthy again. The default
-    /// is 2.
+    /// Sets how many checks in a row an unhealthy backend must pass to become healthy again. The
+    /// default is 2.
     pub fn healthy_after(self, checks: u32) -> Self {
         Self { healthy_after: checks, ..self }
     }
