@@ -4,9 +4,9 @@ use super::Ring;
 use crate::layout::RingLayout;
 use crate::node::Node;
 
-/// The nodes and options of a [`Ring`]. The crate page lists the defaults and their reasons.
+/// A builder for a [`Ring`]. The [crate page](crate#defaults) explains the defaults.
 ///
-/// With the feature `serde`, a configuration file can set them:
+/// With the `serde` feature, you can read the nodes and options from a configuration file, such as
 /// `{ "nodes": [{ "id": "a" }, { "id": "b", "weight": 2 }], "vnodes": 100 }`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -26,7 +26,7 @@ impl Ring {
 }
 
 impl RingBuilder {
-    /// Adds a node. You can pass a [`Node`] or only an id.
+    /// Adds a node. You can pass a [`Node`] or just an id.
     pub fn node(self, node: impl Into<Node>) -> Self {
         self.nodes([node])
     }
@@ -37,25 +37,31 @@ impl RingBuilder {
         self
     }
 
-    /// Sets the number of virtual nodes (points) for each unit of weight. The default is
-    /// [`Ring::DEFAULT_VNODES`].
+    /// Sets the number of virtual nodes (points) for each unit of a node's weight.
+    ///
+    /// More points spread keys more evenly, but take more memory. The default is
+    /// [`Ring::DEFAULT_VNODES`], except that the `Ketama` and `Nginx` layouts always use 160.
     #[doc(alias = "virtual_nodes")]
     pub fn vnodes(self, vnodes: u32) -> Self {
         Self { vnodes: Some(vnodes), ..self }
     }
 
-    /// Sets how the points are calculated, for example to agree with memcached clients or nginx.
+    /// Sets the layout. Change it if the ring has to choose the same nodes as memcached clients or
+    /// nginx.
     pub fn layout(self, layout: RingLayout) -> Self {
         Self { layout, ..self }
     }
 
-    /// Builds the ring in O(points).
+    /// Builds the ring, which takes time proportional to the number of points.
     ///
     /// # Errors
     ///
-    /// Returns an error if two nodes have the same id or label, if an id, label, or zone is too
-    /// long, if the ring needs more than 2^24 points, or if `vnodes` is 0 or not the number that
-    /// the layout requires.
+    /// Returns an error if:
+    ///
+    /// * two nodes have the same id or label,
+    /// * an id or label is empty, or an id, label, or zone is longer than 1,024 bytes,
+    /// * the ring would need more than 2^24 points, or
+    /// * `vnodes` is 0, or is not the 160 that the `Ketama` and `Nginx` layouts require.
     pub fn build(self) -> Result<Ring, ConfigError> {
         let Self { nodes, layout, vnodes } = self;
         let vnodes = match (layout.required_vnodes(), vnodes) {

@@ -3,19 +3,20 @@ use voussoir_core::ConfigError;
 use super::Ring;
 use crate::node::Node;
 
-/// Methods that return a changed ring. They take O(points). To change the weight of a node, remove
-/// it and add it again.
+/// These methods build a new ring, which takes time proportional to the number of points. To change
+/// a node's weight, remove the node and add it again.
 impl Ring {
-    /// Returns a new ring with one more node. Keys move only to that node.
+    /// Returns a new ring with `node` added. Keys move only to the new node.
     ///
-    /// The [layout](crate::RingLayout) `Ketama` is an exception: it can also move keys between the
-    /// other nodes, especially if their weights differ. [`diff`](Self::diff) lists every range that
-    /// moves.
+    /// The `Ketama` [layout](crate::RingLayout) is an exception: it can also move keys between the
+    /// existing nodes, especially if their weights differ. [`diff`](Self::diff) lists every range
+    /// that moves.
     ///
     /// # Errors
     ///
-    /// Returns an error if another node has the same id or label, if the id, label, or zone is too
-    /// long, or if the ring needs more than 2^24 points.
+    /// Returns an error if another node has the same id or label, if the id or label is empty, if
+    /// the id, label, or zone is longer than 1,024 bytes, or if the ring would need more than 2^24
+    /// points.
     #[doc(alias = "add", alias = "insert")]
     #[must_use = "this returns a new ring, and leaves the original unchanged"]
     pub fn with_node(&self, node: impl Into<Node>) -> Result<Self, ConfigError> {
@@ -23,9 +24,10 @@ impl Ring {
         Self::new(nodes, self.layout, self.vnodes)
     }
 
-    /// Returns a new ring without the node with this id. Only the keys of that node move.
+    /// Returns a new ring with the node `id` removed. Only that node's keys move.
     ///
-    /// The layout `Ketama` is an exception, as for [`with_node`](Self::with_node).
+    /// As with [`with_node`](Self::with_node), the `Ketama` layout is an exception, and can also
+    /// move keys between the remaining nodes.
     ///
     /// # Errors
     ///

@@ -6,14 +6,11 @@ use crate::plan::MigrationPlan;
 use crate::range::HashRange;
 
 impl Ring {
-    /// Returns the exact ranges of hashes that have a different owner in the ring `next`.
+    /// Compares this ring with `next`, and returns the exact ranges of hashes that change their
+    /// owner.
     ///
-    /// The rings can have any nodes, weights, and numbers of points.
-    ///
-    /// # Errors
-    ///
-    /// Returns an error if the rings have different layouts, because their hashes cannot be
-    /// compared.
+    /// The two rings can differ in their nodes, weights, and numbers of points. If you store each
+    /// key on several nodes, use [`diff_replicas`](Self::diff_replicas) instead.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_hashring as hashring; }
@@ -25,12 +22,17 @@ impl Ring {
     /// assert!((0.2..0.3).contains(&plan.fraction()));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
+    ///
+    /// # Errors
+    ///
+    /// Returns an error if the rings have different layouts, because their hashes cannot be
+    /// compared.
     pub fn diff(&self, next: &Self) -> Result<MigrationPlan, ConfigError> {
         self.diff_replicas(next, 1)
     }
 
-    /// Returns the exact ranges of hashes that have different replicas in the ring `next`, if each
-    /// key is stored on `count` nodes.
+    /// Like [`diff`](Self::diff), but for keys that are each stored on `count` nodes. Returns the
+    /// exact ranges of hashes whose [replicas](Self::replicas) change.
     ///
     /// # Errors
     ///
