@@ -7,10 +7,11 @@ use crate::algorithm::rate::{Rate, constructors};
 use crate::algorithm::state::{Algorithm, Log, State};
 use crate::decision::Decision;
 
-/// An exact sliding window: allows `limit` requests in any period, by remembering each request.
+/// An exact sliding window, which allows `limit` requests in any period.
 ///
-/// Use it for small limits, and for limits that a contract defines. Its memory grows with the
-/// number of requests.
+/// The log remembers each request, so its memory grows with the number of requests. Use it for
+/// small limits, or when you have to enforce a limit exactly, for example because a contract
+/// defines it.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_ratelimit as ratelimit; }
@@ -29,13 +30,18 @@ use crate::decision::Decision;
 ///
 /// # Guarantees
 ///
-/// At most `limit` requests are allowed in any time (t − period, t], and none is denied too early.
+/// At most `limit` requests are allowed in any interval of length `period`, and a request is denied
+/// only if it would exceed that limit. A request stops counting exactly one `period` after it was
+/// made.
 ///
 /// # Memory
 ///
-/// A key needs 64 bytes, plus 16 to 32 bytes for each request of its busiest period, whatever its
-/// cost, and space for at least four requests. A check takes constant time on average.
-/// Denying a cost of `n` looks at up to `n` requests.
+/// Each key takes 64 bytes, plus 16 to 32 bytes for each request in its busiest period. The log
+/// always has room for at least four requests, and a request takes the same space whatever its
+/// cost.
+///
+/// A check takes constant time on average. To deny a request that costs `n`, the limiter looks at
+/// up to `n` logged requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct SlidingWindowLog {
     pub(crate) rate: Rate,
@@ -44,8 +50,8 @@ pub struct SlidingWindowLog {
 constructors!(SlidingWindowLog, limit, "`limit` requests");
 
 impl SlidingWindowLog {
-    /// Allows `limit` requests in any time of length `period`, which is clamped to 1 ns to 10,000
-    /// days.
+    /// Allows `limit` requests in any interval of length `period`. The period is clamped to between
+    /// 1 ns and 10,000 days.
     pub const fn new(limit: u32, period: Duration) -> Self {
         Self { rate: Rate::new(limit, period) }
     }
@@ -116,7 +122,7 @@ impl Algorithm for SlidingWindowLog {
     }
 }
 
-/// Writes the string that [`Limit`](crate::Limit) reads, for example `log 100/h`.
+/// Formats the limit as a string that [`Limit`](crate::Limit) can parse, such as `log 100/h`.
 impl fmt::Display for SlidingWindowLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "log {}", self.rate)

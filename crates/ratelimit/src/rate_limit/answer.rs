@@ -4,19 +4,21 @@ use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// The result of a [`RateLimit`](crate::RateLimit), which you can `.await`. Only a limiter that has
-/// to wait allocates a future.
+/// The return value of a [`RateLimit`](crate::RateLimit) method. Use `.await` to get the result.
+///
+/// An answer holds either the result itself or a boxed future, so only a limiter that has to wait
+/// needs to allocate.
 #[must_use = "a limiter may do nothing until you await its answer"]
 #[non_exhaustive]
 pub enum Answer<T> {
-    /// The limiter knows the result.
+    /// The result is available immediately.
     Now(T),
-    /// The limiter queries a server, or waits.
+    /// The result comes from a future, because the limiter has to query a server or wait.
     Later(Pin<Box<dyn Future<Output = T> + Send>>),
 }
 
 impl<T> Answer<T> {
-    /// Creates an answer that `future` computes.
+    /// Creates an answer whose result comes from `future`.
     pub fn later(future: impl Future<Output = T> + Send + 'static) -> Self {
         Self::Later(Box::pin(future))
     }
@@ -40,7 +42,7 @@ impl<T: fmt::Debug> fmt::Debug for Answer<T> {
     }
 }
 
-/// The future of an [`Answer`].
+/// The future that runs when you `.await` an [`Answer`].
 #[derive(Debug)]
 #[must_use = "futures do nothing unless you await them"]
 pub struct AnswerFuture<T>(Option<Answer<T>>);
@@ -52,7 +54,7 @@ impl<T> Future for AnswerFuture<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        match self.0.take().expect("a future is not polled after its end") {
+        match self.0.take().expect("`AnswerFuture` polled after completion") {
             Answer::Now(result) => Poll::Ready(result),
             Answer::Later(mut future) => {
                 let poll = future.as_mut().poll(context);

@@ -4,19 +4,22 @@ use std::fmt;
 
 use crate::limit::Limit;
 
-/// A limit that starts from scratch after `reconfigure`: all keys have its whole capacity, whatever
-/// they used before.
+/// A limit that could not inherit any usage when the limiter was
+/// [reconfigured](crate::RateLimiter::reconfigure).
+///
+/// Every key starts with a full allowance under this limit, no matter how much it had used before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RestartedLimit {
-    /// The name of the plan.
+    /// The name of the plan that contains the limit.
     pub plan: String,
     /// The new limit.
     pub limit: Limit,
 }
 
 impl RestartedLimit {
-    /// Creates an entry of the report, for your own [`RateLimit`](crate::RateLimit).
+    /// Creates a value to return from `reconfigure` in your own [`RateLimit`](crate::RateLimit)
+    /// implementation.
     pub fn new(plan: impl Into<String>, limit: Limit) -> Self {
         Self { plan: plan.into(), limit }
     }
