@@ -4,22 +4,22 @@ use crate::event::RemovalCause;
 
 /// Exact counts of what a cache has done since it was built.
 ///
-/// `inserted` equals the number of current entries plus `replaced`, `evicted`, `expired`, and
-/// `removed`.
+/// The counts add up: `inserted` equals the current number of entries plus
+/// `replaced + evicted + expired + removed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default))]
 #[non_exhaustive]
 pub struct CacheStats {
-    /// Reads that found a value.
+    /// Reads that found a valid value.
     pub hits: u64,
-    /// Reads that found none.
+    /// Reads that found no valid value.
     pub misses: u64,
     /// Reads that returned a stale value.
     pub stale_hits: u64,
     /// Values that were stored.
     pub inserted: u64,
-    /// Values that were replaced by another for their key.
+    /// Values that were replaced by a new value for the same key.
     pub replaced: u64,
     /// Values that were evicted because the cache was full.
     pub evicted: u64,
@@ -27,15 +27,16 @@ pub struct CacheStats {
     pub expired: u64,
     /// Values that were removed by `remove`, `update`, `retain`, or `clear`.
     pub removed: u64,
-    /// Values that were not stored.
+    /// Values that were not stored, because they were heavier than the capacity or had a time to
+    /// live or time to idle of 0.
     pub rejected: u64,
-    /// Loads that were dropped because of
+    /// Loads that were dropped because they exceeded the
     /// [`background_timeout`](crate::CacheBuilder::background_timeout).
     pub background_timeouts: u64,
 }
 
 impl CacheStats {
-    /// Returns the share of reads that found a value, or 0 before the first read.
+    /// Returns the fraction of reads that found a valid value, or 0 if there have been no reads.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_cache as cache; }

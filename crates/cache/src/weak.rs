@@ -5,12 +5,14 @@ use std::sync::{Arc, Weak};
 
 use crate::cache::{Cache, Shared};
 
-/// A handle that does not keep its [`Cache`] alive. [`Cache::downgrade`] creates it.
+/// A handle that does not keep its [`Cache`] alive. Create one with [`Cache::downgrade`].
 pub struct WeakCache<K, V>(Weak<Shared<K, V>>);
 
 impl<K, V> Cache<K, V> {
-    /// Returns a handle for a background task that should end when all clones of the cache have
-    /// been dropped.
+    /// Returns a handle that does not keep the cache alive.
+    ///
+    /// This is useful for a background task that should end once all clones of the cache have been
+    /// dropped.
     pub fn downgrade(&self) -> WeakCache<K, V> {
         WeakCache(Arc::downgrade(&self.0))
     }
