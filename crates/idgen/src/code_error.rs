@@ -30,11 +30,11 @@ pub enum CodeError {
     /// The text contains a character that does not belong to the alphabet.
     #[error("invalid character `{}` at column {column}: expected {expected}", found.escape_ascii())]
     Character {
-        /// The position of the byte in the text, from 1.
+        /// The position of the invalid byte in the text, counting from 1.
         column: usize,
-        /// The byte.
+        /// The invalid byte.
         found: u8,
-        /// The alphabet.
+        /// The characters that are allowed.
         expected: &'static str,
     },
     /// The number is written with leading zeros.

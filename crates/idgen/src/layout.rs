@@ -6,10 +6,12 @@ use voussoir_core::{ConfigError, Nanos};
 
 use crate::SnowflakeId;
 
-/// The bit layout of an id: how its 63 bits are divided into timestamp, worker, and sequence.
+/// The bit layout of an id: how many bits hold the timestamp, the worker id, and the sequence
+/// number, and the *epoch* from which timestamps count.
 ///
-/// [`time`](Self::time) and [`parts`](Self::parts) read an id. Never change the layout of stored
-/// ids: another epoch or other widths would read them wrongly.
+/// Use [`time`](Self::time) to find out when an id was made, and [`parts`](Self::parts) to split it
+/// up. Never change the layout once you have stored ids: with a different epoch or different
+/// widths, those ids would be read wrongly.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -32,7 +34,7 @@ pub struct Layout {
     epoch: Nanos,
 }
 
-/// The timestamp, worker, and sequence of an id.
+/// The three parts of an id: its timestamp, worker id, and sequence number.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -48,24 +50,27 @@ pub struct Layout {
 pub struct IdParts {
     /// Milliseconds since the layout's epoch. [`Layout::time`] converts them to a time.
     pub timestamp: u64,
-    /// The worker that made the id. If a layout divides the worker further, as Twitter's does into
-    /// 5 bits of data center and 5 bits of machine, this number contains both.
+    /// The id of the worker that made this id. Some systems subdivide this field, as Twitter does
+    /// into 5 bits for the data center and 5 bits for the machine. This number then contains both.
     pub worker: u64,
-    /// The number of the id among those that the worker made in the same millisecond.
+    /// The sequence number, which tells apart the ids that a worker made in the same millisecond.
     pub sequence: u64,
 }
 
 const MILLISECOND: u64 = 1_000_000;
 
 impl Layout {
-    /// Creates a layout with these widths in bits, from the highest bit to the lowest. The
-    /// timestamp counts milliseconds since 1970, so 40 bits ended in 2004, and 41 bits end in 2039.
-    /// Set a recent epoch with [`with_epoch`](Self::with_epoch).
+    /// Creates a layout from the widths of its three fields in bits. The timestamp takes the
+    /// highest bits, and the sequence number the lowest.
+    ///
+    /// The timestamp counts milliseconds since 1970 unless you set a more recent epoch with
+    /// [`with_epoch`](Self::with_epoch). You usually should: counted from 1970, a 40-bit timestamp
+    /// ran out in 2004, and a 41-bit timestamp runs out in 2039.
     ///
     /// # Errors
     ///
-    /// Returns an error if the timestamp has no bits or the sum is above 63. With 63 bits, every id
-    /// is a positive `i64`.
+    /// Returns an error if `timestamp` is 0, or if the widths add up to more than 63. That limit
+    /// ensures that every id is a positive `i64`.
     pub fn new(timestamp: u32, worker: u32, sequence: u32) -> Result<Self, ConfigError> {
         if timestamp == 0 || timestamp.saturating_add(worker).saturating_add(sequence) > 63 {
             let given = format!("{timestamp} + {worker} + {sequence} bits");
@@ -86,27 +91,27 @@ impl Layout {
         Self { epoch, ..self }
     }
 
-    /// Returns the number of bits of the timestamp.
+    /// Returns the width of the timestamp in bits.
     pub const fn timestamp_bits(&self) -> u32 {
         self.timestamp_bits
     }
 
-    /// Returns the number of bits of the worker.
+    /// Returns the width of the worker id in bits.
     pub const fn worker_bits(&self) -> u32 {
         self.worker_bits
     }
 
-    /// Returns the number of bits of the sequence.
+    /// Returns the width of the sequence number in bits.
     pub const fn sequence_bits(&self) -> u32 {
         self.sequence_bits
     }
 
-    /// Returns the time of timestamp 0.
+    /// Returns the epoch, which is the time that a timestamp of 0 stands for.
     pub const fn epoch(&self) -> Nanos {
         self.epoch
     }
 
-    /// Returns the first time after all timestamps, or [`Nanos::MAX`] if that is later.
+    /// Returns the time at which the layout runs out of timestamps, capped at [`Nanos::MAX`].
     pub const fn end(&self) -> Nanos {
         self.start_of(1 << self.timestamp_bits)
     }
@@ -126,11 +131,11 @@ impl Layout {
         }
     }
 
-    /// Returns the id with these parts, for example to give an old row an id with its creation
-    /// time. This is the inverse of [`parts`](Self::parts).
+    /// Builds an id from its parts, for example to give an existing row an id that matches its
+    /// creation time. This is the inverse of [`parts`](Self::parts).
     ///
-    /// **Equal parts give equal ids.** So take a worker that no generator uses, and give the rows
-    /// of one millisecond different sequence numbers.
+    /// **Equal parts give equal ids**, so uniqueness is up to you. Use a worker id that no
+    /// generator has, and give rows created in the same millisecond different sequence numbers.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -149,7 +154,7 @@ impl Layout {
     ///
     /// # Errors
     ///
-    /// Returns an error that names the first part that does not fit into its bits.
+    /// Returns an error if a part is too large for its field. The error names the first such part.
     #[doc(alias = "from_parts", alias = "from_components", alias = "backfill")]
     pub fn compose(&self, parts: IdParts) -> Result<SnowflakeId, ConfigError> {
         let mut bits = 0;
@@ -172,10 +177,12 @@ impl Layout {
         self.start_of(self.parts(id).timestamp)
     }
 
-    /// Returns the smallest id that any worker can make at `time`. Together with
-    /// [`max_id_at`](Self::max_id_at), it selects rows by time: `id BETWEEN min AND max`.
+    /// Returns the smallest id that any worker can make at `time`.
     ///
-    /// A time outside the layout's range counts as the nearest time inside.
+    /// Together with [`max_id_at`](Self::max_id_at), this lets you select rows by creation time
+    /// using only their ids: `id BETWEEN min AND max`.
+    ///
+    /// A time before the epoch or after the layout's [`end`](Self::end) is clamped to that range.
     pub const fn min_id_at(&self, time: Nanos) -> SnowflakeId {
         let last = (1 << self.timestamp_bits) - 1;
         let timestamp = match self.timestamp(time) {
@@ -188,14 +195,17 @@ impl Layout {
 
     /// Returns the largest id that any worker can make in the millisecond that contains `time`.
     ///
-    /// A time outside the layout's range counts as the nearest time inside.
+    /// A time before the epoch or after the layout's [`end`](Self::end) is clamped to that range.
     pub const fn max_id_at(&self, time: Nanos) -> SnowflakeId {
         let below = self.worker_bits + self.sequence_bits;
         SnowflakeId::from_bits(self.min_id_at(time).to_u64() | ((1 << below) - 1))
     }
 
-    /// Returns the timestamp of a time: the whole milliseconds since the epoch, or `None` before
-    /// the epoch. From the layout's [`end`](Self::end) on, the result fits into no id.
+    /// Converts `time` to a timestamp, which is the number of whole milliseconds since the epoch.
+    /// Returns `None` if `time` is before the epoch.
+    ///
+    /// If `time` is at or after the layout's [`end`](Self::end), the result is too large to fit in
+    /// an id.
     pub const fn timestamp(&self, time: Nanos) -> Option<u64> {
         match time.as_nanos().checked_sub(self.epoch.as_nanos()) {
             Some(elapsed) => Some(elapsed / MILLISECOND),

@@ -5,14 +5,17 @@ use voussoir_core::ConfigError;
 use crate::{Base62, CodeError};
 use feistel::Feistel;
 
-/// A codec that turns the numbers of a counter into short codes in random order.
+/// A codec that turns sequential numbers into short, random-looking codes, for example for a URL
+/// shortener.
 ///
-/// Each number below the [`capacity`](Self::capacity) has exactly one code of the given length, so
-/// codes never collide and need no lookup. The codes are **not secret**: the mixing is not
-/// encryption, and anybody can find valid codes by guessing.
+/// Each number below the [`capacity`](Self::capacity) has exactly one code, and no two numbers have
+/// the same code. You therefore never have to check for collisions, and can decode a code without a
+/// lookup. The codes are **not secret**: they are shuffled rather than encrypted, and anybody can
+/// find valid codes by guessing.
 ///
-/// Codes depend only on length and key. They never change between versions of this
-/// crate. They are case-sensitive, so store the number, or [compare them by their bytes](Base62).
+/// A number's code depends only on the length and the key that you pass to [`new`](Self::new), and
+/// never changes between versions of this crate. Codes are case-sensitive, so store the number in
+/// your database rather than the code, or make the database [compare codes byte by byte](Base62).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }
@@ -35,7 +38,8 @@ pub struct ShortCode {
 }
 
 impl ShortCode {
-    /// Creates a codec for codes of `length` digits and letters. `key` determines their order.
+    /// Creates a codec for codes of `length` digits and letters. `key` determines how the codes are
+    /// shuffled.
     ///
     /// # Errors
     ///
@@ -48,12 +52,12 @@ impl ShortCode {
         Ok(Self { length: length as usize, feistel: Feistel::new(62_u64.pow(length), key) })
     }
 
-    /// Returns how many codes there are.
+    /// Returns the number of possible codes, which is 62 to the power of the length.
     pub const fn capacity(&self) -> u64 {
         self.feistel.capacity()
     }
 
-    /// Returns the code of a number.
+    /// Returns the code for `number`.
     ///
     /// # Errors
     ///
@@ -63,11 +67,12 @@ impl ShortCode {
         Ok(Base62::write(self.feistel.mix(number), self.length))
     }
 
-    /// Returns the number of a code.
+    /// Returns the number that `code` stands for.
     ///
     /// # Errors
     ///
-    /// Returns an error if the text has another length or alphabet.
+    /// Returns an error if the code has the wrong length, or contains anything other than ASCII
+    /// digits and letters.
     pub fn decode(&self, code: impl AsRef<[u8]>) -> Result<u64, CodeError> {
         Base62::read(code.as_ref(), self.length, self.length).map(|mixed| self.feistel.unmix(mixed))
     }

@@ -1,16 +1,19 @@
 use voussoir_core::ConfigError;
 
-/// Returns the worker id of a host whose name ends with a number, as in a Kubernetes `StatefulSet`.
-/// The number follows the last `-` before the first dot.
+/// Derives a worker id from a host name that ends with a number, such as the name of a pod in a
+/// Kubernetes `StatefulSet`.
 ///
-/// **The number alone must identify the host.** `web-1` and `api-1` get the same worker, and so do
-/// `web-1.eu` and `web-1.us`. If such hosts share ids, add an offset for each group of hosts.
+/// The worker id is the number after the last `-`. Everything from the first dot on is ignored.
+///
+/// **The number alone must identify the host.** `web-1` and `api-1` get the same worker id, and so
+/// do `web-1.eu` and `web-1.us`. If ids must be unique across such groups of hosts, add a different
+/// offset to the result for each group.
 ///
 /// # Errors
 ///
-/// Returns an error if the name does not end with a number, if the number has leading zeros,
-/// or if it is the last byte of an IP address, as in the default names on EC2: `ip-10-0-1-23` and
-/// `ip-10-0-2-23` would get the same worker.
+/// Returns an error if the name does not end with a number, or if the number has leading zeros.
+/// Names that end with an IP address, like the default host names on EC2, are rejected as well,
+/// because `ip-10-0-1-23` and `ip-10-0-2-23` would get the same worker id.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_idgen as idgen; }

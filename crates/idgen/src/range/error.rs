@@ -4,18 +4,18 @@ use std::time::Duration;
 use thiserror::Error;
 use voussoir_core::duration;
 
-/// The error of an allocator that has no numbers left and could not get a new block.
+/// The error returned when an allocator has no numbers left and cannot get a new block.
 #[derive(Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum RangeError<E> {
     /// The source failed. All callers that waited for the same block share the error.
     #[error(transparent)]
     Source(Arc<E>),
-    /// The source responded to neither a request nor its retry in time.
+    /// A request to the source timed out, and so did its retry.
     #[error("source timed out: no block within the timeout of {}", duration::text(*timeout))]
     #[non_exhaustive]
     Timeout {
-        /// The time that each of the requests had.
+        /// The timeout for each of the two requests.
         timeout: Duration,
     },
     /// The source returned an empty block.
@@ -23,10 +23,11 @@ pub enum RangeError<E> {
     Empty {
         /// The first number of the block.
         start: u64,
-        /// The number after the last of the block.
+        /// The end of the block (exclusive).
         end: u64,
     },
-    /// The block begins before the end of an earlier one, so its numbers may be in use.
+    /// The source returned a block that begins before the end of an earlier block, so its numbers
+    /// may already be in use.
     #[error("invalid block from {start}: expected {min} or more, where the last block ended")]
     Overlap {
         /// The first number of the block.
@@ -36,7 +37,7 @@ pub enum RangeError<E> {
     },
 }
 
-/// Does not need `E: Clone`.
+/// Clones share the source's error, so `E` need not implement `Clone`.
 impl<E> Clone for RangeError<E> {
     fn clone(&self) -> Self {
         match *self {
