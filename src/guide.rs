@@ -1,6 +1,8 @@
-// The chapters are also read as files, so their links lead to files. In markdown, the first definition of a label
-// wins: `rustdoc-links.txt` comes first, and leads to pages instead. docs.rs has no page for a test, so these labels
-// lead to a section of `outages.md` that says how to find it.
+// The chapters are also read as plain files, so they define their link labels as paths to source
+// files. In rustdoc, the same labels should lead to documentation pages. In Markdown, the first
+// definition of a label wins, so each chapter is preceded by `rustdoc-links.txt`, which overrides
+// them. docs.rs has no pages for tests, so the labels of tests lead to the section of `outages.md`
+// that explains how to find a test.
 #![doc = include_str!("rustdoc-links.txt")]
 #![doc = include_str!("guide/README.md")]
 
