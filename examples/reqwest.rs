@@ -1,4 +1,5 @@
-//! An HTTP client with retries, hedging, timeouts, and a circuit breaker, which calls an unreliable server.
+//! An HTTP client that calls an unreliable server, using retries, hedging, timeouts, and a circuit
+//! breaker.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
