@@ -7,7 +7,8 @@ use thiserror::Error;
 
 const CHECKSUM_LEN: usize = 4;
 
-/// The input is not a valid clock or sibling set.
+/// The reason why some bytes or a string could not be decoded as a
+/// [`VectorClock`](crate::VectorClock) or a [`DvvSet`](crate::DvvSet).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -17,15 +18,15 @@ pub enum DecodeError {
         /// The length of the input in bytes.
         len: usize,
     },
-    /// The input is something else, or was written by a later version of this crate.
+    /// The input encodes a different type, or was written by a later version of this crate.
     #[error("unknown format {found:#04x}: expected {expected:#04x}")]
     Kind {
-        /// The first byte.
+        /// The first byte of the input, which identifies its format.
         found: u8,
-        /// The first byte of the expected type.
+        /// The first byte that the requested type should have.
         expected: u8,
     },
-    /// The input has changed since it was written.
+    /// The checksum does not match, so the input has changed since it was written.
     #[error("checksum mismatch: the data has changed since it was written")]
     Checksum,
     /// The content breaks a rule of the format.

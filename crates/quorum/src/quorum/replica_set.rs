@@ -3,10 +3,10 @@ use std::ops::{BitAnd, BitOr, Sub};
 
 use crate::ConfigError;
 
-/// A set of up to 64 replicas, stored in one word.
+/// A set of up to 64 replica numbers, stored in a single `u64`.
 ///
-/// Replicas are numbered from 0, in the order of the key's preference list. The coordinators know
-/// only these numbers; a [`ReplicaPlan`](crate::ReplicaPlan) maps them to nodes.
+/// Reads and writes identify a key's replicas only by number, starting at 0 for the most preferred
+/// node. A [`ReplicaPlan`](crate::ReplicaPlan) maps these numbers to your nodes.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -25,7 +25,7 @@ impl ReplicaSet {
     /// The maximum number of replicas in a set.
     pub const MAX_LEN: u8 = 64;
 
-    /// Returns the set of the replicas `0..n`. Values above 64 count as 64.
+    /// Returns the set of replicas `0..n`. An `n` above 64 is treated as 64.
     #[inline]
     pub const fn first(n: u8) -> Self {
         match n {
@@ -57,7 +57,7 @@ impl ReplicaSet {
         self.0 & Self::one(replica).0 != 0
     }
 
-    /// Adds `replica` and returns whether it was missing.
+    /// Adds `replica`, and returns whether it was newly added. Numbers above 63 are ignored.
     #[inline]
     pub const fn insert(&mut self, replica: u8) -> bool {
         let before = self.0;
@@ -90,7 +90,7 @@ impl ReplicaSet {
         self.0 & !other.0 == 0
     }
 
-    /// Returns the replica with the lowest number, which is the most preferred one.
+    /// Returns the lowest-numbered (most preferred) replica, or `None` if the set is empty.
     #[inline]
     pub const fn lowest(self) -> Option<u8> {
         if self.0 == 0 { None } else { Some(self.0.trailing_zeros() as u8) }

@@ -3,20 +3,23 @@ use std::hash::Hasher;
 
 use siphasher::sip::SipHasher13;
 
-/// The state of a [`Member`]. Within an incarnation, a member only moves to later states.
+/// The stage that a [`Member`] has reached between joining and leaving the cluster.
+///
+/// A member only moves forward through these states, in the order listed. To go back to an earlier
+/// state, it needs a higher [incarnation](Member::incarnation).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum MemberState {
-    /// Receives writes and existing data. Its replies to reads count only in addition to those of
-    /// the full members.
+    /// The node receives new writes while it copies the existing data. Its replies to reads are
+    /// needed in addition to a quorum of full members, not in place of one.
     Joining,
-    /// Is a full member.
+    /// The node is a full member.
     Up,
-    /// Is still a full member, while its keys are handed over.
+    /// The node is handing its keys over to other nodes, but is still a full member.
     Leaving,
-    /// Has left. The node can return only with a higher incarnation.
+    /// The node has left the cluster. It can return only with a higher incarnation.
     Gone,
 }
 
@@ -27,17 +30,19 @@ pub enum MemberState {
 pub struct Member<N> {
     /// The id of the node.
     pub node: N,
-    /// Increases each time the node joins again.
+    /// A number that you increase each time the node joins again. Information about a higher
+    /// incarnation replaces information about a lower one.
     pub incarnation: u64,
-    /// The state in this incarnation.
+    /// The node's state in this incarnation.
     pub state: MemberState,
 }
 
-/// The members of the cluster, as far as one node knows them.
+/// One node's list of the cluster's members and their states.
 ///
-/// Nodes exchange their views, for example by gossip with `foca`. Views [merge](Self::merge) to the
-/// same result in any order. Whether a member currently responds is not part of the view: each node
-/// decides that with its own failure detector.
+/// Nodes learn about membership changes by exchanging their views, for example through gossip with
+/// `foca`. You can [merge](Self::merge) views in any order, and get the same result. A view does
+/// not say whether a member is currently responding; each node decides that with its own failure
+/// detector.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -79,8 +84,8 @@ impl<N: Ord + Clone> View<N> {
 
     /// Sets the state of a node and returns whether the view changed.
     ///
-    /// A state that is not later than the known one is ignored: a higher incarnation is later, and
-    /// within an incarnation, a higher [`MemberState`].
+    /// The call is ignored unless it is newer than what the view already knows: it must have a
+    /// higher incarnation, or the same incarnation and a later [`MemberState`].
     pub fn set(&mut self, node: N, incarnation: u64, state: MemberState) -> bool {
         match self.members.binary_search_by(|member| member.node.cmp(&node)) {
             Err(at) => self.members.insert(at, Member { node, incarnation, state }),
@@ -95,7 +100,8 @@ impl<N: Ord + Clone> View<N> {
         true
     }
 
-    /// Adopts everything that is later in `other` and returns whether the view changed.
+    /// Merges `other` into this view, keeping the newer entry for each node. Returns whether this
+    /// view changed.
     pub fn merge(&mut self, other: &Self) -> bool {
         let merged = Self::from_members([&*self.members, &*other.members].concat());
         let changed = merged != *self;
@@ -103,16 +109,17 @@ impl<N: Ord + Clone> View<N> {
         changed
     }
 
-    /// Returns a hash of all members and their states, to send with each request.
+    /// Returns a hash of all members and their states. Send it with each request, so that the
+    /// replica can detect an outdated view.
     ///
-    /// A coordinator with a stale view asks the wrong replicas: its reads miss writes, and other
-    /// reads miss its writes. So a replica rejects a request whose version differs from its own.
-    /// Both nodes then [merge](Self::merge) each other's views, and the coordinator makes a new
-    /// plan.
+    /// A coordinator with an outdated view uses the wrong replicas, so its reads miss writes, and
+    /// other nodes' reads miss its writes. A replica should therefore reject any request whose
+    /// version differs from its own. The two nodes then [merge](Self::merge) each other's views,
+    /// and the coordinator tries again with a new [`ReplicaPlan`](crate::ReplicaPlan).
     ///
-    /// Versions have no order, because each of two views can know a change that the other lacks.
-    /// They depend on the `Display` output of the nodes, and not on the platform. The call takes
-    /// O(members), so keep the result.
+    /// Compare versions only for equality. They have no order, because each of two views can know
+    /// about a change that the other lacks. The hash is computed from the nodes' `Display` output,
+    /// and is the same on every platform. Computing it takes O(members) time, so cache the result.
     pub fn version(&self) -> u64
     where
         N: fmt::Display,
@@ -127,7 +134,7 @@ impl<N: Ord + Clone> View<N> {
         hasher.finish()
     }
 
-    /// Returns the state of a node.
+    /// Returns the state of a node, or `None` if the view does not know the node.
     pub fn state(&self, node: &N) -> Option<MemberState> {
         let at = self.members.binary_search_by(|member| member.node.cmp(node)).ok()?;
         Some(self.members[at].state)

@@ -7,17 +7,20 @@ use voussoir_core::{Clock, duration};
 
 use crate::{ConfigError, HlcTime};
 
-/// A hybrid logical clock (HLC): its timestamps always increase, stay close to the wall clock, and
-/// are later than every remote timestamp it has observed.
+/// A hybrid logical clock (HLC), which provides timestamps for ordering writes across nodes.
 ///
-/// [`tick`](Self::tick) returns a timestamp, and [`observe`](Self::observe) returns one that is
-/// later than a given time. **[`check`](Self::check) the timestamp of everything that you receive
-/// before you store it.** Otherwise, one wrong clock makes values that no other node can overwrite.
+/// Wall clocks differ between nodes and can jump backward, so a later write could get an earlier
+/// time. An HLC stays close to the wall clock, but its timestamps always increase, and are later
+/// than every remote timestamp that it has observed. Call [`tick`](Self::tick) to get a timestamp,
+/// or [`observe`](Self::observe) to get a timestamp that is later than one you have received.
 ///
-/// Use one clock per process. Clones share their timestamps. To continue after a restart, `observe`
-/// the newest stored time.
+/// **Whenever you receive data, [`check`](Self::check) its timestamp before you store it.**
+/// Otherwise, one node whose clock is far ahead can write values that no other node can overwrite.
 ///
-/// Each timestamp is the current millisecond of the wall clock, or the last timestamp plus one if
+/// Use one clock per process; clones share their state. After a restart, `observe` the newest
+/// timestamp that you have stored, so that the clock continues from there.
+///
+/// Each timestamp is the wall clock's current millisecond, or the previous timestamp plus one if
 /// that is later (Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical physical clocks", 2014).
 ///
 /// ```
@@ -54,13 +57,14 @@ impl Hlc {
     ///
     /// # Errors
     ///
-    /// Returns [`HlcError::ClockBehind`] if the wall clock was set back too far, and
-    /// [`HlcError::Exhausted`] if there is no timestamp left before `max_drift`.
+    /// Returns [`HlcError::ClockBehind`] if the wall clock was set back too far, or
+    /// [`HlcError::Exhausted`] if the next timestamp would be more than
+    /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock.
     pub fn tick(&self) -> Result<HlcTime, HlcError> {
         self.observe(HlcTime::ZERO)
     }
 
-    /// Returns a timestamp that is later than `remote`.
+    /// Advances the clock past `remote`, and returns a new timestamp that is later than `remote`.
     ///
     /// # Errors
     ///
@@ -85,13 +89,14 @@ impl Hlc {
         Ok(next)
     }
 
-    /// Checks that a received time is not in the future. Does not change the clock.
+    /// Checks that a timestamp from another node is not too far in the future. This does not change
+    /// the clock.
     ///
     /// # Errors
     ///
-    /// Returns [`HlcError::DriftExceeded`] if every later timestamp would be more than
-    /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. Reject the data that came with
-    /// it.
+    /// Returns [`HlcError::DriftExceeded`] if overwriting `remote` would take a timestamp that is
+    /// more than [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. In that case, reject
+    /// the data that came with `remote`.
     pub fn check(&self, remote: HlcTime) -> Result<(), HlcError> {
         self.check_against(self.wall(), remote)
     }
@@ -112,7 +117,7 @@ impl Hlc {
     }
 }
 
-/// The options of an [`Hlc`].
+/// A builder for an [`Hlc`].
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -157,12 +162,12 @@ impl HlcBuilder {
     }
 }
 
-/// A hybrid logical clock has no timestamp to return.
+/// The reason why an [`Hlc`] rejected a remote timestamp, or could not provide a new timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum HlcError {
-    /// A remote timestamp is too far ahead of the wall clock. Reject the data that came with it,
-    /// too.
+    /// A remote timestamp is too far ahead of this node's wall clock. Reject the data that came
+    /// with it.
     #[error(
         "remote time {remote} is {} ahead of the wall clock: expected at most the max_drift of {}",
         duration::text(*ahead),
@@ -171,21 +176,21 @@ pub enum HlcError {
     DriftExceeded {
         /// The remote timestamp.
         remote: HlcTime,
-        /// How far the first timestamp after it would be ahead.
+        /// How far ahead of the wall clock the first timestamp after `remote` would be.
         ahead: Duration,
-        /// How far it may be ahead.
+        /// The clock's `max_drift`, which is how far ahead a timestamp may be.
         max: Duration,
     },
-    /// The wall clock was set back by more than `max_drift`, so other nodes would reject the next
-    /// timestamp. Wait for the wall clock, or build a new clock and take a new
-    /// [`ActorId`](crate::ActorId).
+    /// The wall clock was set back, and is now more than `max_drift` behind the last timestamp, so
+    /// other nodes would reject the next timestamp. Either wait for the wall clock to catch up, or
+    /// build a new `Hlc` and switch to a new [`ActorId`](crate::ActorId).
     #[error("wall clock is {} behind the last timestamp: wait, or restart", duration::text(*by))]
     ClockBehind {
         /// The difference between the wall clock and the last timestamp.
         by: Duration,
     },
-    /// The clock has followed a remote clock up to `max_drift`, and has used all timestamps of that
-    /// millisecond. Retry after 1 ms.
+    /// The clock is already `max_drift` ahead of the wall clock, because it observed a remote
+    /// timestamp, and it has used up all the timestamps of that millisecond. Retry after 1 ms.
     #[error("no timestamps left within max_drift of the wall clock: retry in 1ms")]
     Exhausted,
 }

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
-/// The response of a node to a [`TombstoneSweep`](crate::TombstoneSweep): what it has for the key
-/// of a tombstone.
+/// A node's response to a [`TombstoneSweep`](crate::TombstoneSweep), which says what the node has
+/// stored for a tombstone's key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(::serde::Serialize, ::serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -12,19 +12,22 @@ pub enum TombstoneStatus {
     /// The node has exactly this tombstone.
     #[non_exhaustive]
     Stored {
-        /// For how long the node has had it.
+        /// How long the node has had the tombstone.
         age: Duration,
     },
-    /// The node has another version: it has missed the deletion, or the key was written again.
+    /// The node has a different version of the key, either because it missed the deletion or
+    /// because the key was written again.
     Different,
 }
 
 impl TombstoneStatus {
-    /// Compares a tombstone with the version that this node has `stored` for the key.
+    /// Determines this node's status by comparing `tombstone` with what the node has `stored` for
+    /// the key.
     ///
-    /// The duration is the time since that version last changed **on this node**, which can be long
-    /// after the deletion. Store the time of the change with the key, and keep it if a merge
-    /// changes nothing.
+    /// `stored` is `None` if the node does not have the key. Otherwise, it holds the node's
+    /// version, and the time since that version last changed **on this node**. Do not use the time
+    /// since the deletion, which may have reached this node much later. Instead, record the time of
+    /// the last change with each key, and leave it as it is when a merge changes nothing.
     pub fn new<S: PartialEq>(tombstone: &S, stored: Option<(&S, Duration)>) -> Self {
         match stored {
             None => Self::Absent,

@@ -7,13 +7,13 @@ use super::TombstoneStatus;
 /// continues.
 const MAX_REMOVALS: u8 = 8;
 
-/// Coordinates the removal of a batch of tombstones from all nodes.
-/// [`TombstoneGc`](crate::TombstoneGc) has an example.
+/// A state machine that removes a batch of tombstones from all nodes. See
+/// [`TombstoneGc`](crate::TombstoneGc) for an example.
 ///
-/// For each [`next_round`](Self::next_round), send the round and the
-/// [`tombstones`](Self::tombstones) to all nodes, and report their responses with
-/// [`on_reply`](Self::on_reply). Give each request a timeout. A sweep has at most 9 rounds, and
-/// usually 3.
+/// Call [`next_round`](Self::next_round) until it returns `None`. In each round, send the
+/// [`SweepRound`] and the [`tombstones`](Self::tombstones) to all nodes, and report their responses
+/// with [`on_reply`](Self::on_reply). Give each request a timeout, and do not report anything for a
+/// node that fails to respond. A sweep usually takes 3 rounds, and at most 9.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[must_use = "a sweep removes nothing unless its rounds are carried out"]
 pub struct TombstoneSweep<N, T> {
@@ -34,15 +34,18 @@ pub struct TombstoneSweep<N, T> {
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum SweepRound {
-    /// Report the status, and change nothing.
+    /// The node reports each tombstone's status, and changes nothing.
     Ask,
-    /// Report the status, and then remove the key if [`removes`](Self::removes) says so.
+    /// The node reports each tombstone's status, and then removes the key if
+    /// [`removes`](Self::removes) returns `true`.
     Remove,
 }
 
 impl SweepRound {
-    /// Returns whether a node with this status must remove the key. No write of the key may come
-    /// between reading the status and the removal.
+    /// Returns whether a node that has this `status` for a key must remove the key in this round.
+    ///
+    /// Read the status and remove the key atomically, for example under the key's lock. Otherwise,
+    /// you could remove a value that was written in between.
     pub const fn removes(self, status: TombstoneStatus) -> bool {
         matches!(self, Self::Remove) && status.is_stored()
     }
@@ -80,13 +83,13 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
         Some(if is_asking { SweepRound::Ask } else { SweepRound::Remove })
     }
 
-    /// Returns the tombstones of the current round.
+    /// Returns the tombstones to send in the current round. The list shrinks as the sweep goes on.
     pub fn tombstones(&self) -> &[T] {
         &self.tombstones
     }
 
-    /// Reports the response of a node in the current round: one status for each of the
-    /// [`tombstones`](Self::tombstones), in their order. A response of a different length is
+    /// Reports a node's response in the current round. `statuses` must have one entry for each of
+    /// the [`tombstones`](Self::tombstones), in the same order. A response of any other length is
     /// ignored.
     pub fn on_reply(&mut self, node: &N, statuses: &[TombstoneStatus]) {
         if statuses.len() != self.tombstones.len() || !self.silent.remove(node) {
@@ -103,8 +106,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
         }
     }
 
-    /// Iterates over the nodes that have not responded in the last round. Log them after the sweep,
-    /// because no tombstone is removed until they respond.
+    /// Iterates over the nodes that did not respond in the latest round. Log them after the sweep,
+    /// because later sweeps cannot remove any tombstones until these nodes respond.
     pub fn silent(&self) -> impl ExactSizeIterator<Item = &N> {
         self.silent.iter()
     }
