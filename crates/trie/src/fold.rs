@@ -1,10 +1,11 @@
 use folder::Folder;
 
-/// The options of case folding and Unicode normalization, which ignore differences in case,
-/// accents, width, and more.
+/// The differences between strings that an index ignores, such as case, accents, and character
+/// width.
 ///
-/// An index matches and sorts strings by their folded key, and shows them as they were added. It
-/// folds queries the same way. For text that users type, use [`Fold::ALL`].
+/// *Folding* turns a string into a normalized *key*, using case folding and Unicode normalization.
+/// An index folds both its strings and your queries, and matches and sorts by the keys. Hits can
+/// still be displayed as they were added. For text that users type, use [`Fold::ALL`].
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -34,20 +35,21 @@ use folder::Folder;
 #[non_exhaustive]
 #[allow(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Fold {
-    /// Treat `É` as `é`, and `ß` as `ss`: Unicode's full case folding.
+    /// Treat `É` as `é`, and `ß` as `ss` (Unicode's full case folding).
     pub case: bool,
     /// Treat `é`, `ø`, and `æ` as `e`, `o`, and `ae`, and ignore the optional vowel marks of Arabic
     /// and Hebrew.
     pub diacritics: bool,
-    /// Treat `Ａ`, `ﬁ`, and `①` as `A`, `fi`, and `1`: Unicode's compatibility forms.
+    /// Treat `Ａ`, `ﬁ`, and `①` as `A`, `fi`, and `1` (Unicode's compatibility forms).
     pub width: bool,
-    /// Treat the forms of a letter or digit as one: katakana and hiragana, Persian and Arabic yeh,
-    /// the final letters of Hebrew, and the digits of all scripts.
+    /// Treat different forms of the same letter or digit as equal: katakana and hiragana, Persian
+    /// and Arabic yeh, the final and regular forms of Hebrew letters, and the digits of all
+    /// scripts.
     pub variants: bool,
     /// Treat `’`, `«`, and `–` as `'`, `"`, and `-`, and ignore `™`, `®`, `©`, `¿`, and `¡`.
     pub punctuation: bool,
     /// Ignore soft hyphens, joiners, direction marks, variation selectors, and Unicode's other
-    /// default-ignorable characters, and the tatweel that stretches Arabic words.
+    /// default-ignorable characters, as well as the tatweel, which stretches Arabic words.
     pub invisible: bool,
 }
 
@@ -56,7 +58,8 @@ impl Fold {
     pub const NONE: Self = Self::from_bits(0);
     /// Ignores case.
     pub const CASE: Self = Self { case: true, ..Self::NONE };
-    /// Ignores all differences that the fields name.
+    /// Enables every option: case, diacritics, width, variants, punctuation, and invisible
+    /// characters.
     pub const ALL: Self = Self::from_bits(u8::MAX);
 
     /// Returns the folded key of `text`. Folding a key again does not change it.

@@ -4,11 +4,12 @@ pub(crate) mod decay;
 
 use std::fmt::Debug;
 
-/// The type of the weights of an index: `u64` for counts, or
-/// [`DecayedWeight`](crate::DecayedWeight) for scores that decay.
+/// The type of the weights by which an index ranks its strings: either `u64` for plain counts, or
+/// [`DecayedWeight`](crate::DecayedWeight) for scores that fade over time.
 ///
-/// The compiler infers it from the weights that you add. Sums and boosts use the arithmetic of the
-/// type, and an index cannot contain both types. You cannot implement this trait.
+/// The compiler infers the type from the weights that you add, and one index cannot mix the two.
+/// Increasing or boosting a weight works on the count or the score, respectively. This trait is
+/// sealed, so you cannot implement it.
 #[diagnostic::on_unimplemented(note = "a weight is a `u64` or a `DecayedWeight`")]
 pub trait Weight: Arithmetic + Copy + Ord + Debug + Send + Sync + 'static {}
 

@@ -9,12 +9,15 @@ use super::change::{Change, Value};
 use crate::error::SwapError;
 use crate::weight::Weight;
 
-/// The moment at which the build of a new index began. It records the changes to a
-/// [`Suggester`](crate::Suggester) since then, so that [`swap`](crate::Suggester::swap) can apply
-/// them to that index.
+/// A record of the changes made to a [`Suggester`](crate::Suggester) while you build a new index.
 ///
-/// It keeps one record for each changed string, however often the string changes: its length and at
-/// most 120 bytes. Dropping the checkpoint and its clones frees them, and ends the recording.
+/// You get a checkpoint from [`checkpoint`](crate::Suggester::checkpoint) or
+/// [`compact`](crate::Suggester::compact). Pass it to [`swap`](crate::Suggester::swap), which
+/// applies the recorded changes to the new index, so that none are lost.
+///
+/// A checkpoint keeps one record for each changed string, however often that string changes. Each
+/// record takes the string's length plus at most 120 bytes. Dropping the checkpoint and all its
+/// clones stops the recording and frees the records.
 #[derive(Clone)]
 #[must_use = "pass it to `swap`; dropping it ends the recording of changes"]
 pub struct Checkpoint<W = u64> {

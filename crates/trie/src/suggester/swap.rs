@@ -7,14 +7,15 @@ use crate::index::Index;
 use crate::weight::Weight;
 
 impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
-    /// Builds one index from the current index and its changes. Returns it with a checkpoint, as
-    /// [`swap`](Self::swap) takes them.
+    /// Builds a new index that combines the current index with all the changes made to it. To start
+    /// using the new index, pass it to [`swap`](Self::swap) along with the returned checkpoint.
     ///
-    /// Takes as long as a build from sorted strings. Readers and writers do not wait for it.
+    /// This call takes as long as building an index from sorted strings, but does not block readers
+    /// or writers.
     ///
     /// # Errors
     ///
-    /// Returns [`BuildError::TooLarge`] if the index would be too large.
+    /// Returns [`BuildError::TooLarge`] if the new index would be too large.
     #[allow(clippy::type_complexity, reason = "an alias would hide the types from the reader")]
     pub fn compact(&self) -> Result<(Index<Vec<u8>, W>, Checkpoint<W>), BuildError> {
         let mut journals = self.shared.journals.lock();
@@ -25,17 +26,18 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         Ok((reader.compact()?, checkpoint))
     }
 
-    /// Starts recording changes, so that they survive the [`swap`](Self::swap) to an index from
-    /// elsewhere.
+    /// Starts recording changes, so that they are not lost when you [`swap`](Self::swap) in an
+    /// index that you build yourself, for example from your database.
     ///
-    /// Call it at the moment when you take the snapshot of your data. An [increase](Self::increase)
-    /// that follows the checkpoint and is also in the snapshot counts twice.
+    /// Call this at the moment when you take the snapshot of your data. If an
+    /// [increase](Self::increase) happens after the checkpoint but is also included in your
+    /// snapshot, it is counted twice.
     pub fn checkpoint(&self) -> Checkpoint<W> {
         self.shared.journals.lock().start()
     }
 
-    /// Replaces the index, and applies the changes since `checkpoint` to the new one. Readers see
-    /// either the old or the new index.
+    /// Replaces the suggester's index, after applying the changes made since `checkpoint` to the
+    /// new index. The swap is atomic: each reader sees either the old index or the new index.
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_trie as trie; }
@@ -55,25 +57,26 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
-    /// | Call since the checkpoint | Effect on the new index |
+    /// | Call made since the checkpoint | Effect on the new index |
     /// |---|---|
     /// | [`remove`](Self::remove) | removes the string, even if the old index did not have it |
-    /// | [`increase`](Self::increase) | adds to the weight that the new index has |
-    /// | [`upsert`](Self::upsert) | sets the weight, and keeps the payload that the new index has |
-    /// | [`upsert_with_payload`](Self::upsert_with_payload) | sets both |
-    /// | [`update`](Self::update), [`update_with_payload`](Self::update_with_payload) | that of an upsert or a removal with the result; the closure does not run again |
+    /// | [`increase`](Self::increase) | adds to the string's weight in the new index |
+    /// | [`upsert`](Self::upsert) | sets the weight, and keeps the payload from the new index |
+    /// | [`upsert_with_payload`](Self::upsert_with_payload) | sets both the weight and the payload |
+    /// | [`update`](Self::update), [`update_with_payload`](Self::update_with_payload) | upserts or removes the string, using the result that the closure returned at the time; the closure does not run again |
     ///
-    /// You can [compact](Self::compact) while another index is being built. To discard all changes,
-    /// pass a new checkpoint.
+    /// To discard all changes instead, pass a checkpoint that you have only just created. It is
+    /// safe to [compact](Self::compact) while you are building another index.
     ///
-    /// Complexity: O(strings that changed since the checkpoint). Writers wait for that long.
+    /// The swap takes time proportional to the number of strings that have changed since the
+    /// checkpoint. Writers wait until it is done.
     ///
     /// # Errors
     ///
-    /// Returns [`SwapError::FoldMismatch`] if the index folds differently,
-    /// [`SwapError::ForeignCheckpoint`] if the checkpoint is from another suggester, and
-    /// [`SwapError::StaleCompaction`] if a compacted index would undo the swap to an index from
-    /// elsewhere.
+    /// * [`SwapError::FoldMismatch`] if the new index has a different [`Fold`](crate::Fold).
+    /// * [`SwapError::ForeignCheckpoint`] if the checkpoint came from another suggester.
+    /// * [`SwapError::StaleCompaction`] if the index came from `compact`, and you have swapped in
+    ///   an index of your own since that compaction began.
     pub fn swap<C: Into<B>>(
         &self,
         index: Index<C, W>,
