@@ -1,7 +1,8 @@
 //! Human-readable durations: `"250ms"`, `"1.5s"`, `"1m30s"`, `"1 day"`.
 //!
-//! All limits, configurations, and messages of voussoir use this format. With the feature `serde`,
-//! you can use the module in your own types: `#[serde(with = "voussoir::duration")]`.
+//! voussoir uses this format in all its limits, configuration files, and messages. With the `serde`
+//! feature, you can use it in your own types too, by marking a `Duration` field with
+//! `#[serde(with = "voussoir::duration")]`.
 //!
 //! ```
 //! use std::time::Duration;
@@ -38,16 +39,18 @@ const UNIT: &str = "a unit: ns, us, ms, s, m or min, h, d, or their names";
 const UNIT_ORDER: &str = "each unit once and larger units first, as in 1h30m";
 const MAX_LENGTH: &str = "less than 2^64 seconds";
 
-/// Parses a duration: one or more numbers, each with its unit, larger units first.
+/// Parses a duration made of one or more numbers, each followed by its unit, with larger units
+/// first.
 ///
-/// Numbers may have a fraction, which is rounded down to nanoseconds. Spaces are allowed between
-/// numbers and units. The units are `ns`, `us` (`µs`), `ms`, `s`, `m` (`min`), `h`, `d`, and their
-/// English names. A day has 24 hours.
+/// The units are `ns`, `us` (or `µs`), `ms`, `s`, `m` (or `min`), `h`, and `d`, or their English
+/// names, such as `seconds`. A day has 24 hours. Spaces are allowed between numbers and units. A
+/// number may have a fractional part, which is rounded down to whole nanoseconds.
 ///
 /// # Errors
 ///
-/// Returns the column (in characters, starting at 1) and the problem. A number without a unit is an
-/// error, because one reader would assume seconds and another milliseconds.
+/// Returns an error that describes the problem and gives its column, counted in characters from 1.
+/// A number without a unit is an error, because some readers would assume seconds and others
+/// milliseconds.
 pub fn parse(text: &str) -> Result<Duration, ConfigError> {
     let mut reader = Reader { text, at: 0 };
     let mut total = Duration::ZERO;
@@ -78,8 +81,8 @@ pub fn parse(text: &str) -> Result<Duration, ConfigError> {
     }
 }
 
-/// Returns a value that prints `duration` in the format of [`parse`], without loss: `1h30m`,
-/// `1s500ms`, `0s`.
+/// Formats `duration` so that [`parse`] can read it back exactly, for example as `1h30m`,
+/// `1s500ms`, or `0s`.
 pub fn text(duration: Duration) -> impl fmt::Display {
     Text(duration)
 }

@@ -3,13 +3,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::duration;
 
-/// A point in time, as nanoseconds since the origin of the [`Clock`](crate::Clock) that was read.
+/// A point in time, stored as nanoseconds since a [`Clock`](crate::Clock)'s origin.
 ///
-/// It fits into one atomic `u64` and covers 584 years. All operations saturate, so a clock that
-/// goes backward never causes a panic or an overflow.
+/// A `Nanos` fits in one atomic `u64` and covers 584 years. All operations saturate, so a clock
+/// that goes backward never causes a panic or an overflow.
 ///
-/// Only compare times of clocks with the same origin. `Clock::system` and `Clock::wall` have
-/// different ones.
+/// Only compare times from clocks with the same origin. In particular, do not compare a time from
+/// `Clock::system` with a time from `Clock::wall`.
 ///
 /// ```
 /// use std::time::Duration;
@@ -36,19 +36,19 @@ impl Nanos {
         Self(nanos)
     }
 
-    /// Creates the time `millis` milliseconds after the origin, at most [`Nanos::MAX`].
+    /// Creates the time `millis` milliseconds after the origin, saturating at [`Nanos::MAX`].
     #[inline]
     pub const fn from_millis(millis: u64) -> Self {
         Self(millis.saturating_mul(1_000_000))
     }
 
-    /// Creates the time `secs` seconds after the origin, at most [`Nanos::MAX`].
+    /// Creates the time `secs` seconds after the origin, saturating at [`Nanos::MAX`].
     #[inline]
     pub const fn from_secs(secs: u64) -> Self {
         Self(secs.saturating_mul(1_000_000_000))
     }
 
-    /// Creates the time `since_origin` after the origin, at most [`Nanos::MAX`].
+    /// Creates a time from its distance to the origin, saturating at [`Nanos::MAX`].
     #[inline]
     pub const fn from_duration(since_origin: Duration) -> Self {
         // `Duration::as_nanos` computes in 128 bits, which takes as long as a limiter's decision.
@@ -56,8 +56,9 @@ impl Nanos {
         Self(whole.saturating_add(since_origin.subsec_nanos() as u64))
     }
 
-    /// Converts a time of day to the time that [`Clock::wall`](crate::Clock::wall) shows then.
-    /// Times before 1970 become [`Nanos::ZERO`], and times after 2554 become [`Nanos::MAX`].
+    /// Converts a `SystemTime` to the corresponding time on [`Clock::wall`](crate::Clock::wall).
+    /// Times before 1970 become [`Nanos::ZERO`], and times after the year 2554 become
+    /// [`Nanos::MAX`].
     ///
     /// ```
     /// # mod voussoir { pub use voussoir_core as time; }
@@ -74,8 +75,8 @@ impl Nanos {
         Self::from_duration(time.duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 
-    /// Converts a time of [`Clock::wall`](crate::Clock::wall) to the time of day. For a time of
-    /// `Clock::system`, the result has no meaning.
+    /// Converts a time from [`Clock::wall`](crate::Clock::wall) to a `SystemTime`. For a time from
+    /// `Clock::system`, the result is meaningless.
     pub fn to_system_time(self) -> SystemTime {
         UNIX_EPOCH + self.as_duration()
     }
@@ -92,21 +93,21 @@ impl Nanos {
         Duration::from_nanos(self.0)
     }
 
-    /// Returns the time `later` after this one, at most [`Nanos::MAX`].
+    /// Adds a duration to this time, saturating at [`Nanos::MAX`].
     #[inline]
     #[must_use]
     pub const fn saturating_add(self, later: Duration) -> Self {
         Self(self.0.saturating_add(Self::from_duration(later).0))
     }
 
-    /// Returns the time `earlier` before this one, at least [`Nanos::ZERO`].
+    /// Subtracts a duration from this time, saturating at [`Nanos::ZERO`].
     #[inline]
     #[must_use]
     pub const fn saturating_sub(self, earlier: Duration) -> Self {
         Self(self.0.saturating_sub(Self::from_duration(earlier).0))
     }
 
-    /// Returns the time from `earlier` to this one, or zero if `earlier` is later.
+    /// Returns the duration from `earlier` to this time, or zero if `earlier` is actually later.
     #[inline]
     pub const fn saturating_duration_since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))

@@ -63,7 +63,7 @@ impl FromStr for Backoff {
     }
 }
 
-/// Writes the string that [`FromStr`] reads.
+/// Formats the backoff in the syntax that [`FromStr`] parses.
 impl fmt::Display for Backoff {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.curve {

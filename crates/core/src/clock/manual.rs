@@ -17,11 +17,9 @@ const YIELDS_PER_STEP: u32 = 128;
 
 /// A mock clock that you advance manually, for tests and simulations.
 ///
-/// All clones show the same time, and so does each [`Clock`](crate::Clock) that was created from
-/// one of them. The clock starts at 0, which counts as midnight UTC.
-///
-/// Pass it to any builder with `.clock(&manual)`. A task that sleeps waits until you move the
-/// clock. To test async retries without doing so, use [`auto_advance`](Self::auto_advance).
+/// Pass it to any builder with `.clock(&manual)`. A task that sleeps on this clock waits until you
+/// move the time forward. If you would rather have delays pass by themselves, for example to test
+/// async retries, use [`auto_advance`](Self::auto_advance).
 ///
 /// ```
 /// use std::time::Duration;
@@ -41,6 +39,9 @@ const YIELDS_PER_STEP: u32 = 128;
 /// assert_eq!(task.await?, Nanos::from_secs(60));
 /// # Ok(()) }
 /// ```
+///
+/// The clock starts at 0, which counts as midnight UTC. All its clones show the same time, and so
+/// does every [`Clock`](crate::Clock) that you create from it.
 #[doc(alias = "MockClock", alias = "FakeClock")]
 #[derive(Clone, Default)]
 pub struct ManualClock(Arc<Mutex<State>>);
@@ -65,18 +66,11 @@ impl ManualClock {
         Self::default()
     }
 
-    /// Creates a clock that also moves by itself while a task sleeps, so that delays take no real
+    /// Creates a clock that jumps ahead by itself when a task sleeps, so that delays take no real
     /// time.
     ///
-    /// The delay before a retry, the wait for a rate limit, and
-    /// [`Clock::sleep`](crate::Clock::sleep) advance the clock. Concurrent sleeps end in the order
-    /// of their end times. The clock cannot see whether a task on another thread is still running,
-    /// so use a runtime with one thread if you assert exact times.
-    ///
-    /// Timeouts do not advance it. So unlike tokio's paused time, it lets a call wait for real I/O
-    /// without timing out. That holds only while no other task sleeps on this clock: the retry
-    /// delay or the rate limit of a concurrent call advances it for all. To cause a timeout, let
-    /// the work sleep on this clock, or call [`advance`](Self::advance).
+    /// The clock advances for the delay before a retry, for a wait for a rate limit, and for
+    /// [`Clock::sleep`](crate::Clock::sleep):
     ///
     /// ```
     /// use std::time::Duration;
@@ -89,6 +83,16 @@ impl ManualClock {
     /// assert_eq!(clock.now(), Nanos::from_secs(3600));
     /// # }
     /// ```
+    ///
+    /// Concurrent sleeps finish in the order of their end times. The clock cannot tell whether a
+    /// task on another thread is still running, so use a single-threaded runtime if you assert
+    /// exact times.
+    ///
+    /// Timeouts do not advance the clock. Unlike with tokio's paused time, a call can therefore
+    /// wait for real I/O without timing out, but only as long as no other task sleeps on this
+    /// clock: if a concurrent call waits for a retry or a rate limit, the time advances for
+    /// everyone. To trigger a timeout on purpose, make the work sleep on this clock, or call
+    /// [`advance`](Self::advance).
     pub fn auto_advance() -> Self {
         Self(Arc::new(Mutex::new(State { is_auto_advancing: true, ..State::default() })))
     }
@@ -106,7 +110,8 @@ impl ManualClock {
 
     /// Sets the time, and wakes the tasks whose sleep has ended.
     ///
-    /// The time can go backward, as that of a faulty clock does. Each sleep keeps its end.
+    /// You can set the time back to simulate a faulty clock. A sleep that has already begun keeps
+    /// its original end time.
     pub fn set(&self, now: Nanos) {
         self.change(|_| now);
     }

@@ -8,7 +8,7 @@ use serde_core::ser::Serializer;
 ///
 /// # Errors
 ///
-/// Returns the errors of the serializer.
+/// Returns any error from the serializer.
 pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(&super::text(*duration))
 }
@@ -17,7 +17,7 @@ pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S:
 ///
 /// # Errors
 ///
-/// Returns the errors of [`parse`](super::parse). A number without a unit is an error.
+/// Returns the same errors as [`parse`](super::parse). A number without a unit is an error.
 pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     struct Text;
 
@@ -36,7 +36,8 @@ pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duratio
     deserializer.deserialize_str(Text)
 }
 
-/// Like [`duration`](super), but rejects `0s`: `#[serde(with = "voussoir::duration::positive")]`.
+/// Serde support for a duration that must not be zero:
+/// `#[serde(with = "voussoir::duration::positive")]`.
 pub mod positive {
     use std::time::Duration;
 
@@ -48,7 +49,8 @@ pub mod positive {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`parse`](crate::duration::parse), and an error for `0s`.
+    /// Returns the same errors as [`parse`](crate::duration::parse), and an error if the duration
+    /// is zero.
     pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
         match super::deserialize(deserializer)? {
             Duration::ZERO => Err(D::Error::custom("invalid duration 0s: expected more than 0s")),
@@ -57,7 +59,7 @@ pub mod positive {
     }
 }
 
-/// Like [`duration`](super), for an `Option`:
+/// Serde support for an `Option<Duration>`:
 /// `#[serde(default, with = "voussoir::duration::optional")]`.
 pub mod optional {
     use std::time::Duration;
@@ -71,7 +73,7 @@ pub mod optional {
     ///
     /// # Errors
     ///
-    /// Returns the errors of the serializer.
+    /// Returns any error from the serializer.
     pub fn serialize<S: Serializer>(
         duration: &Option<Duration>,
         serializer: S,
@@ -83,7 +85,7 @@ pub mod optional {
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`parse`](crate::duration::parse).
+    /// Returns the same errors as [`parse`](crate::duration::parse).
     pub fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<Option<Duration>, D::Error> {
