@@ -1,12 +1,12 @@
-//! Adapters that turn [`BreakerEvent`](crate::BreakerEvent)s into logs and metrics.
+//! Ready-made observers that turn [`BreakerEvent`](crate::BreakerEvent)s into logs and metrics.
 //!
-//! Pass them to the `observer` method of a builder. They take a name, such as `"payments"`, which
-//! becomes a field or a label.
+//! Pass them to a builder's `observer` method. Each takes a name, such as `"payments"`, which
+//! appears as a field in the logs or as a label on the metrics.
 //!
-//! | For a policy, a breaker, or a bulkhead | For a [registry](crate::PolicyRegistryBuilder::observer) | Feature | Result |
+//! | For a policy, a breaker, or a bulkhead | For a [registry](crate::PolicyRegistryBuilder::observer) | Needs | Records |
 //! |---|---|---|---|
-//! | `tracing` | `tracing_by_name` | `tracing` | events with the target `voussoir::breaker` |
-//! | `metrics` | `metrics_by_name` | `metrics` | counters, the state of breakers, and the latency of calls |
+//! | `tracing` | `tracing_by_name` | the `tracing` feature | log events with the target `voussoir::breaker` |
+//! | `metrics` | `metrics_by_name` | the `metrics` feature | counters, breaker states, and call latencies |
 
 #[cfg(feature = "metrics")]
 mod metrics;

@@ -13,9 +13,10 @@ pub enum BreakerState {
     Closed,
     /// All calls are rejected until the open time has passed.
     Open,
-    /// A few probes test whether the service is back.
+    /// A few trial calls (probes) pass, to test whether the service is back.
     HalfOpen,
-    /// All calls are rejected until you call [`reset`](crate::CircuitBreaker::reset).
+    /// You called [`isolate`](crate::CircuitBreaker::isolate), so all calls are rejected until you
+    /// call [`reset`](crate::CircuitBreaker::reset).
     Isolated,
 }
 
@@ -37,28 +38,30 @@ impl fmt::Display for BreakerState {
     }
 }
 
-/// The state and the counts of a circuit breaker. To count rejected calls, use an observer.
+/// A snapshot of a circuit breaker's state and counts. It does not include rejected calls; to count
+/// those, use an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 pub struct BreakerStats {
     /// The current state.
     pub state: BreakerState,
-    /// The number of calls in the window, for
-    /// [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate). Canceled calls do not count.
-    /// The window starts again when the breaker closes.
+    /// The number of calls in the window from which the
+    /// [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate) is computed. Canceled calls do
+    /// not count, and the window is cleared when the breaker closes.
     pub calls: u64,
-    /// The number of failed calls among them.
+    /// The number of calls in the window that failed.
     pub failures: u64,
-    /// The number of consecutive calls that failed, timed out, or were canceled, for the [default
-    /// rule](crate::CircuitBreaker#states). It starts again with the first probe after each open
-    /// time.
+    /// The number of calls in a row that failed, timed out, or were canceled, which is what the
+    /// [default rule](crate::CircuitBreaker#states) looks at. The count restarts with the first
+    /// probe each time the breaker becomes half-open.
     pub calls_without_success: u32,
-    /// The time since the first of these calls ended, or zero if there is none.
+    /// The time since the first of the `calls_without_success` ended, or zero if there are none.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub time_without_success: Duration,
-    /// The usual time between two successes, or `None` if no call has ever succeeded. Successes are
-    /// overdue after six such gaps, and at least 1 s.
+    /// The usual time between two successes, or `None` if no call has ever succeeded. The default
+    /// rule opens the breaker only after six times this gap, and at least 1 s, has passed without a
+    /// success.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration::optional"))]
     pub usual_gap: Option<Duration>,
 }

@@ -3,45 +3,48 @@
 use std::fmt;
 use std::time::Duration;
 
-/// The rule that opened a [`CircuitBreaker`](crate::CircuitBreaker), with its evidence.
+/// The rule that opened a [`CircuitBreaker`](crate::CircuitBreaker), and the numbers that triggered
+/// it.
 ///
-/// It is a part of [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). `Display`
-/// prints a line for a log, such as "20 calls without a success in 1.9 s; usual gap 50 ms".
+/// Observers receive it in [`BreakerEvent::StateChanged`](crate::BreakerEvent::StateChanged). Its
+/// `Display` output suits a log line, such as "20 calls without a success in 1.9 s; usual gap
+/// 50 ms".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum OpenReason {
-    /// The default rule: [successes are overdue](crate::CircuitBreaker#states).
+    /// The [default rule](crate::CircuitBreaker#states) opened the breaker, because too much time
+    /// had passed without a success.
     #[non_exhaustive]
     NoSuccess {
         /// The number of consecutive calls that failed, timed out, or were canceled.
         calls: u32,
-        /// The time from the end of the first of them to the end of the last.
+        /// The time from the end of the first of those calls to the end of the last.
         time: Duration,
         /// The usual time between two successes, or `None` if no call has ever succeeded.
         usual_gap: Option<Duration>,
     },
-    /// The threshold [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures)
+    /// The [`consecutive_failures`](crate::CircuitBreakerBuilder::consecutive_failures) threshold
     /// was reached.
     #[non_exhaustive]
     ConsecutiveFailures {
         /// The number of consecutive failures.
         failures: u32,
     },
-    /// The threshold [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate) was reached.
+    /// The [`failure_rate`](crate::CircuitBreakerBuilder::failure_rate) threshold was reached.
     #[non_exhaustive]
     FailureRate {
         /// The number of calls in the window.
         calls: u64,
-        /// The number of failed calls among them.
+        /// The number of calls in the window that failed.
         failures: u64,
     },
-    /// Too many probes failed for the [thresholds](crate::CircuitBreaker#thresholds) of a half-open
-    /// breaker.
+    /// A half-open breaker with a [threshold](crate::CircuitBreaker#thresholds) reopened because
+    /// too many probes failed.
     #[non_exhaustive]
     FailedProbes {
         /// The number of probes that succeeded or failed.
         probes: u64,
-        /// The number of failed probes among them.
+        /// The number of probes that failed.
         failures: u64,
     },
 }

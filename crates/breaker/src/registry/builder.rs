@@ -10,8 +10,9 @@ use crate::policy::builder::PolicyBuilder;
 
 pub(super) type NamedObserver = internal::Observer<dyn Fn(&str, &BreakerEvent) + Send + Sync>;
 
-/// The options of a [`PolicyRegistry`](crate::PolicyRegistry). With the feature `serde`, you can
-/// read them from a configuration file:
+/// A builder for a [`PolicyRegistry`](crate::PolicyRegistry).
+///
+/// With the `serde` feature, you can read a builder from a configuration file:
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_breaker as breaker; }
@@ -51,20 +52,22 @@ impl Default for PolicyRegistryBuilder {
 }
 
 impl PolicyRegistryBuilder {
-    /// Sets how many policies with the default options the registry stores, 10,000 by default.
+    /// Sets how many policies the registry stores, not counting names that have their own options.
+    /// The default is 10,000.
     pub fn max_names(self, max_names: usize) -> Self {
         Self { max_names, ..self }
     }
 
-    /// Gives one name its own options, which replace all default options.
+    /// Gives one name its own options. The name inherits nothing from the default options.
     pub fn name(mut self, name: impl Into<String>, options: PolicyBuilder) -> Self {
         self.names.insert(name.into(), options);
         self
     }
 
-    /// Adds a closure that is called for each event of any policy, with the name of its policy.
+    /// Adds an observer, a closure that receives every event from every policy, along with the
+    /// policy's name.
     ///
-    /// For logs and metrics, pass `tracing_by_name` or `metrics_by_name` of
+    /// For logs and metrics, pass `tracing_by_name` or `metrics_by_name` from
     /// [`observe`](crate::observe).
     pub fn observer(
         mut self,

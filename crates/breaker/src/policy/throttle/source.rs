@@ -7,10 +7,12 @@ use std::sync::Arc;
 use voussoir_core::Clock;
 use voussoir_ratelimit::{Limit, Plan, RateLimit, RateLimiter};
 
-/// A value that [`PolicyBuilder::rate_limit`](crate::PolicyBuilder::rate_limit) accepts: a limit
-/// such as a `TokenBucket`, a [`Plan`], or any [`RateLimit`].
+/// A value that you can pass to [`PolicyBuilder::rate_limit`](crate::PolicyBuilder::rate_limit): a
+/// limit such as a `TokenBucket`, a [`Plan`], or any limiter that implements [`RateLimit`]. Needs
+/// the `ratelimit` feature.
 ///
-/// The compiler infers `Kind`, which only keeps the two implementations apart.
+/// You can ignore `Kind`. The compiler infers it, and it exists only to keep the implementations
+/// for limits and for limiters from overlapping.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is neither a limit nor a limiter",
     note = "pass a limit such as `TokenBucket::per_second(50)`, a `Plan`, or a `RateLimit`"
@@ -96,7 +98,8 @@ mod text {
             // Leaving it out would silently remove the limit.
             let Self::Limits(plan) = self else {
                 return Err(ser::Error::custom(
-                    "cannot write rate_limit or cost_limit: expected limits, got a limiter",
+                    "cannot serialize rate_limit or cost_limit: expected a limit such as \"50/s\", \
+                     got a limiter",
                 ));
             };
 
