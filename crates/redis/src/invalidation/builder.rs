@@ -14,7 +14,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// The options of a [`CacheInvalidator`].
 ///
-/// With the feature `serde`, you can read them from a file. Only the `name` is required:
+/// With the `serde` feature, you can read the options from a file. Only `name` is required:
 ///
 /// ```toml
 /// name = "users"
@@ -47,31 +47,34 @@ impl CacheInvalidator<(), ()> {
 }
 
 impl CacheInvalidatorBuilder {
-    /// Sets how often this node reads the log, and so how long it may serve a removed value. The
-    /// default is 100 ms.
+    /// Sets how often this node polls Redis for removals, and therefore how long it may keep
+    /// serving a value that another node has removed. The default is 100 ms.
     ///
-    /// Each poll is one call to Redis. The node's own removals are sent immediately.
+    /// Each poll is one call to Redis. This node's own removals are sent immediately, without
+    /// waiting for the next poll.
     pub fn poll_interval(self, interval: Duration) -> Self {
         Self { poll_interval: interval, ..self }
     }
 
-    /// Clears the cache whenever this node has been unable to read the log for `time`.
+    /// Clears the cache whenever this node has been unable to read removals from Redis for `time`.
     ///
-    /// While Redis is down, a removed value is then served for at most `time`, at the price of more
-    /// loads and of losing the stale values. By default, the node keeps its values, so a Redis
-    /// outage adds no load to the database.
+    /// By default, a node keeps its cached values while Redis is down. The outage then adds no load
+    /// to your database, but the node may serve values that other nodes have removed. With this
+    /// option, the node serves a removed value for at most `time`. The cost is more loads from the
+    /// database, and the loss of any stale values that the cache was keeping as a fallback.
     ///
-    /// It does not help if only the node that removes the value is cut off from Redis.
+    /// This option does not help if only the node that removes a value is cut off from Redis,
+    /// because the other nodes do not notice that anything is wrong.
     pub fn max_staleness(self, time: Duration) -> Self {
         Self { max_staleness: Some(time), ..self }
     }
 
-    /// Starts the invalidator like [`CacheInvalidator::start`].
+    /// Starts an invalidator with these options. See [`CacheInvalidator::start`] for details.
     ///
     /// # Errors
     ///
-    /// Returns an error if `poll_interval` is not 1 ms to 1 day, or if `max_staleness` is less than
-    /// twice that interval or more than 1 day.
+    /// Returns an error if `poll_interval` is not between 1 ms and 1 day, or if `max_staleness` is
+    /// less than twice the poll interval or more than 1 day.
     ///
     /// # Panics
     ///
@@ -91,7 +94,7 @@ impl CacheInvalidatorBuilder {
         }
 
         if let Some(time) = self.max_staleness.filter(|it| !(interval * 2..=DAY).contains(it)) {
-            let expected = "twice the poll_interval to 1 day";
+            let expected = "at least twice the poll_interval, and at most 1 day";
             return Err(ConfigError::new("max_staleness", format!("{time:?}"), expected));
         }
 

@@ -9,29 +9,30 @@ const STALENESS: &str = "cache_invalidation_staleness_seconds";
 #[cfg(feature = "metrics")]
 const PENDING: &str = "cache_invalidation_pending";
 
-/// The state and the counters of a [`CacheInvalidator`](crate::CacheInvalidator). The counters
-/// start at 0 and only grow.
+/// The state and counters of a [`CacheInvalidator`](crate::CacheInvalidator). The counters start at
+/// 0 and only increase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct InvalidatorStats {
-    /// The time since this node last read the log to its end, or since its start. It has applied
-    /// all removals that reached Redis before then. While Redis works, this is at most about the
-    /// poll interval.
+    /// The time since this node last read to the end of the log, or since it started if it has not
+    /// done so yet. The node has applied every removal that reached Redis before that moment. While
+    /// Redis is healthy, this is at most about one poll interval.
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub staleness: Duration,
-    /// The removals of this node that Redis has not confirmed yet.
+    /// The number of this node's removals that Redis has not confirmed yet.
     pub pending: u64,
-    /// The removals that Redis has confirmed. Those of the same key count as one if they waited
-    /// together.
+    /// The number of this node's removals that Redis has confirmed. Removals of the same key count
+    /// as one if they were waiting to be sent at the same time.
     pub sent: u64,
-    /// The removals of other nodes that this node has applied.
+    /// The number of removals from other nodes that this node has applied.
     pub received: u64,
-    /// How often this node has cleared its cache because it may have missed a removal. Its start
-    /// does not count.
+    /// The number of times that this node has cleared its own cache because it may have missed a
+    /// removal. The initial clear at startup is not counted.
     pub resets: u64,
-    /// How often this node has cleared the caches of the others because it could not deliver a key:
-    /// its outbox was full, the key was too long, or Redis has lost it.
+    /// The number of times that this node has cleared the other nodes' caches because it could not
+    /// deliver a removal. That happens if its outbox is full, a key is too long, or Redis loses the
+    /// removal.
     pub escalations: u64,
 }
 
