@@ -8,12 +8,12 @@ use voussoir_core::ConfigError;
 
 use crate::report::Report;
 
-/// The error of [`Simulation::check`](crate::Simulation::check) and
+/// An error from [`Simulation::check`](crate::Simulation::check) or
 /// [`Scenario::check`](crate::Scenario::check).
 ///
 /// `Debug` prints the same text as `Display`, so `unwrap` and `?` in a test show the whole report.
 ///
-/// To save the chart of a violation, take its report:
+/// To save a chart of a violation, use the report inside the error:
 ///
 /// ```no_run
 /// use voussoir_sim::{CheckError, Simulation};
@@ -58,7 +58,7 @@ fn help(report: &Report) -> String {
     format!("{GENERAL}\nhelp: to replay only this seed, pass `[{seed}]` to `Simulation::check`")
 }
 
-/// The error of one attempt at a simulated server.
+/// The reason why one attempt to call a simulated server failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ServerError {
@@ -68,7 +68,8 @@ pub enum ServerError {
     /// The connection broke. The server may have executed the call.
     #[error("connection reset")]
     ConnectionReset,
-    /// The server answered with an error. Except with status 429, it may have executed the call.
+    /// The server answered with an error status. Unless the status is 429, the server may have
+    /// executed the call.
     #[error("status {code}")]
     Status {
         /// The HTTP status.
@@ -79,8 +80,9 @@ pub enum ServerError {
 }
 
 impl ServerError {
-    /// Returns whether the error proves that the server has not executed the call. Then even a call
-    /// that is not idempotent can be retried.
+    /// Returns `true` if the error proves that the server did not execute the call, so that it is
+    /// safe to retry even a call that is not idempotent. This is the case for a refused connection
+    /// and for status 429.
     pub fn is_refusal(self) -> bool {
         matches!(self, Self::ConnectionRefused | Self::Status { code: 429, .. })
     }

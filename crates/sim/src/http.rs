@@ -25,19 +25,27 @@ impl Call {
     /// Sends the call as an HTTP request through a stack of tower middleware, and returns whether
     /// it succeeded.
     ///
-    /// A [`Cluster`] or its servers must be at the bottom of the stack. They find the call in the
-    /// extensions of the request, so a layer that copies the request must copy its extensions, too.
+    /// A [`Cluster`] or its servers must be at the bottom of the stack. They identify the call
+    /// through the request's extensions, so if one of your layers copies the request, it must copy
+    /// the extensions too.
     ///
-    /// With gRPC, each request is a `POST`. Then the paths of exactly the idempotent calls contain
-    /// `/Get` or `/Put`. Statuses 429, 503, and 504 become `RESOURCE_EXHAUSTED`, `UNAVAILABLE`, and
-    /// `DEADLINE_EXCEEDED`, all others become `INTERNAL`, and `Retry-After` becomes `RetryInfo`.
+    /// A streaming call succeeds as soon as its stream begins. A background task then reads the
+    /// rest of the body.
     ///
-    /// A stream succeeds as soon as it begins. A task then reads its body to the end.
+    /// # gRPC
+    ///
+    /// With gRPC, every request is a `POST`, so the method does not tell you which calls are safe
+    /// to retry. Look at the path instead: a call is idempotent if and only if its path contains
+    /// `/Get` or `/Put`.
+    ///
+    /// The HTTP statuses 429, 503, and 504 become `RESOURCE_EXHAUSTED`, `UNAVAILABLE`, and
+    /// `DEADLINE_EXCEEDED`, respectively. All other error statuses become `INTERNAL`, and
+    /// `Retry-After` becomes `RetryInfo`.
     ///
     /// # Panics
     ///
-    /// Panics if a stream is sent outside the client's future, for example in a task of
-    /// `tokio::spawn`.
+    /// Panics if you send a streaming call from outside the client's own future, for example from a
+    /// task that you started with `tokio::spawn`.
     pub async fn send<S, B>(self, service: S) -> bool
     where
         S: Service<Request<SimBody>, Response = Response<B>>,
@@ -124,7 +132,7 @@ impl Server {
     }
 }
 
-/// Answers the requests of [`Call::send`].
+/// Answers the requests that [`Call::send`] creates.
 impl<B: Body + Send + 'static> Service<Request<B>> for Server {
     type Response = Response<SimBody>;
     type Error = io::Error;
@@ -139,7 +147,7 @@ impl<B: Body + Send + 'static> Service<Request<B>> for Server {
     }
 }
 
-/// Passes each request of [`Call::send`] to the next server, by weighted round robin.
+/// Passes each request from [`Call::send`] to the next server, using weighted round robin.
 impl<B: Body + Send + 'static> Service<Request<B>> for Cluster {
     type Response = Response<SimBody>;
     type Error = io::Error;

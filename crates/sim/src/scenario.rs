@@ -39,8 +39,9 @@ const DEADLINE_TIMEOUTS: u32 = 10;
 
 /// One outage: the servers, the traffic, and what goes wrong.
 ///
-/// Write it by hand, or let [`Simulation::scenario`](crate::Simulation::scenario) draw it from a
-/// seed. The [crate page](crate#defaults) lists the defaults.
+/// You can write a scenario by hand, or generate one from a seed with
+/// [`Simulation::scenario`](crate::Simulation::scenario). The [crate page](crate#defaults) lists
+/// the default for each option.
 ///
 /// ```
 /// use std::time::Duration;
@@ -57,8 +58,8 @@ const DEADLINE_TIMEOUTS: u32 = 10;
 /// # Ok::<(), voussoir_sim::ConfigError>(())
 /// ```
 ///
-/// A seed names a scenario only within one version of this crate. To keep a scenario as a
-/// regression test, write it by hand, or save it with the feature `serde`.
+/// A seed may generate a different scenario in another version of this crate. To keep a scenario as
+/// a regression test, write it out by hand, or save it to a file with the `serde` feature.
 #[derive(Clone, Debug, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -172,35 +173,38 @@ impl Scenario {
         Self::default()
     }
 
-    /// Sets the seed of the arrivals, the service times, and the random decisions of voussoir's
-    /// types.
+    /// Sets the seed that determines when calls arrive, how long they take, and which random
+    /// choices voussoir's types make.
     pub fn seed(self, seed: u64) -> Self {
         Self { seed, ..self }
     }
 
-    /// Sets the number of servers at the start. Their [ids](crate::Server::id) begin with 0.
+    /// Sets the number of servers at the start of the scenario. Their [ids](crate::Server::id)
+    /// count up from 0.
     pub fn servers(self, count: usize) -> Self {
         Self { servers: count, ..self }
     }
 
-    /// Sets how many calls a server with weight 1 executes concurrently. Further calls wait in its
-    /// queue.
+    /// Sets how many calls each server can execute concurrently. Further calls wait in the server's
+    /// queue. If servers have [weights](Self::weights), `count` is multiplied by each server's
+    /// weight.
     pub fn workers(self, count: usize) -> Self {
         Self { workers: count, ..self }
     }
 
-    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status
-    /// 503 (load shedding).
+    /// Sets how many calls can wait in a server's queue. When its queue is full, a server answers
+    /// with status 503 (load shedding). If servers have [weights](Self::weights), `places` is
+    /// multiplied by each server's weight.
     pub fn queue(self, places: usize) -> Self {
         Self { queue: Some(places), ..self }
     }
 
-    /// Puts a bulkhead in front of the workers of each server.
+    /// Puts a bulkhead in front of each server's workers.
     pub fn bulkhead(self, kind: ServerBulkhead) -> Self {
         Self { bulkhead: Some(kind), ..self }
     }
 
-    /// Sets whether the response of a server with a full queue has the header `Retry-After: 1`.
+    /// Sets whether a server with a full queue adds `Retry-After: 1` to its 503 responses.
     pub fn retry_after(self, enabled: bool) -> Self {
         Self { retry_after: enabled, ..self }
     }
@@ -211,8 +215,8 @@ impl Scenario {
         Self { finish_canceled: enabled, ..self }
     }
 
-    /// Sets the mean time for which a call occupies a worker, which is its latency without
-    /// queueing.
+    /// Sets the mean time that a server's worker spends on a call, which is the call's latency
+    /// without any queueing.
     pub fn service_time(self, mean: Duration) -> Self {
         Self { service_time: mean, ..self }
     }
@@ -223,61 +227,65 @@ impl Scenario {
     }
 
     /// Sets the [`service_time`](Self::service_time) and its [`distribution`](Self::distribution)
-    /// from the median and the 99th percentile of the latency. Queueing adds to them, so measure
-    /// them at a low load.
+    /// from the median and the 99th percentile of the service's latency. The simulator adds
+    /// queueing time on top, so use numbers that you measured at low load.
     pub fn latency(self, p50: Duration, p99: Duration) -> Self {
         let latency = Latency { p50, p99 };
         self.service_time(latency.mean()).distribution(latency.distribution())
     }
 
-    /// Sets whether the servers with odd ids are three times as fast. The client is not told.
+    /// Sets whether the servers with odd ids are three times as fast as the others. The client is
+    /// not told which servers are faster.
     pub fn unequal_speeds(self, enabled: bool) -> Self {
         Self { unequal_speeds: enabled, ..self }
     }
 
     /// Gives the service a rate limit, in calls per second for all servers together.
     ///
-    /// [`Cluster::rate_limit`] tells the client the `published` limit. The servers allow `granted`
-    /// calls per second, with a burst of one second, and answer the excess with status 429 and
-    /// `Retry-After: 1`. They grant less than they publish if, for example, another process uses
-    /// the same quota.
+    /// The client can read the `published` limit from [`Cluster::rate_limit`], but the servers
+    /// enforce the `granted` limit. They allow `granted` calls per second, with bursts of up to one
+    /// second's worth, and answer the excess with status 429 and `Retry-After: 1`. Make `granted`
+    /// lower than `published` to model, for example, another program that uses part of the same
+    /// quota.
     pub fn rate_limit(self, published: u32, granted: u32) -> Self {
         Self { rate_limit: Some(Quota { published, granted }), ..self }
     }
 
-    /// Sets the mean number of calls per second. They arrive at random, whatever happens to earlier
-    /// calls (open loop).
+    /// Sets the mean number of calls per second. Calls arrive at random times, regardless of what
+    /// happens to earlier calls (an open-loop load).
     pub fn rate(self, per_second: f64) -> Self {
         Self { rate: per_second, ..self }
     }
 
-    /// Sets the number of client processes. Each has a client of its own, and each call goes to a
-    /// random one.
+    /// Sets the number of client processes. Each process has its own instance of your client, and
+    /// each call goes to a random process.
     ///
-    /// The [`rate`](Self::rate) is that of all processes together. Each of them must notice a fault
-    /// by itself, so some [margins](crate#properties) grow with their number.
+    /// The [`rate`](Self::rate) is the total for all processes. Each process has to notice a fault
+    /// on its own, so some [properties](crate#properties) are more lenient when there are more
+    /// processes.
     #[doc(alias = "replicas", alias = "instances")]
     pub fn processes(self, count: u32) -> Self {
         Self { processes: count, ..self }
     }
 
-    /// Sends the calls of good callers from a pool of workers, each of which waits for its own call
-    /// (closed loop).
+    /// Sends the calls from a fixed pool of workers, each of which waits for one call to finish
+    /// before it starts the next (a closed-loop load). The noisy neighbor does not use the pool.
     ///
-    /// The [`rate`](Self::rate) then fills a queue of jobs, and a [spike](crate::FaultKind::Spike)
-    /// makes a batch. A client that fails fast gets the next job sooner. The time and the latency
-    /// of a call count from when a worker takes it.
+    /// Jobs then arrive in a queue at the given [`rate`](Self::rate), and you can use a
+    /// [spike](crate::FaultKind::Spike) to model a batch of jobs. If your client fails fast, a
+    /// worker moves on to the next job sooner. A call's start time and latency are measured from
+    /// the moment that a worker picks it up.
     pub fn worker_pool(self, workers: usize) -> Self {
         Self { worker_pool: Some(workers), ..self }
     }
 
-    /// Returns whether the callers are a [`worker_pool`](Self::worker_pool).
+    /// Returns whether the calls come from a [`worker_pool`](Self::worker_pool).
     pub fn has_worker_pool(&self) -> bool {
         self.worker_pool.is_some()
     }
 
-    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more
-    /// frequent.
+    /// Sets the kinds of calls that callers send. Each entry in `mix` is equally likely, so repeat
+    /// a kind to make it more frequent.
     pub fn calls(self, mix: impl IntoIterator<Item = CallKind>) -> Self {
         Self { calls: mix.into_iter().collect(), ..self }
     }
@@ -287,36 +295,42 @@ impl Scenario {
         Self { grpc: enabled, ..self }
     }
 
-    /// Sets the timeout that your client has for one attempt. The baseline uses it, too.
+    /// Tells the simulator which timeout your client uses for one attempt. The baseline uses the
+    /// same timeout.
     pub fn timeout(self, time: Duration) -> Self {
         Self { timeout: time, ..self }
     }
 
-    /// Makes good callers cancel each call that takes longer than `time`.
+    /// Makes callers give up and cancel any call that takes longer than `time`. This does not apply
+    /// to the noisy neighbor.
     pub fn patience(self, time: Duration) -> Self {
         Self { patience: Some(time), ..self }
     }
 
-    /// Sets the caller's deadline: a success that takes longer counts as a failure. `Duration::MAX`
-    /// turns it off.
+    /// Sets the caller's deadline: a call that succeeds after this time counts as a failure. Pass
+    /// `Duration::MAX` for no deadline.
     ///
     /// The default is ten times the [`timeout`](Self::timeout), or the [`patience`](Self::patience)
-    /// if that is longer. Unlike the patience, the deadline cancels no call. It does not apply to a
-    /// [`worker_pool`](Self::worker_pool), because nobody waits for a single call of a batch.
+    /// if that is longer. Unlike `patience`, the deadline does not cancel a call; it only changes
+    /// how the call is counted. The deadline does not apply to a
+    /// [`worker_pool`](Self::worker_pool), because nobody is waiting for an individual call in a
+    /// batch job.
     pub fn deadline(self, time: Duration) -> Self {
         Self { deadline: Some(time), ..self }
     }
 
-    /// Creates the client at this time, for example during a fault. There are no earlier calls.
+    /// Delays the creation of the client until this time, for example to start it in the middle of
+    /// a fault. No calls are made before then.
     pub fn client_start(self, at: Duration) -> Self {
         Self { client_start: at, ..self }
     }
 
-    /// Sets whether your client has a cache, so that a call can succeed although no server has
+    /// Sets whether your client has a cache. If so, a call may succeed even though no server has
     /// served it.
     ///
-    /// The baseline is then the same service without a cache, and `NoHarm` has no grace. Calls
-    /// carry no data, so derive the keys of the cache from [`Call::key`].
+    /// The baseline still has no cache, and `NoHarm` no longer allows a [grace
+    /// period](crate#exceptions) after a fault. Simulated calls carry no data, so derive your cache
+    /// keys from [`Call::key`].
     pub fn cache(self, enabled: bool) -> Self {
         Self { cache: enabled, ..self }
     }
@@ -324,16 +338,16 @@ impl Scenario {
 
 /// # Weights, zones, and membership
 impl Scenario {
-    /// Sets the weights of the servers in the order of their ids. Further servers have weight 1.
+    /// Sets the servers' weights, in the order of their ids. Any remaining servers have weight 1.
     ///
-    /// The workers and the queue of a server are proportional to its weight.
+    /// A server's number of workers and the size of its queue are proportional to its weight.
     pub fn weights(self, weights: impl IntoIterator<Item = u32>) -> Self {
         Self { weights: weights.into_iter().collect(), ..self }
     }
 
-    /// Makes the servers with these ids standbys: they have a lower
-    /// [priority](crate::Server::priority), and are meant to get calls only if no primary server
-    /// works. The baseline never fails over to them.
+    /// Makes the servers with these ids standbys. A standby has a lower
+    /// [priority](crate::Server::priority), and should only get calls when no primary server works.
+    /// The baseline never fails over to a standby.
     pub fn standby(self, servers: impl IntoIterator<Item = usize>) -> Self {
         Self { standby: servers.into_iter().collect(), ..self }
     }
@@ -348,25 +362,27 @@ impl Scenario {
         Self { remote_latency: time, ..self }
     }
 
-    /// Makes servers cold after they join or restart: their service time begins three times as
-    /// long, and is back to normal after `time`.
+    /// Makes servers slow for a while after they join or restart. A cold server's service time
+    /// starts out three times as long as usual, and is back to normal after `time`.
     ///
-    /// A server restarts at the end of the faults `Down`, `Hang`, and `Crash`.
+    /// A server restarts at the end of a `Down`, `Hang`, or `Crash` fault.
     pub fn warm_up(self, time: Duration) -> Self {
         Self { warm_up: time, ..self }
     }
 
-    /// Adds a server at this time. Its id must be the lowest one that no server has had so far.
+    /// Adds a server at the given time. `server` is its id, which must be the lowest id that has
+    /// never been used.
     pub fn join(self, at: Duration, server: usize) -> Self {
         self.change(Change { at, server, kind: ChangeKind::Join })
     }
 
-    /// Removes a server at this time. It finishes its calls, and refuses new connections.
+    /// Removes a server at the given time. The server finishes the calls that it already has, but
+    /// refuses new connections.
     pub fn leave(self, at: Duration, server: usize) -> Self {
         self.change(Change { at, server, kind: ChangeKind::Leave })
     }
 
-    /// Changes the weight of a server at this time, and its capacity with it.
+    /// Changes a server's weight at the given time. Its capacity changes accordingly.
     pub fn reweight(self, at: Duration, server: usize, weight: u32) -> Self {
         self.change(Change { at, server, kind: ChangeKind::Weight(weight) })
     }
@@ -396,20 +412,23 @@ impl Scenario {
         Self { neighbor: Some(neighbor), ..self }
     }
 
-    /// Sets how long calls continue after the client should have [recovered](Property::Recovery).
+    /// Sets how long the scenario keeps sending calls after the point at which the client should
+    /// have [recovered](Property::Recovery).
     pub fn observe_for(self, time: Duration) -> Self {
         Self { observe_for: time, ..self }
     }
 
-    /// Skips a property that your client does not promise.
+    /// Allows your client to violate `property`, by skipping its check. Use this for a property
+    /// that your client is not meant to have.
     pub fn allow(mut self, property: Property) -> Self {
         self.allow.insert(property);
         self
     }
 
-    /// Plays the scenario with your client and with the baseline, and checks the properties.
+    /// Runs the scenario with your client and with the baseline, and checks the properties.
     ///
-    /// `new_client` must [create a new client](crate#writing-a-client) each time.
+    /// A violation does not cause an error here, but shows up in the [`Report`]. `new_client` is
+    /// called for each run, and must [create a fresh client](crate#writing-a-client) every time.
     ///
     /// # Errors
     ///
@@ -438,7 +457,7 @@ impl Scenario {
         Ok(Summary::from_iter([report]))
     }
 
-    /// Plays the scenario with two clients, like
+    /// Runs the scenario with two clients and compares them, like
     /// [`Simulation::compare`](crate::Simulation::compare).
     ///
     /// # Errors

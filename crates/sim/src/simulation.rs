@@ -26,8 +26,10 @@ const USUAL_SHARE: f64 = 1.0 / 6.0;
 
 /// A search for outages that your client handles badly.
 ///
-/// State the facts that you know about your dependency. Each seed [draws all
-/// others](crate#what-a-seed-draws).
+/// Set the options that you know about the service that you call, such as its number of servers or
+/// your request rate. Each seed [chooses the remaining options](crate#what-a-seed-draws), and
+/// decides what goes wrong. Then call [`check`](Self::check) to test your client, or print the
+/// scenario that a seed generates:
 ///
 /// ```
 /// use std::time::Duration;
@@ -38,8 +40,9 @@ const USUAL_SHARE: f64 = 1.0 / 6.0;
 /// # Ok::<(), voussoir_sim::ConfigError>(())
 /// ```
 ///
-/// With the feature `serde`, you can read it from a file. The keys are the names of the methods,
-/// except that `ingredients` is a table of shares.
+/// With the `serde` feature, you can read a simulation from a file. The keys have the same names as
+/// the methods, except for `ingredients`, which is a table that maps each ingredient to its share
+/// of the seeds.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
@@ -73,8 +76,7 @@ pub struct Simulation {
 }
 
 impl Simulation {
-    /// Creates a simulation in which the seed chooses everything. It has no optional
-    /// [`Ingredient`].
+    /// Creates a simulation in which the seed chooses everything. No [`Ingredient`] is enabled.
     pub fn new() -> Self {
         Self::default()
     }
@@ -84,23 +86,26 @@ impl Simulation {
         Self { servers: Some(count), ..self }
     }
 
-    /// Sets the mean number of calls per second, of all processes together.
+    /// Sets the mean number of calls per second, summed over all client processes.
     pub fn rate(self, per_second: f64) -> Self {
         Self { rate: Some(per_second), ..self }
     }
 
-    /// Sets the share of the workers that are busy without a fault, such as 0.5.
+    /// Sets how busy the servers are when there is no fault. For example, 0.5 means that half of
+    /// their workers are busy on average.
     ///
-    /// The utilization of a scenario can be lower, because a server has a whole number of workers.
+    /// A scenario's actual utilization can be lower, because the number of workers per server is
+    /// rounded up.
     pub fn utilization(self, share: f64) -> Self {
         Self { utilization: Some(share), ..self }
     }
 
-    /// Sets the mean time for which a call occupies a worker, which is its latency without
-    /// queueing.
+    /// Sets the mean time that a server's worker spends on a call, which is the call's latency
+    /// without any queueing.
     ///
-    /// Also set a longer [`timeout`](Self::timeout). A seed can choose one as short as 250 ms, and
-    /// a scenario in which most calls time out without a fault tests little.
+    /// If you set this option, also set a [`timeout`](Self::timeout) that is longer. Otherwise, a
+    /// seed can choose a timeout as short as 250 ms, and you learn little from a scenario in which
+    /// most calls time out even without a fault.
     pub fn service_time(self, mean: Duration) -> Self {
         Self { service_time: Some(mean), ..self }
     }
@@ -110,25 +115,26 @@ impl Simulation {
         Self { distribution: Some(distribution), ..self }
     }
 
-    /// Sets the median and the 99th percentile of the latency. Queueing adds to them, so measure
-    /// them at a low load.
+    /// Sets the median and the 99th percentile of the service's latency. The simulator adds
+    /// queueing time on top, so use numbers that you measured at low load.
     ///
-    /// Use it in place of [`service_time`](Self::service_time) and
-    /// [`distribution`](Self::distribution), and also set the [`timeout`](Self::timeout). In a
+    /// Use this option instead of [`service_time`](Self::service_time) and
+    /// [`distribution`](Self::distribution), and set the [`timeout`](Self::timeout) as well. In a
     /// file, write `latency = { p50 = "20ms", p99 = "300ms" }`.
     pub fn latency(self, p50: Duration, p99: Duration) -> Self {
         Self { latency: Some(Latency { p50, p99 }), ..self }
     }
 
-    /// Bounds the queue of a server with weight 1. A server with a full queue answers with status
-    /// 503 (load shedding).
+    /// Sets how many calls can wait in a server's queue. When its queue is full, a server answers
+    /// with status 503 (load shedding). If servers have weights, `places` is multiplied by each
+    /// server's weight.
     ///
-    /// For servers that never shed load, pass 1,000,000.
+    /// If your servers never shed load, pass 1,000,000.
     pub fn queue(self, places: usize) -> Self {
         Self { queue: Some(places), ..self }
     }
 
-    /// Sets whether the response of a server with a full queue has the header `Retry-After: 1`.
+    /// Sets whether a server with a full queue adds `Retry-After: 1` to its 503 responses.
     pub fn retry_after(self, enabled: bool) -> Self {
         Self { retry_after: Some(enabled), ..self }
     }
@@ -139,9 +145,10 @@ impl Simulation {
         Self { finish_canceled: Some(enabled), ..self }
     }
 
-    /// Gives the service a quota, in calls per second. See [`Scenario::rate_limit`].
+    /// Gives the service a rate limit, in calls per second. The client is told the `published`
+    /// limit, and the servers enforce the `granted` limit. See [`Scenario::rate_limit`].
     ///
-    /// Also set the [`rate`](Self::rate), or a seed can choose one far above the quota.
+    /// Set the [`rate`](Self::rate) as well, or a seed can choose a rate far above the limit.
     #[doc(alias = "quota")]
     pub fn rate_limit(self, published: u32, granted: u32) -> Self {
         Self { rate_limit: Some(Quota { published, granted }), ..self }
@@ -152,7 +159,8 @@ impl Simulation {
         Self { processes: Some(count), ..self }
     }
 
-    /// Sends the calls from a pool of workers, as a batch does. See [`Scenario::worker_pool`].
+    /// Sends the calls from a fixed pool of workers, as a batch job does. See
+    /// [`Scenario::worker_pool`].
     pub fn worker_pool(self, workers: usize) -> Self {
         Self { worker_pool: Some(workers), ..self }
     }
@@ -162,68 +170,76 @@ impl Simulation {
         Self { cache: Some(enabled), ..self }
     }
 
-    /// Makes good callers cancel each call that takes longer than `time`.
+    /// Makes callers give up and cancel any call that takes longer than `time`. This does not apply
+    /// to the noisy neighbor.
     pub fn patience(self, time: Duration) -> Self {
         Self { patience: Some(time), ..self }
     }
 
     /// Sets the caller's deadline: a success that takes longer counts as a failure.
     ///
-    /// The default is ten times the timeout. It does not apply to a worker pool. See
-    /// [`Scenario::deadline`].
+    /// The default is ten times the timeout. The deadline does not apply if the calls come from a
+    /// worker pool. See [`Scenario::deadline`].
     pub fn deadline(self, time: Duration) -> Self {
         Self { deadline: Some(time), ..self }
     }
 
-    /// Sets the timeout that your client has for one attempt. The baseline uses it, too.
+    /// Tells the simulator which timeout your client uses for one attempt. The baseline uses the
+    /// same timeout.
     ///
-    /// Without this option, your client must take its timeout from [`Cluster::timeout`].
+    /// If you do not set this option, each seed chooses a timeout, and your client must read it
+    /// from [`Cluster::timeout`].
     pub fn timeout(self, time: Duration) -> Self {
         Self { timeout: Some(time), ..self }
     }
 
-    /// Sets the kinds of calls. Each entry is equally likely, so repeat a kind to make it more
-    /// frequent.
+    /// Sets the kinds of calls that callers send. Each entry in `mix` is equally likely, so repeat
+    /// a kind to make it more frequent.
     pub fn calls(self, mix: impl IntoIterator<Item = CallKind>) -> Self {
         Self { calls: Some(mix.into_iter().collect()), ..self }
     }
 
-    /// Plays only this kind of fault, and no noisy neighbor. The seed still chooses the servers and
-    /// the times.
+    /// Restricts the search to this kind of fault, with no noisy neighbor. The seed still chooses
+    /// which servers the fault affects, and when.
     pub fn fault(self, kind: FaultKind) -> Self {
         Self { fault: Some(kind), ..self }
     }
 
-    /// Adds an ingredient to this share of the seeds. With 1.0, it is a fact that shrinking keeps.
+    /// Adds an [`Ingredient`] to a share of the seeds, from 0.0 (none) to 1.0 (all).
     ///
-    /// An ingredient never changes a fact that you have stated.
+    /// When the simulator shrinks a failing scenario, it tries to remove ingredients, but it keeps
+    /// any ingredient with a share of 1.0. An ingredient never overrides an option that you have
+    /// set.
     pub fn ingredient(mut self, ingredient: Ingredient, share: f64) -> Self {
         self.ingredients.insert(ingredient, share);
         self
     }
 
-    /// Adds each [`Ingredient`] to a sixth of the seeds, independently of the others.
+    /// Adds every [`Ingredient`] to a sixth of the seeds. Each ingredient is chosen independently
+    /// of the others.
     pub fn all_ingredients(self) -> Self {
         let ingredients = Ingredient::ALL.iter().map(|&ingredient| (ingredient, USUAL_SHARE));
         Self { ingredients: ingredients.collect(), ..self }
     }
 
-    /// Skips a property that your client does not promise.
+    /// Allows your client to violate `property`, by skipping its check. Use this for a property
+    /// that your client is not meant to have.
     pub fn allow(mut self, property: Property) -> Self {
         self.allow.insert(property);
         self
     }
 
-    /// Plays the scenario of each seed, and stops at the first violation. If there is none, returns
-    /// a [`Summary`], which shows whether your client also does better than the baseline.
+    /// Runs your client through each seed's scenario, and stops at the first violation.
     ///
-    /// `new_client` must [create a new client](crate#writing-a-client) each time.
+    /// If there is no violation, this method returns a [`Summary`], which shows whether your client
+    /// actually does better than the baseline. `new_client` is called for each run, and must
+    /// [create a fresh client](crate#writing-a-client) every time.
     ///
     /// # Errors
     ///
-    /// Returns the first violation after shrinking: its scenario is simplified for as long as it
-    /// violates the same property. Also returns an error if `seeds` is empty, or if an option is
-    /// outside its [limits](crate#limits).
+    /// Returns the first violation. Its scenario is shrunk first, meaning that it is simplified for
+    /// as long as the client still violates the same property. Also returns an error if `seeds` is
+    /// empty, or if an option is outside its [limits](crate#limits).
     pub fn check<C>(
         &self,
         seeds: impl IntoIterator<Item = u64>,
@@ -248,7 +264,8 @@ impl Simulation {
         if summary.scenarios() == 0 { Err(no_seeds().into()) } else { Ok(summary) }
     }
 
-    /// Like [`check`](Self::check), but plays all seeds, and only counts the violations.
+    /// Like [`check`](Self::check), but runs all the seeds, and counts violations in the
+    /// [`Summary`] instead of returning an error.
     ///
     /// # Errors
     ///
@@ -266,10 +283,11 @@ impl Simulation {
         if summary.scenarios() == 0 { Err(no_seeds()) } else { Ok(summary) }
     }
 
-    /// Plays the same seeds with two clients, such as today's configuration and a proposed one.
+    /// Runs two clients through the same seeds, such as your current configuration and a proposed
+    /// change.
     ///
-    /// A violation is not an error here. The [`Comparison`] counts those of both clients, and has
-    /// an example.
+    /// A violation does not cause an error here; the [`Comparison`] counts each client's violations
+    /// instead. See its page for an example.
     ///
     /// # Errors
     ///
@@ -295,7 +313,7 @@ impl Simulation {
         Ok(comparison)
     }
 
-    /// Returns the scenario of a seed. To replay it, call [`Scenario::run`].
+    /// Returns the scenario that `seed` generates. To replay it, call [`Scenario::run`].
     ///
     /// # Errors
     ///

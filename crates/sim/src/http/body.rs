@@ -15,10 +15,10 @@ pub(super) const UPLOAD_BYTES: usize = 100_000;
 
 static ZEROS: [u8; UPLOAD_BYTES] = [0; UPLOAD_BYTES];
 
-/// The body of the requests of [`Call::send`](crate::Call::send), and of the responses of simulated
-/// servers.
+/// The body type for the requests that [`Call::send`](crate::Call::send) creates, and for the
+/// responses from simulated servers.
 ///
-/// Its data means nothing. The default is an empty body.
+/// The bytes in the body have no meaning. The default is an empty body.
 #[derive(Default)]
 pub struct SimBody {
     data: Bytes,

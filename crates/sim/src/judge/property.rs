@@ -2,32 +2,38 @@
 
 use std::fmt;
 
-/// Something that a client should do in every outage. The [crate page](crate#properties) has the
-/// exact margins.
+/// Something that a client should do in every outage. The [crate page](crate#properties) says
+/// exactly when each property applies, and how much deviation it tolerates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Property {
-    /// Hardly any more calls fail than without any protection.
+    /// Your client fails hardly any more calls than a client with no protection except a timeout.
     NoHarm,
-    /// Soon after the trouble, failures are back at their usual level. Each call ends.
+    /// Soon after the faults and the noisy neighbor stop, failures are back to their usual level.
+    /// In addition, no call hangs forever.
     Recovery,
-    /// A noisy neighbor does not make the calls of others fail.
+    /// A noisy neighbor does not cause other callers' calls to fail.
     Isolation,
-    /// Idempotent calls succeed while the healthy servers have enough capacity. This needs retries.
+    /// When some servers fail, idempotent calls still succeed as long as the healthy servers have
+    /// enough capacity. Your client needs retries for this.
     ///
-    /// It applies only to a client that [chooses among servers](crate::Cluster::servers).
+    /// This property only applies to a client that [chooses among
+    /// servers](crate::Cluster::servers).
     Failover,
-    /// A server that fails all calls soon gets hardly any. This needs outlier detection or retries.
+    /// When a server fails every call, your client soon stops losing calls to that server. It needs
+    /// outlier detection or retries for this.
     ///
-    /// It applies only to a client that [chooses among servers](crate::Cluster::servers).
+    /// This property only applies to a client that [chooses among
+    /// servers](crate::Cluster::servers).
     Avoidance,
-    /// If all servers hang, callers soon stop waiting for them. This needs a circuit breaker.
+    /// If all servers hang, callers soon stop waiting for them. Your client needs a circuit breaker
+    /// for this.
     FailFast,
-    /// Retries that do not help add little load, so there is no retry storm.
+    /// Unsuccessful retries add little load, so your client does not cause a retry storm.
     Amplification,
-    /// No call that is not idempotent may have been executed twice.
+    /// A call that is not idempotent is never repeated after a server may have executed it.
     AtMostOnce,
 }
 
@@ -79,18 +85,20 @@ impl fmt::Display for Property {
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Check {
-    /// The property.
+    /// The property that was checked.
     pub property: Property,
-    /// The count that the client had.
+    /// The count that was measured for your client, such as its number of failed calls. The [crate
+    /// page](crate#properties) lists what each property counts.
     pub found: f64,
     /// The highest count that passes, including the margin for chance.
     pub allowed: f64,
-    /// Why a count above `allowed` is not a violation. This is `None` for a count that passes.
+    /// The reason why a count above `allowed` is not a violation, if there is one. This is always
+    /// `None` for a count that passes.
     pub excuse: Option<Excuse>,
 }
 
 impl Check {
-    /// Returns whether the count is too high, and has no excuse.
+    /// Returns `true` if `found` exceeds `allowed`, and there is no excuse.
     pub fn is_violation(&self) -> bool {
         self.found > self.allowed && self.excuse.is_none()
     }
@@ -117,17 +125,18 @@ impl fmt::Display for Check {
 /// The reason why a scenario is exempt from a [`Property`]: its servers are overloaded in a way
 /// that retries, breakers, and balancers cannot repair.
 ///
-/// A [`Check`] whose count is too high is no violation if it has an excuse. Reports show such a
+/// If a [`Check`] has an excuse, its count is too high, but it is not a violation. Reports show the
 /// check as "excused", and the scenario passes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(alias = "exemption")]
 #[non_exhaustive]
 pub enum Excuse {
-    /// The healthy servers would be more than 90% busy, and do not shed load. Any failover
-    /// overloads them (a cascading failure), and only a concurrency limit helps.
+    /// The healthy servers would be more than 90% busy if they took all calls, and they do not shed
+    /// load. Any failover overloads them (a cascading failure), so only a concurrency limit would
+    /// help.
     Cascade,
-    /// The servers execute a long queue of canceled calls, and the baseline fails at least as
-    /// often. No client can take that work back.
+    /// The servers are still working through a long queue of calls that the client has canceled,
+    /// and the baseline fails at least as often as your client. No client can take that work back.
     Backlog,
 }
 

@@ -5,18 +5,17 @@ use voussoir_breaker::Bulkhead;
 use crate::model::call::Call;
 use crate::scenario::Scenario;
 
-/// The kind of [`Bulkhead`] that each server of a [`Scenario`] has in front of its workers, for
-/// load shedding.
+/// The kind of [`Bulkhead`] that each server in a [`Scenario`] uses to shed load.
 ///
-/// It has a permit for each worker, and the [`queue`](Scenario::queue) of the server. A call waits
-/// for at most the timeout, and holds its permit until the work ends. A refused call gets
-/// status 503.
+/// The bulkhead has one permit per worker, and its queue has the size set by
+/// [`queue`](Scenario::queue). A call waits for a permit for at most the scenario's timeout, and
+/// holds the permit until the server has finished the work. A rejected call gets status 503.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum ServerBulkhead {
-    /// Calls have no key, so they are served in the order of their arrival.
+    /// Calls are served in the order in which they arrive, whoever sent them.
     Unkeyed,
     /// Each [account](Call::account) gets a fair share.
     ByAccount,

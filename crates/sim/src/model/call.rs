@@ -7,8 +7,9 @@ const GOOD_ACCOUNTS: usize = 20;
 
 /// A call that your client has to deliver.
 ///
-/// Pass it to [`Cluster::call`](crate::Cluster::call) or [`Server::call`](crate::Server::call),
-/// once for each attempt. For a tower stack, [`send`](Self::send) turns it into an HTTP request.
+/// For each attempt, pass the call to [`Cluster::call`](crate::Cluster::call) or
+/// [`Server::call`](crate::Server::call). To test a tower stack, use [`send`](Self::send) instead,
+/// which turns the call into an HTTP request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Call {
     pub(crate) id: usize,
@@ -22,17 +23,19 @@ impl Call {
         self.kind
     }
 
-    /// Returns whether servers may execute the call more than once.
+    /// Returns whether it is safe for servers to execute the call more than once.
     pub fn is_idempotent(self) -> bool {
         !matches!(self.kind, CallKind::Post | CallKind::Upload | CallKind::Bidi)
     }
 
-    /// Returns a key for routing by hash. All calls of a noisy neighbor have the same key.
+    /// Returns a key that you can use for hash-based routing. All calls from a noisy neighbor have
+    /// the same key.
     pub fn key(self) -> u64 {
         if self.kind.is_good() { self.id as u64 } else { 0 }
     }
 
-    /// Returns the account of the caller: 1 to 20 for good callers, and 0 for a noisy neighbor.
+    /// Returns the caller's account number, which is 0 for a noisy neighbor, and 1 to 20 for all
+    /// other callers.
     pub fn account(self) -> u32 {
         if self.kind.is_good() { 1 + (self.id % GOOD_ACCOUNTS) as u32 } else { 0 }
     }
@@ -40,8 +43,9 @@ impl Call {
 
 /// What a [`Call`] asks for.
 ///
-/// Good callers send the first five kinds. A noisy [`Neighbor`](crate::Neighbor) sends one of the
-/// others. Of those, only `Heavy` calls can succeed.
+/// The first five kinds (`Get` to `Bidi`) are sent by good callers, meaning ordinary, well-behaved
+/// users. The remaining kinds are sent by a noisy [`Neighbor`](crate::Neighbor), and never succeed,
+/// except for `Heavy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
@@ -59,17 +63,17 @@ pub enum CallKind {
     Bidi,
     /// A read that every server answers with status 500.
     ErrorPage,
-    /// A read that every server answers with status 504, after three timeouts.
+    /// A read that every server answers with status 504, after a delay of three times the timeout.
     SlowPage,
-    /// A slow page whose caller cancels the call after a tenth of the timeout.
+    /// Like `SlowPage`, but the caller cancels the call after a tenth of the timeout.
     Impatient,
     /// An idempotent write whose request body never ends.
     StalledUpload,
-    /// A read that adds load: it occupies a worker for the service time times the
+    /// An expensive read, which occupies a worker for the service time multiplied by the neighbor's
     /// [`cost`](crate::Neighbor::cost).
     Heavy,
-    /// A read of a resource that has used up a rate limit of its own, such as one recipient. Every
-    /// server answers with status 429 and `Retry-After: 1`.
+    /// A read of a resource that has exhausted its own rate limit, such as one recipient in a
+    /// messaging API. Every server answers with status 429 and `Retry-After: 1`.
     LimitedResource,
 }
 

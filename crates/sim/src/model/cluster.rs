@@ -18,11 +18,11 @@ pub(crate) const REMOTE_ZONE: &str = "remote";
 
 type Watcher = Box<dyn FnMut(ServerChange) + Send>;
 
-/// The simulated dependency of your client. Clones share their state.
+/// The simulated service that your client calls. Clones share their state.
 ///
-/// If your client knows one address, use [`call`](Self::call), or use the cluster as the HTTP
-/// service at the bottom of a tower stack. If your client balances the load itself, give it the
-/// [`servers`](Self::servers).
+/// If your real client talks to a single address, use [`call`](Self::call), or put the cluster at
+/// the bottom of a tower stack as its HTTP service. If your client does its own load balancing,
+/// give it the individual [`servers`](Self::servers).
 #[derive(Clone)]
 pub struct Cluster(Arc<Shared>);
 
@@ -34,17 +34,17 @@ struct Shared {
     watchers: Mutex<Vec<Watcher>>,
 }
 
-/// What service discovery tells a client, through [`Cluster::watch`].
+/// A service discovery update, which a client receives through [`Cluster::watch`].
 ///
-/// The enum is exhaustive on purpose: a client that ignored a new kind of change would fail for no
-/// visible reason.
+/// This enum is deliberately exhaustive. If we added a kind of change and your client silently
+/// ignored it, your tests would fail for no visible reason.
 #[derive(Clone, Debug)]
 pub enum ServerChange {
     /// A server has joined, or a known server is announced again without a change.
     Announced(Server),
     /// A server has a new [weight](Server::weight).
     Reweighted(Server),
-    /// A server has left. It finishes its calls, and refuses new connections.
+    /// A server has left. It finishes the calls that it already has, but refuses new connections.
     Removed(Server),
 }
 
@@ -60,41 +60,45 @@ impl Cluster {
         }))
     }
 
-    /// Makes one attempt at the next server, like a proxy with weighted round robin and without
-    /// health checks. So it never fails over to a standby.
+    /// Sends one attempt to the next server in turn.
+    ///
+    /// The cluster acts like a proxy that uses weighted round robin and has no health checks, so it
+    /// never fails over to a standby.
     ///
     /// # Errors
     ///
-    /// Returns the errors of [`Server::call`].
+    /// Returns the same errors as [`Server::call`].
     pub async fn call(&self, call: Call) -> Result<(), ServerError> {
         self.next_server().call(call).await
     }
 
-    /// Returns the servers that are members now, in the order of their ids. There is at least one.
+    /// Returns the cluster's current servers, in the order of their ids. There is always at least
+    /// one.
     ///
-    /// A client that calls this method counts as one that chooses among servers, so
-    /// [`Failover`](crate::Property::Failover) and [`Avoidance`](crate::Property::Avoidance) apply
-    /// to it.
+    /// If your client calls this method, the simulator assumes that it *chooses among servers*, and
+    /// also checks the [`Failover`](crate::Property::Failover) and
+    /// [`Avoidance`](crate::Property::Avoidance) properties.
     pub fn servers(&self) -> Vec<Server> {
         self.0.has_listed_servers.store(true, Relaxed);
         self.members()
     }
 
-    /// Calls `watcher` for each later change of the servers, at the moment of the change.
+    /// Calls `watcher` whenever the servers change from now on, at the moment of the change.
     ///
-    /// Only scenarios with [`Ingredient::Membership`](crate::Ingredient::Membership) or
-    /// [`Ingredient::Weights`](crate::Ingredient::Weights) have changes.
+    /// In scenarios generated from a seed, servers only change if you add
+    /// [`Ingredient::Membership`](crate::Ingredient::Membership) or
+    /// [`Ingredient::Weights`](crate::Ingredient::Weights).
     pub fn watch(&self, watcher: impl FnMut(ServerChange) + Send + 'static) {
         self.0.watchers.lock().push(Box::new(watcher));
     }
 
-    /// Returns the timeout for one attempt that the scenario expects your client to have.
+    /// Returns the timeout that your client should use for each attempt in this scenario.
     pub fn timeout(&self) -> Duration {
         self.0.world.scenario.timeout
     }
 
-    /// Returns how long a server is cold after it joins or restarts. This is the time for a
-    /// balancer's slow start.
+    /// Returns how long a server stays slow after it joins or restarts. Use this as your load
+    /// balancer's slow start time.
     pub fn warm_up(&self) -> Duration {
         self.0.world.scenario.warm_up
     }
@@ -109,12 +113,12 @@ impl Cluster {
         self.0.world.scenario.processes
     }
 
-    /// Returns whether the callers are a [worker pool](crate::Scenario::worker_pool).
+    /// Returns whether the calls come from a [worker pool](crate::Scenario::worker_pool).
     pub fn has_worker_pool(&self) -> bool {
         self.0.world.scenario.has_worker_pool()
     }
 
-    /// Returns the zone of the client, which is `"local"`.
+    /// Returns the client's zone, which is always `"local"`.
     pub fn zone(&self) -> &'static str {
         LOCAL_ZONE
     }

@@ -47,7 +47,8 @@ impl CallResult {
     ];
 }
 
-/// The totals over the calls of good callers, in one scenario or in several.
+/// Statistics about the calls in one or more scenarios. Calls from a noisy neighbor are not
+/// included.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Totals {
@@ -58,12 +59,11 @@ pub struct Totals {
     pub failed: u64,
     /// The number of attempts that were sent to a server.
     pub attempts: u64,
-    /// The number of calls with more than one such attempt.
+    /// The number of calls for which more than one attempt was sent to a server.
     pub retried: u64,
-    /// The sum of the latencies: how long the callers waited in total.
+    /// The total time that callers waited, which is the sum of all latencies.
     pub waited: Duration,
-    /// The 99th percentile of the latencies, including those of failed calls, in whole
-    /// milliseconds.
+    /// The 99th percentile latency in whole milliseconds, including failed calls.
     pub p99_latency: Duration,
 }
 
@@ -73,13 +73,13 @@ impl Totals {
         self.failed as f64 / self.calls.max(1) as f64
     }
 
-    /// Returns the mean number of attempts. Retries raise it above 1, and calls that the client
-    /// rejects lower it.
+    /// Returns the mean number of attempts per call. Retries raise this number above 1, while calls
+    /// that your client rejects without sending them lower it.
     pub fn attempts_per_call(self) -> f64 {
         self.attempts as f64 / self.calls.max(1) as f64
     }
 
-    /// Returns the mean latency, including that of failed calls.
+    /// Returns the mean latency, including failed calls.
     pub fn mean_latency(self) -> Duration {
         seconds(self.waited.as_secs_f64() / self.calls.max(1) as f64)
     }

@@ -37,8 +37,8 @@ pub(crate) type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// One simulated server of a [`Cluster`](crate::Cluster).
 ///
-/// A closure uses [`call`](Self::call). For a tower stack, the server is also an HTTP service,
-/// which answers the requests of [`Call::send`].
+/// To send an attempt to this server, use [`call`](Self::call). The server is also a tower HTTP
+/// service, which answers the requests that [`Call::send`] creates.
 #[derive(Clone)]
 pub struct Server {
     pub(crate) world: Arc<World>,
@@ -61,19 +61,21 @@ struct Damage {
 }
 
 impl Server {
-    /// Returns the number of the server. The first one has the id 0, and no id is used twice.
+    /// Returns the server's id. Ids count up from 0, and are never reused.
     pub fn id(&self) -> usize {
         self.member.id
     }
 
-    /// Returns the capacity of the server in relation to the others, as it was when you got this
-    /// value.
+    /// Returns the server's capacity relative to the other servers.
+    ///
+    /// This is the weight that the server had when you got this `Server` value. Later changes
+    /// arrive through [`Cluster::watch`](crate::Cluster::watch).
     pub fn weight(&self) -> u32 {
         self.member.weight
     }
 
-    /// Returns `"local"` if the server is in the [zone of the client](crate::Cluster::zone), and
-    /// otherwise `"remote"`.
+    /// Returns `"local"` if the server is in the [client's zone](crate::Cluster::zone), and
+    /// `"remote"` otherwise.
     pub fn zone(&self) -> &'static str {
         if self.member.is_remote { REMOTE_ZONE } else { LOCAL_ZONE }
     }
@@ -83,13 +85,14 @@ impl Server {
         self.member.is_standby.into()
     }
 
-    /// Makes one attempt. To cancel it, drop the future.
+    /// Sends one attempt to this server. To cancel the attempt, drop the future.
     ///
-    /// A stream succeeds as soon as it begins. The attempt has no timeout, so it can take forever.
+    /// There is no built-in timeout, so the attempt can hang forever. A streaming call succeeds as
+    /// soon as its stream begins.
     ///
     /// # Errors
     ///
-    /// Returns an error if a fault hits the attempt, or if the queue of the server is full.
+    /// Returns an error if a fault makes the attempt fail, or if the server's queue is full.
     pub async fn call(&self, call: Call) -> Result<(), ServerError> {
         match self.respond(call, async {}).await? {
             Rest::Broken => Err(ServerError::ConnectionReset),

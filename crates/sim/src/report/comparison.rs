@@ -8,10 +8,10 @@ use crate::report::Report;
 use crate::report::chart::{Chart, Overview};
 use crate::report::summary::{Summary, compare_failures, list, verdict, write_table};
 
-/// How two clients did in the same scenarios, with the same calls.
+/// How two clients performed when given the same scenarios and the same calls.
 ///
-/// `Display` and `Debug` print a table, and [`to_svg`](Self::to_svg) draws a chart. The baseline in
-/// the table is that of the current client.
+/// `Display` and `Debug` print a table, and [`to_svg`](Self::to_svg) draws a chart. The table's
+/// baseline row comes from the runs of the current (first) client.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_breaker as breaker; }
@@ -66,32 +66,32 @@ impl Comparison {
         comparison
     }
 
-    /// Returns the summary of the first client.
+    /// Returns the summary for the current (first) client.
     pub fn current(&self) -> &Summary {
         &self.current
     }
 
-    /// Returns the summary of the second client.
+    /// Returns the summary for the proposed (second) client.
     pub fn proposed(&self) -> &Summary {
         &self.proposed
     }
 
-    /// Returns the seeds in which the proposed client fails fewer calls, beyond the [margin for
-    /// chance](crate#properties).
+    /// Returns the seeds in which the proposed client failed fewer calls than the current client,
+    /// by more than the [margin for chance](crate#properties).
     pub fn better_seeds(&self) -> &[u64] {
         &self.better_seeds
     }
 
-    /// Returns the seeds in which the proposed client fails more calls, beyond the [margin for
-    /// chance](crate#properties).
+    /// Returns the seeds in which the proposed client failed more calls than the current client, by
+    /// more than the [margin for chance](crate#properties).
     pub fn worse_seeds(&self) -> &[u64] {
         &self.worse_seeds
     }
 
-    /// Returns an SVG chart of the totals, and of the scenario in which the numbers of failed calls
-    /// differ most.
+    /// Returns an SVG chart that shows the totals, and the one scenario in which the two clients
+    /// differ most in failed calls.
     ///
-    /// The chart follows the light or dark theme of its viewer, and has a text alternative.
+    /// The chart adapts to the viewer's light or dark theme, and has a text alternative.
     pub fn to_svg(&self) -> String {
         let [current, proposed] = &self.most_different;
         let scenarios = self.current.scenarios();

@@ -12,11 +12,12 @@ use crate::report::Report;
 /// A longer list of seeds is cut off.
 const LISTED_SEEDS: usize = 5;
 
-/// How your client and the baseline did in a number of scenarios, and what these scenarios have
-/// tested.
+/// How your client and the baseline performed over a number of scenarios, and which properties
+/// those scenarios tested.
 ///
-/// A client that protects nothing does no harm, so it can hold all properties. Print the summary,
-/// and assert on the numbers that you care about. `Display` and `Debug` print the same table.
+/// Passing a check does not mean that your client helps: a client with no protection does no harm
+/// either, so it can satisfy every property. Print the summary, and assert on the numbers that you
+/// care about. `Display` and `Debug` print the same table.
 ///
 /// ```
 /// use tokio::time::timeout;
@@ -27,14 +28,14 @@ const LISTED_SEEDS: usize = 5;
 /// })?;
 /// println!("{summary}");
 ///
-/// // A bare timeout passes, but it saves no call, and no server has hung.
+/// // A plain timeout passes, but it rescues no calls. No server hung, so `FailFast` was not tested.
 /// assert_eq!(summary.client().failed, summary.baseline().failed);
 /// assert_eq!(summary.property(Property::FailFast).applied, 0);
 /// # Ok::<(), voussoir_sim::CheckError>(())
 /// ```
 ///
-/// The table calls a client *better* or *worse* if the numbers of failed calls differ by more than
-/// the [margin for chance](crate#properties).
+/// The printed summary only calls your client *better* or *worse* than the baseline if their
+/// numbers of failed calls differ by more than the [margin for chance](crate#properties).
 #[derive(Clone, Default, PartialEq)]
 pub struct Summary {
     scenarios: u64,
@@ -47,21 +48,22 @@ pub struct Summary {
     odd_results: [usize; CallResult::ODD.len()],
 }
 
-/// In how many scenarios of a [`Summary`] one [`Property`] was checked, and with which results.
+/// How many scenarios in a [`Summary`] tested one [`Property`], and with what results.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PropertyCounts {
     /// The number of scenarios to which the property applied. If it is 0, the property was not
     /// tested.
     pub applied: u64,
-    /// The number of scenarios that violated it.
+    /// The number of scenarios in which the client violated the property.
     pub violated: u64,
     /// The number of scenarios that passed only with an [`Excuse`](crate::Excuse).
     pub excused: u64,
 }
 
 impl Summary {
-    /// Adds a scenario. Use it, or `collect`, to sum up reports that you have played yourself.
+    /// Adds one scenario's report to the summary. Use this method, or `collect`, to summarize
+    /// scenarios that you have run yourself.
     pub fn add(&mut self, report: &Report) {
         self.scenarios += 1;
         report.client.good().for_each(|record| self.client.add(record));
@@ -103,7 +105,8 @@ impl Summary {
         self.properties.get(&property).copied().unwrap_or_default()
     }
 
-    /// Returns the seeds that violate a property, in the order in which they were played.
+    /// Returns the seeds in which the client violated a property, in the order in which they were
+    /// run.
     pub fn violating_seeds(&self) -> &[u64] {
         &self.violating_seeds
     }

@@ -30,7 +30,7 @@ pub struct Fault {
 }
 
 impl Fault {
-    /// Creates a fault on all servers. The times count from the start of the scenario.
+    /// Creates a fault that affects all servers. `time` is measured from the start of the scenario.
     pub fn new(kind: FaultKind, time: Range<Duration>) -> Self {
         Self { kind, time: time.into(), servers: None }
     }
@@ -51,24 +51,25 @@ impl Fault {
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", deny_unknown_fields))]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// The server resets its calls in flight, and refuses connections.
+    /// The server resets the connections of all calls in flight, and refuses new connections.
     Down,
     /// The server accepts calls and never answers them.
     Hang,
-    /// The server never answers some attempts, and serves the others as usual (a brownout).
+    /// The server leaves some attempts unanswered forever, and serves the rest as usual (a
+    /// brownout).
     PartialHang {
         /// The share of the attempts that hang, from 0.001 to 1.
         share: f64,
     },
-    /// The server queues its calls, and executes them after the fault.
+    /// The server queues incoming calls, and executes them once the fault ends.
     Pause,
-    /// Calls have a higher latency.
+    /// The server takes longer to execute each call.
     Slow {
-        /// The factor for the service time, from 1 to 1,000.
+        /// How many times longer the service time is, from 1 to 1,000.
         factor: f64,
     },
-    /// The server answers immediately with an error. Except with status 429, it may have executed
-    /// the call.
+    /// The server answers immediately with an error status. Unless the status is 429, the server
+    /// may have executed the call.
     Status {
         /// The HTTP status: 429, or from 500 to 599.
         code: u16,
@@ -79,20 +80,21 @@ pub enum FaultKind {
     },
     /// The server reads the request, and then resets the connection. It may have executed the call.
     Crash,
-    /// The response headers arrive, but the body is cut off. With gRPC, the trailers have the
+    /// The response headers arrive, but the body is cut off. With gRPC, the trailers carry the
     /// status `INTERNAL`.
     BrokenBody,
-    /// The server resets its calls in flight once, at the start of the fault. The time can be an
-    /// empty range.
+    /// The server resets the connections of all calls in flight once, at the start of the fault.
+    /// The fault's time range may therefore be empty.
     Reset,
     /// All servers share a rate limit, and answer the excess with status 429 and `Retry-After: 1`.
     SharedLimit {
-        /// The limit as a share of the usual rate, from 0.001 to 1.
+        /// The limit, as a fraction of the usual call rate, from 0.001 to 1.
         share: f64,
     },
-    /// Good callers send more calls.
+    /// A traffic spike: the good callers (everyone except a noisy neighbor) send more calls than
+    /// usual.
     Spike {
-        /// The factor for the rate, from 1 to 1,000.
+        /// How many times higher the call rate is, from 1 to 1,000.
         factor: f64,
     },
 }

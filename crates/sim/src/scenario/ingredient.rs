@@ -21,69 +21,79 @@ use crate::scenario::membership::ChangeKind;
 use crate::simulation::Simulation;
 use crate::time::{TICK, seconds};
 
-/// An optional part of the scenarios of a [`Simulation`].
+/// An optional feature that a [`Simulation`] can add to its scenarios, such as server weights or
+/// zones.
 ///
-/// All are off by default, because a client that ignores weights, for example, would fail through
-/// no fault of its own. Add those that your deployment has, with [`Simulation::ingredient`].
+/// All ingredients are off by default, because they would be unfair to a client that is not meant
+/// to handle them. For example, a client that ignores weights would fail a scenario with weights.
+/// Use [`Simulation::ingredient`] to add the ingredients that match your deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum Ingredient {
-    /// Servers differ in capacity, as [`Server::weight`](crate::Server::weight) tells. In half of
-    /// these scenarios, a weight changes at run time. Needs two or more servers.
+    /// Servers have different capacities, which the client can read from
+    /// [`Server::weight`](crate::Server::weight). In half of these scenarios, a weight also changes
+    /// during the run. This only affects scenarios with two or more servers.
     Weights,
-    /// Some servers are in another [zone](crate::Server::zone), and up to 10 ms farther away.
-    /// Without a fault, the local zone can carry the traffic alone. Needs two or more servers.
+    /// Some servers are in another [zone](crate::Server::zone), which adds up to 10 ms of latency.
+    /// When there is no fault, the local zone can handle all the traffic. This only affects
+    /// scenarios with two or more servers.
     Zones,
-    /// Servers that join or restart are cold for 2 to 20 s, as
-    /// [`Cluster::warm_up`](crate::Cluster::warm_up) tells.
+    /// Servers are slow for 2 to 20 s after they join or restart. The client can read the exact
+    /// time from [`Cluster::warm_up`](crate::Cluster::warm_up).
     SlowStart,
-    /// Servers join, leave, are replaced, or are announced again, as
-    /// [`Cluster::watch`](crate::Cluster::watch) tells. The capacity never falls below that at the
-    /// start.
+    /// Servers join, leave, are replaced, or are announced again. The client can follow these
+    /// changes with [`Cluster::watch`](crate::Cluster::watch). The total capacity never falls below
+    /// what it was at the start.
     Membership,
     /// [`Call::send`](crate::Call::send) uses gRPC.
     Grpc,
     /// The client starts during the trouble, so it has never seen a healthy service.
     StartInOutage,
-    /// Early cancellation: good callers cancel their calls before the timeout, usually in less than
-    /// 1 s.
+    /// Callers give up early: they cancel their calls before the timeout, usually in less than 1 s.
+    /// This does not apply to the noisy neighbor.
     ShortPatience,
-    /// The service has a rate limit above the usual traffic, as
-    /// [`Cluster::rate_limit`](crate::Cluster::rate_limit) tells. In half of these scenarios, it
-    /// grants only half of that limit. Pass the limit to the `rate_limit` of your policy. For a
-    /// fixed limit, use [`Simulation::rate_limit`].
+    /// The service has a rate limit that is higher than the usual traffic. Read the limit from
+    /// [`Cluster::rate_limit`](crate::Cluster::rate_limit), and pass it to your policy's
+    /// `rate_limit` option. In half of these scenarios, the service only grants half of the limit
+    /// that it publishes. To choose the limit yourself, use [`Simulation::rate_limit`] instead.
     RateLimit,
-    /// The noisy neighbor adds load: it sends up to three times the capacity of the servers, in
-    /// calls that cost up to 20 times as much as others. The servers have a long queue, and a [fair
-    /// bulkhead](ServerBulkhead::ByAccount). Needs a seed with a neighbor.
+    /// The noisy neighbor overloads the servers. It sends up to three times as much work as they
+    /// can handle, in calls that are up to 20 times as expensive as normal calls. The servers have
+    /// a long queue and a [fair bulkhead](ServerBulkhead::ByAccount). This only affects seeds that
+    /// have a neighbor.
     ///
-    /// No bulkhead can take a worker back. So unless you state the service time, a heavy call takes
-    /// at most a tenth of the time that good callers have, on average.
+    /// A bulkhead cannot interrupt a call that is already running, so other callers need enough
+    /// time to wait for a heavy call to finish. Unless you set the service time, the average heavy
+    /// call therefore takes at most a tenth of their timeout (or of their `patience`, if they have
+    /// one).
     HeavyNeighbor,
-    /// Good callers are a [pool of workers](Scenario::worker_pool) that wait for their own calls.
-    /// It has 2 to 20 times the workers that the usual traffic needs.
+    /// The calls come from a [pool of workers](Scenario::worker_pool), each of which waits for one
+    /// call to finish before it starts the next. The pool has 2 to 20 times as many workers as the
+    /// usual traffic needs.
     ///
-    /// While servers hang, the workers of the baseline wait, and leave the other jobs for later. So
-    /// a client that fails fast can violate `NoHarm`. Give its policy `wait_for_breaker` and a
-    /// breaker with `consecutive_failures`, and allow `FailFast`.
+    /// With this ingredient, a client that fails fast can violate `NoHarm`. While the servers hang,
+    /// the baseline's workers are stuck, so most jobs stay in the queue and succeed later, whereas
+    /// a client that fails fast runs through those jobs and fails them all. To avoid that, set
+    /// `wait_for_breaker` on your policy, use a circuit breaker with `consecutive_failures`, and
+    /// skip `FailFast` with [`Simulation::allow`].
     WorkerPool,
     /// The noisy neighbor calls a [single resource that answers with status
-    /// 429](CallKind::LimitedResource), up to 5 times per second. Needs a seed with a neighbor that
-    /// is not heavy.
+    /// 429](CallKind::LimitedResource), up to 5 times per second. This only affects seeds that have
+    /// a neighbor, and only if that neighbor does not send heavy calls.
     LimitedResource,
-    /// Servers that hang do so for only [10 to 99% of the attempts](FaultKind::PartialHang). Needs
-    /// a seed with a hang.
+    /// A server that hangs only does so for [10 to 99% of attempts](FaultKind::PartialHang). This
+    /// only affects seeds that have a `Hang` fault.
     PartialHang,
-    /// Up to half of the servers are [standbys](Scenario::standby), as
-    /// [`Server::priority`](crate::Server::priority) tells. Without a fault, the others can carry
-    /// the traffic alone. Needs two or more servers.
+    /// Up to half of the servers are [standbys](Scenario::standby), which the client can recognize
+    /// by their [`Server::priority`](crate::Server::priority). When there is no fault, the primary
+    /// servers can handle all the traffic. This only affects scenarios with two or more servers.
     Standby,
 }
 
 impl Ingredient {
-    /// All ingredients, in the order in which a scenario gets them.
+    /// All ingredients, in the order in which they are added to a scenario.
     pub const ALL: &[Self] = &[
         Self::Weights,
         Self::Zones,

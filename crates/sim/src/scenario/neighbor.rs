@@ -6,11 +6,13 @@ use std::time::Duration;
 use crate::model::call::CallKind;
 use crate::time::Period;
 
-/// A noisy neighbor: a caller that shares your client with the good callers.
+/// A noisy neighbor: a misbehaving caller that shares your client with the other, *good* callers.
 ///
-/// Most kinds of its calls never succeed and take no worker. If good callers fail because of them,
-/// the client is the cause. [`Heavy`](CallKind::Heavy) calls do add load, so the servers or the
-/// client need a fair [bulkhead](crate::Scenario::bulkhead).
+/// Use a neighbor to test whether one caller's bad requests can hurt everyone else. With most
+/// [`CallKind`]s, the neighbor's calls never succeed and do not occupy a server's workers, so if
+/// they make good callers fail, your client is to blame. [`Heavy`](CallKind::Heavy) calls are the
+/// exception. They do add load, so either the servers or your client need a fair
+/// [bulkhead](crate::Scenario::bulkhead).
 ///
 /// ```
 /// use std::time::Duration;
@@ -38,13 +40,13 @@ const fn usual_cost() -> f64 {
 }
 
 impl Neighbor {
-    /// Creates a neighbor that sends 10 single calls per second. The times count from the start of
-    /// the scenario.
+    /// Creates a neighbor that sends single calls, on average 10 per second. `time` is measured
+    /// from the start of the scenario.
     pub fn new(kind: CallKind, time: Range<Duration>) -> Self {
         Self { kind, time: time.into(), burst: 1, rate: 10.0, cost: usual_cost() }
     }
 
-    /// Sets how many calls the neighbor sends concurrently.
+    /// Sets how many calls the neighbor sends at once in each burst.
     pub fn burst(self, calls: usize) -> Self {
         Self { burst: calls, ..self }
     }
@@ -54,8 +56,8 @@ impl Neighbor {
         Self { rate: per_second, ..self }
     }
 
-    /// Sets how many times as long as a good call each [`Heavy`](CallKind::Heavy) call occupies a
-    /// worker: from 1, which is the default, to 1,000.
+    /// Sets how expensive each [`Heavy`](CallKind::Heavy) call is: it occupies a worker `factor`
+    /// times as long as a normal call. The factor can be from 1 (the default) to 1,000.
     pub fn cost(self, factor: f64) -> Self {
         Self { cost: factor, ..self }
     }
