@@ -2,9 +2,13 @@
 
 use http::{Request, Response};
 
-/// A response extension by which a handler tells an [`IdempotencyLayer`](crate::IdempotencyLayer)
-/// that the request had no effect. The layer then frees the key, whatever the status is, so a retry
-/// runs.
+/// A marker that tells an [`IdempotencyLayer`](crate::IdempotencyLayer) that a request changed
+/// nothing, so it is safe to run again.
+///
+/// Normally, when a handler responds with a 5xx status, the layer has to assume that the work may
+/// have been done, and refuses retries with the same key. If your handler knows that nothing
+/// happened, add `NoEffect` to the response's extensions. The layer then frees the key, whatever
+/// the status, and the client's retry runs the handler again:
 ///
 /// ```
 /// use axum::response::{IntoResponse, Response};
@@ -31,8 +35,9 @@ use http::{Request, Response};
 ///
 /// Without axum, call `response.extensions_mut().insert(NoEffect)`.
 ///
-/// Add it only with proof, such as a rollback, or a connection that was never opened. A timeout, a
-/// reset connection, and status 5xx of another service prove nothing.
+/// **Add `NoEffect` only if you have proof**, such as a rolled-back transaction or a connection
+/// that was never opened. Otherwise, the work may be done twice. A timeout, a connection reset, or
+/// a 5xx response from another service proves nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NoEffect;
 

@@ -10,7 +10,10 @@ use pin_project_lite::pin_project;
 use super::permit::RequestPermit;
 
 pin_project! {
-    /// A response body that holds the permit of a bulkhead until it ends, fails, or is dropped.
+    /// A response body that holds a bulkhead permit until the body ends, fails, or is dropped.
+    ///
+    /// Use it in a handler that streams its response, so that the stream counts toward the
+    /// concurrency limit:
     ///
     /// ```
     /// use axum::{Extension, body::Body};
@@ -35,18 +38,19 @@ pin_project! {
 }
 
 impl<B> PermitBody<B> {
-    /// Wraps a body. `permit` is a [`RequestPermit`] or a
+    /// Wraps `body` so that it holds `permit`, which can be a [`RequestPermit`] or a
     /// [`BulkheadPermit`](voussoir_breaker::BulkheadPermit).
     pub fn new(body: B, permit: impl Into<RequestPermit>) -> Self {
         Self { body, permit: Some(permit.into()), is_held_by_chunks: false }
     }
 
-    /// Keeps the permit until the server has also sent the last chunk, so that the bulkhead bounds
-    /// memory.
+    /// Holds the permit until the server has actually sent the last chunk, so that the bulkhead
+    /// also limits the memory that responses use.
     ///
-    /// A body ends when it hands its last chunk to the server, which can be long before a slow
-    /// client has read it. With this option, each chunk holds the permit. So do not use it behind
-    /// middleware that stores the chunks.
+    /// Normally, the permit is released when the body hands its last chunk to the server, which can
+    /// be long before a slow client has read that chunk. With this option, every chunk holds the
+    /// permit until the chunk is dropped. Do not use it if the response passes through middleware
+    /// that stores the chunks, because the stored chunks would keep holding the permit.
     #[must_use]
     pub fn until_sent(self) -> Self {
         Self { is_held_by_chunks: true, ..self }

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use http::Extensions;
 use voussoir_breaker::BulkheadPermit;
 
-/// The permit of a request that a [`BulkheadLayer`](crate::BulkheadLayer) has admitted. It ends
-/// with its last clone.
+/// The bulkhead permit of a request that a [`BulkheadLayer`](crate::BulkheadLayer) has admitted.
+/// The permit is released when its last clone is dropped.
 ///
-/// The layer stores it in the extensions of the request. When a client disconnects, the server
-/// cancels the handler, but tasks and threads keep running. Move the permit into them, or the
-/// client can start any amount of work.
+/// When a client disconnects, the server cancels the handler, but any tasks and threads that the
+/// handler spawned keep running. Unless they hold the permit, a client can start an unlimited
+/// amount of work by disconnecting again and again. To prevent that, take the permit from the
+/// request's extensions and move it into the task:
 ///
 /// ```
 /// use axum::{Extension, Router, routing::get};
@@ -32,8 +33,11 @@ use voussoir_breaker::BulkheadPermit;
 ///     .layer(BulkheadLayer::new(Bulkhead::builder(4).build()));
 /// ```
 ///
-/// Behind several of these layers, it holds the permits of all. A copy of the request or of its
-/// extensions is a clone, too. So before you keep one beyond the work, remove the permit from it.
+/// If a request has passed through several bulkhead layers, its `RequestPermit` holds the permits
+/// from all of them.
+///
+/// Cloning the request or its extensions also clones the permit. If you keep such a copy after the
+/// work is done, remove the `RequestPermit` from the copy first, or the permit stays in use.
 #[derive(Clone, Debug)]
 #[must_use = "the permit ends when its last clone is dropped"]
 pub struct RequestPermit {
@@ -62,7 +66,7 @@ impl RequestPermit {
     }
 }
 
-/// Shares a permit that a handler has acquired itself.
+/// Wraps a permit that your handler acquired itself, so that it can be cloned.
 impl From<BulkheadPermit> for RequestPermit {
     fn from(permit: BulkheadPermit) -> Self {
         Self::new(permit, None)

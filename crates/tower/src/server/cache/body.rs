@@ -21,7 +21,8 @@ use super::store::{Budget, Insertion};
 const FRAME_BYTES: usize = 64 << 10;
 
 pin_project! {
-    /// The body of a response through a [`CacheLayer`](crate::CacheLayer).
+    /// The response body that a [`CacheLayer`](crate::CacheLayer) returns. Its data comes from
+    /// either the cache or the service.
     pub struct CachedBody<B: Body> {
         // The data that comes first: all of a stored body, or the part that was read ahead.
         data: Bytes,
@@ -58,7 +59,7 @@ struct PartialCopy {
 }
 
 impl<B: Body> CachedBody<B> {
-    /// Returns the body of the service, or `None` if the data comes from the cache.
+    /// Returns the service's original body, or `None` if the data comes from the cache.
     pub fn get_ref(&self) -> Option<&B> {
         self.rest.as_ref().map_or(self.inner.as_ref(), |rest| rest.body.get_ref())
     }
@@ -210,8 +211,7 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
     }
 }
 
-/// Passes a body on without storing it, so that routes with and without a cache can have the same
-/// type.
+/// Wraps a body without caching it, so that cached and uncached routes can have the same body type.
 impl<B: Body> From<B> for CachedBody<B> {
     fn from(body: B) -> Self {
         Self { inner: Some(body), ..Self::default() }

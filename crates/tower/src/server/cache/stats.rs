@@ -2,40 +2,42 @@
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Counts of what a [`CacheLayer`](crate::CacheLayer) and its clones have done.
+/// Statistics for a [`CacheLayer`](crate::CacheLayer) and its clones.
 ///
-/// Each request counts once among `hits`, `stale_hits`, `misses`, and `bypassed`. Alert on
-/// `stale_on_error`, because these responses hide an outage from the metrics of your clients.
+/// Each request is counted in exactly one of `hits`, `stale_hits`, `misses`, and `bypassed`. Set an
+/// alert on `stale_on_error`: clients still get a response in that case, so the outage does not
+/// show up in their error rates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize))]
 #[non_exhaustive]
 pub struct CacheLayerStats {
     /// Requests that got a fresh response from the cache.
     pub hits: u64,
-    /// Requests that got a stale response during its refresh (`stale-while-revalidate`).
+    /// Requests that got a stale response while it was being refreshed (`stale-while-revalidate`).
     pub stale_hits: u64,
-    /// Requests that found no response that they could use immediately.
+    /// Requests that the cache could not answer immediately.
     pub misses: u64,
-    /// Misses that got the response to another request (request collapsing).
+    /// Misses that were answered with a response that another request fetched (request collapsing).
     pub collapsed: u64,
     /// Misses that waited for the whole [`max_wait`](crate::CacheLayer::max_wait), and then called
     /// the service.
     pub wait_timeouts: u64,
-    /// Misses that got a stale response because the service failed or was late (`stale-if-error`).
+    /// Misses that got a stale response because the service failed or was too slow
+    /// (`stale-if-error`).
     pub stale_on_error: u64,
-    /// Requests that the cache must not answer, such as those with `POST` or `Authorization`.
+    /// Requests that skipped the cache, such as `POST` requests and requests with `Authorization`.
     pub bypassed: u64,
-    /// Calls of the service for misses and refreshes.
+    /// Calls that the layer made to the service for misses and refreshes.
     pub fetches: u64,
     /// Fetches that ended with an error, or with status 429 or 5xx. Canceled fetches do not count.
     pub failed_fetches: u64,
-    /// The bytes of the capacity that are in use now.
+    /// The number of bytes of the cache's capacity that are currently in use.
     pub bytes: u64,
 }
 
 impl CacheLayerStats {
-    /// Returns the share of `hits` and `stale_hits` among the requests that did not bypass the
-    /// cache, or 0 before the first one.
+    /// Returns the fraction of requests that were `hits` or `stale_hits`, leaving out requests that
+    /// bypassed the cache. Returns 0 if there have been no requests to count.
     pub fn hit_ratio(&self) -> f64 {
         let hits = self.hits.saturating_add(self.stale_hits);
         hits as f64 / hits.saturating_add(self.misses).max(1) as f64

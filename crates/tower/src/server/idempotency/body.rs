@@ -12,8 +12,8 @@ use crate::server::refusal::RefusalReason;
 
 type NextFrame = Option<Result<Frame<Bytes>, BoxError>>;
 
-/// The body of a request or a response that has passed an
-/// [`IdempotencyLayer`](crate::IdempotencyLayer).
+/// The request and response body type of an [`IdempotencyLayer`](crate::IdempotencyLayer). It
+/// yields the original body's data, which the layer may already have read into memory.
 #[derive(Debug)]
 pub struct BufferedBody<B> {
     data: BytesMut,

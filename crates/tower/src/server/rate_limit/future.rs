@@ -12,8 +12,8 @@ use crate::response_future::ResponseFuture;
 use crate::server::headers::HeaderStyle;
 
 pin_project! {
-    /// The response future of [`RateLimitLayer`](crate::RateLimitLayer). `F` is the future of the
-    /// inner service.
+    /// The response future of [`RateLimitLayer`](crate::RateLimitLayer). `F` is the inner service's
+    /// future.
     #[must_use = "futures do nothing unless you await them"]
     pub struct RateLimitFuture<F, B, E> {
         #[pin]

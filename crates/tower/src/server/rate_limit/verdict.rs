@@ -14,13 +14,13 @@ pub struct RateLimitVerdict {
 }
 
 impl RateLimitVerdict {
-    /// Returns whether to serve the request. If not, answer with the [`status`](Self::status).
+    /// Returns whether to serve the request. If not, respond with [`status`](Self::status).
     pub fn is_allowed(&self) -> bool {
         self.refusal.is_none()
     }
 
-    /// Returns 200 for an allowed request, and 429 for one that exceeds a limit. Other
-    /// [reasons](crate::RefusalReason) have the status 400, 401, or 500.
+    /// Returns the HTTP status: 200 if the request is allowed, and 429 if it exceeds a limit. A
+    /// request that is refused for [another reason](crate::RefusalReason) gets 400, 401, or 500.
     pub fn status(&self) -> u16 {
         self.refusal.map_or(StatusCode::OK, |refusal| refusal.status()).as_u16()
     }
@@ -33,7 +33,7 @@ impl RateLimitVerdict {
         self.headers.iter().filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?)))
     }
 
-    /// Returns the same [`headers`](Self::headers), for frameworks that use `http` 1.
+    /// Returns the [`headers`](Self::headers) as a `HeaderMap`, for frameworks that use `http` 1.
     pub fn into_header_map(self) -> HeaderMap {
         self.headers
     }
@@ -43,10 +43,11 @@ impl RateLimitVerdict {
         self.refusal
     }
 
-    /// Returns the decision of the limit. Its delay has already passed.
+    /// Returns the limiter's decision. If the decision has a delay, `check` has already waited for
+    /// it, so do not wait again.
     ///
-    /// Returns `None` if the limit is a shadow, or if the request cannot be counted, for example
-    /// because it lacks its key.
+    /// Returns `None` in [shadow mode](crate::RateLimitLayer::shadow), or if the request could not
+    /// be counted, for example because its key is missing.
     pub fn decision(&self) -> Option<Decision> {
         self.decision
     }
