@@ -14,13 +14,13 @@ use tower::{BoxError, Service};
 use crate::client::tracked_body::TrackedBody;
 use crate::response_future::ResponseFuture;
 
-/// A reqwest client as a service for the layers of this crate.
+/// A reqwest client wrapped as a tower service, so that it works with this crate's layers.
 ///
-/// It needs the feature `reqwest`.
+/// This type needs the `reqwest` feature.
 ///
-/// Use it with `Balanced`, or with other tower middleware. If you only need a policy, the [feature
-/// `reqwest-middleware`](crate::PolicyLayer#reqwest) is shorter, and keeps reqwest's request
-/// builder.
+/// Use it to combine reqwest with `Balanced` or with other tower middleware. If you only need a
+/// policy, the [`reqwest-middleware` feature](crate::PolicyLayer#reqwest) takes less code, and lets
+/// you keep sending requests with reqwest's request builder.
 ///
 /// ```no_run
 /// # mod voussoir { pub use voussoir_breaker as breaker; pub use voussoir_tower as tower; }
@@ -53,18 +53,19 @@ use crate::response_future::ResponseFuture;
 /// # }
 /// ```
 ///
-/// You can also use reqwest's request builder:
+/// To create the request with reqwest's request builder, convert the result:
 /// `Request::try_from(client.get(url).bearer_auth(token).build()?)?`.
 ///
-/// reqwest gets each body as a stream. So it never retries a request itself, and it returns status
-/// 307 or 308 to a request with a body instead of following the redirect.
+/// This service passes every body to reqwest as a stream, which reqwest cannot send twice. As a
+/// result, reqwest never retries a request itself. And if a request with a body is redirected with
+/// status 307 or 308, reqwest returns that response instead of following the redirect.
 #[derive(Clone, Debug)]
 pub struct ReqwestService {
     client: Client,
 }
 
 impl ReqwestService {
-    /// Sends requests with this client.
+    /// Creates a service that sends requests with `client`.
     pub const fn new(client: Client) -> Self {
         Self { client }
     }
@@ -115,7 +116,7 @@ pub(super) fn into_http(response: reqwest::Response) -> Response<reqwest::Body> 
     response
 }
 
-/// Lets `reqwest::Response::from` take the responses of the layers.
+/// Lets you convert a response from the client layers with `reqwest::Response::from`.
 impl<B> From<TrackedBody<B>> for reqwest::Body
 where
     B: Body<Data: Into<Bytes>, Error: Into<BoxError>> + Send + Sync + 'static,

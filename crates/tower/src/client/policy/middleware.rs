@@ -14,8 +14,8 @@ use crate::client::error::RequestError;
 use crate::client::replay_body::ReplayBody;
 use crate::client::reqwest_service::into_http;
 
-/// Sends the requests of a `ClientWithMiddleware` with the policy. See
-/// [`PolicyLayer`](PolicyLayer#reqwest).
+/// Applies the policy to every request that a `ClientWithMiddleware` sends. See
+/// [`PolicyLayer`](PolicyLayer#reqwest) for an example.
 #[async_trait::async_trait]
 impl Middleware for PolicyLayer {
     async fn handle(
