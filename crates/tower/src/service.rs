@@ -2,7 +2,7 @@
 
 use std::mem;
 
-/// The service `S` behind the layer `L`.
+/// The service that results from wrapping the service `S` in the layer `L`.
 ///
 /// All clones share the state of the layer.
 #[derive(Clone, Debug)]
