@@ -41,7 +41,7 @@ pub(crate) enum Problem {
     Unsupported(&'static str),
     #[error("This gateway has no route for the request.")]
     NoRoute,
-    #[error("This path does not have the method of the request. See Allow.")]
+    #[error("This path does not support the request's method. See the Allow header.")]
     WrongMethod,
     #[error("The request has passed too many gateways. An upstream probably leads back to one.")]
     Loop,

@@ -48,7 +48,7 @@ pub(super) fn split(
     if route.to.values().all(|share| *share == 0) {
         return Err(InvalidOption::new(
             format!("{path}.to"),
-            "no cluster: expected a share above 0",
+            "no cluster would get any requests: expected at least one share above 0",
         ));
     }
 

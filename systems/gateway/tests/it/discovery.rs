@@ -279,7 +279,7 @@ fn options_for_discovery_that_cannot_work_are_refused() {
         (&format!("{OPEN}lease = '1s'"), "2s or more"),
         (&format!("{OPEN}[cluster.other]\nlease = '5s'"), "expected `token`"),
         (&format!("{OPEN}health.type = 'grpc'"), "and no `token`"),
-        (&shared, "another token than the console's"),
+        (&shared, "differ from the console's token"),
     ] {
         refuses(text, text.lines().count(), text.lines().last().unwrap(), hint);
     }
