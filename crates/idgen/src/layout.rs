@@ -182,7 +182,7 @@ impl Layout {
     /// Together with [`max_id_at`](Self::max_id_at), this lets you select rows by creation time
     /// using only their ids: `id BETWEEN min AND max`.
     ///
-    /// A time before the epoch or after the layout's [`end`](Self::end) is clamped to that range.
+    /// `time` is clamped to the range between the layout's epoch and its [`end`](Self::end).
     pub const fn min_id_at(&self, time: Nanos) -> SnowflakeId {
         let last = (1 << self.timestamp_bits) - 1;
         let timestamp = match self.timestamp(time) {
@@ -195,7 +195,7 @@ impl Layout {
 
     /// Returns the largest id that any worker can make in the millisecond that contains `time`.
     ///
-    /// A time before the epoch or after the layout's [`end`](Self::end) is clamped to that range.
+    /// `time` is clamped to the range between the layout's epoch and its [`end`](Self::end).
     pub const fn max_id_at(&self, time: Nanos) -> SnowflakeId {
         let below = self.worker_bits + self.sequence_bits;
         SnowflakeId::from_bits(self.min_id_at(time).to_u64() | ((1 << below) - 1))
