@@ -11,8 +11,8 @@ use std::fmt;
 pub enum Property {
     /// Your client fails hardly any more calls than a client with no protection except a timeout.
     NoHarm,
-    /// Soon after the faults and the noisy neighbor stop, failures are back to their usual level.
-    /// In addition, no call hangs forever.
+    /// Soon after the [trouble](crate#properties) ends, failures are back to their usual level. In
+    /// addition, no call hangs forever.
     Recovery,
     /// A noisy neighbor does not cause other callers' calls to fail.
     Isolation,
@@ -33,7 +33,7 @@ pub enum Property {
     FailFast,
     /// Unsuccessful retries add little load, so your client does not cause a retry storm.
     Amplification,
-    /// A call that is not idempotent is never repeated after a server may have executed it.
+    /// If a call is not idempotent, there is no chance that it was executed twice.
     AtMostOnce,
 }
 
