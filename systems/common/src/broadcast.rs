@@ -83,7 +83,8 @@ impl<T: Hint> Broadcast<T> {
     ///
     /// # Errors
     ///
-    /// Returns an error if the URL is invalid, or if this program was built without the feature `redis`.
+    /// Returns an error if the URL is invalid, or if this program was built without the `redis`
+    /// feature.
     #[cfg_attr(not(feature = "redis"), allow(unused_variables))]
     pub fn open(redis: Option<&str>, name: &str, shutdown: &Shutdown) -> Result<Self, Error> {
         if redis.is_some() && cfg!(not(feature = "redis")) {

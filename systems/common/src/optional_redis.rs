@@ -6,8 +6,8 @@ use voussoir::redis::Redis;
 
 use crate::Error;
 
-/// The connection that `--redis` names, if any. The type also exists without the feature `redis`, so that a system needs
-/// `cfg` only where it uses Redis itself.
+/// The connection that `--redis` names, if any. The type also exists without the `redis` feature,
+/// so that a system needs `cfg` only where it uses Redis itself.
 #[derive(Clone, Debug)]
 pub struct OptionalRedis {
     #[cfg(feature = "redis")]
@@ -20,7 +20,7 @@ impl OptionalRedis {
     /// # Errors
     ///
     /// Returns an error if the URL, the certificate, the password, or the ACL is wrong, or if this program was built
-    /// without the feature `redis`.
+    /// without the `redis` feature.
     #[cfg_attr(not(feature = "redis"), expect(clippy::unused_async))]
     pub async fn connect(url: Option<&str>) -> Result<Self, Error> {
         match url {

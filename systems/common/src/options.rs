@@ -149,9 +149,10 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see
 /// [`Running::at_hangup`]).
 ///
-/// Prints `ready on http://ADDRESS` when the system serves requests. Adds the options of [`Registration`]. With
-/// the feature `store`, it also handles `--backup`, and leaves the SQLite database as one complete file. Both expect that the
-/// command has the name that the system gives to `Options::open_db`.
+/// Prints `ready on http://ADDRESS` when the system serves requests. Adds the options of
+/// [`Registration`]. With the `store` feature, it also handles `--backup`, and leaves the SQLite
+/// database as one complete file. Both expect that the command has the name that the system gives
+/// to `Options::open_db`.
 ///
 /// That name also gives the default of `--data`, such as `data/chat`, and the variables for
 /// `--store` and `--redis`, such as `CHAT_STORE` and `CHAT_REDIS`.
