@@ -12,8 +12,8 @@ use siphasher::sip::SipHasher13;
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum MemberState {
-    /// The node receives new writes while it copies the existing data. Its replies to reads are
-    /// needed in addition to a quorum of full members, not in place of one.
+    /// The node receives new writes while it copies the existing data. Its replies to reads count
+    /// only in addition to a quorum of full members.
     Joining,
     /// The node is a full member.
     Up,

@@ -35,8 +35,8 @@ pub enum PutError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DeleteError {
-    /// The client's context includes writes that the replicas do not know about, and so cannot
-    /// delete. Read the key again, and retry with the new context.
+    /// The client's context includes writes that the replicas do not know about, so they cannot
+    /// delete those writes. Read the key again, and retry with the new context.
     #[error("unknown context: it names writes that the replicas do not know; read the key again")]
     UnknownContext,
 }
