@@ -12,8 +12,8 @@ use siphasher::sip::SipHasher13;
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case"))]
 #[non_exhaustive]
 pub enum MemberState {
-    /// The node receives new writes while it copies the existing data. Its replies to reads count
-    /// only in addition to a quorum of full members.
+    /// The node receives new writes while it copies the existing data. Reads ask this node too, but
+    /// still need a quorum of replies from full members.
     Joining,
     /// The node is a full member.
     Up,
@@ -39,10 +39,12 @@ pub struct Member<N> {
 
 /// One node's list of the cluster's members and their states.
 ///
-/// Nodes learn about membership changes by exchanging their views, for example through gossip with
-/// `foca`. You can [merge](Self::merge) views in any order, and get the same result. A view does
-/// not say whether a member is currently responding; each node decides that with its own failure
-/// detector.
+/// Nodes learn about membership changes by exchanging their views, for example through a gossip
+/// library such as `foca`. You can [merge](Self::merge) views in any order, and get the same
+/// result.
+///
+/// A view does not say whether a member is currently responding. Each node has to detect such
+/// failures for itself.
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -84,8 +86,9 @@ impl<N: Ord + Clone> View<N> {
 
     /// Sets the state of a node and returns whether the view changed.
     ///
-    /// The call is ignored unless it is newer than what the view already knows: it must have a
-    /// higher incarnation, or the same incarnation and a later [`MemberState`].
+    /// If the view already knows the node, only newer information changes it. You must pass either
+    /// a higher [incarnation](Member::incarnation), or the same incarnation and a later
+    /// [`MemberState`]. Any other call is ignored.
     pub fn set(&mut self, node: N, incarnation: u64, state: MemberState) -> bool {
         match self.members.binary_search_by(|member| member.node.cmp(&node)) {
             Err(at) => self.members.insert(at, Member { node, incarnation, state }),
@@ -112,10 +115,10 @@ impl<N: Ord + Clone> View<N> {
     /// Returns a hash of all members and their states. Send it with each request, so that the
     /// replica can detect an outdated view.
     ///
-    /// A coordinator with an outdated view uses the wrong replicas, so its reads miss writes, and
-    /// other nodes' reads miss its writes. A replica should therefore reject any request whose
-    /// version differs from its own. The two nodes then [merge](Self::merge) each other's views,
-    /// and the coordinator tries again with a new [`ReplicaPlan`](crate::ReplicaPlan).
+    /// A node with an outdated view sends its requests to the wrong replicas. Its reads then miss
+    /// writes, and other nodes' reads miss its writes. A replica should therefore reject any
+    /// request whose version differs from its own. The two nodes then [merge](Self::merge) each
+    /// other's views, and the sender tries again with a new [`ReplicaPlan`](crate::ReplicaPlan).
     ///
     /// Compare versions only for equality. They have no order, because each of two views can know
     /// about a change that the other lacks. The hash is computed from the nodes' `Display` output,

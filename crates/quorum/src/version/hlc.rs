@@ -10,9 +10,11 @@ use crate::{ConfigError, HlcTime};
 /// A hybrid logical clock (HLC), which provides timestamps for ordering writes across nodes.
 ///
 /// Wall clocks differ between nodes and can jump backward, so a later write could get an earlier
-/// time. An HLC stays close to the wall clock, but its timestamps always increase, and are later
-/// than every remote timestamp that it has observed. Call [`tick`](Self::tick) to get a timestamp,
-/// or [`observe`](Self::observe) to get a timestamp that is later than one you have received.
+/// time. An HLC stays close to the wall clock, but its timestamps always increase. They are also
+/// later than every timestamp from another node that you have passed to [`observe`](Self::observe).
+///
+/// Call [`tick`](Self::tick) to get a timestamp, or `observe` to get a timestamp that is later than
+/// one you have received.
 ///
 /// **Whenever you receive data, [`check`](Self::check) its timestamp before you store it.**
 /// Otherwise, one node whose clock is far ahead can write values that no other node can overwrite.
@@ -20,8 +22,10 @@ use crate::{ConfigError, HlcTime};
 /// Use one clock per process; clones share their state. After a restart, `observe` the newest
 /// timestamp that you have stored, so that the clock continues from there.
 ///
-/// Each timestamp is the wall clock's current millisecond, or the previous timestamp plus one if
-/// that is later (Kulkarni, Demirbas, Madappa, Avva and Leone, "Logical physical clocks", 2014).
+/// A timestamp consists of a millisecond and a counter. Normally, it is the wall clock's current
+/// millisecond with a counter of 0. If that would not be later than the previous timestamp, the
+/// clock adds one to the previous timestamp's counter instead (Kulkarni, Demirbas, Madappa, Avva
+/// and Leone, "Logical physical clocks", 2014).
 ///
 /// ```
 /// # mod voussoir { pub use voussoir_quorum as quorum; }
@@ -94,9 +98,10 @@ impl Hlc {
     ///
     /// # Errors
     ///
-    /// Returns [`HlcError::DriftExceeded`] if overwriting `remote` would take a timestamp that is
-    /// more than [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. In that case, reject
-    /// the data that came with `remote`.
+    /// Returns [`HlcError::DriftExceeded`] if the first timestamp after `remote` is more than
+    /// [`max_drift`](HlcBuilder::max_drift) ahead of the wall clock. In that case, reject the data
+    /// that came with `remote`, because this clock cannot yet provide a later timestamp to
+    /// overwrite it.
     pub fn check(&self, remote: HlcTime) -> Result<(), HlcError> {
         self.check_against(self.wall(), remote)
     }
@@ -189,8 +194,9 @@ pub enum HlcError {
         /// The difference between the wall clock and the last timestamp.
         by: Duration,
     },
-    /// The clock is already `max_drift` ahead of the wall clock, because it observed a remote
-    /// timestamp, and it has used up all the timestamps of that millisecond. Retry after 1 ms.
+    /// The clock has used up all the timestamps of its current millisecond. It cannot move on to
+    /// the next millisecond, because a remote timestamp has already pushed it `max_drift` ahead of
+    /// the wall clock. Retry after 1 ms.
     #[error("no timestamps left within max_drift of the wall clock: retry in 1ms")]
     Exhausted,
 }
