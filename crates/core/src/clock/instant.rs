@@ -35,12 +35,13 @@ pub(super) fn moment() -> (Nanos, Instant) {
     (Nanos::from_duration(YEAR), *FIRST_READING)
 }
 
+// On Windows, an `Instant` may not reach back before the start of the machine.
 #[cfg(test)]
+#[cfg(unix)]
 mod tests {
     use super::*;
 
     #[test]
-    #[cfg(unix)]
     fn time_also_passes_before_the_first_reading() {
         let now = Instant::now();
         let day = YEAR / 365;
