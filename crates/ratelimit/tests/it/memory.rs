@@ -5,7 +5,9 @@ use std::time::Duration;
 use voussoir_core::ManualClock;
 use voussoir_ratelimit::{Key, RateLimiter, SlidingWindowLog, TokenBucket};
 
-const FLOOD: u64 = 50_000;
+/// A table with up to 64 slots never shrinks, and a machine with 16 CPUs has 1,024 shards. The
+/// flood must make the tables larger than that on every machine.
+const FLOOD: u64 = 200_000;
 
 fn flooded(clock: &ManualClock) -> RateLimiter {
     let limiter = RateLimiter::builder(TokenBucket::per_minute(1)).clock(clock).build();
