@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use voussoir::time::{ManualClock, Nanos};
+use voussoir::time::Nanos;
 
 #[cfg(feature = "ratelimit")]
 #[test]
 fn ratelimit() {
     use voussoir::ratelimit::{RateLimiter, TokenBucket};
+    use voussoir::time::ManualClock;
 
     let clock = ManualClock::new();
     let limiter = RateLimiter::builder(TokenBucket::per_second(1)).clock(&clock);
@@ -92,5 +93,5 @@ fn quorum() {
 #[test]
 fn core() {
     assert_eq!(voussoir::duration::parse("1m30s"), Ok(Duration::from_secs(90)));
-    assert_eq!(ManualClock::new().now(), Nanos::ZERO);
+    assert_eq!(Nanos::from_secs(90).as_duration(), Duration::from_secs(90));
 }
