@@ -56,6 +56,10 @@ fn servers(replies: [Reply; 2]) -> (Balancer<Server>, Arc<AtomicU32>) {
     (balancer.build().unwrap(), requests)
 }
 
+#[expect(
+    clippy::items_after_statements,
+    reason = "the macro first compares the code with the example"
+)]
 fn proxy() -> Result<PolicyLayer> {
     as_shown_in! { "examples/proxy.rs":
         struct OnlyErrors;
