@@ -14,7 +14,7 @@ use super::instant::YEAR;
 pub(super) use super::instant::moment;
 use crate::Nanos;
 
-/// `setTimeout` fires at once if its delay does not fit into 31 bits, which are 24.8 days.
+/// `setTimeout` fires immediately if its delay does not fit into 31 bits, which are 24.8 days.
 const MAX_TIMER_MILLIS: u128 = i32::MAX as u128;
 
 static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
