@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use voussoir_core::internal::Random;
-use voussoir_ratelimit::{Clock, Limit, ManualClock, RateLimiter};
+use voussoir_ratelimit::{Clock, ManualClock, RateLimiter};
 
 use crate::{plan, retry_after, size};
 
@@ -34,7 +34,7 @@ fn a_caller_who_has_waited_for_retry_after_is_allowed() {
         let mut random = Random::seeded(seed);
         let (limits, _, burst) = slow_bucket(&mut random);
         let clock = ManualClock::new();
-        // With space for no key, the state that such keys share decides.
+        // Sometimes, the key must replace another one.
         let limiter = coarse(&clock, &limits, 1);
         if seed % 3 == 0 {
             limiter.force_consume("other", u32::MAX);
@@ -134,27 +134,6 @@ fn all_other_limits_decide_as_with_the_exact_clock() {
 }
 
 #[test]
-fn keys_without_space_get_their_shared_limit_and_no_more() {
-    let clock = ManualClock::new();
-    let limiter = coarse(&clock, "1/day debt 1000", 1_000);
-    for key in 0..1_000 {
-        assert!(limiter.check(&key).is_allowed());
-    }
-    assert_eq!(limiter.len(), 1_000);
-    let allowed =
-        |keys: std::ops::Range<u32>| keys.filter(|key| limiter.check(key).is_allowed()).count();
-
-    assert_eq!(allowed(1_000..2_000), 1);
-    // A remembered denial hides a refund for at most the lag.
-    limiter.refund(&5_000, 1);
-    clock.advance(LAG);
-    assert_eq!(allowed(2_000..3_000), 1);
-
-    limiter.reconfigure(Limit::Unlimited).unwrap();
-    assert_eq!(allowed(3_000..4_000), 1_000);
-}
-
-#[test]
 fn a_slow_bucket_allows_requests_by_the_coarse_clock() {
     let clock = ManualClock::new();
     let limiter = coarse(&clock, "1/s burst 10", 10);
@@ -162,23 +141,4 @@ fn a_slow_bucket_allows_requests_by_the_coarse_clock() {
 
     clock.advance(LAG / 2);
     assert_eq!(limiter.check("ada").reset_after(), Duration::from_secs(2));
-}
-
-#[test]
-fn a_cached_denial_of_keys_without_space_counts_down_and_expires_after_the_lag() {
-    let clock = ManualClock::new();
-    let limiter = coarse(&clock, "1/min", 1);
-    assert_eq!(
-        ["ada", "bob", "eve"].map(|key| limiter.check(key).is_allowed()),
-        [true, true, false]
-    );
-    limiter.refund("bob", 1);
-
-    clock.advance(LAG / 2);
-    let cached = limiter.check("eve");
-    let left = Duration::from_secs(60).saturating_sub(LAG / 2);
-    assert_eq!((retry_after(cached), cached.reset_after()), (Some(left), left));
-
-    clock.advance(LAG / 2);
-    assert!(limiter.check("eve").is_allowed());
 }

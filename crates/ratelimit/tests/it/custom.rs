@@ -132,7 +132,7 @@ fn a_flood_of_keys_and_limits_resets_nobody_and_stays_within_the_bound() {
         assert!(limiter.check(&Key::new(&key).with_limit(slow)).is_allowed());
     }
 
-    // Bob has no space, and keys with high rates must not refill the count that he shares.
+    // Keys with large limits use far more tokens than Bob, but must not displace him.
     let mut allowed_for_bob = 0;
     for key in 1_000..20_000 {
         clock.advance(Duration::from_millis(10));
@@ -144,7 +144,7 @@ fn a_flood_of_keys_and_limits_resets_nobody_and_stays_within_the_bound() {
 
     assert_eq!(allowed_for_bob, 2);
     assert!(!limiter.check(&Key::new("ada").with_limit(slow)).is_allowed());
-    assert_eq!(limiter.len(), 500);
+    assert!(limiter.len() <= 500);
     assert!(limiter.memory_bytes() < 400_000, "{}", limiter.memory_bytes());
 }
 

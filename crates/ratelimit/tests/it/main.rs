@@ -8,6 +8,7 @@ mod custom;
 mod custom_model;
 mod decision;
 mod eviction;
+mod full;
 mod interface;
 mod limiter;
 mod memory;

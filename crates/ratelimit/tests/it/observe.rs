@@ -105,6 +105,20 @@ mod metrics {
             ]
         );
     }
+
+    #[test]
+    fn forgotten_keys_are_counted() {
+        let memory = Memory::default();
+        metrics::with_local_recorder(&memory, || {
+            let builder = RateLimiter::builder(plan("free", "1/h")).max_keys(6);
+            let limiter = builder.observer(observe::metrics("api")).build().expect("valid");
+            assert!((0..8).all(|key| limiter.check(&key).is_allowed()));
+        });
+
+        let counters = memory.0.into_inner().expect("no panic before");
+        let forgotten = &counters["Key(ratelimit_forgotten_keys_total, [limiter = api])"];
+        assert_eq!(forgotten.load(Ordering::Relaxed), 3);
+    }
 }
 
 #[cfg(feature = "tracing")]
@@ -126,6 +140,19 @@ mod tracing {
         assert!(lines[0].contains("outcome=\"allowed\""), "{}", lines[0]);
         assert!(lines[1].starts_with("DEBUG"), "{}", lines[1]);
         assert!(lines[1].contains("request denied; retry after 500ms"), "{}", lines[1]);
+    }
+
+    #[test]
+    fn forgotten_keys_are_logged() {
+        let lines = capture_logs("voussoir::ratelimit", || {
+            let builder =
+                RateLimiter::builder(super::BUCKET).clock(&ManualClock::new()).max_keys(6);
+            let limiter = builder.observer(observe::tracing("mail")).build().expect("valid");
+            assert!((0..8).all(|key| limiter.check(&key).is_allowed()));
+        });
+
+        let lines: Vec<_> = lines.iter().filter(|line| line.starts_with("DEBUG")).collect();
+        assert!(matches!(lines[..], [line] if line.contains("keys=3")), "{lines:?}");
     }
 }
 

@@ -20,14 +20,12 @@ use super::support::{ALL_MATCH, FIRST_MATCH, Request, RuleFields, rule, rule_set
 struct Limiter(Rules);
 
 impl Limiter {
-    /// Rules with "without room" in their name hold one key.
     fn new<L: RateLimit>(
         set: RuleSet,
         build: impl Fn(RateLimiterBuilder) -> Result<L, ConfigError> + Send + 'static,
     ) -> Self {
         let limiter = move |rule: &Rule| {
-            let max_keys = if rule.name().contains("without room") { 1 } else { 100 };
-            build(RateLimiter::builder(rule.plan()).max_keys(max_keys).clock(&ManualClock::new()))
+            build(RateLimiter::builder(rule.plan()).max_keys(100).clock(&ManualClock::new()))
         };
         Self(Rules::new(set, limiter).unwrap())
     }
@@ -501,37 +499,6 @@ fn denied_requests_never_take_tokens_of_later_rules() {
     }
 }
 
-/// Keys that do not fit share a state. The limit still holds, and denied requests return their tokens.
-#[test]
-fn keys_without_room_share_an_exact_limit() {
-    for round in 0..rounds() {
-        let threads = [2, 4, 8, 16][round % 4];
-        let left = Left::default();
-        let rules = [rule("of each", "1000/h", "client"), rule("without room", "40/h", "client")];
-        let set = rule_set(ALL_MATCH, rules).expect("valid");
-        let limiter = Limiter::recording(set, &left);
-        let request = |last| {
-            let address = std::net::Ipv4Addr::new(203, 0, 113, last);
-            Request { client: address.into(), ..to("/") }
-        };
-
-        // This key takes the only slot.
-        assert!(limiter.check(&request(0)).is_allowed());
-        let admitted = on_threads(threads, |number| {
-            let request = request(1 + number as u8);
-            (0..100).filter(|_| limiter.check(&request).is_allowed()).count()
-        });
-        assert_eq!(admitted, 40, "{threads} threads");
-
-        let counted = (1..=threads as u8).map(|client| {
-            let left = limiter.peek(&request(client), &left);
-            assert_eq!(left["without room"], 0);
-            1000 - left["of each"]
-        });
-        assert_eq!(counted.sum::<u32>(), 40, "{threads} threads");
-    }
-}
-
 fn rounds() -> usize {
     if testing::is_long() { 400 } else { 4 }
 }
@@ -663,33 +630,6 @@ fn a_key_can_be_read_from_its_text() {
         let error = text.parse::<RuleKey>().unwrap_err();
         assert_eq!((error.given(), error.option()), (given, "key"), "{text}");
         assert!(error.expected().starts_with("all, or client"), "{error}");
-    }
-}
-
-/// If one rule denies a request, the other must return the tokens to the state from which it took them.
-#[test]
-fn tokens_return_to_the_state_that_keys_without_room_share() {
-    const TENANTS: [&[(&str, &str)]; 5] =
-        [&[("x-t", "0")], &[("x-t", "1")], &[("x-t", "2")], &[("x-t", "3")], &[("x-t", "4")]];
-    for _ in 0..rounds() {
-        let left = Left::default();
-        let rules = [
-            rule("tenant without room", "100000/h", "header:x-t"),
-            rule("client without room", "40/h", "client"),
-        ];
-        let set = rule_set(ALL_MATCH, rules).expect("valid");
-        let limiter = Limiter::recording(set, &left);
-        let request = |one: usize| Request {
-            client: [203, 0, 113, one as u8].into(),
-            headers: TENANTS[one],
-            ..to("/")
-        };
-
-        assert!(limiter.check(&request(4)).is_allowed(), "the only one for whom there is room");
-        let tries =
-            |one: usize| (0..100).filter(|_| limiter.check(&request(one)).is_allowed()).count();
-        assert_eq!(on_threads(4, tries), 40);
-        assert_eq!(limiter.peek(&request(0), &left)["tenant without room"], 100_000 - 40);
     }
 }
 
