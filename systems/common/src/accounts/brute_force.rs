@@ -24,6 +24,10 @@ pub(super) const KNOWN_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The number of browsers, and of networks, that an account remembers.
 const MAX_KNOWN: i64 = 20;
 
+/// The keys that each limiter can hold. It takes about half as many new keys to make a full limiter forget an account
+/// again, which is 20,000 requests for each of the account's 100 guesses. Only recently used keys need memory.
+const MAX_KEYS: usize = 4_000_000;
+
 /// What an account knows of a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
@@ -51,7 +55,11 @@ pub(super) struct Guesses {
 
 impl Guesses {
     pub(super) fn new() -> Self {
-        let limiter = |guesses| RateLimiter::new(TokenBucket::per_minute(guesses));
+        let limiter = |guesses| {
+            let options = RateLimiter::builder(TokenBucket::per_minute(guesses)).max_keys(MAX_KEYS);
+            options.build().expect("the options are valid")
+        };
+
         Self {
             // More typos than a user makes.
             pairs: limiter(10),
