@@ -1,16 +1,41 @@
-//! The connection to Redis for the limits, ids, and idempotency keys that several nodes share, and its metrics.
+//! The connection to Redis for the limits, ids, and idempotency keys that several nodes share, and the metrics of limits.
 
 use std::fmt;
 
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
-use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::counter::{ConstCounter, Counter};
 use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
+use voussoir::ratelimit::observe::LimiterEvent;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use voussoir::redis::{Redis, RedisError};
 
 use crate::Error;
+use crate::metrics::register;
+
+/// The metric `ratelimit_forgotten_keys_total`, which grows when a limiter has more clients than it can track.
+#[derive(Clone, Debug)]
+pub struct ForgottenKeys(Counter);
+
+impl ForgottenKeys {
+    /// Adds the metric to `registry`.
+    pub fn register(registry: &mut Registry) -> Self {
+        let help = "Keys whose usage a full rate limiter has forgotten";
+        Self(register(registry, "ratelimit_forgotten_keys", help))
+    }
+
+    /// Returns an observer that counts the forgotten keys of a limiter.
+    pub fn observer(&self) -> impl Fn(&LimiterEvent<'_>) + Send + Sync + use<> {
+        let counter = self.0.clone();
+        move |event| {
+            // Even adding 0 would make all threads write to the same cache line.
+            if event.forgotten_keys > 0 {
+                counter.inc_by(event.forgotten_keys as u64);
+            }
+        }
+    }
+}
 
 /// Connects to Redis, or later if it is down.
 ///

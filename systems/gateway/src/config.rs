@@ -123,7 +123,7 @@ pub struct ClientLimit {
     pub rate: Limit,
     /// Other limits for clients with these plans.
     pub plans: BTreeMap<String, Limit>,
-    /// The number of clients with a limit of their own.
+    /// The number of clients that each plan tracks before it forgets the least active ones.
     pub max_keys: usize,
 }
 

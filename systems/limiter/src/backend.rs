@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use common::Error;
+use common::limits::ForgottenKeys;
 use prometheus_client::registry::Registry;
 use voussoir::ConfigError;
 use voussoir::ratelimit::{Limit, Plan, RateLimit, RateLimiter};
@@ -17,13 +18,15 @@ const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) enum Backend {
-    Memory,
+    Memory { forgotten_keys: ForgottenKeys },
     Redis { redis: Redis, timeout: Duration, when_down: WhenDown },
 }
 
 impl Backend {
     pub(crate) async fn open(options: &Options, registry: &mut Registry) -> Result<Self, Error> {
-        let Some(url) = &options.redis else { return Ok(Self::Memory) };
+        let Some(url) = &options.redis else {
+            return Ok(Self::Memory { forgotten_keys: ForgottenKeys::register(registry) });
+        };
         let timeout = options.redis_timeout;
         let redis = common::limits::connect(url).await?.with_timeout(timeout);
 
@@ -38,7 +41,9 @@ impl Backend {
         plan: Plan,
     ) -> Result<Box<dyn RateLimit>, ConfigError> {
         Ok(match self {
-            Self::Memory => Box::new(RateLimiter::builder(plan).build()?),
+            Self::Memory { forgotten_keys } => {
+                Box::new(RateLimiter::builder(plan).observer(forgotten_keys.observer()).build()?)
+            }
             Self::Redis { redis, when_down, .. } => {
                 let builder = SharedLimiter::builder(name, plan).when_down(*when_down);
                 Box::new(builder.build(redis)?)
@@ -49,7 +54,7 @@ impl Backend {
     /// Returns a task that calls Redis regularly, so that even an idle node shows an unresponsive Redis as down.
     pub(crate) fn health_checks(&self) -> Result<impl Future<Output = ()> + use<>, ConfigError> {
         let limiter = match self {
-            Self::Memory => None,
+            Self::Memory { .. } => None,
             Self::Redis { redis, timeout, .. } => {
                 let redis = redis.clone().with_timeout(HEALTH_INTERVAL.max(*timeout));
                 Some(SharedLimiter::builder("health", Limit::Blocked).build(&redis)?)

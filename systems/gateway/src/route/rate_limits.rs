@@ -9,6 +9,7 @@ use voussoir::redis::{Redis, SharedLimiter};
 use voussoir::tower::RateLimitLayer;
 
 use crate::config::ClientLimit;
+use crate::telemetry::metrics::Metrics;
 use crate::upstream::context::RequestContext;
 
 /// The limits of a route, or those that all other routes share.
@@ -28,9 +29,10 @@ impl RateLimits {
         config: &ClientLimit,
         redis: Option<&Redis>,
         old: Option<&Arc<Self>>,
+        metrics: &Metrics,
     ) -> Result<Arc<Self>, ConfigError> {
         let options = options(config);
-        let limiter = options.clone().build()?;
+        let limiter = options.clone().observer(metrics.forgotten_keys.observer()).build()?;
         let shared = redis.map(|redis| {
             let name = format!("gateway/{}", route.replace(':', "%3A"));
             SharedLimiter::builder(name, options).build(redis)

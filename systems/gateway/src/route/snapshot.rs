@@ -47,9 +47,9 @@ impl Snapshot {
         validate(config)?;
         let addresses = ClientAddresses::new(&config.client)
             .map_err(|error| InvalidOption::option("client", &error))?;
-        let limits =
-            RateLimits::new("", &config.limit, config.redis.as_ref(), old.map(|old| &old.limits))
-                .map_err(|error| InvalidOption::option("limit", &error))?;
+        let old_limits = old.map(|old| &old.limits);
+        let limits = RateLimits::new("", &config.limit, config.redis.as_ref(), old_limits, metrics)
+            .map_err(|error| InvalidOption::option("limit", &error))?;
 
         let mut clusters = BTreeMap::new();
         for name in config.upstreams.iter().map(|it| &it.cluster).chain(config.open_clusters()) {

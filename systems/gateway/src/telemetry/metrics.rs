@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::atomic::AtomicU64;
 
+use common::limits::ForgottenKeys;
 use common::metrics::register;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -38,6 +39,7 @@ pub(crate) struct Metrics {
     pub(crate) lost_lines: Counter,
     pub(crate) reloaded_at: Gauge<f64, AtomicU64>,
     pub(crate) reload_failed: Gauge,
+    pub(crate) forgotten_keys: ForgottenKeys,
     problems: Family<[(&'static str, &'static str); 1], Counter>,
     states: Family<Labels<2>, Gauge>,
     expiry: Gauge<f64, AtomicU64>,
@@ -76,6 +78,7 @@ impl Metrics {
                 "certificate_expiry_time_seconds",
                 "Earliest expiry as Unix time",
             ),
+            forgotten_keys: ForgottenKeys::register(&mut registry),
             registry,
         }
     }

@@ -11,8 +11,10 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::observe::metric;
 use crate::support::{
-    Upstream, closed_port, command, console, full, get, request, send, text, until, upstream,
+    Upstream, closed_port, command, console, full, get, request, send, send_from, text, until,
+    upstream,
 };
 
 /// A gateway with a configuration file.
@@ -135,6 +137,26 @@ async fn a_reload_keeps_what_clients_have_used_of_their_limits() {
     configured.reload(&limit(3));
     for status in [200, 429] {
         assert_eq!(get(&configured.gateway, "/").await.status, status, "a higher limit");
+    }
+}
+
+#[tokio::test]
+async fn a_full_limit_admits_new_clients_and_counts_the_forgotten_ones_across_reloads() {
+    let server = Upstream::named("a").await;
+    let limit =
+        |rate| config(&format!("limit.max_keys = 1\nlimit.rate = \"{rate}/h\""), &[&server]);
+    let configured = Configured::start(&limit(1)).await;
+    let gateway = &configured.gateway;
+
+    for client in 0..6 {
+        if client == 3 {
+            configured.reload(&limit(2));
+        }
+        let request = request("/").body(full("")).unwrap();
+        let response = send_from([127, 0, 0, 1 + client], gateway.address(), request).await;
+
+        assert_eq!(response.status(), 200);
+        assert_eq!(metric(gateway, "ratelimit_forgotten_keys_total").await, u64::from(client));
     }
 }
 

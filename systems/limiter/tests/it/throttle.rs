@@ -131,3 +131,30 @@ fn connect(node: &Node) -> TcpStream {
     stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     stream
 }
+
+#[tokio::test]
+async fn a_full_node_allows_new_keys_and_counts_the_forgotten_ones() {
+    let node = Node::start(EXAMPLE_RULES, "").await;
+    let forgotten_keys = async || {
+        let metrics = node.http.get(node.program.url("/metrics")).send().await.unwrap();
+        let metrics = metrics.text().await.unwrap();
+        let value =
+            metrics.lines().find_map(|it| it.strip_prefix("ratelimit_forgotten_keys_total "));
+        value.expect("the metric exists").parse::<u64>().unwrap()
+    };
+    assert_eq!(forgotten_keys().await, 0);
+
+    if !testing::is_long() {
+        return testing::skip("a million keys need VOUSSOIR_LONG=1");
+    }
+    let mut connection = node.connection();
+    for batch in 0..1_001 {
+        let mut pipeline = redis::pipe();
+        for key in 0..1_000 {
+            pipeline.cmd("CL.THROTTLE").arg((batch * 1_000 + key, 0, 1, 86_400));
+        }
+        let replies: Vec<Numbers> = pipeline.query(&mut connection).unwrap();
+        assert!(replies.iter().all(|reply| reply[0] == 0), "a denial in batch {batch}");
+    }
+    assert!(forgotten_keys().await >= 1_000);
+}
