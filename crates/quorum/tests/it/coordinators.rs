@@ -3,13 +3,14 @@
 use std::future::ready;
 
 use proptest::prelude::*;
+use voussoir_quorum::ConsistencyLevel::{EachQuorum, LocalQuorum};
 use voussoir_quorum::{
     Dot, Hints, QueryOp, QueryStep, Quorum, QuorumRule, ReadMode, ReadOp, ReadOutcome, ReadReply,
     ReadStep, ReplicaSet, VectorClock, WriteOp, WriteOutcome, WriteReply, WriteStep,
 };
 
 use crate::laws::block_on;
-use crate::quorums::{grid, weighted};
+use crate::quorums::zoned;
 
 fn permutations(n: u8) -> Vec<Vec<u8>> {
     if n == 0 {
@@ -189,8 +190,8 @@ fn quorums() -> impl Strategy<Value = Quorum> {
         Just(Quorum::nrw(3, 2, 2).unwrap()),
         Just(Quorum::nrw(5, 3, 3).unwrap()),
         Just(Quorum::nrw(4, 1, 4).unwrap()),
-        Just(grid(2, 2)),
-        Just(weighted(&[3, 1, 1, 1], 3, 4).unwrap()),
+        Just(zoned(&["a", "a", "b", "b"], LocalQuorum, EachQuorum)),
+        Just(zoned(&["a", "a", "a", "b"], EachQuorum, EachQuorum)),
     ]
 }
 

@@ -1,35 +1,15 @@
 //! Quorum rules match a check of every set of replicas, and quorums reject rules that miss writes.
 
 use proptest::prelude::*;
-use voussoir_quorum::{ConfigError, ConsistencyLevel, Quorum, QuorumRule, ReplicaSet, WriteOp};
+use voussoir_quorum::{ConsistencyLevel, Quorum, QuorumRule, ReplicaSet, WriteOp};
 
-/// Rows and columns: a read needs a row, a write a column.
-pub(crate) fn grid(rows: u8, columns: u8) -> Quorum {
-    let all = |replicas: ReplicaSet| QuorumRule::at_least(replicas.len() as u8, replicas);
-    let row = |row| (0..columns).map(|column| row * columns + column).collect();
-    let column = |column| (0..rows).map(|row| row * columns + column).collect();
-    let read = QuorumRule::any_of((0..rows).map(row).map(all)).unwrap();
-    let write = QuorumRule::any_of((0..columns).map(column).map(all)).unwrap();
-    Quorum::builder(rows * columns).read_rule(read).write_rule(write).build().unwrap()
-}
-
-pub(crate) fn weighted(votes: &[u32], read: u32, write: u32) -> Result<Quorum, ConfigError> {
-    let parts =
-        || votes.iter().zip(0..).map(|(&votes, at)| (votes, QuorumRule::at_least(1, [at].into())));
-    Quorum::builder(votes.len() as u8)
-        .read_rule(QuorumRule::threshold(read, parts())?)
-        .write_rule(QuorumRule::threshold(write, parts())?)
+/// Returns a quorum whose reads and writes have these levels. The local zone is `a`.
+pub(crate) fn zoned(zones: &[&str], read: ConsistencyLevel, write: ConsistencyLevel) -> Quorum {
+    Quorum::builder(zones.len() as u8)
+        .read_rule(read.read_rule(zones, "a").unwrap())
+        .write_rule(write.write_rule(zones, "a").unwrap())
         .build()
-}
-
-/// Majorities of majorities, in groups of three.
-fn hierarchical(depth: u32, first: u8) -> QuorumRule {
-    if depth == 1 {
-        return QuorumRule::at_least(2, [first, first + 1, first + 2].into());
-    }
-    let size = 3_u8.pow(depth - 1);
-    let parts = (0..3).map(|part| (1, hierarchical(depth - 1, first + part * size)));
-    QuorumRule::threshold(2, parts).unwrap()
+        .unwrap()
 }
 
 fn sets(n: u8) -> impl Iterator<Item = ReplicaSet> {
@@ -41,34 +21,16 @@ fn smallest(rule: &QuorumRule) -> Option<u32> {
     sets(12).filter(|set| rule.is_met(*set)).map(ReplicaSet::len).min()
 }
 
-/// A tree of counts and votes over up to eight replicas, which may occur in several parts.
+/// Up to three counts over up to eight replicas. A replica in group 3 is in no count.
 fn rule() -> impl Strategy<Value = QuorumRule> {
-    let leaf = (1..3_u8, any::<u8>())
-        .prop_map(|(need, of)| QuorumRule::at_least(need, ReplicaSet::from_bits(u64::from(of))));
-    leaf.prop_recursive(2, 8, 3, |inner| {
-        (prop::collection::vec((1..4_u32, inner), 1..4), any::<prop::sample::Index>()).prop_map(
-            |(parts, need)| {
-                let sum: u32 = parts.iter().map(|(weight, _)| weight).sum();
-                QuorumRule::threshold(1 + need.index(sum as usize) as u32, parts).unwrap()
-            },
-        )
+    let groups = prop::collection::vec(0..4_usize, 8);
+    let needs = prop::collection::vec(0..4_u8, 1..4);
+    (groups, needs).prop_map(|(groups, needs)| {
+        let members = |group| (0..8).filter(|&at| groups[usize::from(at)] == group).collect();
+        let counts = needs.iter().enumerate();
+        QuorumRule::all_of(counts.map(|(group, &need)| QuorumRule::at_least(need, members(group))))
+            .unwrap()
     })
-}
-
-/// Two trees whose parts share no replica.
-fn disjoint() -> impl Strategy<Value = (QuorumRule, QuorumRule)> {
-    let parts = || prop::collection::vec((1..4_u32, 1..3_u8), 4);
-    let build = |parts: Vec<(u32, u8)>, need: prop::sample::Index| {
-        let sum: u32 = parts.iter().map(|(weight, _)| weight).sum();
-        let rules = parts.into_iter().zip(0..).map(|((weight, need), at)| {
-            (weight, QuorumRule::at_least(need, [2 * at, 2 * at + 1].into()))
-        });
-        QuorumRule::threshold(1 + need.index(sum as usize) as u32, rules).unwrap()
-    };
-    let side = move || {
-        (parts(), any::<prop::sample::Index>()).prop_map(move |(parts, need)| build(parts, need))
-    };
-    (side(), side())
 }
 
 fn check_availability(rule: &QuorumRule) -> Result<(), TestCaseError> {
@@ -84,27 +46,19 @@ fn check_availability(rule: &QuorumRule) -> Result<(), TestCaseError> {
 fn check_intersects(one: &QuorumRule, other: &QuorumRule) -> Result<(), TestCaseError> {
     let all = ReplicaSet::first(8);
     let disjoint = sets(8).any(|set| one.is_met(set) && other.is_met(all - set));
-    prop_assert_eq!(one.intersects(other).unwrap(), !disjoint, "{} and {}", one, other);
+    prop_assert_eq!(one.intersects(other), !disjoint, "{} and {}", one, other);
     Ok(())
 }
 
 proptest! {
     #[test]
-    fn availability_matches_a_check_of_every_set(any in rule(), (one, other) in disjoint()) {
-        check_availability(&any)?;
-        check_availability(&one)?;
-        check_availability(&other)?;
+    fn availability_matches_a_check_of_every_set(rule in rule()) {
+        check_availability(&rule)?;
     }
 
     #[test]
-    fn rules_intersect_if_no_two_of_their_quorums_are_disjoint(
-        one in rule(),
-        other in rule(),
-        (first, second) in disjoint(),
-    ) {
+    fn rules_intersect_if_no_two_of_their_quorums_are_disjoint(one in rule(), other in rule()) {
         check_intersects(&one, &other)?;
-        check_intersects(&first, &second)?;
-        check_intersects(&one, &second)?;
     }
 
     #[test]
@@ -138,34 +92,15 @@ fn counts_are_accepted_if_r_plus_w_is_more_than_n() {
 }
 
 #[test]
-fn quorum_systems_are_as_large_as_published() {
-    for (depth, replicas, size) in [(1, 3, 2), (2, 9, 4)] {
-        let rule = hierarchical(depth, 0);
-        assert_eq!((rule.replicas().len(), smallest(&rule)), (replicas, Some(size)));
-        assert_eq!(rule.intersects(&rule), Ok(true));
-    }
-
-    let large = hierarchical(3, 0);
-    assert_eq!(large.intersects(&large), Ok(true));
-
-    let grid = grid(3, 4);
-    assert_eq!((smallest(grid.read_rule()), smallest(grid.write_rule())), (Some(4), Some(3)));
-    assert!(grid.reads_see_writes());
-
-    let votes = weighted(&[2, 1, 1], 2, 3).unwrap();
-    assert!(votes.read_rule().is_met([0].into()) && !votes.write_rule().is_met([1, 2].into()));
-    assert!(weighted(&[2, 1, 1], 2, 2).is_err());
-
+fn a_majority_of_five_is_as_available_as_published() {
     let availability = Quorum::majority(5).unwrap().write_rule().availability(0.99);
     assert!((availability - 0.999_990_149_4).abs() < 1e-10);
 }
 
-/// Trying all 2^40 sets would never end.
 #[test]
-fn rules_with_shared_replicas_are_limited_to_20() {
-    let rules = |n| [1, 2].map(|need| QuorumRule::at_least(need, ReplicaSet::first(n)));
-    assert!(QuorumRule::any_of(rules(20)).is_ok());
-    assert!(QuorumRule::any_of(rules(40)).is_err());
+fn combined_rules_share_no_replica() {
+    let rules = [[0, 1], [1, 2]].map(|pair| QuorumRule::at_least(1, pair.into()));
+    assert_eq!(QuorumRule::all_of(rules).unwrap_err().given(), "{1}");
 }
 
 #[test]
@@ -240,25 +175,17 @@ fn counts_intersect_if_no_two_of_their_quorums_are_disjoint() {
     for one in counts() {
         for other in counts() {
             let disjoint = sets(3).any(|set| one.is_met(set) && other.is_met(all - set));
-            assert_eq!(one.intersects(&other), Ok(!disjoint), "{one} and {other}");
+            assert_eq!(one.intersects(&other), !disjoint, "{one} and {other}");
         }
     }
 }
 
 #[test]
-fn different_parts_of_a_rule_intersect_if_they_share_a_replica() {
-    let pairs = [[0, 1], [1, 2], [0, 2]].map(|pair| QuorumRule::at_least(2, pair.into()));
-    let majority = QuorumRule::any_of(pairs).unwrap();
-    assert_eq!(majority.intersects(&majority), Ok(true));
-}
-
-#[test]
-fn rules_with_different_structures_are_compared_for_up_to_20_replicas() {
-    let tree = QuorumRule::any_of([QuorumRule::at_least(1, ReplicaSet::one(0))]).unwrap();
-    let all = |n| QuorumRule::at_least(n, ReplicaSet::first(n));
-
-    assert_eq!(tree.intersects(&all(20)), Ok(true));
-    assert_eq!(tree.intersects(&all(21)).unwrap_err().option(), "replicas");
+fn different_levels_are_compared_for_any_number_of_replicas() {
+    let zones = ["a", "b", "c"].repeat(21);
+    for read in [ConsistencyLevel::LocalQuorum, ConsistencyLevel::Quorum] {
+        assert!(zoned(&zones, read, ConsistencyLevel::EachQuorum).reads_see_writes());
+    }
 }
 
 /// Trying all 2^60 sets would never end.
@@ -269,24 +196,6 @@ fn the_availability_of_large_zones_is_the_product_of_their_availabilities() {
 
     // With a probability of one half, a majority of 15 replicas is as likely to be up as down.
     assert!((each.availability(0.5) - 1.0 / 16.0).abs() < 1e-12);
-}
-
-#[test]
-fn a_threshold_is_between_1_and_the_sum_of_the_weights_which_is_at_most_65535() {
-    let part = |replica| QuorumRule::at_least(1, ReplicaSet::one(replica));
-
-    for (need, weights, invalid) in [
-        (0, [2, 1], Some("need")),
-        (1, [2, 1], None),
-        (3, [2, 1], None),
-        (4, [2, 1], Some("need")),
-        (1, [65_534, 1], None),
-        (1, [65_535, 1], Some("weights")),
-        (1, [u32::MAX, 2], Some("weights")),
-    ] {
-        let rule = QuorumRule::threshold(need, weights.into_iter().zip((0..2).map(part)));
-        assert_eq!(rule.err().map(|error| error.option()), invalid, "{need} of {weights:?}");
-    }
 }
 
 #[test]
