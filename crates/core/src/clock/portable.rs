@@ -1,6 +1,6 @@
 //! The monotonic clock of operating systems that have no coarse reading: [`Instant`].
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 pub(super) use self::now as recent;
 #[cfg(feature = "tokio")]
@@ -10,6 +10,11 @@ use crate::Nanos;
 #[inline]
 pub(super) fn now() -> Nanos {
     super::instant::since_origin(Instant::now())
+}
+
+#[inline]
+pub(super) fn time_of_day() -> Nanos {
+    Nanos::from_system_time(SystemTime::now())
 }
 
 pub(super) fn lag() -> Duration {
