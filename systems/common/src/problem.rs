@@ -139,7 +139,7 @@ pub fn busy(what: &str, error: BulkheadError) -> Problem {
 ///
 /// Returns [`too_many`] if the request is denied, or [`forbidden`] if no wait would help.
 pub fn within_limit(decision: Decision, what: &str) -> Result<(), Problem> {
-    decision.into_result().map(drop).map_err(|denied| over_limit(what, denied))
+    decision.into_result().map_err(|denied| over_limit(what, denied))
 }
 
 fn over_limit(what: &str, denied: Denied) -> Problem {

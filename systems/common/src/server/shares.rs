@@ -84,7 +84,7 @@ impl Shares {
         let cost = route.cost.min(rate.capacity).max(1);
 
         match rate.limiter.check_n(&key, cost).into_result() {
-            Ok(_) => Ok(()),
+            Ok(()) => Ok(()),
             Err(denied) => Err(Rejection { reason: Reason::Rate, problem: denied.into() }),
         }
     }

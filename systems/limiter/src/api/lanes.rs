@@ -32,7 +32,8 @@ fn lane(limit: &str, clicks: &[u32]) -> Result<Value, ConfigError> {
 
     let delays = clicks.iter().map(|&time| {
         clock.set(Nanos::from_millis(time.into()));
-        limiter.check("visitor").into_result().ok().map(|allowed| allowed.delay().as_millis())
+        let decision = limiter.check("visitor");
+        decision.is_allowed().then(|| decision.delay().as_millis())
     });
 
     Ok(json!({ "limit": limit, "delays": delays.collect::<Vec<_>>() }))
