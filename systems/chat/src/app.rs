@@ -121,7 +121,7 @@ impl App {
                 Event::Remote { hint: Hint::Presence(change), node } => {
                     self.presence.apply(node, change);
                 }
-                // The fan-out polls for missed messages anyway.
+                // Only presence has to catch up, because the fan-out polls for missed messages.
                 Event::Lost => self.presence.synchronize(),
             }
         }

@@ -25,7 +25,8 @@ use crate::message::Message;
 use crate::push::Pushes;
 use crate::rate_limit::RateLimits;
 
-/// With it, 100 messages of history stay below 1 MiB, the largest frame that Python's client accepts.
+/// The longest text of a message. This limit keeps 100 messages of history below 1 MiB, the largest
+/// frame that Python's client accepts.
 const MAX_TEXT: usize = 4096;
 
 /// A message as its sender writes it.

@@ -193,7 +193,7 @@ async fn check_objects(
         }
     }
 
-    // The copy may have met a prefix whose deletion was half done.
+    // If a prefix was deleted during the backup, only some of its files may have been copied.
     for name in prefixes.into_iter().filter(|name| !still_needed.contains(*name)) {
         writeln!(report.text, "left out: possibly a part of {name}, deleted during the backup")?;
     }

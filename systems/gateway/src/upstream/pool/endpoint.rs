@@ -29,8 +29,9 @@ const MAX_IDLE: Duration = Duration::from_secs(45);
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) address: SocketAddr,
-    /// Whether a request has got no response on a reused connection, and no client has had one since. The next missing
-    /// response is then due to the server.
+    /// Whether a reused connection to this server has already ended without a response. The first such
+    /// failure is blamed on the connection, which may have been stale. Later failures are blamed on the
+    /// server, until a client gets a response from it again.
     pub(super) has_used_excuse: AtomicBool,
     connector: Arc<Connector>,
     /// Each with the time since which it is idle. The one at the end was used last, and is used next.
