@@ -127,6 +127,13 @@ struct Options {
     loads_can_hang: bool,
 }
 
+impl Options {
+    /// Returns the capacity with which the cache is built.
+    fn capacity(&self) -> u64 {
+        self.entries * self.usual_weight.unwrap_or(1)
+    }
+}
+
 /// A cache, and what its threads and tasks share.
 #[derive(Clone)]
 struct Scene {
@@ -149,7 +156,7 @@ impl Scene {
         let clock = ManualClock::new();
         let any_policy = pick(random, &POLICIES);
 
-        let mut builder = Cache::builder(options.entries * options.usual_weight.unwrap_or(1))
+        let mut builder = Cache::builder(options.capacity())
             .eviction(pick(random, &[Eviction::S3Fifo, any_policy]))
             .max_shards(pick(random, &[1, 2, 64, 64]))
             .ttl(60 * SEC)
@@ -191,10 +198,18 @@ impl Scene {
     fn draw_weight(&self, random: &mut Random) -> u64 {
         let Some(usual) = self.options.usual_weight else { return 1 };
         match random.below_u64(self.options.entries.min(200) * 2) {
-            0 => random.below_u64(self.cache.capacity() + 2),
+            0 => random.below_u64(self.options.capacity() + 2),
             1 => u64::MAX,
             2 => 0,
             _ => random.below_u64(2 * usual + 1),
+        }
+    }
+
+    fn draw_capacity(&self, random: &mut Random) -> u64 {
+        match random.below(20) {
+            0 => 0,
+            1 => u64::MAX,
+            _ => random.below_u64(2 * self.options.capacity()) >> random.below(3),
         }
     }
 
@@ -234,7 +249,8 @@ impl Scene {
                 key.0 % 5 != 0
             }),
             3..6 => cache.remove_expired(),
-            6..200 => drop(cache.remove(&key)),
+            6..20 => cache.set_capacity(self.draw_capacity(random)),
+            20..200 => drop(cache.remove(&key)),
             200..500 => drop(cache.update(key, |_| {
                 perhaps_panic(Code::Closure);
                 match random.below(4) {
@@ -386,6 +402,7 @@ fn play(faults: &'static [Code], seed: u64) {
     });
 
     scene.assert_that_the_weight_is_exact();
+    scene.cache.set_capacity(scene.options.capacity());
     scene.assert_that_early_retries_work();
     scene.assert_that_loads_work();
     scene.assert_that_nothing_leaks();
