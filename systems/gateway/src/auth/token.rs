@@ -91,9 +91,9 @@ fn read_key(json: &Value, config: &Auth) -> Option<(DecodingKey, Validation)> {
     };
 
     validation.validate_nbf = true;
-    validation.validate_aud = config.audience.is_some();
-    if let Some(audience) = &config.audience {
-        validation.set_audience(&[audience]);
+    // Without audiences, `Validation` rejects every token that names one (RFC 7519 §4.1.3).
+    if !config.audience.is_empty() {
+        validation.set_audience(&config.audience);
         validation.required_spec_claims.insert("aud".into());
     }
     if let Some(issuer) = config.issuer() {
@@ -117,7 +117,7 @@ fn reason(error: &ErrorKind) -> &'static str {
         ErrorKind::ExpiredSignature => "The token has expired.",
         ErrorKind::ImmatureSignature => "The token is not valid yet.",
         ErrorKind::InvalidIssuer => "The token has another issuer.",
-        ErrorKind::InvalidAudience => "The token has another audience.",
+        ErrorKind::InvalidAudience => "The token has another audience than `auth.audience`.",
         ErrorKind::MissingRequiredClaim(_) => "The token lacks `exp`, `iss`, or `aud`.",
         ErrorKind::InvalidSignature => "The token has a wrong signature.",
         _ => "The token is malformed, or its algorithm does not fit its key.",

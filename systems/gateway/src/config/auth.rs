@@ -17,8 +17,9 @@ pub struct Auth {
     pub jwks: Option<PathBuf>,
     /// The issuer that tokens must have. Without `jwks`, the gateway asks it for its keys.
     pub issuer: Option<String>,
-    /// The audience that tokens must have.
-    pub audience: Option<String>,
+    /// The audiences, of which a token must name one. If there are none, it must not name any.
+    #[serde(default, deserialize_with = "super::value::audiences")]
+    pub audience: Vec<String>,
     /// The time after which the keys of the issuer are downloaded again.
     #[serde(deserialize_with = "voussoir::duration::positive::deserialize")]
     pub renew: Duration,

@@ -23,6 +23,17 @@ pub(super) fn shares<'de, D: Deserializer<'de>>(
     }
 }
 
+/// Reads one audience, or a list of them.
+pub(super) fn audiences<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    match Value::deserialize(from)? {
+        Value::String(audience) => Ok(vec![audience]),
+        list => Vec::deserialize(&list).map_err(|_| {
+            let expected = r#"a name such as "api", or a list such as ["shop", "wiki"]"#;
+            D::Error::custom(format!("invalid audience {list}: expected {expected}"))
+        }),
+    }
+}
+
 pub(super) fn path<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Uri, D::Error> {
     let text = String::deserialize(deserializer)?;
     let path = text.parse().ok().filter(|_| text.starts_with('/'));

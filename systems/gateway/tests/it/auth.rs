@@ -249,3 +249,31 @@ async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
         encode(&header, &json!({ "sub": "eve", "exp": 4_000_000_000_u64 }), &issuers[2].key);
     assert_eq!(send("/", &forged.unwrap()).await.status, StatusCode::UNAUTHORIZED);
 }
+
+#[tokio::test]
+async fn a_token_for_an_audience_that_is_not_listed_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("keys.json");
+    let key = EncodingKey::from_secret(&[7; 32]).unwrap();
+    let issuer = Issuer { key, algorithm: Algorithm::HS256 };
+    write_keys(&file, std::slice::from_ref(&issuer));
+    let server = who().await;
+
+    let audiences = [json!(null), json!("shop"), json!(["mail", "wiki"]), json!("mail")];
+    for (option, statuses) in [
+        ("", [200, 401, 401, 401]),
+        ("audience = []", [200, 401, 401, 401]),
+        ("audience = 'shop'", [401, 200, 401, 401]),
+        ("audience = ['shop', 'wiki']", [401, 200, 200, 401]),
+    ] {
+        let file = file.display();
+        let options = format!("[auth]\njwks = '{file}'\n{option}\n[[route]]\nauth = true\n");
+        let gateway = gateway(&options, &[server.address]).await;
+
+        for (audience, status) in audiences.iter().zip(statuses) {
+            let token = issuer.token(&json!({ "aud": audience }));
+            let answer = get(&gateway, "/", "authorization", &format!("Bearer {token}")).await;
+            assert_eq!(answer.status, status, "{audience} with `{option}`: {}", answer.body);
+        }
+    }
+}

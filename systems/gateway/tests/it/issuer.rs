@@ -49,7 +49,7 @@ impl Site {
         .await;
 
         let issuer = format!("http://{}{path}", provider.address);
-        let options = format!("[auth]\nissuer = '{issuer}'\n{options}");
+        let options = format!("[auth]\nissuer = '{issuer}'\naudience = 'api'\n{options}");
         let configured = Configured::start(&config(&options, &[&server])).await;
 
         // The key for `jsonwebtoken` (PKCS #1) follows 26 bytes of PKCS #8.
@@ -100,15 +100,14 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
     for (path, keys, claims, scopes) in
         [keycloak, entra, ("/", vec![usual()], claims, "'read', 'write'")]
     {
-        let site =
-            Site::start(path, &format!("audience = 'api'\n[[route]]\nscopes = [{scopes}]")).await;
+        let site = Site::start(path, &format!("[[route]]\nscopes = [{scopes}]")).await;
         site.publish(&keys);
         assert_eq!(site.call("k", &claims).await.status, 200, "{path}");
         assert_eq!(site.call("k", &json!({ "scope": "write role:admin" })).await.status, 403);
         assert_eq!(site.call("enc", &claims).await.status, 401);
     }
 
-    let google = Site::start("", "audience = 'api'\n[[route]]\nauth = true").await;
+    let google = Site::start("", "[[route]]\nauth = true").await;
     google.publish(&[usual()]);
     for (claims, expected) in [
         (json!({ "iss": google.provider.address.to_string(), "sub": "107" }), "token:107"),
