@@ -56,21 +56,33 @@ pub(crate) fn is_forged(name: &str, is_from_proxy: bool) -> bool {
     }
 }
 
-/// Returns the other name under which WSGI and PHP read a header: `x_user` and `x.user` become `x-user`.
+/// Returns the other name under which a server may read a header. WSGI reads `x_user` as `x-user`,
+/// PHP also `x.user`, and lighttpd does so with any punctuation.
 fn imitated(name: &str) -> Option<String> {
-    name.bytes().any(|byte| matches!(byte, b'_' | b'.')).then(|| name.replace(['_', '.'], "-"))
+    let is_usual = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    (!is_usual).then(|| name.replace(|it: char| it.is_ascii_punctuation(), "-"))
+}
+
+/// Returns whether a server may read two names as the same header.
+fn are_alike(one: &str, other: &str) -> bool {
+    one.len() == other.len()
+        && imitated(one).as_deref().unwrap_or(one) == imitated(other).as_deref().unwrap_or(other)
 }
 
 /// Returns whether a server could read a different value of a header than its first line.
 pub(crate) fn is_ambiguous(headers: &HeaderMap, name: &HeaderName) -> bool {
     headers.get_all(name).iter().nth(1).is_some()
-        || headers.keys().any(|other| imitated(other.as_str()).is_some_and(|it| name == &*it))
+        || headers.keys().any(|other| other != name && are_alike(name.as_str(), other.as_str()))
 }
 
 /// Sets the headers in `changes`, and removes those whose value is empty there. Also removes spoofed variants.
 pub(crate) fn change(headers: &mut HeaderMap, changes: &HeaderMap) {
+    for name in changes.keys() {
+        remove_if(headers, |other| are_alike(name.as_str(), other));
+    }
+
+    // This is a separate step, because `changes` can set two names that are alike.
     for (name, value) in changes {
-        remove_if(headers, |other| name == other || imitated(other).is_some_and(|it| name == &*it));
         headers.extend((!value.is_empty()).then(|| (name.clone(), value.clone())));
     }
 }

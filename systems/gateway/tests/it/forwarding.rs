@@ -104,6 +104,30 @@ async fn spoofed_variants_of_trusted_headers_are_dropped_even_behind_a_proxy() {
 }
 
 #[tokio::test]
+async fn no_punctuation_disguises_a_header_that_is_removed_or_selects_a_route() {
+    let routes = "
+        [[route]]
+        name = 'staff'
+        headers.x_site = 'staff'
+        auth = true
+        [[route]]
+        request_headers = { x-tenant = '', remote_user = '' }";
+    let (gateway, _server) = echo(routes).await;
+
+    for sign in "!#$%&'*+-.^_`|~".chars().map(String::from) {
+        for words in ["x authenticated client", "x real ip", "x tenant", "remote user", "x own"] {
+            let name = words.replace(' ', &sign);
+            let answer = ask(&gateway, "GET /", &[(&name, "root")]).await;
+            let is_forwarded = answer.header(&format!("seen-{name}")) == Some("root");
+            assert_eq!(is_forwarded, words == "x own", "{name}");
+        }
+
+        let answer = ask(&gateway, "GET /", &[(&format!("x{sign}site"), "staff")]).await;
+        assert_eq!(answer.status, if sign == "_" { 401 } else { 400 }, "{sign}");
+    }
+}
+
+#[tokio::test]
 async fn a_get_keeps_a_body_of_unknown_length() {
     let (gateway, _server) = echo("").await;
     for body in ["query".to_owned(), "x".repeat(200_000)] {
