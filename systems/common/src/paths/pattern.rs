@@ -1,5 +1,6 @@
 //! Patterns for paths, and their syntax.
 
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 
@@ -177,6 +178,31 @@ impl PathPattern {
                 }
                 (PatternSegment::Literal(_), PatternSegment::Named(_)) => false,
             })
+    }
+
+    /// Returns whether some path matches both patterns.
+    pub fn overlaps(&self, other: &Self) -> bool {
+        let has_length = self.fits_length(other.depth()) || other.fits_length(self.depth());
+
+        has_length
+            && self.segments.iter().zip(&other.segments).all(|pair| match pair {
+                (PatternSegment::Literal(ours), PatternSegment::Literal(theirs)) => {
+                    is_same(&ours.text, &theirs.text)
+                }
+                _ => true,
+            })
+    }
+
+    /// Orders patterns from general to specific.
+    ///
+    /// As in most routers, the first difference decides: `*` is more general than `{name}`, which
+    /// is more general than a fixed segment.
+    pub fn cmp_specificity(&self, other: &Self) -> Ordering {
+        let is_fixed = |segment: &PatternSegment| matches!(segment, PatternSegment::Literal(_));
+        let ours = self.segments.iter().map(is_fixed);
+        let theirs = other.segments.iter().map(is_fixed);
+
+        ours.cmp(theirs).then(other.is_open.cmp(&self.is_open))
     }
 }
 

@@ -60,6 +60,66 @@ fn options_that_cannot_work_are_refused_with_their_line() {
     }
 }
 
+/// Returns the error for these routes, each of which is named after its index.
+fn route_error(routes: &[&str]) -> Option<String> {
+    let section = |(at, options)| format!("[[route]]\nname = '{at}'\n{options}\n");
+    let routes: String = routes.iter().enumerate().map(section).collect();
+    let text = format!("{UPSTREAM}{KEY}scopes = ['read', 'write', 'admin']\n{routes}");
+    Config::parse("gateway.toml", &text).err().map(|error| error.to_string())
+}
+
+#[test]
+fn the_advice_puts_a_protected_route_before_each_general_route_that_requires_less() {
+    let conditions = [
+        ("", "path = '/admin/*'"),
+        ("", "host = 'admin.test'"),
+        ("", "headers.x-site = 'admin'"),
+        ("", "path = '/admin'\nmethods = ['HEAD', 'PUT']"),
+        ("host = 'a.test'", "path = '/admin/*'"),
+        ("host = 'a.test'", "path = '/admin/*'\nhost = 'A.test'"),
+        ("headers.x-version = 'beta'", "host = 'admin.test'"),
+        ("path = '/api/*'", "path = '/api'"),
+        ("path = '/API/*'\nignore_case = true", "path = '/api/admin/*'"),
+        ("path = '/api/{kind}/{id}'", "path = '/api/admin/*'"),
+    ];
+    let credentials = [
+        ("", "auth = true"),
+        ("auth = true", "scopes = ['admin']"),
+        ("scopes = ['read']", "scopes = ['admin']"),
+    ];
+    let write = "scopes = ['write']";
+
+    for (general, specific) in conditions {
+        for (less, more) in credentials {
+            let read = format!("methods = ['GET']\n{general}\n{less}");
+            let admin = format!("{specific}\n{more}");
+
+            let error = route_error(&[&read, write, &admin]).unwrap();
+            assert!(error.contains("before `0`"), "{read}\n\n{admin}\n\n{error}");
+            assert_eq!(route_error(&[&admin, &read, write]), None);
+        }
+    }
+}
+
+#[test]
+fn exceptions_and_unrelated_routes_may_come_before_a_protected_route() {
+    for (earlier, protected) in [
+        ("path = '/api/docs/*'", "path = '/api/*'"),
+        ("path = '/up'", "host = 'api.test'"),
+        ("path = '/static/*'", "path = '/{tenant}/admin/*'"),
+        ("path = '/static/*'", "path = '/api/admin/*'"),
+        ("path = '/{page}'", "path = '/api/admin/*'"),
+        ("methods = ['GET']", ""),
+        ("methods = ['GET']", "path = '/orders/*'\nmethods = ['POST']"),
+        ("methods = ['GET']\nscopes = ['read']", "path = '/orders/*'"),
+        ("host = 'www.test'", "path = '/admin/*'\nhost = 'api.test'"),
+        ("headers.x-site = 'shop'", "path = '/admin/*'\nheaders.x-site = 'staff'"),
+    ] {
+        let protected = format!("{protected}\nauth = true");
+        assert_eq!(route_error(&[earlier, &protected]), None, "{earlier}");
+    }
+}
+
 /// Runs the program with a configuration, and returns its output or its error.
 fn run(directory: &Path, config: &str, options: &[&str]) -> Result<String, String> {
     let file = directory.join("gateway.toml");
