@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use voussoir_ratelimit::{LeakyBucket, ManualClock, Plan, RateLimiter, TokenBucket};
 use voussoir_tower::{ClientSource, HeaderStyle, RateLimitLayer, RequestHead, TrustedProxies};
 
-use crate::support::{limit_all, now, send};
+use crate::support::{get, limit_all, now, send};
 
 fn one_per_hour() -> RateLimiter {
     RateLimiter::builder(TokenBucket::per_hour(1)).clock(&ManualClock::new()).build().unwrap()
@@ -144,4 +144,19 @@ fn the_recipes_for_other_frameworks_pass_their_tests() {
     let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/frameworks");
     let status = Command::new(env!("CARGO")).arg("test").current_dir(recipes).status();
     assert!(status.unwrap().success());
+}
+
+#[tokio::test]
+async fn no_option_lets_a_request_without_a_key_through() {
+    for (shadow, cost) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
+        let layer = RateLimitLayer::by_key(one_per_hour(), |_| None);
+        let layer = layer.shadow(shadow).cost(move |_| cost);
+
+        let statuses = [
+            send(&layer, get("/")).await.status().as_u16(),
+            layer.check(RequestHead::new("GET", "/")).await.status(),
+            layer.check(RequestHead::new("GET", "no-path")).await.status(),
+        ];
+        assert_eq!(statuses, [401, 401, 400], "shadow: {shadow}, cost: {cost}");
+    }
 }
