@@ -160,3 +160,12 @@ async fn no_option_lets_a_request_without_a_key_through() {
         assert_eq!(statuses, [401, 401, 400], "shadow: {shadow}, cost: {cost}");
     }
 }
+
+#[tokio::test]
+async fn a_forgotten_peer_address_is_an_error_even_if_a_header_names_a_client() {
+    let head = RequestHead::new("GET", "/").headers([("x-forwarded-for", "6.6.6.6")]);
+    let layer = behind_a_proxy(RateLimitLayer::new(one_per_hour()));
+
+    assert_eq!(layer.check(head.clone()).await.status(), 500);
+    assert!(layer.shadow(true).check(head).await.is_allowed(), "a dry run only logs the error");
+}

@@ -161,8 +161,9 @@ fn a_hidden_hop_can_be_passed_only_if_proxies_are_trusted_by_number() {
 }
 
 #[test]
-fn a_peer_without_an_address_is_a_trusted_proxy() {
-    let plain = source("x-forwarded-for");
+fn a_peer_without_an_address_is_trusted_only_as_a_hop() {
+    assert_eq!(source("x-forwarded-for").address(None, ["203.0.113.7"]), None);
+    let plain = counted_hops("x-forwarded-for", 1);
     assert_eq!(plain.address(None, ["6.6.6.6, 203.0.113.7"]), Some(ip("203.0.113.7")));
     assert_eq!(plain.address(None, ["nonsense"]), None);
     assert_eq!(
