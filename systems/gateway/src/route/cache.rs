@@ -11,7 +11,7 @@ use crate::config::Route;
 const CAPACITY: u64 = 64 << 20;
 
 /// A header whose name contains one of these words is treated as credentials, such as `Private-Token` or `X-Api-Key`.
-/// The layer itself knows only `Authorization`.
+/// The layer itself knows only `Authorization` and `Cookie`.
 const CREDENTIALS: [&str; 8] =
     ["auth", "cookie", "jwt", "key", "password", "secret", "session", "token"];
 

@@ -88,16 +88,16 @@ async fn stalled_downloads_share_a_budget_that_small_responses_do_not_need() {
 #[tokio::test(start_paused = true)]
 async fn a_bypassing_request_neither_reads_nor_fills_the_cache_but_invalidates_it() {
     let layer =
-        CacheLayer::new(1 << 20).bypass_if(|request| request.headers.contains_key("cookie"));
+        CacheLayer::new(1 << 20).bypass_if(|request| request.headers.contains_key("x-api-key"));
     let origin = Origin::with_layer(layer, |_, number| async move {
         Ok(reply(200, "cache-control: max-age=60", number.to_string()))
     });
 
-    for (headers, body) in [("cookie: a", "1"), ("", "2"), ("cookie: a", "3"), ("", "2")] {
+    for (headers, body) in [("x-api-key: a", "1"), ("", "2"), ("x-api-key: a", "3"), ("", "2")] {
         assert_eq!(origin.get(headers).await.body, body);
     }
 
-    origin.send(Method::PUT, URL, "cookie: a").await.unwrap();
+    origin.send(Method::PUT, URL, "x-api-key: a").await.unwrap();
     assert_eq!(origin.get("").await.body, "5");
 }
 

@@ -53,15 +53,15 @@ const LOADS: [Load; 6] = [
     },
     Load {
         name: "large headers of clients",
-        headers: |_| format!("cookie: {}", "x".repeat(4000)),
+        headers: |_| format!("x-user: {}", "x".repeat(4000)),
         ..SMALL
     },
     Load {
         name: "variants",
         requests: 3000,
-        answer: |_| reply(200, "cache-control: max-age=60 | vary: cookie", "x"),
+        answer: |_| reply(200, "cache-control: max-age=60 | vary: x-user", "x"),
         url: |_| "http://api.example/".to_owned(),
-        headers: |number| format!("cookie: {number}{}", "x".repeat(4000)),
+        headers: |number| format!("x-user: {number}{}", "x".repeat(4000)),
     },
     Load {
         name: "long URLs without a response to store",
