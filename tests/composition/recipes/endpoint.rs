@@ -59,10 +59,9 @@ async fn a_flood_does_not_use_up_a_shared_limit_that_sees_requests_last() {
 #[tokio::test(start_paused = true)]
 async fn with_its_address_in_the_key_an_attacker_cannot_lock_an_account() {
     let owner_can_log_in = |attackers_address| {
-        let failures = RateLimiter::new(TokenBucket::per_minute(1).burst(5).debt(14));
+        let failures = RateLimiter::new(TokenBucket::per_hour(4).burst(5));
         let attacker = ("ada", attackers_address);
         while failures.check(&attacker).remaining() > 0 {}
-        failures.force_consume(&attacker, 14);
 
         failures.check(&("ada", "192.0.2.1")).is_allowed()
     };
