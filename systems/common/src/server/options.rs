@@ -1,6 +1,7 @@
 //! The options with which operators change the share of a client.
 
 use clap::value_parser;
+use voussoir::ConfigError;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::{ClientSource, Network, TrustedProxies};
 
@@ -19,7 +20,7 @@ const CLIENT_CONNECTIONS: u32 = 1024;
 #[group(skip)]
 pub struct ServerOptions {
     /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
-    #[arg(long, value_name = "NETWORK")]
+    #[arg(long, value_name = "NETWORK", value_parser = proxy_network)]
     pub trust: Vec<Network>,
     /// Rate limit of each account or network, or `unlimited`. Expensive requests count several times
     #[arg(long, value_name = "LIMIT", env, default_value = CLIENT_RATE)]
@@ -68,4 +69,14 @@ impl Default for ServerOptions {
             no_client_limits: false,
         }
     }
+}
+
+/// Reads a network of trusted proxies. Rejects one that contains every address.
+fn proxy_network(text: &str) -> Result<Network, ConfigError> {
+    let network: Network = text.parse()?;
+    if network.to_string().ends_with("/0") {
+        let expected = "only the network of your proxies, or every client can forge its address";
+        return Err(ConfigError::new("network", format!("`{text}`"), expected));
+    }
+    Ok(network)
 }

@@ -522,3 +522,18 @@ fn a_request_that_can_never_be_allowed_is_not_told_to_retry() {
 
     assert_eq!((problem.status, problem.headers), (StatusCode::FORBIDDEN, Vec::new()));
 }
+
+#[test]
+fn trusting_every_address_is_refused() {
+    use clap::{Args, Command};
+
+    let parse = |network| {
+        let command = ServerOptions::augment_args(Command::new("system"));
+        command.try_get_matches_from(["system", "--trust", network])
+    };
+
+    parse("10.0.0.0/8").unwrap();
+    for network in ["0.0.0.0/0", "::/0"] {
+        assert!(parse(network).unwrap_err().to_string().contains("forge its address"));
+    }
+}
