@@ -102,6 +102,19 @@ fn the_advice_puts_a_protected_route_before_each_general_route_that_requires_les
 }
 
 #[test]
+fn the_advice_says_so_if_a_move_would_remove_a_protection() {
+    let reports = "path = '/reports/*'\nscopes = ['read']";
+    for (earlier, is_lost) in [
+        ("methods = ['DELETE']\nscopes = ['write']", true),
+        ("scopes = ['write']", true),
+        ("methods = ['GET']", false),
+    ] {
+        let error = route_error(&[earlier, reports]).unwrap();
+        assert_eq!(error.contains("repeat that route's"), is_lost, "{error}");
+    }
+}
+
+#[test]
 fn exceptions_and_unrelated_routes_may_come_before_a_protected_route() {
     for (earlier, protected) in [
         ("path = '/api/docs/*'", "path = '/api/*'"),
