@@ -1,9 +1,10 @@
 //! One load for many keys.
 
 use std::future::{pending, ready};
+use std::sync::{Arc, OnceLock, mpsc};
 
 use futures_util::FutureExt;
-use voussoir_cache::Cache;
+use voussoir_cache::{Cache, CacheEvent, WeakCache};
 
 type Loaded = Result<Vec<(u32, u32)>, &'static str>;
 
@@ -47,4 +48,29 @@ async fn a_load_that_hangs_or_fails_blocks_no_other_caller() {
     let failed = cache.get_many_or_load_async([1], |_| ready(Loaded::Err("down"))).await;
     assert_eq!(failed.unwrap_err().loader_error(), Some(&"down"));
     assert_eq!(cache.get_or_load_async(&1, |_| ready(Ok::<_, &str>(10))).await, Ok(10));
+}
+
+#[tokio::test]
+async fn an_observer_sees_each_read_and_each_error_and_may_use_the_cache() {
+    let (report, events) = mpsc::channel();
+    let own_cache = Arc::new(OnceLock::<WeakCache<u32, u32>>::new());
+    let observed = Arc::clone(&own_cache);
+    let observe = move |event: &CacheEvent<'_, u32, u32>| {
+        let name = match event {
+            CacheEvent::Hit { .. } => "hit",
+            CacheEvent::Miss { .. } => "miss",
+            CacheEvent::LoadFailed { error: Some(_), .. } => "error",
+            _ => return,
+        };
+        let cache = observed.get().and_then(WeakCache::upgrade).unwrap();
+        report.send((name, cache.len())).unwrap();
+    };
+    let cache = Cache::builder(100).observer(observe).build().unwrap();
+    own_cache.set(cache.downgrade()).unwrap();
+    cache.insert(1, 10);
+
+    let failed = cache.get_many_or_load_async([1, 2, 3], |_| ready(Loaded::Err("down"))).await;
+    assert!(failed.is_err());
+    let expected = ["hit", "miss", "miss", "error", "error"].map(|name| (name, 1));
+    assert_eq!(events.try_iter().collect::<Vec<_>>(), expected);
 }
