@@ -104,3 +104,16 @@ fn a_new_key_releases_the_memory_of_removed_keys() {
     assert!(limiter.check("ada").is_allowed());
     assert!(limiter.memory_bytes() < full / 4, "{} of {full} bytes", limiter.memory_bytes());
 }
+
+#[test]
+fn a_full_limiter_does_not_grow_however_long_a_flood_lasts() {
+    let builder = RateLimiter::builder(TokenBucket::per_hour(1)).max_keys(440);
+    let limiter = builder.clock(&ManualClock::new()).build().unwrap();
+    assert!((0..440).all(|key| limiter.check(&key).is_allowed()));
+    let full = limiter.memory_bytes();
+
+    for key in 440..4_400 {
+        assert!(limiter.check(&key).is_allowed());
+        assert!(key % 100 != 0 || limiter.memory_bytes() <= full, "after {key} keys");
+    }
+}
