@@ -30,6 +30,13 @@ await dialog.getByText("429 (rate limited)").waitFor();
 await dialog.getByText("default, 0 left").waitFor();
 await page.keyboard.press("Escape");
 
+// A server that passes its health checks but fails its requests has a line, too. Failures are only shown for 10 s.
+const fail = () => fetch(`${gateway}/carts`);
+const failures = setInterval(fail, 8000);
+await fail();
+await page.locator("[data-id=carts-1][data-state=healthy]").getByText(/^(\d) of \1 failed/).waitFor();
+clearInterval(failures);
+
 assert.ok(await page.evaluate(() => document.body.scrollHeight) < 1300);
 await page.setViewportSize({ width: 360, height: 740 });
 assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);

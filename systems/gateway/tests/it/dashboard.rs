@@ -3,9 +3,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use gateway::{Config, Demo, Gateway, Traffic};
+use http::StatusCode;
 use tokio::process::Command;
 
-use crate::support::{Upstream, closed_port, get};
+use crate::support::{Upstream, closed_port, get, status};
 
 /// The names of Chromium on Debian and on other systems.
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
@@ -72,9 +73,16 @@ async fn a_browser_shows_live_metrics_of_every_upstream() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_browser_shows_the_reasons_with_40_upstreams() {
     let server = Upstream::named("a").await;
+    let failing = Upstream::start(async |request| match request.uri().path() {
+        "/healthz" => status(StatusCode::OK),
+        _ => status(StatusCode::INTERNAL_SERVER_ERROR),
+    })
+    .await;
+
     let upstreams = (0..40).map(|n| {
         let (cluster, address) = match n {
             0 => ("orders", closed_port()),
+            1 => ("carts", failing.address),
             _ => (["default", "search", "users"][n % 3], server.address),
         };
         format!("{{ id = '{cluster}-{n}', cluster = '{cluster}', url = 'http://{address}' }}")
@@ -83,7 +91,8 @@ async fn a_browser_shows_the_reasons_with_40_upstreams() {
     let config = format!(
         "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '1/h'\n\
          health.timeout = '1m'\ntimeouts.connect = '1m'\n\
-         route = [{{ name = 'orders', to = 'orders' }}]\nupstream = [{}]",
+         route = [{{ name = 'carts', path = '/carts', to = 'carts', limit.rate = '10/s' }}, \
+         {{ name = 'orders', to = 'orders' }}]\nupstream = [{}]",
         upstreams.collect::<Vec<_>>().join(",")
     );
 

@@ -11,7 +11,7 @@ function quantile(limits, counts, share) {
   }
 }
 
-// The samples contain counters. Rates follow from the last sample, and latencies from the last ten seconds.
+// The samples contain counters. Rates follow from the last sample, and latencies and recent failures from the last ten seconds.
 function take(sample) {
   const last = samples.at(-1) ?? sample, old = samples.at(-20), seconds = Math.max(sample.at - last.at, 1) / 1000;
   const measure = (entry, recent) => Object.assign(entry, {
@@ -22,6 +22,9 @@ function take(sample) {
     const { calls } = entry, before = callsOf(last) ?? calls, start = callsOf(old);
     entry.rate = (calls.requests - before.requests) / seconds;
     entry.failed = (calls.failures - before.failures) / seconds;
+    entry.recentFailures = Math.max(0, calls.failures - (start?.failures ?? 0));
+    // A response can break long after its request was counted.
+    entry.recentRequests = Math.max(entry.recentFailures, calls.requests - (start?.requests ?? 0));
     measure(entry, calls.latencies.map((count, i) => count - (start?.latencies[i] ?? 0)));
   }
   sample.allowed = (sample.requests.allowed - last.requests.allowed) / seconds;

@@ -1,5 +1,7 @@
 // Shows the upstreams. From MANY on, it shows their clusters, the worst first.
 const MANY = 8, MOST_ENDS = 5;
+// The balancer avoids a failing server even while it is healthy. Above this share of failures, its card stands out.
+const NOTABLE_FAILURES = 0.1;
 const cards = new Map(), clusters = new Map();
 
 // Keeps one element for each item, and calls `prepare` for the new ones.
@@ -29,15 +31,21 @@ function group(id, members) {
   };
 }
 
+function describeFailures({ recentFailures, recentRequests }) {
+  if (!recentRequests) return "no requests ended in the last 10 s";
+  return `${recentFailures.toLocaleString("en")} of ${recentRequests.toLocaleString("en")} failed in the last 10 s`;
+}
+
 function showCard(upstream) {
   const { id, state, running, address, cluster } = upstream, card = cards.get(id);
   if (card.parentNode !== clusters.get(cluster)) clusters.get(cluster).append(card);
   if (card.dataset.state && card.dataset.state !== state) noteChange(upstream);
   card.dataset.state = state;
+  card.classList.toggle("failing", upstream.recentFailures > NOTABLE_FAILURES * upstream.recentRequests);
   card.querySelector("[data-f=kill]").hidden = running === undefined;
   fill(card, {
     ...upstream, in_flight: `${upstream.in_flight}`, address: cluster === "default" || cards.size >= MANY ? address : `${address} · ${cluster}`,
-    drain: state === "draining" ? "undrain" : "drain", kill: running ? "kill" : "revive",
+    drain: state === "draining" ? "undrain" : "drain", kill: running ? "kill" : "revive", failures: describeFailures(upstream),
   });
   for (const button of card.querySelectorAll("button")) button.ariaLabel = `${button.textContent} ${id}`;
 }
