@@ -10,7 +10,7 @@ const point = (share, radius) => {
   return [Math.sin(angle) * radius, -Math.cos(angle) * radius].map(at => at.toFixed(2));
 };
 
-let nodes = [], time = 0, seconds = 1, before = new Map(), ranges = [], version = "", found = null, cut = false;
+let nodes = [], time = 0, seconds = 1, before = new Map(), ranges = [], version = "", found = null;
 // The ring has room for the part of the address in which the nodes of one machine differ.
 const port = address => address.split(":").pop();
 const indexOf = address => nodes.findIndex(node => node.node === address);
@@ -18,7 +18,6 @@ const indexOf = address => nodes.findIndex(node => node.node === address);
 async function act(action) {
   const request = { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(action) };
   $("problem").textContent = await fetchJson("/actions", request).then(() => "", error => error.message);
-  return !$("problem").textContent;
 }
 
 // The nodes stand inside the ring, in a circle of their own.
@@ -133,12 +132,8 @@ async function find() {
 $("find").onsubmit = event => { event.preventDefault(); find(); };
 setInterval(() => { if (found) find(); }, 1000);
 $("join").onclick = () => act("join");
-$("partition").onclick = async () => {
-  if (!await act({ partition: cut ? [] : [0, 1] })) return;
-  cut = !cut;
-  $("partition").textContent = cut ? "Repair the network" : "Cut the network";
-  $("partition").setAttribute("aria-pressed", cut);
-};
+$("partition").onclick = () => act({ partition: [0, 1] });
+$("repair").onclick = () => act({ partition: [] });
 
 const events = new EventSource("/events");
 events.onopen = () => { $("live").dataset.on = true; $("live").textContent = "live"; };

@@ -71,8 +71,7 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
   await page.goto(`${url}#token=${token}`);
   await page.getByRole("button", { name: "Sign out" }).waitFor();
   // The traffic would only slow the test down.
-  const arrive = () => page.getByLabel("send traffic").uncheck();
-  await arrive();
+  await page.getByLabel("send traffic").uncheck();
   await page.locator("article").nth(9).waitFor();
   await shoot("arcade");
 
@@ -89,7 +88,8 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
 
     await page.getByRole("link", { name: "voussoir arcade" }).click();
     await page.waitForURL(url);
-    await arrive();
+    await page.getByRole("button", { name: "Sign out" }).waitFor();
+    assert(!await page.getByLabel("send traffic").isChecked(), "the traffic has started again");
   }
 
   // The next sample includes the last requests.

@@ -45,5 +45,12 @@ writeFileSync(config, readFileSync(config, "utf8").replace("orders-0", "orders-n
 await fetch(`${url}/reload`, { method: "POST", headers: { authorization: `Bearer ${token}` } });
 await dead.waitFor({ state: "detached" });
 await page.getByText(/· reloaded \d/).waitFor();
+
+// An address with another token replaces the token of the open page. The theme survives that reload.
+await page.click("#theme");
+await Promise.all([page.waitForEvent("load"), page.evaluate(() => location.hash = "token=new")]);
+const [command] = await Promise.all([page.waitForRequest("**/drain"), page.getByRole("button", { name: "drain orders-new" }).click()]);
+assert.equal(command.headers().authorization, "Bearer new");
+assert.equal(await page.getAttribute("html", "data-theme"), "dark");
 await browser.close();
 console.log("passed");

@@ -35,5 +35,9 @@ await state(2).getByText("up").waitFor();
 await page.setViewportSize({ width: 390, height: 800 });
 if (picture) await page.screenshot({ path: `${picture}/phone.png`, fullPage: true });
 assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "too wide for a phone");
+
+// This page has not cut the network, but an earlier one may have.
+const [repair] = await Promise.all([page.waitForResponse("**/actions"), page.getByText("Repair the network").click()]);
+assert.deepEqual(repair.request().postDataJSON(), { partition: [] });
 await browser.close();
 console.log("passed");

@@ -118,7 +118,8 @@ onhashchange = () => location.reload();
 onpageshow = event => event.persisted && location.reload();
 $("sign-out").hidden = !token;
 $("sign-out").onclick = () => { delete localStorage.token; location.reload(); };
-$("traffic").checked = !!token;
+$("traffic").checked = !!token && sessionStorage.traffic !== "off";
+$("traffic").onchange = () => sessionStorage.traffic = $("traffic").checked ? "on" : "off";
 for (;; await pause(250)) {
   if (!$("traffic").checked) continue;
   await post("/traffic").catch(error => {

@@ -84,7 +84,10 @@ function frame(time) {
 
 $("theme").onclick = () => {
   const dark = getComputedStyle(document.documentElement).colorScheme.includes("dark");
-  document.documentElement.dataset.theme = dark ? "light" : "dark";
+  const theme = dark ? "light" : "dark";
+  document.documentElement.dataset.theme = theme;
+  // The address keeps the choice for a reload.
+  history.replaceState(null, "", `?theme=${theme}${location.hash}`);
   readTint();
 };
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", readTint);

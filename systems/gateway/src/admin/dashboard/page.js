@@ -28,6 +28,8 @@ function tell(title, ...content) {
 
 // The gateway prints the address of the console with the token when it starts.
 let token = new URLSearchParams(location.hash.slice(1)).get("token");
+// After a restart, the new address differs only in its token, so the browser does not load the page again.
+onhashchange = () => location.reload();
 
 // Sends a request with the token. Returns its result, or shows why it failed.
 async function ask(method, path) {
