@@ -15,6 +15,7 @@ function showPhone(name, token, openId) {
   const titleOf = conversation => conversation.title ?? peerOf(conversation);
 
   function open(id) {
+    drafts.open(id);
     client.follow(openId = id);
     hasPanel = false;
     online = 0;
@@ -168,10 +169,13 @@ function showPhone(name, token, openId) {
   }
 
   const { text, file } = $(".write").elements;
+  const drafts = new Drafts(text, name);
   $(".write").onsubmit = event => {
     event.preventDefault();
     const { value } = text;
-    client.send(openId, { text: value }).catch(() => text.value ||= value);
+    const id = openId;
+    // By the time that a message is refused, another conversation can be open.
+    client.send(id, { text: value }).catch(() => drafts.set(id, drafts.get(id) || value));
     text.value = $(".error").textContent = "";
     $(".log").scrollTop = 0;
   };

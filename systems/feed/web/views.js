@@ -49,6 +49,7 @@ async function show(nextPage) {
   const argument = encodeURIComponent(value);
   const own = ++newestRequest;
   const start = performance.now();
+  openDraft();
 
   const loading = Promise.all([
     view.load?.(argument) ?? loadPage(nextPage ?? view.path(argument)),
@@ -105,32 +106,52 @@ function search() {
   return go(fragment, { replace: ["search", "tag"].includes(currentView().name) });
 }
 
-// A draft keeps its key, so a second click after a lost answer does not post it twice.
-let draftKey;
-$("compose").oninput = () => {
-  draftKey = crypto.getRandomValues(new Uint32Array(4)).join("-");
-  $("attach").textContent = $("files").files.length ? count($("files").files.length, "file") : "Attach";
+// Each thread has a draft for a reply, and all other views share the draft of a new post.
+const draftContext = () => currentView().name === "post" ? `reply ${currentView().value}` : "new";
+const draftFiles = new Map();
+// A draft keeps its key until it changes, so a second click after a lost answer does not post it twice.
+const draftKeys = new Map();
+
+function openDraft() {
+  const files = draftFiles.get(draftContext()) ?? [];
+  drafts.open(draftContext());
+
+  const selection = new DataTransfer();
+  for (const file of files) selection.items.add(file);
+  $("files").files = selection.files;
+  $("attach").textContent = files.length ? count(files.length, "file") : "Attach";
+}
+
+$("compose").oninput = () => draftKeys.delete(draftContext());
+$("files").onchange = () => {
+  draftFiles.set(draftContext(), [...$("files").files]);
+  openDraft();
 };
 
 // A second attempt does not upload a file again, which would count against the quota.
 const uploads = new WeakMap();
 
 async function publish() {
-  if ($("files").files.length > 4) throw new Error("A post can have at most 4 files.");
+  const context = draftContext();
+  const files = draftFiles.get(context) ?? [];
+  if (files.length > 4) throw new Error("A post can have at most 4 files.");
+  if (!draftKeys.has(context)) draftKeys.set(context, crypto.getRandomValues(new Uint32Array(4)).join("-"));
 
   const author = $("authors").querySelector("[aria-pressed=true]").value;
   const { name, value: id } = currentView();
-  const headers = { "idempotency-key": draftKey, ...author && { "act-for": author } };
+  const headers = { "idempotency-key": draftKeys.get(context), ...author && { "act-for": author } };
   const draft = { status: $("text").value, media_ids: [], in_reply_to_id: name === "post" ? id : null };
-  for (const file of $("files").files) {
+  for (const file of files) {
     const form = new FormData();
     form.append("file", file);
     if (uploads.get(file)?.author !== author) uploads.set(file, { author, id: (await api("POST", "media", form, headers)).id });
     draft.media_ids.push(uploads.get(file).id);
   }
   const post = await api("POST", "statuses", draft, headers);
-  $("compose").reset();
-  $("compose").oninput();
+
+  drafts.set(context, "");
+  draftFiles.delete(context);
+  draftKeys.delete(context);
   dispatchEvent(new CustomEvent("posted", { detail: post }));
   await go(name === "post" ? `post=${id}` : "");
 }
@@ -141,10 +162,10 @@ $("compose").onsubmit = event => {
   $("send").disabled = true;
   publish().finally(() => $("send").disabled = false);
 };
-$("compose").oninput();
 
 const { role } = await signedIn;
 const me = await api("GET", "accounts/verify_credentials");
+const drafts = new Drafts($("text"), me.id);
 $("sign-out").before(element("button", { id: "own-profile", textContent: "Profile", onclick: () => go(`user=${me.id}`) }));
 
 choose($("tabs"), go);

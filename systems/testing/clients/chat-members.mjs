@@ -51,8 +51,13 @@ await press(bob, "Block ada");
 await bob.getByRole("button", { name: "Unblock ada" }).waitFor();
 await press(bob, "Back");
 await bob.getByText("You have blocked this user.").waitFor();
-await say(ada, "Hello?");
+// Ada leaves before her message is refused. Its text returns to its own conversation.
+await ada.getByPlaceholder("Message").fill("Hello?");
+await ada.evaluate(phone => [".send", ".back"].forEach(button => phone.querySelector(button).click()));
 await ada.getByText("one of you has blocked the other").waitFor();
+assert.equal(await ada.getByPlaceholder("Message").inputValue(), "");
+await press(ada, /Are you on the train/);
+assert.equal(await ada.getByPlaceholder("Message").inputValue(), "Hello?");
 await picture("blocked");
 await press(bob, "All conversations");
 await press(bob, "Settings");

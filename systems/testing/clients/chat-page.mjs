@@ -43,6 +43,8 @@ assert.deepEqual(order.toSorted(), said.toSorted());
 assert.deepEqual(await ada.locator("li.own > span").allTextContents(), [said[0], said[2], said[4]]);
 await picture("chat");
 
+// This draft must survive the reload, and stay out of the group below.
+await bob.getByPlaceholder("Message").fill("Only for Ada");
 await page.reload();
 await bob.locator("li").nth(5).waitFor();
 assert.deepEqual(await texts(bob), order);
@@ -62,6 +64,11 @@ await say(ada, "<b>not bold</b>");
 await picture("list");
 await bob.getByRole("button", { name: "Masons 1" }).click();
 await bob.getByText("<b>not bold</b>").waitFor();
+assert.equal(await bob.getByPlaceholder("Message").inputValue(), "");
+await bob.getByLabel("All conversations").click();
+await bob.locator("nav button", { hasNotText: "Masons" }).click();
+assert.equal(await bob.getByPlaceholder("Message").inputValue(), "Only for Ada");
+
 await page.setViewportSize({ width: 375, height: 740 });
 await page.emulateMedia({ colorScheme: "dark" });
 await picture("phone");

@@ -68,9 +68,16 @@ await post("An image");
 assert.equal(await first.locator("img").evaluate(image => image.decode().then(() => image.naturalWidth)), 96);
 await page.click("#more");
 await page.locator("article").nth(39).waitFor();
+
+// The draft of a new post does not become a reply.
+const draft = () => Promise.all([page.inputValue("#text"), page.textContent("#attach")]);
+await page.fill("#text", "Not a reply");
+await page.setInputFiles("#files", "../../feed/web/avatar.png");
 await first.locator(".reply").click();
+assert.deepEqual(await draft(), ["", "Attach"]);
 await post("A reply");
 assert.equal(await page.locator("article").count(), 2);
+assert.equal(await page.locator("article").last().locator("img").count(), 0);
 
 // Delete asks first.
 const reply = page.locator("article").last();
@@ -87,6 +94,7 @@ assert.ok(await page.locator("#compose").isHidden());
 // Search leads to a profile.
 await page.getByRole("searchbox").fill("ste");
 await page.locator("article.user").getByText(`${fans} followers`).waitFor();
+assert.deepEqual(await draft(), ["Not a reply", "1 file"]);
 await shoot("search");
 await first.getByText("stella").click();
 const profile = page.locator("#profile");

@@ -12,6 +12,7 @@ const button = name => page.getByRole("button", { name, exact: true });
 
 // A guest's like asks for the password, and then counts.
 await button("Sign in").waitFor();
+await page.getByLabel("Comment").fill("<b>Sharp</b> colors");
 await button("Like · 0").click();
 await page.getByLabel("Name").fill("bob");
 await page.getByLabel("Password").fill("secret");
@@ -24,7 +25,6 @@ await lateAnswer;
 await button("Like · 1").waitFor();
 await page.locator("#subscribe").click();
 await page.locator("#subscribe[aria-pressed=true]").waitFor();
-await page.getByLabel("Comment").fill("<b>Sharp</b> colors");
 await button("Send").click();
 await page.getByText("<b>Sharp</b> colors").waitFor();
 
@@ -35,8 +35,10 @@ const files = { "My cat.mp4": clip, "Half.mp4": clip.subarray(0, clip.length / 2
 await page.locator("#file").setInputFiles(Object.entries(files).map(([name, buffer]) => ({ name, buffer, mimeType: "video/mp4" })));
 await page.locator("#unfinished li", { hasText: "Half" }).getByText("ends too early").waitFor();
 await page.locator("#unfinished li", { hasText: "Letter" }).getByText("is not a video").waitFor();
+await page.getByLabel("Comment").fill("About the test picture");
 await page.getByRole("link", { name: "My cat" }).click();
 await until(page, video => video.videoHeight === 48);
+assert.equal(await page.getByLabel("Comment").inputValue(), "");
 
 await page.setViewportSize({ width: 360, height: 740 });
 assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
@@ -48,6 +50,8 @@ page.on("dialog", dialog => dialog.accept());
 await page.locator("#delete").click();
 await page.locator("#title", { hasText: "Test picture" }).waitFor();
 assert.equal(await page.getByRole("link", { name: "My cat" }).count(), 0);
+await button("Sign out bob").waitFor();
+assert.equal(await page.getByLabel("Comment").inputValue(), "About the test picture");
 
 // A page of another origin uploads with tus-js-client and a token.
 const authorization = `Basic ${btoa("bob:secret")}`;

@@ -46,6 +46,7 @@ addEventListener("popstate", watchAddress);
 const firstVideo = watchAddress();
 
 me = await signedIn;
+if (video) adoptGuestDraft();
 $("mine").value = `/videos?owner=${me.name}`;
 await firstVideo;
 await Promise.all([showVideos(), showUnfinished(), video && refreshAbout(), video && showComments()]).catch(explain);

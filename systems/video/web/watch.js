@@ -2,12 +2,23 @@
 // The open video, with everything below it.
 let video;
 const [fetchVideo, fetchComments] = [inOrder(), inOrder()];
+const drafts = new Drafts($("comment").elements.text, "comments");
+const draftContext = user => `${video.id} ${user?.name ?? ""}`;
+
+// A guest who writes a comment has to sign in before it is sent.
+function adoptGuestDraft() {
+  const text = drafts.get(draftContext(null));
+  drafts.set(draftContext(null), "");
+  drafts.open(draftContext(me));
+  if (text) drafts.set(draftContext(me), text);
+}
 
 async function watch(id) {
   video = id && await fetchVideo(`/videos/${encodeURIComponent(id)}`).catch(explain);
   if (!video?.files) video = undefined;
   $("watch").hidden = !video;
   if (!video) return play();
+  drafts.open(draftContext(me));
   const { files, media, hls, dash, mp4 } = video;
   $("language").replaceChildren(...media.audio.map((code, value) => element("option", { value }, languageName(code))));
   $("language").hidden = !playsHls || media.audio.length < 2;
@@ -52,9 +63,10 @@ async function showComments(before) {
 const toggle = (path, isOn) => fetchJson(path, { method: isOn ? "DELETE" : "PUT" }).then(refreshAbout);
 $("like").onclick = action(() => toggle(`/videos/${video.id}/like`, video.liked));
 $("subscribe").onclick = action(() => toggle(`/subscriptions/${video.owner}`, video.subscribed));
-$("comment").onsubmit = action(async ({ target }) => {
-  await fetchJson(`/videos/${video.id}/comments`, { method: "POST", body: JSON.stringify({ text: target.elements.text.value }) });
-  target.reset();
+$("comment").onsubmit = action(async () => {
+  const context = draftContext(me);
+  await fetchJson(`/videos/${video.id}/comments`, { method: "POST", body: JSON.stringify({ text: drafts.get(context) }) });
+  drafts.set(context, "");
   await showComments();
 });
 $("delete").onclick = action(async () => {
