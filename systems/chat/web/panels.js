@@ -13,7 +13,7 @@ function directPanel(client, peer, act) {
   const effect = "A blocked user cannot write to you or add you to groups. In groups that you share, their messages are hidden.";
   return [
     element("h2", {}, "Direct conversation"),
-    row(peer, client.blocked.has(peer) ? "blocked" : "", blockButton(client, peer, act)),
+    withKey(peer, row(peer, client.blocked.has(peer) ? "blocked" : "", blockButton(client, peer, act))),
     element("p", { className: "soft" }, effect),
   ];
 }
@@ -27,7 +27,7 @@ async function groupPanel(client, { id, owner }, act) {
     const isSelf = user === client.name;
     const notes = [isSelf && "you", user === owner && "owner", client.blocked.has(user) && "blocked"].filter(Boolean);
     const remove = isOwner ? button("Remove", user, () => act("DELETE", `${path}/${user}`)) : "";
-    return row(user, notes.join(" · "), ...isSelf ? [] : [blockButton(client, user, act), remove]);
+    return withKey(user, row(user, notes.join(" · "), ...isSelf ? [] : [blockButton(client, user, act), remove]));
   });
 
   const input = element("input", { placeholder: "Name", ariaLabel: "New member", autocapitalize: "none", required: true });

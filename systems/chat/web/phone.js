@@ -50,15 +50,16 @@ function showPhone(name, token, openId) {
     // A blocked user must not attract attention.
     const time = last => !last || client.blocked.has(last.user) ? 0 : last.at;
     rows.sort((a, b) => time(b.last) - time(a.last));
-    $("nav").replaceChildren(...rows.map(({ conversation, last }) => {
+    replaceRows($("nav"), rows.map(({ conversation, last }) => {
       const { id, title, offset = 0, read } = conversation;
       const text = client.blocked.has(last?.user) ? "Blocked" : last?.text ?? "No messages yet";
       // Anybody can choose the title of a group, so a group must never look like a user.
-      return element("button", { onclick: () => open(id) },
+      const row = element("button", { onclick: () => open(id) },
         element("span", { className: title ? "avatar group" : "avatar", ariaHidden: "true" }, title ? copyOf("group-icon") : titleOf(conversation)[0]),
         element("strong", {}, titleOf(conversation)),
         element("b", {}, time(last) && Math.max(offset, conversation.last, read) - read || ""),
         element("small", {}, title ? "Group · " : "", title && last ? `${last.user}: ` : "", text));
+      return withKey(id, row);
     }));
   }
 
@@ -76,7 +77,7 @@ function showPhone(name, token, openId) {
     const nodes = await panel;
     if (id !== openId) return;
 
-    $(".panel").replaceChildren(...nodes);
+    replaceRows($(".panel"), nodes);
     $(".error").textContent = "";
     hasPanel = true;
     changed();

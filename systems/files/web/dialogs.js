@@ -1,6 +1,6 @@
 // Asks for a name, or for a folder.
 
-// Shows a dialog until `submit` succeeds or the user cancels. Errors appear in the dialog.
+// Shows a dialog until `submit` succeeds or the user cancels, and resolves then. Errors appear in the dialog.
 function showDialog(dialog, { title, action, isShared }, submit) {
   const error = dialog.querySelector(".error");
   error.textContent = "";
@@ -18,18 +18,20 @@ function showDialog(dialog, { title, action, isShared }, submit) {
     }
   };
   dialog.showModal();
+  return new Promise(resolve => dialog.onclose = resolve);
 }
 
 function askName({ name = "", ...texts }, submit) {
   const input = find("#name");
   input.value = name;
-  showDialog(find("#naming"), texts, async () => {
+  const closed = showDialog(find("#naming"), texts, async () => {
     const chosen = input.value.trim();
     if (/^\.{0,2}$|\//.test(chosen)) throw new Error("A name cannot contain a slash, or consist of one or two dots.");
     if (chosen !== name) await submit(chosen);
   });
   // The extension usually stays.
   input.setSelectionRange(0, name.lastIndexOf(".") > 0 ? name.lastIndexOf(".") : name.length);
+  return closed;
 }
 
 // Lets the user choose a new folder for the entry at `path`.
@@ -46,12 +48,12 @@ async function askFolder({ path, ...texts }, submit) {
     const folders = entries.filter(entry => entry.kind === "folder" && entry.path !== path);
     const rows = folders.map(entry => choice("folder", entry.path, nameOf(entry.path)));
     if (folder) rows.unshift(choice("up", parentOf(folder), `Up to ${nameOf(parentOf(folder)) || "My files"}`));
-    dialog.querySelector("ul").replaceChildren(...rows);
+    replaceRows(dialog.querySelector("ul"), rows);
     find("#place").textContent = `My files${folder.replaceAll("/", " / ")}`;
     dialog.querySelector(".primary").disabled = folder === parentOf(path);
     chosen = folder;
   }
 
   await open(parentOf(path));
-  showDialog(dialog, texts, () => submit(chosen));
+  await showDialog(dialog, texts, () => submit(chosen));
 }

@@ -20,7 +20,7 @@ const button = (text, handler) => element("button", { onclick: reporting(handler
 // Leaves an unchanged list alone. A click would be lost if its button were replaced before the release.
 function showRows(list, rows) {
   const isSame = rows.length === list.children.length && rows.every((row, index) => row.isEqualNode(list.children[index]));
-  if (!isSame) list.replaceChildren(...rows);
+  if (!isSame) replaceRows(list, rows);
 }
 
 function formatSize(bytes) {

@@ -1,6 +1,6 @@
 // Shows a folder and its history, and follows the changes of other devices.
 
-let shown = { folder: "", entries: [] }, selected = null, latestRefresh = 0;
+let shown = { folder: "", entries: [] }, selected = null, latestRefresh = 0, shownRefresh = 0;
 const wanted = { entries: 1, versions: 1 };
 const currentFolder = () => location.hash.startsWith("#/") ? decodeURIComponent(location.hash.slice(1)).normalize().replace(/\/+$/, "") : "";
 const folderLink = (path, text) => element("a", { href: `#${encode(path) || "/"}` }, text);
@@ -36,13 +36,15 @@ async function refresh() {
     history.replaceState(null, "", "#/");
     return readFolder("");
   });
-  const reads = [readHistory(selected ?? listing.folder), json("GET", "/shares"), json("GET", "/uploads")];
+  const scope = selected ?? listing.folder;
+  const reads = [readHistory(scope), json("GET", "/shares"), json("GET", "/uploads")];
   const [versions, shares, uploads] = await Promise.all(reads);
-  if (number === latestRefresh) {
+  if (number > shownRefresh) {
+    shownRefresh = number;
     shown = { ...listing, shares };
     showFolder(shown);
     showUnfinished(uploads);
-    showHistory(versions, selected ?? listing.folder);
+    showHistory(versions, scope);
   }
   return listing.cursor;
 }
@@ -50,9 +52,9 @@ async function refresh() {
 function showFolder({ folder, entries, more, used, quota, shares }) {
   const names = folder.split("/");
   const links = names.map((name, depth) => folderLink(names.slice(0, depth + 1).join("/"), name || "My files"));
-  find("nav").replaceChildren(...links.flatMap(link => [" / ", link]).slice(1));
+  replaceRows(find("nav"), links.flatMap(link => [" / ", link]).slice(1));
   const sorted = entries.toSorted((a, b) => b.kind.localeCompare(a.kind) || a.path.localeCompare(b.path));
-  showRows(find(".entries"), sorted.map(entry => entryRow(entry, shares.find(share => share.path === entry.path))));
+  showRows(find(".entries"), sorted.map(entry => withKey(entry.path, entryRow(entry, shares.find(share => share.path === entry.path)))));
   find("#more").hidden = !more;
   find("#meter").value = used / quota;
   find("#usage").textContent = `${formatSize(used)} of ${formatSize(quota)}`;
@@ -75,18 +77,30 @@ function showNotice(text, undo) {
 const move = (from, to) => change("MOVE", `/dav${encode(from)}`, undefined, { destination: `/dav${encode(to)}`, overwrite: "F" });
 const hasLinks = path => shown.shares.some(share => `${share.path}/`.startsWith(`${path}/`));
 
-function rename(path) {
-  const name = nameOf(path);
-  const texts = { title: `Rename ${name}`, action: "Rename", isShared: hasLinks(path), name };
-  askName(texts, chosen => move(path, `${parentOf(path)}/${chosen}`));
+// A dialog cannot return the focus to its button if the list has changed in the meantime.
+function focusAction(path, text) {
+  const buttons = document.querySelectorAll(`#folder [data-key="${CSS.escape(path)}"] button`);
+  focusIn(find(".entries"), [...buttons].find(button => button.textContent === text));
 }
 
-function moveElsewhere(path) {
+async function rename(path) {
   const name = nameOf(path);
-  return askFolder({ title: `Move ${name}`, action: "Move here", isShared: hasLinks(path), path }, async folder => {
+  const texts = { title: `Rename ${name}`, action: "Rename", isShared: hasLinks(path), name };
+  await askName(texts, async chosen => {
+    const target = `${parentOf(path)}/${chosen.normalize()}`;
+    await move(path, target);
+    path = target;
+  });
+  focusAction(path, "Rename");
+}
+
+async function moveElsewhere(path) {
+  const name = nameOf(path);
+  await askFolder({ title: `Move ${name}`, action: "Move here", isShared: hasLinks(path), path }, async folder => {
     await move(path, `${folder}/${name}`);
     showNotice(`Moved ${name} to ${nameOf(folder) || "My files"}.`, () => move(`${folder}/${name}`, path));
   });
+  focusAction(path, "Move");
 }
 
 async function remove(path) {
@@ -153,8 +167,7 @@ function versionRow({ path, kind, size, at, version, isLatest, members }, scope)
     element("div", { className: "grow" }, name, element("small", {}, `${text} · ${formatTime(at)}`)),
     element("span", { className: "actions" }, ...actions));
   // Rows that look the same must not keep the buttons of other versions.
-  row.dataset.version = `${scope}:${version}`;
-  return row;
+  return withKey(`${scope}:${version}`, row);
 }
 
 function select(path) {

@@ -82,7 +82,7 @@ function row(node, index) {
     if (node.state === "up") button(node.runs ? "leave" : "remove", { leave: index });
   }
   tr.append(buttons);
-  return tr;
+  return withKey(index, tr);
 }
 
 function warnings({ node, status }) {
@@ -106,13 +106,15 @@ async function show(news) {
     ranges = await fetchJson("/ring");
     version = news.ring;
   }
-  // Replace only the cells that have changed. A new button would lose the focus and a click that has begun.
+  // Replace only the cells that have changed. A new button would lose a click that has begun.
   const [table, rows] = [$("nodes"), nodes.map(row)];
-  if (table.rows.length !== rows.length) table.replaceChildren(...rows);
-  rows.forEach((tr, index) => [...tr.cells].forEach((cell, column) => {
-    const old = table.rows[index].cells[column];
-    if (!old.isEqualNode(cell)) old.replaceWith(cell);
-  }));
+  keepFocus(table, () => {
+    if (table.rows.length !== rows.length) table.replaceChildren(...rows);
+    rows.forEach((tr, index) => [...tr.cells].forEach((cell, column) => {
+      const old = table.rows[index].cells[column];
+      if (!old.isEqualNode(cell)) old.replaceWith(cell);
+    }));
+  });
   $("warnings").replaceChildren(...nodes.flatMap(warnings));
   $("port").textContent = port(nodes[0].clients);
   draw();

@@ -12,10 +12,12 @@ const message = (title, text, note) =>
 // Keeps the elements of unchanged items, so that only new ones move and no click is lost.
 function show(id, items, draw) {
   const list = $(id), keys = items.map(item => JSON.stringify(item));
-  for (const child of [...list.children]) if (!keys.includes(child.key)) child.remove();
-  keys.forEach((key, index) => {
-    const next = list.children[index] ?? null;
-    if (next?.key !== key) list.insertBefore(Object.assign(draw(items[index]), { key }), next);
+  keepFocus(list, () => {
+    for (const child of [...list.children]) if (!keys.includes(child.key)) child.remove();
+    keys.forEach((key, index) => {
+      const next = list.children[index] ?? null;
+      if (next?.key !== key) list.insertBefore(Object.assign(draw(items[index]), { key }), next);
+    });
   });
 }
 
@@ -56,9 +58,10 @@ function preference([channel, current]) {
 
 function provider({ name, breaker, broken }) {
   const onclick = () => change("PUT", `/providers/${name}/broken`, !broken);
-  return element("div", { className: `row ${broken ? "fail" : breaker === "closed" ? "pass" : "deny"}` },
+  const row = element("div", { className: `row ${broken ? "fail" : breaker === "closed" ? "pass" : "deny"}` },
     name, element("small", { className: "grow" }, `breaker ${breaker.replace("_", "-")}`),
     broken === null ? "" : element("button", { onclick }, broken ? "Repair" : "Break"));
+  return withKey(name, row);
 }
 
 function deadLetter({ id, queue, attempts, error }) {

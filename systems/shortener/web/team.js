@@ -13,7 +13,7 @@ async function list(number = 1) {
     // A late answer must not replace a newer one.
     if (request !== requests) return;
     page = number;
-    $("links").replaceChildren(...data.map(show));
+    replaceRows($("links"), data.map(show));
     $("count").textContent = count(pagination.totalItems, "link");
     $("newer").hidden = page === 1;
     $("older").hidden = page >= pagination.pagesCount;
@@ -37,7 +37,7 @@ function show(link) {
     textContent: tag,
     onclick: reporting("error", () => { $("search").value = tag; return list(); }),
   })));
-  return item;
+  return withKey(link.shortUrl, item);
 }
 
 // Opens the form for a link, or for a new one.

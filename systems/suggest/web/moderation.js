@@ -23,7 +23,7 @@ async function list() {
   $("in").hidden = !!sessionStorage.secret;
   if (!answer || filter !== $("filter").value) return;
   $("blocks").textContent = answer.blocks;
-  $("phrases").replaceChildren(...answer.phrases.map(([text, searches]) => {
+  replaceRows($("phrases"), answer.phrases.map(([text, searches]) => {
     const row = copyOf("phrase");
     row.cells[0].textContent = text;
     row.cells[1].textContent = `${searches.toLocaleString("en")} ×`;

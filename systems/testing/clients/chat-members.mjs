@@ -27,8 +27,11 @@ async function say(phone, text) {
 
 // The list shows the last line, newest first, and marks the group that has the name of a user.
 await press(bob, "All conversations");
-await say(ada, "Are you on the train yet?");
-await bob.locator("nav").getByText("Are you on the train yet?").waitFor();
+await ada.getByPlaceholder("Message").fill("Are you on the train yet?");
+// A row keeps the keyboard focus when a message arrives.
+await bob.locator("nav button", { hasNotText: "Group" }).focus();
+await ada.locator(".write").evaluate(form => form.requestSubmit());
+await bob.locator("nav :focus").getByText("Are you on the train yet?").waitFor();
 assert.deepEqual(await rows(), ["Are you on the train yet?", "Group · No messages yet"]);
 await picture("list");
 

@@ -18,6 +18,7 @@ if (picture) await page.screenshot({ path: `${picture}/ring.png` });
 
 await button(2, "kill -9").click();
 await state(2).getByText("killed").waitFor();
+assert.equal(await page.textContent("#nodes :focus"), "start");
 await button(3, "kill -9").click();
 await state(3).getByText("killed").waitFor();
 

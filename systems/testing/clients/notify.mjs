@@ -18,7 +18,7 @@ const sees = (where, text) => page.locator(where).getByText(text).first().waitFo
 const provider = name => `#providers .row:has-text("${name}")`;
 async function press(name, button, next) {
   await page.locator(provider(name)).getByRole("button", { name: button }).click();
-  await sees(provider(name), next);
+  await sees(`${provider(name)} :focus`, next);
 }
 
 await sees("header", "live");
@@ -53,7 +53,7 @@ await sees("#app", "is on its way");
 
 const push = page.locator("#preferences .row", { hasText: "Push" });
 await push.getByText("off").click();
-await push.getByRole("button", { name: "off", pressed: true }).waitFor();
+await push.getByRole("button", { name: "off", pressed: true }).and(page.locator(":focus")).waitFor();
 await page.evaluate(() => fetch("/ada", { method: "POST", body: "<img src=x>" }));
 await sees("#app", "<img src=x>");
 await sees("#waiting", "opted out");

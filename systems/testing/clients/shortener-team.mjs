@@ -55,6 +55,7 @@ const headers = { "x-api-key": key, "content-type": "application/json" };
 await fetch(`${url}/rest/v3/short-urls/sale`, { method: "PATCH", headers, body: JSON.stringify({ title: "Summer sale" }) });
 await press("Save");
 await lists("Summer sale · https://example.com/summer");
+assert.equal(await page.textContent("#links :focus"), "Edit");
 assert.equal(await target("sale"), "https://example.com/summer");
 
 page.on("dialog", dialog => dialog.accept());

@@ -76,8 +76,8 @@ async function showUnfinished() {
   const answer = await fetchUnfinished("/unfinished").catch(() => {});
   const before = unfinished;
   unfinished = answer ?? before;
-  const items = unfinished.map(unfinishedItem);
-  if (items.map(item => item.outerHTML).join("") !== $("unfinished").innerHTML) $("unfinished").replaceChildren(...items);
+  const items = unfinished.map(entry => withKey(entry.id, unfinishedItem(entry)));
+  if (items.map(item => item.outerHTML).join("") !== $("unfinished").innerHTML) replaceRows($("unfinished"), items);
   if (before.some(({ id }) => !unfinished.some(entry => entry.id === id))) showVideos().catch(explain);
   if (status.needs_ffmpeg) Object.assign(status, await fetchJson("/status").catch(() => ({})));
   $("needs-ffmpeg").hidden = !status.needs_ffmpeg;
