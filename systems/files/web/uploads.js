@@ -23,13 +23,37 @@ async function upload(path, file, seen) {
     say(error.status ? `${error.message} Trying again.` : "waiting for the connection");
   });
   try {
-    const base = await patiently(() => baseOf(path, seen));
-    // Without HTTPS or localhost, browsers offer no SHA-256.
-    say(await (crypto.subtle ? sendChunks : sendWhole)({ path, file, base, bar, say, patiently }));
+    if (file) {
+      const base = await patiently(() => baseOf(path, seen));
+      // Without HTTPS or localhost, browsers offer no SHA-256.
+      say(await (crypto.subtle ? sendChunks : sendWhole)({ path, file, base, bar, say, patiently }));
+    } else {
+      await patiently(() => createFolder(path));
+      say("empty folder");
+    }
     row.className = "done";
   } catch (error) {
     say(error.message);
     row.className = "failed";
+  }
+}
+
+async function createFolder(path) {
+  await createParents(path);
+  try {
+    await request("MKCOL", `/dav${encode(path)}`);
+  } catch (error) {
+    if (error.status !== 405) throw error;
+    // Something has this name already. Listing it fails unless it is a folder.
+    await json("GET", `/folders${encode(path)}`);
+  }
+}
+
+// Ignores the answers, because most parents exist already. If one is still missing, the next request fails.
+async function createParents(path) {
+  const names = path.split("/");
+  for (let depth = 2; depth < names.length; depth++) {
+    await fetch(`/dav${encode(names.slice(0, depth).join("/"))}`, { method: "MKCOL" });
   }
 }
 
@@ -88,20 +112,17 @@ async function sendWhole({ path, file, base, bar, say, patiently }) {
     showProgress(mark, bytes / file.size);
     say(`${formatSize(bytes)} of ${formatSize(file.size)} sent`);
   };
-  const names = path.split("/");
   const condition = base ? { "if-match": `"${base}"` } : { "if-none-match": "*" };
   const headers = { ...condition, "x-oc-mtime": Math.floor(file.lastModified / 1000) };
   await patiently(async () => {
-    for (let depth = 2; depth < names.length; depth++) {
-      await fetch(`/dav${encode(names.slice(0, depth).join("/"))}`, { method: "MKCOL" });
-    }
+    await createParents(path);
     await withConnection(() => send(`/dav${encode(path)}`, file, show, headers));
   });
   mark.dataset.state = "sent";
   return `${formatSize(file.size)} sent`;
 }
 
-// Returns pairs of a path and a file for a dropped file or folder.
+// Returns pairs of a path and a file for a dropped file or folder. An empty folder has `null` as its file.
 async function walk(entry, folder) {
   const path = `${folder}/${entry.name}`;
   if (entry.isFile) return [[path, await new Promise((...ends) => entry.file(...ends))]];
@@ -109,5 +130,5 @@ async function walk(entry, folder) {
   for (let batch; (batch = await new Promise((...ends) => reader.readEntries(...ends))).length;) {
     for (const child of batch) found.push(await walk(child, path));
   }
-  return found.flat();
+  return found.length ? found.flat() : [[path, null]];
 }

@@ -40,11 +40,13 @@ const finished = count => page.locator("#uploads li.done").nth((uploads += count
 
 // A folder, while the browser is offline and another device creates the same file.
 mkdirSync(`${folder}/Bridge/plans`, { recursive: true });
+mkdirSync(`${folder}/Bridge/photos/May`, { recursive: true });
 writeFileSync(`${folder}/Bridge/plans/50% #1 γέφυρα.txt`, "three arches");
 writeFileSync(`${folder}/Bridge/costs.csv`, "stones,1200");
 writeFileSync(`${folder}/notes.txt`, "from the laptop");
 await drop("Bridge");
-await finished(2);
+await finished(3);
+assert.equal((await otherDevice("/folders/Bridge/photos/May")).status, 200);
 await entry("Bridge").waitFor();
 assert.equal(await (await otherDevice(`/dav/Bridge/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text(), "three arches");
 await page.context().setOffline(true);
