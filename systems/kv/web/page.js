@@ -50,7 +50,7 @@ function draw() {
     if (node.state === "gone") continue;
     const [x, y] = place(index);
     const state = (node.runs ? "" : "faded ") + (holders.includes(node.node) ? "holder" : "");
-    parts.push(svg("circle", { cx: x, cy: y, r: 26, fill: color(index), class: state }));
+    parts.push(svg("circle", { cx: x, cy: y, r: 26, color: color(index), class: state }));
     parts.push(svg("text", { x, y }, port(node.node)));
   }
   $("ring").replaceChildren(...parts);
