@@ -6,28 +6,29 @@ use std::sync::Arc;
 use common::Error;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Validation, decode, decode_header};
+use jsonwebtoken::{
+    Algorithm, AlgorithmFamily, DecodingKey, Validation, decode, decode_header,
+    get_current_timestamp,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::auth::identity::Identity;
+use crate::auth::token_cache::TokenCache;
 use crate::config::{Auth, NAME_PREFIX};
 
 /// The prefix of the scopes that represent roles.
 const ROLE_PREFIX: &str = "role:";
 
-/// An authenticated client.
+/// One version of an issuer's keys, with the rules for its tokens.
 #[derive(Debug)]
-pub(crate) struct Identity {
-    pub(crate) name: Arc<str>,
-    /// Selects the rate limit.
-    pub(crate) plan: Option<Arc<str>>,
-    pub(crate) scopes: Vec<String>,
+pub(crate) struct TokenKeys {
+    /// Each key has its own algorithms. Otherwise, an attacker could use a public key as the secret
+    /// of another algorithm (algorithm confusion).
+    by_id: HashMap<String, (DecodingKey, Validation)>,
+    /// Must not outlive `by_id`, because other keys or rules could reject these tokens.
+    accepted: TokenCache,
 }
-
-/// The keys by their ids. Each has its own algorithms. Otherwise, an attacker could use a public key as the
-/// secret of another algorithm (algorithm confusion).
-#[derive(Debug)]
-pub(crate) struct TokenKeys(HashMap<String, (DecodingKey, Validation)>);
 
 impl TokenKeys {
     /// Reads a JSON Web Key Set. Skips the keys that cannot check signatures, such as those for encryption.
@@ -35,20 +36,35 @@ impl TokenKeys {
         let keys = set["keys"].as_array().into_iter().flatten().filter_map(|key| {
             Some((key["kid"].as_str().unwrap_or_default().to_owned(), read_key(key, config)?))
         });
-        let keys = Some(Self(keys.collect())).filter(|keys| !keys.0.is_empty());
-        Ok(keys.ok_or("no key for signatures: expected a JSON Web Key Set")?)
+        let by_id: HashMap<_, _> = keys.collect();
+        if by_id.is_empty() {
+            return Err("no key for signatures: expected a JSON Web Key Set".into());
+        }
+
+        Ok(Self { by_id, accepted: TokenCache::new()? })
     }
 
     /// Returns whether a token names a key that is not in this set.
     pub(crate) fn lacks_key(&self, token: &str) -> bool {
-        decode_header(token).is_ok_and(|it| it.kid.is_some_and(|id| !self.0.contains_key(&id)))
+        decode_header(token).is_ok_and(|it| it.kid.is_some_and(|id| !self.by_id.contains_key(&id)))
     }
 
     /// Returns the client that a token names, or the reason why the token is invalid.
-    pub(crate) fn identify(&self, token: &str) -> Result<Identity, &'static str> {
+    pub(crate) fn identify(&self, token: &str) -> Result<Arc<Identity>, &'static str> {
+        if let Some(identity) = self.accepted.get(token, get_current_timestamp()) {
+            return Ok(identity);
+        }
+
+        let (identity, expiry) = self.check(token)?;
+        self.accepted.insert(token, Arc::clone(&identity), get_current_timestamp()..expiry);
+        Ok(identity)
+    }
+
+    /// Checks the signature and the claims. Returns the client and the token's `exp`.
+    fn check(&self, token: &str) -> Result<(Arc<Identity>, u64), &'static str> {
         let key = match decode_header(token).map_err(|error| reason(error.kind()))?.kid {
-            Some(id) => self.0.get(&id),
-            None => self.0.values().next().filter(|_| self.0.len() == 1),
+            Some(id) => self.by_id.get(&id),
+            None => self.by_id.values().next().filter(|_| self.by_id.len() == 1),
         };
         let (key, validation) = key.ok_or("The token is signed with an unknown key.")?;
 
@@ -62,11 +78,13 @@ impl TokenKeys {
         let scopes = scopes.filter(|scope| !scope.starts_with(ROLE_PREFIX)).map(str::to_owned);
         let roles = words(&claims["roles"]).chain(words(&claims["realm_access"]["roles"]));
 
-        Ok(Identity {
+        let identity = Identity {
             name: [NAME_PREFIX, name].concat().into(),
             plan: claims["plan"].as_str().map(Arc::from),
             scopes: scopes.chain(roles.map(|role| [ROLE_PREFIX, role].concat())).collect(),
-        })
+        };
+        // If `exp` has a fraction, which is rare, the token is checked again for each request.
+        Ok((Arc::new(identity), claims["exp"].as_u64().unwrap_or(0)))
     }
 }
 

@@ -148,7 +148,7 @@ async fn the_keys_of_a_public_server_pass_and_lock_nobody_out() {
     assert_eq!(get(&gateway, "/private", "x-api-key", "ada-key").await.status, 200);
 }
 
-struct Issuer {
+pub(crate) struct Issuer {
     key: EncodingKey,
     algorithm: Algorithm,
 }
@@ -163,11 +163,15 @@ impl Issuer {
         [
             Self { key: EncodingKey::from_ec_der(ec.as_ref()), algorithm: Algorithm::ES256 },
             Self { key: EncodingKey::from_rsa_der(&rsa), algorithm: Algorithm::RS256 },
-            Self { key: EncodingKey::from_secret(&[7; 32]).unwrap(), algorithm: Algorithm::HS256 },
+            Self::with_secret(7),
         ]
     }
 
-    fn token(&self, changes: &serde_json::Value) -> String {
+    pub(crate) fn with_secret(byte: u8) -> Self {
+        Self { key: EncodingKey::from_secret(&[byte; 32]).unwrap(), algorithm: Algorithm::HS256 }
+    }
+
+    pub(crate) fn token(&self, changes: &serde_json::Value) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
         let exp = (now + Duration::from_secs(5 * 60)).as_secs();
         let mut claims =
@@ -179,7 +183,7 @@ impl Issuer {
     }
 }
 
-fn write_keys(file: &Path, issuers: &[Issuer]) {
+pub(crate) fn write_keys(file: &Path, issuers: &[Issuer]) {
     let keys = issuers.iter().map(|issuer| {
         let mut jwk = Jwk::from_encoding_key(&issuer.key, issuer.algorithm).unwrap();
         jwk.common.key_id = Some(format!("{:?}", issuer.algorithm));

@@ -143,6 +143,17 @@ async fn new_keys_work_immediately_and_known_ones_outlast_an_outage_and_a_reload
 }
 
 #[tokio::test]
+async fn a_known_token_is_refused_after_a_reload_changes_the_audience_of_a_provider() {
+    let site = Site::start("", "[[route]]\nauth = true").await;
+    site.publish(&[json!({ "kid": "k" })]);
+    assert_eq!(site.call("k", &json!({})).await.status, 200);
+
+    let text = std::fs::read_to_string(&site.configured.file).unwrap();
+    site.configured.reload(&text.replace("audience = 'api'", "audience = 'other'"));
+    assert_eq!(site.call("k", &json!({})).await.status, 401);
+}
+
+#[tokio::test]
 async fn a_withdrawn_key_stops_working() {
     let site = Site::start("", "renew = '1s'\n[[route]]\nauth = true").await;
     let claims = json!({});

@@ -1,0 +1,20 @@
+//! What a key or a token says about its client.
+
+use std::sync::Arc;
+
+/// An authenticated client.
+#[derive(Debug)]
+pub(crate) struct Identity {
+    pub(crate) name: Arc<str>,
+    /// Selects the rate limit.
+    pub(crate) plan: Option<Arc<str>>,
+    pub(crate) scopes: Vec<String>,
+}
+
+impl Identity {
+    /// Estimates the memory that the name, the plan, and the scopes take.
+    pub(super) fn memory_bytes(&self) -> u64 {
+        let scopes: usize = self.scopes.iter().map(|scope| size_of::<String>() + scope.len()).sum();
+        (self.name.len() + self.plan.as_deref().map_or(0, str::len) + scopes) as u64
+    }
+}
