@@ -262,6 +262,22 @@ async fn a_flapping_upstream_does_not_flood_the_log() {
 }
 
 #[tokio::test]
+async fn the_log_has_each_line_after_a_stop() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut process = Process::start(&[], directory.path(), "log.requests = 'log'", closed_port());
+
+    join_all((0..50).map(|_| process.get("/many"))).await;
+    process.get("/last").await;
+    process.terminate();
+    process.child.wait().unwrap();
+
+    let log = std::fs::read_to_string(directory.path().join("log")).unwrap();
+    let entries: Vec<serde_json::Value> = log.lines().map(|line| line.parse().unwrap()).collect();
+    let count = |path: &str| entries.iter().filter(|entry| entry["path"] == path).count();
+    assert_eq!([count("/many"), count("/last")], [50, 1]);
+}
+
+#[tokio::test]
 async fn the_gateway_serves_and_stops_if_nobody_reads_the_log() {
     let directory = tempfile::tempdir().unwrap();
     let mut process = Process::start(&[], directory.path(), "log.requests = '-'", closed_port());
