@@ -7,6 +7,7 @@ use axum::extract::{FromRequest, Request};
 use axum::response::IntoResponse;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use voussoir::breaker::BulkheadError;
 use voussoir::ratelimit::{Decision, Denied};
@@ -63,14 +64,23 @@ impl Problem {
 
     /// Creates the response.
     pub fn response(&self) -> Response<Bytes> {
-        let problem = serde_json::json!({
-            "type": self.kind,
-            "title": self.status.canonical_reason(),
-            "status": self.status.as_u16(),
-            "detail": self.detail,
-        });
+        // A flood consists of rejections, and `json!` would allocate for each field.
+        #[derive(Serialize)]
+        struct Body<'a> {
+            detail: &'a str,
+            status: u16,
+            title: Option<&'a str>,
+            r#type: &'a str,
+        }
 
-        let mut response = Response::new(problem.to_string().into());
+        let body = Body {
+            detail: &self.detail,
+            status: self.status.as_u16(),
+            title: self.status.canonical_reason(),
+            r#type: &self.kind,
+        };
+
+        let mut response = Response::new(serde_json::to_vec(&body).unwrap_or_default().into());
         *response.status_mut() = self.status;
         let content_type = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(CONTENT_TYPE, content_type);

@@ -85,6 +85,20 @@ async fn api_keys_open_the_routes_that_need_them() {
 }
 
 #[tokio::test]
+async fn a_rejection_has_all_fields_of_a_problem() {
+    let server = who().await;
+    let gateway = gateway(KEYS, &[server.address]).await;
+
+    let expected = json!({
+        "detail": "This route needs an API key or a token.",
+        "status": 401,
+        "title": "Unauthorized",
+        "type": "urn:voussoir:gateway:unauthorized",
+    });
+    assert_eq!(crate::support::get(&gateway, "/private").await.body, expected.to_string());
+}
+
+#[tokio::test]
 async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
     let server = who().await;
     let limit = "[limit]\nrate = \"1/h\"\nplans = { pro = \"3/h\" }\n";
