@@ -70,6 +70,16 @@ struct Exchange {
     transform: Option<(ResponseTransform, Arc<Route>)>,
 }
 
+/// A request that waits for its response.
+///
+/// If the client disconnects, the attempts in `routed` must be dropped before the record in
+/// `exchange`, so that the record contains them. Rust drops fields in the order of their
+/// declaration, but does not specify an order for the variables that a future captures.
+struct Pending {
+    routed: Result<Routed, Problem>,
+    exchange: Exchange,
+}
+
 /// A request that has been routed.
 struct Routed {
     next: Next,
@@ -98,15 +108,19 @@ pub(crate) fn answer(
     let id = assign_id(state, request.headers_mut());
     let (mut exchange, admitted) = admit(state, &snapshot, peer, slot, request);
     let routed = admitted.and_then(|request| route(&mut exchange, state, &snapshot, peer, request));
+    let mut pending = Pending { routed, exchange };
 
     async move {
-        // If the client disconnects, the attempts must be dropped before the record, so that the record
-        // contains them. The future drops its variables in the order of their first use.
-        let (mut response, tunnel, problem) = match receive(routed, &mut exchange).await {
+        // Makes the future capture the whole struct, instead of each field by itself.
+        let _ = &pending;
+        let exchange = &mut pending.exchange;
+
+        // `receive` takes over the attempts. It borrows the exchange, so it is dropped first, too.
+        let (mut response, tunnel, problem) = match receive(pending.routed, exchange).await {
             Ok((response, tunnel)) => (response, tunnel, None),
             Err(problem) => (problem.response().map(Content::from), None, Some(problem)),
         };
-        let is_problem = explain(&mut exchange, &mut response, problem);
+        let is_problem = explain(exchange, &mut response, problem);
 
         response.headers_mut().insert(REQUEST_ID, id);
         if let Some((transform, route)) = exchange.transform.take() {
@@ -117,7 +131,7 @@ pub(crate) fn answer(
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
 
-        deliver(exchange, response, tunnel)
+        deliver(pending.exchange, response, tunnel)
     }
 }
 

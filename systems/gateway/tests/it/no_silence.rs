@@ -54,6 +54,7 @@ async fn the_console_shows_route_client_limit_and_attempts_of_a_request() {
     );
 }
 
+/// The record only knows the upstream if the attempt is dropped before it.
 #[tokio::test]
 async fn a_client_that_disconnects_is_recorded_with_its_route_and_upstream() {
     let hung = Upstream::start(|_| pending()).await;
