@@ -64,6 +64,16 @@ const uses = {
   },
 };
 
+// The desktop has the light theme, and the phone the dark one.
+async function checkContrast(page, name) {
+  if (!process.env.VOUSSOIR_LONG) return;
+
+  await page.evaluate((await import("axe-core")).default.source);
+  const { violations } = await page.evaluate(() => axe.run({ runOnly: ["color-contrast"] }));
+  const texts = violations.flatMap(({ nodes }) => nodes.map(node => `${name}: ${node.html}: ${node.failureSummary}`));
+  assert.deepEqual(texts, []);
+}
+
 for (const [device, page] of Object.entries({ desktop, phone })) {
   const shoot = name => process.env.SCREENSHOTS && page.screenshot({ path: `${process.env.SCREENSHOTS}/${device}-${name}.png` });
   page.setDefaultTimeout(90_000);
@@ -74,6 +84,7 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
   await page.getByLabel("send traffic").uncheck();
   await page.locator("article").nth(9).waitFor();
   await shoot("arcade");
+  await checkContrast(page, "arcade");
 
   for (const [name, use] of Object.entries(uses)) {
     await page.locator(`[data-id=${name}] a`).click();
@@ -85,6 +96,7 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
     assert(await page.locator("#tour").evaluate(header => header.scrollWidth <= header.clientWidth), `the header of ${name} is cut off`);
     await page.evaluate(() => scrollTo(0, 0));
     await shoot(name);
+    await checkContrast(page, name);
 
     await page.getByRole("link", { name: "voussoir arcade" }).click();
     await page.waitForURL(url);

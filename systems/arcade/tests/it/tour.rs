@@ -97,6 +97,9 @@ async fn each_header_links_to_files_that_use_its_primitives() {
 async fn a_user_signs_in_once_and_uses_each_system_on_a_desktop_and_on_a_phone() {
     let arcade = Arcade::start(&[]).await;
     client("arcade-tour.mjs", &[&arcade.program.url("/"), &arcade.secret("operator")]);
+    if !testing::is_long() {
+        testing::skip("the contrast of the pages needs VOUSSOIR_LONG=1");
+    }
 
     let log = arcade.read("log");
     assert!(!log.contains("WARN") && !log.contains("ERROR"), "{log}");
