@@ -85,5 +85,6 @@ async fn a_noisy_client_harms_no_other_if_the_limit_is_no_more_than_the_server_g
     };
 
     assert_eq!(failed_quiet_calls(24).await, 0);
-    assert!(failed_quiet_calls(50).await > 5);
+    // The count depends on the jitter of the retries. In 300 runs, it was between 37 and 48.
+    assert!(failed_quiet_calls(100).await > 20);
 }
