@@ -1,6 +1,7 @@
 //! Sends a batch to an nginx whose rate limit the clients do not know, and prints the table of `docs/COMPARE.md`.
 //!
-//! Each peer has the options that its documentation shows.
+//! Each peer runs with the options that its documentation shows, and with as many attempts as
+//! `Policy::batch` makes.
 
 mod nginx;
 
@@ -24,6 +25,9 @@ const CALLS: u32 = 500;
 const WORKERS: usize = 32;
 const PER_SECOND: u32 = 20;
 
+/// `Policy::batch` makes 20 attempts.
+const BATCH_RETRIES: u32 = 19;
+
 /// An outage begins after this time, and lasts as long.
 const OUTAGE: Duration = Duration::from_secs(10);
 
@@ -36,6 +40,17 @@ struct Scene {
     has_outage: bool,
 }
 
+#[derive(Clone, Copy)]
+enum Contestant {
+    Batch,
+    OnlyRetry,
+    ReqwestRetry,
+    TunedReqwestRetry,
+    Backon,
+    TunedBackon,
+    BackonWithRetryAfter,
+}
+
 fn main() -> Result<(), BoxError> {
     let mut scenes = Vec::new();
     for refusal in [Refusal::RetryAfter, Refusal::Status(429), Refusal::Status(503)] {
@@ -43,55 +58,76 @@ fn main() -> Result<(), BoxError> {
     }
     scenes.push(Scene { refusal: Refusal::Status(503), burst: 20, has_outage: true });
 
-    // The scenes mostly wait, so they run concurrently.
-    let threads: Vec<_> = scenes.into_iter().map(|it| thread::spawn(move || play(it))).collect();
+    // The batches mostly wait, so they run concurrently. Their servers start one after the other,
+    // so that no two of them pick the same free port.
+    let mut threads = Vec::new();
+    for scene in scenes {
+        for contestant in scene.contestants() {
+            let nginx = Nginx::start(PER_SECOND, scene.burst, scene.refusal)?;
+            threads.push(thread::spawn(move || play(scene, nginx, contestant)));
+        }
+    }
 
     println!(
         "| nginx | Burst | Client | Failed calls | Requests per call | Time | Time / least time |"
     );
     println!("|---|---|---|---|---|---|---|");
     for thread in threads {
-        println!("{}", thread.join().expect("no scene panics")?.join("\n"));
+        println!("{}", thread.join().expect("no scene panics")?);
     }
     Ok(())
 }
 
-/// Returns the row of each client.
+/// Returns the row of one contestant.
 #[tokio::main(flavor = "current_thread")]
-async fn play(scene: Scene) -> Result<Vec<String>, BoxError> {
-    let client = Client::builder().no_proxy().build()?;
-    let batch = PolicyLayer::new(Policy::batch(Duration::from_secs(10)).build()?);
-    let backoff = ExponentialBackoff::builder().build_with_max_retries(3);
-    let retry = RetryTransientMiddleware::new_with_policy(backoff);
+async fn play(scene: Scene, nginx: Nginx, contestant: Contestant) -> Result<String, BoxError> {
+    let client = &Client::builder().no_proxy().build()?;
+    let delays = ExponentialBuilder::default();
 
-    let mut rows = vec![
-        measure(scene, "voussoir, `Policy::batch`", through(&client, batch)).await?,
-        measure(scene, "reqwest-retry", through(&client, retry)).await?,
-        measure(scene, "backon", async |url| with_backon(&client, url, false).await).await?,
-    ];
-
-    if scene.refusal == Refusal::RetryAfter {
-        let obedient = async |url: &str| with_backon(&client, url, true).await;
-        rows.push(measure(scene, "backon, with `Retry-After`", obedient).await?);
-
-        let policy = Policy::builder()
-            .timeout(Duration::from_secs(30))
-            .attempt_timeout(Duration::from_secs(10))
-            .retry(Retry::default());
-        let plain = through(&client, PolicyLayer::new(policy.build()?));
-        rows.push(measure(scene, "voussoir, only `Retry::default`", plain).await?);
+    match contestant {
+        Contestant::Batch => {
+            let layer = PolicyLayer::new(Policy::batch(Duration::from_secs(10)).build()?);
+            measure(scene, nginx, "voussoir, `Policy::batch`", through(client, layer)).await
+        }
+        Contestant::OnlyRetry => {
+            let policy = Policy::builder()
+                .timeout(Duration::from_secs(30))
+                .attempt_timeout(Duration::from_secs(10))
+                .retry(Retry::default());
+            let layer = PolicyLayer::new(policy.build()?);
+            measure(scene, nginx, "voussoir, only `Retry::default`", through(client, layer)).await
+        }
+        Contestant::ReqwestRetry => {
+            measure(scene, nginx, "reqwest-retry", through(client, reqwest_retry(3))).await
+        }
+        Contestant::TunedReqwestRetry => {
+            let call = through(client, reqwest_retry(BATCH_RETRIES));
+            measure(scene, nginx, "reqwest-retry, 20 attempts", call).await
+        }
+        Contestant::Backon => {
+            let call = async |url: &str| with_backon(client, url, delays, false).await;
+            measure(scene, nginx, "backon", call).await
+        }
+        Contestant::TunedBackon => {
+            let delays = delays.with_max_times(BATCH_RETRIES as usize).with_jitter();
+            let call = async |url: &str| with_backon(client, url, delays, false).await;
+            measure(scene, nginx, "backon, 20 attempts with jitter", call).await
+        }
+        Contestant::BackonWithRetryAfter => {
+            let call = async |url: &str| with_backon(client, url, delays, true).await;
+            measure(scene, nginx, "backon, with `Retry-After`", call).await
+        }
     }
-    Ok(rows)
 }
 
-/// Sends the batch to a new server, and returns its row. `call` returns whether it has succeeded.
+/// Sends the batch to the server, and returns its row. `call` returns whether it has succeeded.
 async fn measure(
     scene: Scene,
+    mut nginx: Nginx,
     name: &str,
     call: impl AsyncFn(&str) -> bool,
 ) -> Result<String, BoxError> {
-    let Scene { refusal, burst, has_outage } = scene;
-    let mut nginx = Nginx::start(PER_SECOND, burst, refusal)?;
+    let Scene { burst, has_outage, .. } = scene;
     let url = nginx.url();
 
     let batch = async {
@@ -119,6 +155,20 @@ async fn measure(
 }
 
 impl Scene {
+    fn contestants(self) -> Vec<Contestant> {
+        let mut contestants = vec![
+            Contestant::Batch,
+            Contestant::TunedReqwestRetry,
+            Contestant::TunedBackon,
+            Contestant::ReqwestRetry,
+            Contestant::Backon,
+        ];
+        if self.refusal == Refusal::RetryAfter {
+            contestants.extend([Contestant::BackonWithRetryAfter, Contestant::OnlyRetry]);
+        }
+        contestants
+    }
+
     fn server(self) -> String {
         let outage = if self.has_outage { ", stopped for 10 s" } else { "" };
         match self.refusal {
@@ -142,7 +192,17 @@ fn through(client: &Client, middleware: impl Middleware) -> impl AsyncFn(&str) -
     }
 }
 
-async fn with_backon(client: &Client, url: &str, obeys_retry_after: bool) -> bool {
+fn reqwest_retry(retries: u32) -> impl Middleware {
+    let backoff = ExponentialBackoff::builder().build_with_max_retries(retries);
+    RetryTransientMiddleware::new_with_policy(backoff)
+}
+
+async fn with_backon(
+    client: &Client,
+    url: &str,
+    delays: ExponentialBuilder,
+    obeys_retry_after: bool,
+) -> bool {
     // The error is the wait that the server has asked for.
     let attempt = || async {
         let response = client.get(url).send().await.map_err(|_| None)?;
@@ -154,6 +214,6 @@ async fn with_backon(client: &Client, url: &str, obeys_retry_after: bool) -> boo
         Err(header.and_then(|value| value.to_str().ok()?.parse().ok()).map(Duration::from_secs))
     };
 
-    let call = attempt.retry(ExponentialBuilder::default());
+    let call = attempt.retry(delays);
     call.adjust(|asked, backoff| asked.filter(|_| obeys_retry_after).or(backoff)).await.is_ok()
 }
