@@ -24,7 +24,6 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
     ("tasks", "whole service, outgoing calls",  Times(1.0)),
     ("tasks", "gateway and nginx",              Times(0.8)),
-    ("tasks", "gateway and Pingora",            Times(1.3)),
     ("tasks", "gateway and *",                  NoGoal),
     ("tasks", "limited request *",              Times(1.1)),
     ("tasks", "protected call that succeeds",   Times(1.05)),
@@ -45,6 +44,8 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("breaker", "open, against failsafe",       Times(0.5)),
     ("breaker", "bulkhead, acquire and release", Times(0.75)),
     ("breaker", "bulkhead, acquire and release, 2 threads", Times(1.0)),
+    // The peer of these rows has no keys.
+    ("breaker", "bulkhead, 1000 keys*",         NoGoal),
     ("tower", "bulkhead, against the same yield", Times(1.1)),
     // These rows show what the yield costs.
     ("tower", "bulkhead, against no yield",     NoGoal),

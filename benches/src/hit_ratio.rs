@@ -10,6 +10,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
 use flate2::read::MultiGzDecoder;
+use moka::policy::EvictionPolicy;
 use voussoir::cache::{Cache, Eviction};
 
 use crate::inputs::mix;
@@ -166,7 +167,20 @@ fn ours(policy: Eviction, capacity: u64) -> Request {
     request!(Cache::builder(capacity).eviction(policy).build().expect("valid options"))
 }
 
-/// All kinds of caches: our policies first, then other crates with their defaults.
+fn moka(policy: EvictionPolicy, capacity: u64) -> Request {
+    let cache = moka::sync::Cache::builder().max_capacity(capacity).eviction_policy(policy).build();
+    Box::new(move |key| {
+        let hit = cache.get(&key).is_some();
+        if !hit {
+            cache.insert(key, ());
+        }
+        // Otherwise, the content depends on when moka runs this by itself.
+        cache.run_pending_tasks();
+        hit
+    })
+}
+
+/// All kinds of caches: our policies first, then other crates.
 pub const KINDS: &[Kind] = &[
     Kind { name: "s3_fifo", build: |capacity| ours(Eviction::S3Fifo, capacity) },
     Kind { name: "tiny_lfu", build: |capacity| ours(Eviction::TinyLfu, capacity) },
@@ -174,21 +188,8 @@ pub const KINDS: &[Kind] = &[
     Kind { name: "lfu", build: |capacity| ours(Eviction::Lfu, capacity) },
     Kind { name: "fifo", build: |capacity| ours(Eviction::Fifo, capacity) },
     Kind { name: "random", build: |capacity| ours(Eviction::Random, capacity) },
-    Kind {
-        name: "moka",
-        build: |capacity| {
-            let cache = moka::sync::Cache::new(capacity);
-            Box::new(move |key| {
-                let hit = cache.get(&key).is_some();
-                if !hit {
-                    cache.insert(key, ());
-                }
-                // Otherwise, the content depends on when moka runs this by itself.
-                cache.run_pending_tasks();
-                hit
-            })
-        },
-    },
+    Kind { name: "moka", build: |capacity| moka(EvictionPolicy::tiny_lfu(), capacity) },
+    Kind { name: "moka_lru", build: |capacity| moka(EvictionPolicy::lru(), capacity) },
     Kind {
         name: "quick_cache",
         build: |capacity| request!(quick_cache::sync::Cache::new(capacity as usize)),

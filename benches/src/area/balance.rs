@@ -150,10 +150,13 @@ fn random(end: usize) -> usize {
 
 /// Uses the weights 1 to 10.
 fn weighted_round_robin() -> Timed {
+    // weighted-rs clones the item that it picks, so its items are numbers instead of addresses.
     let mut smooth = SmoothWeight::new();
-    addresses().zip(1..).for_each(|(address, weight)| smooth.add(address, weight));
+    (0..BACKENDS).zip(1..).for_each(|(backend, weight)| smooth.add(backend, weight));
     let smooth = Mutex::new(smooth);
-    let peer = Contestant::each("weighted-rs in a Mutex", move |_| smooth.lock().next().is_some());
+    let peer = Contestant::each("weighted-rs in a Mutex", move |_| {
+        black_box(smooth.lock().next()).is_some()
+    });
     let ours = ours(balancer(Algorithm::RoundRobin, true, no_ejection()), 0);
     Timed::new("weighted round robin", ours, vec![peer])
 }

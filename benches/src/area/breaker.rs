@@ -42,6 +42,7 @@ fn cases(_: &Inputs) -> Vec<Case> {
         timed("open, against recloser", Calls::Refused, recloser).denied().into(),
         bulkhead("bulkhead, acquire and release", 16).floor(Floor::Cas).allocations().into(),
         bulkhead("bulkhead, full", 0).denied().floor(Floor::Load).into(),
+        keyed_bulkhead().into(),
     ]
 }
 
@@ -49,14 +50,24 @@ fn cases(_: &Inputs) -> Vec<Case> {
 /// removes it, and only a counter is left. Our permits borrow nothing, so those of `tokio` are owned, too.
 fn bulkhead(name: &str, permits: u32) -> Timed {
     let ours = Bulkhead::builder(permits).build();
-    let tokio = Arc::new(Semaphore::new(permits as usize));
-    Timed::new(
-        name,
-        Contestant::each("voussoir", move |_| black_box(ours.try_acquire()).is_ok()),
-        vec![Contestant::each("tokio", move |_| {
-            black_box(Arc::clone(&tokio).try_acquire_owned()).is_ok()
-        })],
-    )
+    let ours = Contestant::each("voussoir", move |_| black_box(ours.try_acquire()).is_ok());
+    Timed::new(name, ours, vec![semaphore(permits)])
+}
+
+/// Shows what fair shares cost, because the semaphore of `tokio` knows no keys.
+fn keyed_bulkhead() -> Timed {
+    let ours = Bulkhead::builder(16).build();
+    let ours = Contestant::each("voussoir", move |index| {
+        black_box(ours.for_key(&(index % 1000)).try_acquire()).is_ok()
+    });
+    Timed::new("bulkhead, 1000 keys", ours, vec![semaphore(16)])
+}
+
+fn semaphore(permits: u32) -> Contestant {
+    let semaphore = Arc::new(Semaphore::new(permits as usize));
+    Contestant::each("tokio", move |_| {
+        black_box(Arc::clone(&semaphore).try_acquire_owned()).is_ok()
+    })
 }
 
 /// The calls of a case.

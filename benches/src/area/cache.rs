@@ -1,7 +1,7 @@
 //! Caches of 100,000 entries, compared with `quick_cache`, `moka`, `TinyUFO`, and `foyer-memory`.
 //!
 //! Keys and values are 64-bit numbers. The popularity of the keys follows Zipf's law with exponent 0.99.
-//! Each crate uses its default hasher.
+//! Each crate uses its default hasher. The rows "small cache" have 10,000 entries.
 
 use alloc::sync::Arc;
 use core::cell::Cell;
@@ -53,8 +53,10 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         cases.push(Timed::new(format!("{name}, W-TinyLFU"), tiny_lfu, peers).into());
     }
 
-    cases.extend([hit_with_ttl(feed), hit_with_metrics(feed), read_through_misses(feed)]);
+    cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
+    cases.push(with_metrics("hit, with metrics", feed, Work::Hit).into());
     cases.extend([replace(feed), weighted_churn(feed)]);
+    cases.extend(small_churn(&Feed::new(inputs.small)));
     cases.extend(
         [Eviction::S3Fifo, Eviction::TinyLfu].map(|policy| memory(policy, inputs.large * 10)),
     );
@@ -82,17 +84,28 @@ fn hit_with_ttl(feed: &Feed) -> Case {
     Timed::new("hit, with a ttl", feed.shared("voussoir", Work::Hit, ours), peers).into()
 }
 
-/// Both sides count each read in a Prometheus recorder. A user of `quick_cache` keeps the counters.
-fn hit_with_metrics(feed: &Feed) -> Case {
+/// Both sides count reads and evictions in a Prometheus recorder. A user of `quick_cache` keeps the counters.
+fn with_metrics(name: &str, feed: &Feed, work: Work) -> Timed {
     recorder::install();
     let ours = Cache::builder(feed.capacity as u64).observer(observe::metrics("numbers"));
     let ours: Cache<u64, u64> = ours.build().expect("valid options");
 
     let [misses, hits] = ["miss", "hit"].map(|it| metrics::counter!("reads", "result" => it));
-    let peer = Counted { cache: Quick::new(feed.capacity), misses, hits };
+    let evictions = metrics::counter!("evictions");
+    let peer = Counted { cache: Quick::new(feed.capacity), misses, hits, evictions };
 
-    let peers = vec![feed.shared("quick_cache", Work::Hit, peer)];
-    Timed::new("hit, with metrics", feed.shared("voussoir", Work::Hit, ours), peers).into()
+    let peers = vec![feed.shared("quick_cache", work, peer)];
+    Timed::new(name, feed.shared("voussoir", work, ours), peers)
+}
+
+/// In a large cache, both sides wait for memory, which hides part of the difference between them.
+fn small_churn(feed: &Feed) -> [Case; 2] {
+    let ours = feed.shared("voussoir", Work::Churn, Cache::new(feed.capacity as u64));
+    let peers = vec![feed.shared("quick_cache", Work::Churn, Quick::new(feed.capacity))];
+    [
+        Timed::new("churn, small cache", ours, peers).single().into(),
+        with_metrics("churn, small cache, with metrics", feed, Work::Churn).single().into(),
+    ]
 }
 
 fn replace(feed: &Feed) -> Case {
@@ -157,7 +170,8 @@ fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace)
     let directory = directory.to_owned();
     let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
 
-    let figures = [policy, "quick_cache", "moka", "TinyUFO", "foyer"].into_iter().map(|name| {
+    let names = [policy, "quick_cache", "moka", "moka_lru", "TinyUFO", "foyer"];
+    let figures = names.into_iter().map(|name| {
         let traces = Arc::clone(&traces);
         Figure::new(name, move || {
             let kind = KINDS.iter().find(|kind| kind.name == name).expect("the cache exists");
@@ -319,11 +333,12 @@ impl quick_cache::Weighter<u64, u64> for ByValue {
     }
 }
 
-/// A cache that counts its reads.
+/// A cache that counts its reads and evictions.
 struct Counted {
     cache: Quick,
     misses: Counter,
     hits: Counter,
+    evictions: Counter,
 }
 
 impl Shared for Counted {
@@ -333,7 +348,9 @@ impl Shared for Counted {
         is_hit
     }
     fn put(&self, key: u64) {
+        // Each insertion that is timed puts a new key into a full cache, and so evicts one entry.
         self.cache.put(key);
+        self.evictions.increment(1);
     }
 }
 
@@ -348,9 +365,14 @@ fn memory(policy: Eviction, entries: usize) -> Case {
         name: format!("memory, {policy:?}"),
         unit: Unit::BytesPerEntry,
         ours: Figure::memory("voussoir", entries, move || full(ours(entries, policy), entries)),
-        peers: vec![Figure::memory("quick_cache", entries, move || {
-            full(Quick::new(entries), entries)
-        })],
+        peers: vec![
+            Figure::memory("quick_cache", entries, move || full(Quick::new(entries), entries)),
+            Figure::memory("moka", entries, move || {
+                let cache = full(moka::sync::Cache::new(entries as u64), entries);
+                cache.run_pending_tasks();
+                cache
+            }),
+        ],
     }
     .into()
 }

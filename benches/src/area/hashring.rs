@@ -1,16 +1,16 @@
 //! Placing keys on nodes, compared with `pingora-ketama`, `hashring`, `maglev`, `jumphash`, and `hrw-hash`.
 //!
 //! Keys have 16 bytes, and hashing them is included. Rings have 160 virtual nodes per node, as in pingora
-//! and nginx. Peers use `foldhash` if they accept a hasher, unless the row says otherwise.
+//! and nginx. Peers use `foldhash` if they accept a hasher.
 
-use core::hash::Hash;
+use core::hash::{BuildHasher, Hash};
 use core::hint::black_box;
 use core::net::{Ipv4Addr, SocketAddr};
 
 use foldhash::fast::FixedState;
 use hashring::HashRing;
 use hrw_hash::HrwNodes;
-use jumphash::JumpHasher;
+use jumphash::CustomJumpHasher;
 use maglev::ConsistentHasher;
 use pingora_ketama::{Bucket, Continuum};
 use voussoir::hashring::{Jump, Maglev, Node, Rendezvous, Ring};
@@ -134,24 +134,23 @@ fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
 }
 
 fn maglev(keys: &Requests<Key>, nodes: u32) -> Timed {
-    let peer = maglev::Maglev::new(0..nodes);
-    let peer = keys.contestant("maglev, SipHash", move |key| black_box(peer.get(key)).is_some());
+    let peer = maglev::Maglev::with_hasher(0..nodes, FixedState::default());
+    let peer = keys.contestant("maglev", move |key| black_box(peer.get(key)).is_some());
     let ours = ours(keys, table(named(nodes)), Maglev::get);
     Timed::new(format!("Maglev look-up, {nodes} nodes"), ours, vec![peer]).single()
 }
 
 fn jump(keys: &Requests<Key>, nodes: u32) -> Timed {
     let jump = Jump::new(named(nodes)).expect("valid options");
-    let peer = JumpHasher::new_with_keys(1, 2);
-    let peer =
-        keys.contestant("jumphash, SipHash", move |key| black_box(peer.slot(key, nodes)) < nodes);
+    let peer = CustomJumpHasher::new(FixedState::default().build_hasher());
+    let peer = keys.contestant("jumphash", move |key| black_box(peer.slot(key, nodes)) < nodes);
     Timed::new(format!("jump look-up, {nodes} nodes"), ours(keys, jump, Jump::get), vec![peer])
         .single()
 }
 
 fn rendezvous(keys: &Requests<Key>, nodes: u32) -> Timed {
     let rendezvous = Rendezvous::new(named(nodes)).expect("valid options");
-    let peer = HrwNodes::new(0..nodes);
+    let peer = HrwNodes::with_build_hasher(FixedState::default(), 0..nodes);
     let peer = keys.contestant("hrw-hash", move |key| black_box(peer.sorted(key).next()).is_some());
     let name = format!("rendezvous look-up, {nodes} nodes");
     Timed::new(name, ours(keys, rendezvous, Rendezvous::get), vec![peer]).single()
@@ -175,7 +174,8 @@ fn build_ring(nodes: u32) -> Timed {
 
 fn build_maglev(nodes: u32) -> Timed {
     let ours = building("voussoir", move || table(named(nodes)));
-    let peer = building("maglev", move || maglev::Maglev::new(0..nodes));
+    let peer =
+        building("maglev", move || maglev::Maglev::with_hasher(0..nodes, FixedState::default()));
     Timed::new(format!("Maglev build, {nodes} nodes"), ours, vec![peer]).single()
 }
 

@@ -2,11 +2,13 @@
 
 use core::hint::black_box;
 use core::time::Duration;
+use std::collections::HashSet;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use ferroid::generator::{AtomicSnowflakeGenerator, LockSnowflakeGenerator};
-use ferroid::time::{TWITTER_EPOCH, TimeSource};
+use ferroid::time::{MonotonicClock, TWITTER_EPOCH, TimeSource};
 use voussoir::idgen::{Base62, ClockStrategy, Layout, ShortCode, Snowflake};
-use voussoir::time::{Clock, Nanos};
+use voussoir::time::Nanos;
 
 use super::Area;
 use crate::harness::case::{Case, Contestant, Timed};
@@ -17,7 +19,7 @@ use crate::inputs::{Inputs, SplitMix};
 pub const AREA: Area = Area { name: "idgen", about: "ids, and short text for them", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
-    let mut cases = vec![std_clock()];
+    let mut cases = vec![std_clock(), default_clocks()];
     cases.extend(base62());
     cases.extend(short_codes());
     cases.into_iter().map(Case::from).collect()
@@ -45,11 +47,14 @@ struct System;
 
 impl TimeSource<u64> for System {
     fn current_millis(&self) -> u64 {
-        Clock::wall().now().saturating_sub(TWITTER_EPOCH).as_nanos() / 1_000_000
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        now.saturating_sub(TWITTER_EPOCH).as_millis() as u64
     }
 }
 
-fn ours(ids: Snowflake) -> Contestant {
+fn ours() -> Contestant {
+    let ids = Snowflake::builder(wide()).worker(1).when_exhausted(BORROW).build();
+    let ids = ids.expect("valid options");
     Contestant::each("voussoir", move |_| ids.next().is_ok_and(|id| id.to_u64() != 0))
 }
 
@@ -57,9 +62,9 @@ fn spin<T>(_: T) {
     core::hint::spin_loop();
 }
 
-fn wide_peers() -> Vec<Contestant> {
-    let atomic = AtomicSnowflakeGenerator::<WideId, System>::new(1, System);
-    let lock = LockSnowflakeGenerator::<WideId, System>::new(1, System);
+fn wide_peers(clock: impl TimeSource<u64> + Clone + Send + Sync + 'static) -> Vec<Contestant> {
+    let atomic = AtomicSnowflakeGenerator::<WideId, _>::new(1, clock.clone());
+    let lock = LockSnowflakeGenerator::<WideId, _>::new(1, clock);
     vec![
         Contestant::each("ferroid atomic", move |_| atomic.next_id(spin).to_raw() != 0),
         Contestant::each("ferroid lock", move |_| {
@@ -69,10 +74,14 @@ fn wide_peers() -> Vec<Contestant> {
 }
 
 fn std_clock() -> Timed {
-    let ids = Snowflake::builder(wide()).worker(1).when_exhausted(BORROW).build();
-    let ids = ids.expect("valid options");
-    let case = Timed::new("20-bit sequence, std clock", ours(ids), wide_peers());
+    let case = Timed::new("20-bit sequence, std clock", ours(), wide_peers(System));
     case.floor(Floor::SystemTime).allocations()
+}
+
+/// The default clock of `ferroid` is a number that a background thread updates each millisecond.
+fn default_clocks() -> Timed {
+    let clock = MonotonicClock::<1>::with_epoch(TWITTER_EPOCH);
+    Timed::new("20-bit sequence, default clocks", ours(), wide_peers(clock))
 }
 
 /// Returns random ids, most of which have 11 digits.
@@ -109,7 +118,11 @@ fn base62() -> [Timed; 2] {
 
 fn short_codes() -> [Timed; 2] {
     let codes = ShortCode::new(7, 0x5EED).expect("valid options");
-    let sqids = || sqids::Sqids::builder().min_length(7).build().expect("valid options");
+    // By default, sqids searches each code for offensive words, which `ShortCode` does not do.
+    let sqids = || {
+        let options = sqids::Sqids::builder().min_length(7).blocklist(HashSet::new());
+        options.build().expect("valid options")
+    };
     let numbers: Vec<u64> = (1_000_000_000..1_000_004_096).collect();
     let texts = numbers.iter().filter_map(|&number| codes.encode(number).ok()).collect();
     let same_texts = numbers.iter().filter_map(|&number| sqids().encode(&[number]).ok()).collect();

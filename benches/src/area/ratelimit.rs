@@ -1,12 +1,17 @@
 //! Rate limiters, compared with `governor` and `ratelimit`.
 //!
 //! All limiters have the same limit. It is either so high that nothing is denied, or used up.
+//!
+//! By default, governor hashes its keys with the standard library's hasher. In the rows "same hasher", it
+//! gets ahash, which voussoir uses.
 
 use alloc::sync::Arc;
+use core::hash::BuildHasher;
 use core::hint::black_box;
 use core::net::{IpAddr, Ipv6Addr};
 use core::num::NonZeroU32;
 use core::time::Duration;
+use std::hash::RandomState;
 use std::time::Instant;
 
 use governor::Quota;
@@ -26,7 +31,7 @@ pub const AREA: Area =
 fn cases(inputs: &Inputs) -> Vec<Case> {
     let mut cases = Vec::new();
     for rule in [Rule::Plenty, Rule::UsedUp] {
-        cases.extend([one_key(rule), direct(rule)]);
+        cases.extend([one_key::<RandomState>("defaults", rule), direct(rule)]);
     }
     cases.extend([with_figures(), small_burst(), with_metrics().allocations().into()]);
     cases.extend([denied_at_a_real_rate().into(), denied_at_a_real_rate_without_keys().into()]);
@@ -35,9 +40,14 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     let by_number = Requests::zipf(numbers(inputs.large));
     let by_string = Requests::zipf(strings(inputs.large));
     for rule in [Rule::Plenty, Rule::UsedUp] {
-        cases.push(keyed("u64", &by_number, rule));
-        cases.push(keyed("String", &by_string, rule));
+        cases.push(keyed::<_, RandomState>("u64, defaults", &by_number, rule));
+        cases.push(keyed::<_, RandomState>("String, defaults", &by_string, rule));
     }
+    cases.extend([
+        one_key::<ahash::RandomState>("same hasher", Rule::Plenty),
+        keyed::<_, ahash::RandomState>("u64, same hasher", &by_number, Rule::Plenty),
+        keyed::<_, ahash::RandomState>("String, same hasher", &by_string, Rule::Plenty),
+    ]);
 
     let address = |number: &u64| IpAddr::from(Ipv6Addr::from_bits((*number).into()));
     cases.push(memory("u64", by_number.keys()));
@@ -96,23 +106,26 @@ impl Rule {
     }
 }
 
-/// A keyed limiter whose requests all have the same key.
-fn one_key(rule: Rule) -> Case {
+/// A keyed limiter whose requests all have the same key. `S` is governor's hasher.
+fn one_key<S>(kind: &str, rule: Rule) -> Case
+where
+    S: BuildHasher + Clone + Default + Send + Sync + 'static,
+{
     let ours = RateLimiter::new(rule.ours());
-    let dashmap = governor::RateLimiter::dashmap(rule.governor());
-    let hashmap = governor::RateLimiter::hashmap(rule.governor());
+    let dashmap = governor::RateLimiter::dashmap_with_hasher(rule.governor(), S::default());
+    let hashmap = governor::RateLimiter::hashmap_with_hasher(rule.governor(), S::default());
 
     let ours = rule.contestant("voussoir", move || ours.check("all").is_allowed());
     let peers = vec![
         rule.contestant("governor", move || dashmap.check_key(&"all").is_ok()),
         rule.contestant("governor, HashMap", move || hashmap.check_key(&"all").is_ok()),
     ];
-    rule.timed(format!("one key {}, defaults", rule.verb()), ours, peers).floor(Floor::Lock).into()
+    rule.timed(format!("one key {}, {kind}", rule.verb()), ours, peers).floor(Floor::Lock).into()
 }
 
-/// The same against limiters without keys, which need no hash, no table, and no lock.
+/// Limiters without keys. Those of the peers need no lock.
 fn direct(rule: Rule) -> Case {
-    let ours = RateLimiter::new(rule.ours());
+    let ours = RateLimiter::single(rule.ours());
     let governor = governor::RateLimiter::direct(rule.governor());
     let burst = rule.burst().get().into();
     let ratelimit = ratelimit::Builder::with_clock(1, ratelimit::StdClock::new())
@@ -122,7 +135,7 @@ fn direct(rule: Rule) -> Case {
         .build()
         .expect("the limit is valid");
 
-    let ours = rule.contestant("voussoir", move || ours.check("all").is_allowed());
+    let ours = rule.contestant("voussoir", move || ours.check(&()).is_allowed());
     let peers = vec![
         rule.contestant("governor, direct", move || governor.check().is_ok()),
         rule.contestant("ratelimit", move || ratelimit.try_wait().is_ok()),
@@ -182,24 +195,25 @@ pub(super) fn with_metrics() -> Timed {
 const REAL_RATE: NonZeroU32 = NonZeroU32::new(100).unwrap();
 
 pub(super) fn denied_at_a_real_rate() -> Timed {
+    let ours = RateLimiter::new(TokenBucket::per_second(REAL_RATE.get()));
     let dashmap = governor::RateLimiter::dashmap(Quota::per_second(REAL_RATE));
     let hashmap = governor::RateLimiter::hashmap(Quota::per_second(REAL_RATE));
+
+    let ours = flooding("voussoir", move || ours.check("all").is_allowed());
     let peers = vec![
         flooding("governor", move || dashmap.check_key(&"all").is_ok()),
         flooding("governor, HashMap", move || hashmap.check_key(&"all").is_ok()),
     ];
-    Timed::new("one key deny, 100 per second", flooding_ours(), peers).denied().single()
+    Timed::new("one key deny, 100 per second", ours, peers).denied().single()
 }
 
 fn denied_at_a_real_rate_without_keys() -> Timed {
+    let ours = RateLimiter::single(TokenBucket::per_second(REAL_RATE.get()));
     let governor = governor::RateLimiter::direct(Quota::per_second(REAL_RATE));
-    let peer = flooding("governor, direct", move || governor.check().is_ok());
-    Timed::new("direct deny, 100 per second", flooding_ours(), vec![peer]).denied().single()
-}
 
-fn flooding_ours() -> Contestant {
-    let limiter = RateLimiter::new(TokenBucket::per_second(REAL_RATE.get()));
-    flooding("voussoir", move || limiter.check("all").is_allowed())
+    let ours = flooding("voussoir", move || ours.check(&()).is_allowed());
+    let peer = flooding("governor, direct", move || governor.check().is_ok());
+    Timed::new("direct deny, 100 per second", ours, vec![peer]).denied().single()
 }
 
 /// Creates a contestant whose answer is "yes" only for requests that [`REAL_RATE`] should not allow.
@@ -239,15 +253,15 @@ fn algorithms() -> Vec<Case> {
 }
 
 /// One limit for each key. Every key exists already. governor has two stores: `DashMap`, its default, and a
-/// `HashMap` in a mutex.
-fn keyed<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static>(
-    kind: &str,
-    requests: &Requests<K>,
-    rule: Rule,
-) -> Case {
+/// `HashMap` in a mutex. `S` is their hasher.
+fn keyed<K, S>(kind: &str, requests: &Requests<K>, rule: Rule) -> Case
+where
+    K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static,
+    S: BuildHasher + Clone + Default + Send + Sync + 'static,
+{
     let ours = RateLimiter::new(rule.ours());
-    let dashmap = governor::RateLimiter::dashmap(rule.governor());
-    let hashmap = governor::RateLimiter::hashmap(rule.governor());
+    let dashmap = governor::RateLimiter::dashmap_with_hasher(rule.governor(), S::default());
+    let hashmap = governor::RateLimiter::hashmap_with_hasher(rule.governor(), S::default());
     for key in requests.keys().iter() {
         let _ = (ours.check(key), dashmap.check_key(key), hashmap.check_key(key));
     }
@@ -257,7 +271,7 @@ fn keyed<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'st
         requests.contestant("governor", move |key| dashmap.check_key(key).is_ok()),
         requests.contestant("governor, HashMap", move |key| hashmap.check_key(key).is_ok()),
     ];
-    let name = format!("keyed {} {kind}, defaults", rule.verb());
+    let name = format!("keyed {} {kind}", rule.verb());
     rule.timed(name, ours, peers).floor(Floor::Lock).allocations().into()
 }
 
