@@ -182,7 +182,7 @@ mod tests {
                 let pair =
                     |name, result| Computed::try_pair(name, Unit::Millis, "peer", || result).into();
                 vec![
-                    pair("missing program", Err("no cmake".to_owned())),
+                    pair("missing program", Err("no nginx".to_owned())),
                     pair("ours fails", Ok([f64::NAN, 1.0])),
                     pair("peer fails", Ok([1.0, f64::NAN])),
                 ]

@@ -17,7 +17,7 @@ use voussoir_benches_service::{
 use crate::harness::case::{Case, Computed};
 use crate::harness::row::Unit;
 
-pub(super) fn cases() -> [Case; 7] {
+pub(super) fn cases() -> [Case; 6] {
     let service = async |path| compare_services(&build("benches/service")?, path).await;
     [
         case(
@@ -29,7 +29,6 @@ pub(super) fn cases() -> [Case; 7] {
             service("/price").await
         }),
         case("gateway and nginx", "nginx", compare_gateway(nginx)),
-        case("gateway and Pingora", "Pingora", compare_gateway(pingora)),
         case("gateway and HAProxy", "HAProxy", compare_gateway(haproxy)),
         case("gateway and Traefik", "Traefik", compare_gateway(traefik)),
         case("gateway and Caddy", "Caddy", compare_gateway(caddy)),
@@ -123,13 +122,6 @@ fn nginx(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<C
 
     let mut command = Command::new("nginx");
     command.arg("-p").arg(directory).args(["-c", "nginx.conf", "-e", "stderr"]);
-    Ok(command)
-}
-
-fn pingora(_: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {
-    Command::new("cmake").output().map_err(|_| "Pingora needs cmake, which is not installed")?;
-    let mut command = Command::new(build("benches/pingora")?);
-    command.args([listen.to_string(), upstream.to_string()]);
     Ok(command)
 }
 
