@@ -113,7 +113,8 @@ fn the_keys_stay_bounded_and_none_is_denied_because_of_others() {
                 }
             });
 
-            // Keys that arrive during a change of plans can exceed the bound until the next new key.
+            // Keys that arrive during a change of plans can exceed the bound until the next new
+            // key.
             for id in 0..20 {
                 for key in in_each_scope(&(round, id)) {
                     assert!(limiter.check_n(&key, TOKENS).is_allowed());
