@@ -38,7 +38,7 @@ use crate::decision::Decision;
 ///
 /// Each key takes 64 bytes, plus 16 to 32 bytes for each request in its busiest period. The log
 /// always has room for at least four requests, and a request takes the same space whatever its
-/// cost.
+/// cost. With the hash table's free slots, a key with one request takes about 150 bytes in all.
 ///
 /// A check takes constant time on average. To deny a request that costs `n`, the limiter looks at
 /// up to `n` logged requests.

@@ -10,8 +10,9 @@ use crate::time::Period;
 ///
 /// Use a neighbor to test whether one caller's bad requests can hurt everyone else. With most
 /// [`CallKind`]s, the neighbor's calls never succeed and do not occupy a server's workers, so if
-/// they make good callers fail, your client is to blame. [`Heavy`](CallKind::Heavy) calls are the
-/// exception. They do add load, so either the servers or your client need a fair
+/// they make good callers fail, your client is to blame. There are two exceptions. Calls of any
+/// kind can use up the service's [rate limit](crate::Scenario::rate_limit), if it has one. And
+/// [`Heavy`](CallKind::Heavy) calls do add load, so either the servers or your client need a fair
 /// [bulkhead](crate::Scenario::bulkhead).
 ///
 /// ```
