@@ -22,6 +22,8 @@ pub(crate) const PASSWORD: &str = "secret";
 pub(crate) struct Arcade {
     pub(crate) program: Program,
     pub(crate) ports: Ports,
+    /// Comes before `data`, whose drop deletes the file.
+    _log: Log,
     data: Data,
     pub(crate) http: Client,
 }
@@ -72,18 +74,18 @@ impl Arcade {
         fs::create_dir_all(&secrets).unwrap();
         fs::write(secrets.join("password"), PASSWORD).unwrap();
 
-        let log = data.directory().join("log");
+        let log = Log(data.directory().join("log"));
         let options = ports.options();
         // The chat would not start if it inherited this database.
         let script = r#"cd "${0%/*}"; unset RUST_LOG; export CHAT_STORE=postgres://127.0.0.1:1/none
             exec "$@" 2>>"$0""#;
-        let command = ["sh", "-c", script, log.to_str().unwrap(), ARCADE];
+        let command = ["sh", "-c", script, log.0.to_str().unwrap(), ARCADE];
         let options: Vec<_> = options.iter().map(String::as_str).chain(more.to_vec()).collect();
 
         let program = Program::start_command(&command, &data, &options);
         let http = Client::builder().tls_certs_only([]).no_proxy().redirect(Policy::none());
 
-        let arcade = Self { program, ports, data, http: http.build().unwrap() };
+        let arcade = Self { program, ports, _log: log, data, http: http.build().unwrap() };
         arcade.until_all_answer().await;
         arcade
     }
@@ -178,10 +180,13 @@ impl Arcade {
     }
 }
 
-impl Drop for Arcade {
+/// The arcade's log file, which is printed if the test fails, even before the arcade is ready.
+struct Log(PathBuf);
+
+impl Drop for Log {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("{}", fs::read_to_string(self.path("log")).unwrap_or_default());
+            eprintln!("{}", fs::read_to_string(&self.0).unwrap_or_default());
         }
     }
 }
