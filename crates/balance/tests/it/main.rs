@@ -12,6 +12,7 @@ mod observe;
 mod oracle;
 mod order;
 mod outlier_costs;
+mod races;
 mod real_clock;
 mod reentrancy;
 mod repetitions;
