@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use common::Error;
 use futures_util::future::join_all;
 use tokio::time::sleep;
-use voussoir::quorum::MemberState::{Gone, Joining, Up};
 
 use crate::cluster::{Cluster, ClusterId};
 use crate::db::{Disk, Metadata, START_EMPTY, Store};
@@ -19,6 +18,7 @@ use crate::node::Node;
 use crate::options::Options;
 use crate::peers::{Greeting, greet};
 use crate::time::{rounded, wall};
+use crate::topology::MemberState::{Gone, Joining, Up};
 use crate::topology::{Members, NodeId, REPLICAS};
 
 /// How long a new node looks for the cluster.

@@ -9,12 +9,12 @@
 
 use common::Error;
 use tokio::time::sleep;
-use voussoir::quorum::MemberState::{Gone, Joining, Leaving, Up};
 
 use crate::error::{Outcome, invalid, unavailable};
 use crate::failure_detector::INTERVAL;
 use crate::message::{Progress, Reasons};
 use crate::node::Node;
+use crate::topology::MemberState::{Gone, Joining, Leaving, Up};
 use crate::topology::{NodeId, REPLICAS, Topology};
 
 const COPYING: &str = "this node is copying keys from it";

@@ -5,13 +5,11 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use voussoir::quorum::{
-    ConsistencyLevel, MerkleNode, SweepRound, TombstoneStatus, VectorClock, View,
-};
+use voussoir::quorum::{ConsistencyLevel, MerkleNode, SweepRound, TombstoneStatus, VectorClock};
 
 use crate::db::DiskState;
 use crate::record::{Record, Records};
-use crate::topology::{Members, NodeId};
+use crate::topology::{Members, NodeId, View};
 
 /// Nodes, each with a reason.
 pub(crate) type Reasons = BTreeMap<NodeId, String>;
@@ -153,5 +151,5 @@ pub(crate) struct Status {
     /// A warning if the clock disagrees with most others.
     pub(crate) wrong_clock: Option<String>,
     /// The members that this node knows.
-    pub(crate) view: View<NodeId>,
+    pub(crate) view: View,
 }

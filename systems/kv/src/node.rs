@@ -8,7 +8,6 @@ use bytes::Bytes;
 use common::Error;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
-use voussoir::quorum::MemberState::{Joining, Leaving, Up};
 use voussoir::quorum::{Actor, Clock, HintStore, TombstoneGc};
 
 use crate::db::{MetadataStore, START_EMPTY, Store};
@@ -18,6 +17,7 @@ use crate::message::{Progress, Reasons, Request, Response, Status};
 use crate::metrics::Metrics;
 use crate::peers::{Greeting, Peers};
 use crate::time::Time;
+use crate::topology::MemberState::{Joining, Leaving, Up};
 use crate::topology::{Members, NodeId, Topology};
 
 /// The longest time that a hint is kept. It covers a reboot, and anti-entropy repairs a longer absence.

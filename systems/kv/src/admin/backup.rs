@@ -4,12 +4,12 @@ use std::path::Path;
 
 use common::Error;
 use futures_util::future::join_all;
-use voussoir::quorum::MemberState::{Leaving, Up};
 
 use super::{Admin, call, status};
 use crate::db::{Disk, Metadata};
 use crate::error::UNEXPECTED;
 use crate::message::{Request, Response, Task};
+use crate::topology::MemberState::{Leaving, Up};
 
 impl Admin {
     /// Writes a backup. It has everything that the node had when the backup began. Keys do not depend on each other, so

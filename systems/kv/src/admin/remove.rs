@@ -6,11 +6,11 @@ use std::time::Duration;
 use common::Error;
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
-use voussoir::quorum::MemberState::Gone;
 
 use super::{Admin, call, print_loss, status};
 use crate::failure_detector::INTERVAL;
 use crate::message::{Reasons, Request, Status};
+use crate::topology::MemberState::Gone;
 use crate::topology::{NodeId, Topology};
 
 /// How long the other members get to learn of a finished removal.

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use common::Error;
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
-use voussoir::quorum::MemberState::Joining;
 
 use super::{Admin, call, print_loss, status};
 use crate::db::{Disk, Metadata, PAGE, START_EMPTY};
@@ -17,6 +16,7 @@ use crate::failure_detector::INTERVAL;
 use crate::message::{Request, Response, Status, Task};
 use crate::record::Records;
 use crate::time::rounded;
+use crate::topology::MemberState::Joining;
 use crate::topology::{Members, NodeId, REPLICAS, Topology};
 
 const READY_TIMEOUT: Duration = Duration::from_secs(15);
