@@ -1,0 +1,139 @@
+//! A shopping cart in the store: siblings, last write wins, deletions, and tombstones.
+
+use voussoir::quorum::{
+    DvvSet, HlcTime, QueryStep, Stamp, TombstoneGc, TombstoneStatus, VectorClock, WriteContext,
+    WriteOutcome,
+};
+
+use crate::mistake::Mistake;
+use crate::store::{Entry, Key, Store};
+
+/// The key of the cart.
+pub(crate) const CART: Key = 7;
+
+pub(crate) type Cart = DvvSet<Item>;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Item {
+    pub(crate) name: &'static str,
+    pub(crate) stamp: Stamp,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Change {
+    Put(&'static str),
+    Delete,
+}
+
+impl Entry for Cart {
+    fn time(&self) -> Option<HlcTime> {
+        self.values().map(|item| item.stamp.time).max()
+    }
+
+    fn is_tombstone(&self) -> bool {
+        DvvSet::is_tombstone(self)
+    }
+}
+
+impl Store<Cart> {
+    /// Merges the sets of as many replicas as a read needs.
+    pub(crate) fn fetch(&self) -> Cart {
+        self.read(&self.rings, CART, |_| ()).expect("a quorum is up").unwrap_or_default()
+    }
+
+    /// Replaces or deletes the items that a client has `seen`, with the three steps of "Keeping
+    /// concurrent writes" on the page of `quorum`.
+    pub(crate) fn change(
+        &mut self,
+        coordinator: &str,
+        seen: &VectorClock,
+        change: Change,
+    ) -> WriteOutcome {
+        let context = self.trim(seen);
+        let cart = self.change_locally(coordinator, &context, change);
+        self.write(coordinator, CART, cart)
+    }
+
+    /// Replaces or deletes all items for a client that sends no context, as "Last write wins" on
+    /// the page of `DvvSet` describes.
+    pub(crate) fn overwrite(&mut self, coordinator: &str, change: Change) -> WriteOutcome {
+        if !self.makes(Mistake::OverwritesWithoutFetching) {
+            self.merge(coordinator, CART, &self.fetch()).expect("the clocks roughly agree");
+        }
+
+        let context = self.cart_on(coordinator).write_context();
+        let cart = self.change_locally(coordinator, &context, change);
+        self.write(coordinator, CART, cart)
+    }
+
+    /// Changes and stores the coordinator's own set, and returns that set.
+    pub(crate) fn change_locally(
+        &mut self,
+        coordinator: &str,
+        context: &WriteContext,
+        change: Change,
+    ) -> Cart {
+        let mut cart = self.cart_on(coordinator);
+        let server = &self.servers[coordinator];
+        match change {
+            Change::Put(name) => {
+                let stamp = Stamp::new(server.hlc.tick().unwrap(), *server.actor.id());
+                cart.put(context, &server.actor, Item { name, stamp }).unwrap();
+            }
+            Change::Delete => cart.delete(context).unwrap(),
+        }
+
+        self.merge(coordinator, CART, &cart).expect("a server accepts its own timestamps");
+        cart
+    }
+
+    /// Removes the cart's tombstone from all nodes, if that is safe.
+    pub(crate) fn sweep(&mut self, coordinator: &str) {
+        let mut nodes: Vec<_> = self.servers.keys().cloned().collect();
+        if self.makes(Mistake::SweepOmitsNodesThatAreDown) {
+            nodes.retain(|id| self.is_up(id));
+        }
+
+        let tombstones = Some(self.cart_on(coordinator)).filter(Cart::is_tombstone);
+        let mut sweep = TombstoneGc::default().sweep(nodes, tombstones);
+        while let Some(round) = sweep.next_round() {
+            for (id, server) in self.servers.iter_mut().filter(|(_, server)| server.is_up) {
+                let now = server.wall_clock.now();
+                let row = server.disk.get(&CART);
+                let stored =
+                    row.map(|row| (&row.entry, now.saturating_duration_since(row.changed)));
+
+                let status = TombstoneStatus::new(&sweep.tombstones()[0], stored);
+                if round.removes(status) {
+                    server.disk.remove(&CART);
+                }
+                sweep.on_reply(id, &[status]);
+            }
+        }
+    }
+
+    pub(crate) fn cart_on(&self, id: &str) -> Cart {
+        self.servers[id].get(CART).cloned().unwrap_or_default()
+    }
+
+    /// Removes the writes from a client's context that a quorum of replicas does not know.
+    fn trim(&self, seen: &VectorClock) -> WriteContext {
+        if self.makes(Mistake::TrustsTheClientsContext) {
+            return Cart::from_parts(seen.clone(), []).unwrap().write_context();
+        }
+
+        let plan = self.plan(&self.rings, CART);
+        let mut query = plan.query_op(&self.quorum).unwrap();
+        let QueryStep::Send(replicas) = query.start(plan.up(|id| self.is_up(id))) else {
+            panic!("too few replicas are up");
+        };
+
+        for replica in replicas.iter() {
+            let context = self.servers[&plan[replica]].get(CART).map(Cart::context);
+            if query.on_version(replica, context) == QueryStep::Write {
+                break;
+            }
+        }
+        query.trim(seen)
+    }
+}

@@ -1,0 +1,39 @@
+//! The ways in which the store can depart from our pages.
+
+use crate::switch::Step;
+
+/// One step or rule that the store leaves out.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Mistake {
+    // The steps of "Spread keys over nodes".
+    Skips(Step),
+    ClearsAfterStep1,
+    ReadsOnlyTheOldRing,
+    CopiesFromAnotherReplica,
+    CopyOverwrites,
+    CopySkipsTombstones,
+    CopySkipsRejectedEntries,
+    ReleasesDuringTheCopy,
+    AddsANodeDuringTheCopy,
+    KeepsItsActor,
+    SendsHintsToFormerReplicas,
+
+    // Finishing each step everywhere.
+    IgnoresRequestsInProgress,
+    AcceptsOldRingVersions,
+    RestartForgetsTheRingVersion,
+
+    // The failures of that chapter.
+    RemovesALostNodeAtOnce,
+    ReplacesALostNodeFromOneSource,
+    AnswersWithAnEmptyDisk,
+    CancelKeepsTheCopies,
+    RetryTrustsEarlierCopies,
+
+    // The pages of `DvvSet`, `HintStore`, and `TombstoneGc`.
+    TrustsTheClientsContext,
+    OverwritesWithoutFetching,
+    RestartRenewsHints,
+    SweepOmitsNodesThatAreDown,
+    EveryMergeResetsTheAge,
+}

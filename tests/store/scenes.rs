@@ -1,0 +1,112 @@
+//! Scripted scenes. Each is played twice: as the pages say, and without the rule that it tests.
+
+mod anti_entropy;
+mod clocks;
+mod deletions;
+mod siblings;
+mod zones;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use voussoir::hashring::{Node, Ring};
+use voussoir::quorum::{Quorum, VectorClock, WriteOutcome};
+
+use crate::cart::{CART, Cart, Change};
+use crate::mistake::Mistake;
+use crate::store::{Entry, Store};
+use crate::switch::{Step, Switch};
+
+/// Returns a store of the nodes a to d, of which a, b, and c are the replicas of the cart.
+fn new_store(mistake: Option<Mistake>) -> Store<Cart> {
+    Store::new(&ring_with_replicas(["a", "b", "c"]), Quorum::majority(3).unwrap(), mistake)
+}
+
+/// Returns a ring of the nodes a to d, in which these three store every key. The fourth has a
+/// weight of 0, so it keeps running, like a member of a large cluster that stores other keys.
+fn ring_with_replicas(replicas: [&str; 3]) -> Ring {
+    let node = |id| Node::new(id).with_weight(u32::from(replicas.contains(&id)));
+    ring_of(["a", "b", "c", "d"].map(node))
+}
+
+fn ring_of(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Ring {
+    Ring::builder().vnodes(8).nodes(nodes).build().unwrap()
+}
+
+/// Takes all steps of a switch.
+fn switch_to(store: &mut Store<impl Entry>, ring: Ring) {
+    let mut switch = Switch::begin(store, ring);
+    finish(store, &mut switch);
+}
+
+/// Begins a switch, and returns it when all nodes have copied their ranges.
+fn switch_until_copied(store: &mut Store<impl Entry>, ring: Ring) -> Switch {
+    let mut switch = Switch::begin(store, ring);
+    take_step_everywhere(store, &mut switch);
+
+    while switch.step() != Some(Step::Copy) {
+        switch.begin_next_step(store);
+        take_step_everywhere(store, &mut switch);
+    }
+    switch
+}
+
+fn cancel(store: &mut Store<impl Entry>, mut switch: Switch) {
+    switch.cancel(store);
+    finish(store, &mut switch);
+}
+
+fn finish(store: &mut Store<impl Entry>, switch: &mut Switch) {
+    while switch.step().is_some() {
+        take_step_everywhere(store, switch);
+        switch.begin_next_step(store);
+    }
+}
+
+/// Lets each node take the current step. A node that fails tries again a second later.
+fn take_step_everywhere(store: &mut Store<impl Entry>, switch: &mut Switch) {
+    let deadline = store.now.saturating_add(Duration::from_secs(60));
+    for id in switch.waits_for(store) {
+        while switch.take_step(store, &id).is_err() {
+            assert!(store.now < deadline, "{id} cannot take {:?}", switch.step());
+            store.pass_time(Duration::from_secs(1));
+        }
+    }
+}
+
+fn while_down<E: Entry, T>(
+    store: &mut Store<E>,
+    id: &str,
+    action: impl FnOnce(&mut Store<E>) -> T,
+) -> T {
+    store.server(id).is_up = false;
+    let result = action(store);
+    store.server(id).is_up = true;
+    result
+}
+
+/// Adds an item for a client that has not read the cart, so that the other items stay.
+fn add(store: &mut Store<Cart>, coordinator: &str, name: &'static str) {
+    assert_committed(store.change(coordinator, &VectorClock::new(), Change::Put(name)));
+}
+
+#[track_caller]
+fn assert_committed(outcome: WriteOutcome) {
+    assert!(matches!(outcome, WriteOutcome::Committed { .. }), "{outcome}");
+}
+
+/// Reads the cart from each pair of its replicas, and returns the different results in
+/// alphabetical order. A result looks like "eggs and milk", or is "nothing".
+fn possible_reads(store: &Store<Cart>) -> Vec<String> {
+    let read = |first| store.read(&store.rings, CART, |replies| replies.rotate_left(first));
+    let carts = (0..3).map(|first| read(first).unwrap().unwrap_or_default());
+
+    let results: BTreeSet<_> = carts.map(|cart| describe(&cart)).collect();
+    results.into_iter().collect()
+}
+
+fn describe(cart: &Cart) -> String {
+    let mut names: Vec<_> = cart.values().map(|item| item.name).collect();
+    names.sort_unstable();
+    if names.is_empty() { "nothing".to_owned() } else { names.join(" and ") }
+}

@@ -1,0 +1,142 @@
+//! Clocks that disagree may change which of two concurrent writes wins, but lose nothing else.
+
+use std::time::Duration;
+
+use voussoir::quorum::{ActorId, Hlc, HlcTime, Quorum, Stamp};
+
+use super::{
+    add, assert_committed, new_store, possible_reads, ring_of, ring_with_replicas, switch_to,
+    while_down,
+};
+use crate::cart::{CART, Cart, Change, Item};
+use crate::mistake::Mistake;
+use crate::store::{Entry, Store};
+
+#[test]
+fn last_write_wins_deletes_the_key_unless_replicas_keep_the_losing_siblings() {
+    let play = |drops_losers| {
+        let mut store = new_store(None);
+        set_clock_back(&mut store, "b", 50);
+        set_clock_back(&mut store, "c", 20);
+
+        // The eggs replace the milk, but have an earlier stamp. The tea is concurrent with both,
+        // and its stamp lies between theirs.
+        let tea = put_locally(&mut store, "c", "tea");
+        let milk = put_locally(&mut store, "a", "milk");
+        store.merge("b", CART, &milk).unwrap();
+        let eggs = put_locally(&mut store, "b", "eggs");
+
+        // Node a now prefers the milk to the tea, whereas b prefers the tea to the eggs.
+        assert_committed(store.write("c", CART, tea));
+        if drops_losers {
+            drop_losers(&mut store, "a");
+            drop_losers(&mut store, "b");
+        }
+        assert_committed(store.write("a", CART, milk));
+        assert_committed(store.write("b", CART, eggs));
+
+        let cart = while_down(&mut store, "c", |store| store.fetch());
+        winner(&cart).map(|item| item.name)
+    };
+
+    assert_eq!(play(false), Some("tea"));
+    assert_eq!(play(true), None);
+}
+
+#[test]
+fn a_write_through_a_slow_clock_loses_to_an_earlier_write_unless_it_fetches_first() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        set_clock_back(&mut store, "c", 50);
+        while_down(&mut store, "c", |store| add(store, "a", "milk"));
+
+        assert_committed(store.overwrite("c", Change::Put("eggs")));
+        winner(&store.fetch()).map(|item| item.name)
+    };
+
+    assert_eq!(play(None), Some("eggs"));
+    assert_eq!(play(Some(Mistake::OverwritesWithoutFetching)), Some("milk"));
+}
+
+#[test]
+fn a_new_replica_with_a_slow_clock_misses_a_write_unless_it_retries_rejected_entries() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        set_clock_back(&mut store, "d", 2_000);
+        while_down(&mut store, "a", |store| add(store, "b", "milk"));
+
+        switch_to(&mut store, ring_with_replicas(["a", "b", "d"]));
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(None), ["milk"]);
+    assert_eq!(play(Some(Mistake::CopySkipsRejectedEntries)), ["milk", "nothing"]);
+}
+
+/// A register that keeps only the latest write, for which the stamp also serves as the value.
+impl Entry for Stamp {
+    fn time(&self) -> Option<HlcTime> {
+        Some(self.time)
+    }
+}
+
+#[test]
+fn a_write_after_a_restart_is_lost_unless_the_clock_observes_the_newest_stored_timestamp() {
+    let stamp = |hlc: &Hlc| Stamp::new(hlc.tick().unwrap(), ActorId::random());
+
+    let is_kept = |set_back_millis, observes| {
+        let mut store = Store::new(&ring_of(["a", "b", "c"]), Quorum::majority(3).unwrap(), None);
+        assert_committed(store.write("a", CART, stamp(&store.servers["a"].hlc)));
+
+        set_clock_back(&mut store, "a", set_back_millis);
+        store.restart("a");
+        if observes {
+            observe_stored_timestamp(&mut store, "a");
+        }
+
+        let second = stamp(&store.servers["a"].hlc);
+        assert_committed(store.write("a", CART, second));
+        store.read(&store.rings, CART, |_| ()) == Ok(Some(second))
+    };
+
+    // The second time is more than `max_drift`, so `observe` fails at first.
+    for set_back_millis in [200, 5_000] {
+        assert!(is_kept(set_back_millis, true));
+        assert!(!is_kept(set_back_millis, false));
+    }
+}
+
+/// Waits until the server's clock accepts the timestamp on its disk.
+fn observe_stored_timestamp(store: &mut Store<Stamp>, id: &str) {
+    let newest = store.servers[id].get(CART).unwrap().time;
+    for _ in 0..100 {
+        if store.servers[id].hlc.observe(newest).is_ok() {
+            return;
+        }
+        store.pass_time(Duration::from_millis(100));
+    }
+    panic!("the clock still rejects {newest} after 10 s");
+}
+
+fn set_clock_back(store: &mut Store<impl Entry>, id: &str, millis: u64) {
+    let time = store.now.saturating_sub(Duration::from_millis(millis));
+    store.server(id).wall_clock.set(time);
+}
+
+/// Replaces the items on one server, and returns the set that the server is about to send.
+fn put_locally(store: &mut Store<Cart>, id: &str, name: &'static str) -> Cart {
+    let context = store.cart_on(id).write_context();
+    store.change_locally(id, &context, Change::Put(name))
+}
+
+/// Chooses the value to show, as the page of `DvvSet` does.
+fn winner(set: &Cart) -> Option<&Item> {
+    set.values().max_by_key(|value| value.stamp)
+}
+
+/// Makes the mistake of storing only the sibling with the latest stamp.
+fn drop_losers(store: &mut Store<Cart>, id: &str) {
+    let cart = &mut store.server(id).disk.get_mut(&CART).unwrap().entry;
+    let (dot, item) = cart.siblings().max_by_key(|(_, item)| item.stamp).unwrap();
+    *cart = Cart::from_parts(cart.context().clone(), [(*dot, item.clone())]).unwrap();
+}

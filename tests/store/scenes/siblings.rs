@@ -1,0 +1,121 @@
+//! Each item that a client has added stays in the cart, and is there only once.
+
+use voussoir::quorum::{Dot, Quorum, VectorClock, WriteOutcome};
+
+use super::{
+    add, assert_committed, cancel, describe, new_store, possible_reads, ring_with_replicas,
+    switch_to, switch_until_copied, while_down,
+};
+use crate::cart::{CART, Change};
+use crate::mistake::Mistake;
+use crate::store::Unavailable;
+
+#[test]
+fn a_node_that_gets_a_range_back_erases_its_own_write_unless_it_has_a_new_actor() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        while_down(&mut store, "c", |store| add(store, "a", "milk"));
+
+        // The cart leaves node a, and returns to it from c, which has missed the milk.
+        switch_to(&mut store, ring_with_replicas(["b", "c", "d"]));
+        switch_to(&mut store, ring_with_replicas(["a", "b", "d"]));
+
+        add(&mut store, "a", "eggs");
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(None), ["eggs and milk"]);
+    assert_eq!(play(Some(Mistake::KeepsItsActor)), ["eggs"]);
+}
+
+#[test]
+fn a_node_that_joins_again_after_a_canceled_switch_also_needs_a_new_actor() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        let ring = ring_with_replicas(["a", "b", "d"]);
+
+        let switch = switch_until_copied(&mut store, ring.clone());
+        while_down(&mut store, "c", |store| add(store, "d", "milk"));
+        cancel(&mut store, switch);
+        switch_to(&mut store, ring);
+
+        add(&mut store, "d", "eggs");
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(None), ["eggs and milk"]);
+    assert_eq!(play(Some(Mistake::KeepsItsActor)), ["eggs"]);
+}
+
+#[test]
+fn a_forged_context_swallows_a_later_write_unless_it_is_trimmed() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        let forged = VectorClock::from_iter([Dot::new(*store.server("c").actor.id(), 1_000)]);
+        let put_milk = Change::Put("milk");
+        assert_committed(while_down(&mut store, "c", |store| store.change("a", &forged, put_milk)));
+
+        add(&mut store, "c", "eggs");
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(None), ["eggs and milk"]);
+    assert_eq!(play(Some(Mistake::TrustsTheClientsContext)), ["milk"]);
+}
+
+#[test]
+fn a_failed_write_takes_effect_twice_unless_its_retry_sends_the_same_set() {
+    let play = |sends_the_same_set| {
+        let mut store = new_store(None);
+        store.quorum = Quorum::nrw(3, 2, 3).unwrap();
+
+        let seen = VectorClock::new();
+        let put_milk = Change::Put("milk");
+        let outcome = while_down(&mut store, "c", |store| store.change("a", &seen, put_milk));
+        assert!(matches!(outcome, WriteOutcome::NotStored { .. }), "{outcome}");
+
+        // The coordinator has stored the write anyway, and a read need not reveal that.
+        assert_eq!(possible_reads(&store), ["milk", "nothing"]);
+
+        if sends_the_same_set {
+            assert_committed(store.write("a", CART, store.cart_on("a")));
+        } else {
+            add(&mut store, "a", "milk");
+        }
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(true), ["milk"]);
+    assert_eq!(play(false), ["milk and milk"]);
+}
+
+#[test]
+fn a_client_with_old_rings_misses_a_write_unless_restarted_nodes_still_reject_it() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        let old_rings = store.rings.clone();
+        switch_to(&mut store, ring_with_replicas(["a", "b", "d"]));
+        while_down(&mut store, "b", |store| add(store, "a", "milk"));
+
+        store.restart("b");
+        store.restart("c");
+        let cart = store.read(&old_rings, CART, |_| ())?;
+        Ok(describe(&cart.unwrap_or_default()))
+    };
+
+    assert_eq!(play(None), Err(Unavailable));
+    assert_eq!(play(Some(Mistake::RestartForgetsTheRingVersion)).unwrap(), "nothing");
+}
+
+#[test]
+fn two_edits_through_one_server_conflict_in_a_dvv_set_but_not_with_a_plain_clock() {
+    let mut store = new_store(None);
+    add(&mut store, "a", "milk");
+    let clock_of_milk = store.cart_on("a").context().clone();
+    add(&mut store, "a", "eggs");
+    let clock_of_eggs = store.cart_on("a").context().clone();
+
+    // A server that only compared the clocks would discard the milk as outdated.
+    assert!(clock_of_milk < clock_of_eggs);
+    assert_eq!(possible_reads(&store), ["eggs and milk"]);
+}

@@ -1,0 +1,90 @@
+//! With `LOCAL_QUORUM`, a read sees the writes that its own zone has acknowledged.
+//!
+//! In both tests, the zone "eu" writes while it is cut off from the other zones. Afterward, each
+//! zone replaces a node, and two zones are added.
+
+use std::collections::BTreeMap;
+
+use voussoir::hashring::{Node, Ring};
+use voussoir::quorum::{ConsistencyLevel, Quorum};
+
+use super::{ring_of, switch_to};
+use crate::store::{Key, Store};
+use crate::troubles::stalest_first;
+
+const KEYS: Key = 100;
+const OLD_NODES: [u8; 4] = [1, 2, 3, 4];
+const NEW_NODES: [u8; 4] = [2, 3, 4, 5];
+
+#[test]
+fn with_a_ring_for_each_zone_local_reads_see_local_writes() {
+    // Each zone has its own ring and its own plans, just like a store of its own.
+    let new_zone = |zone| (zone, new_store(&ring(&[zone], OLD_NODES), 3));
+    let mut zones = BTreeMap::from(["eu", "us"].map(new_zone));
+    write_locally(zones.get_mut("eu").unwrap(), "eu");
+
+    zones.extend(["africa", "asia"].map(new_zone));
+    for (zone, store) in &mut zones {
+        switch_to(store, ring(&[zone], NEW_NODES));
+    }
+
+    assert_eq!(missed_writes(zones.get_mut("eu").unwrap(), "eu"), 0);
+}
+
+#[test]
+fn with_one_ring_for_all_zones_new_zones_make_local_reads_miss_local_writes() {
+    let mut store = new_store(&ring(&["eu", "us"], OLD_NODES), 6);
+    write_locally(&mut store, "eu");
+    assert_eq!(missed_writes(&mut store, "eu"), 0);
+
+    switch_to(&mut store, ring(&["africa", "asia", "eu", "us"], NEW_NODES));
+
+    assert!(missed_writes(&mut store, "eu") > 0);
+}
+
+fn new_store(ring: &Ring, replicas: u8) -> Store<u64> {
+    Store::new(ring, Quorum::majority(replicas).unwrap(), None)
+}
+
+/// Returns a ring in which each zone has nodes with these numbers.
+fn ring(zones: &[&str], numbers: [u8; 4]) -> Ring {
+    let nodes = |zone| numbers.map(|number| Node::new(format!("{zone}-{number}")).with_zone(zone));
+    ring_of(zones.iter().flat_map(nodes))
+}
+
+/// Writes each key to only as many of the zone's replicas as `LOCAL_QUORUM` needs.
+fn write_locally(store: &mut Store<u64>, zone: &str) {
+    for key in 0..KEYS {
+        store.quorum = local_quorum(store, key, zone);
+        let mut local: Vec<_> = store.quorum.write_rule().replicas().iter().collect();
+        local.remove(usize::from(key) % local.len());
+
+        let mut write = store.begin_write(&store.rings, key, 1);
+        for replica in local {
+            store.deliver(&mut write, replica);
+        }
+        assert!(write.is_committed());
+    }
+}
+
+fn missed_writes(store: &mut Store<u64>, zone: &str) -> usize {
+    let is_missed = |&key: &Key| {
+        store.quorum = local_quorum(store, key, zone);
+        store.read(&store.rings, key, stalest_first).unwrap().is_none()
+    };
+    (0..KEYS).filter(is_missed).count()
+}
+
+fn local_quorum(store: &Store<u64>, key: Key, zone: &str) -> Quorum {
+    let count = store.quorum.replicas();
+    let key = [key];
+    let replicas = store.rings.current.replicas(&key, count.into());
+    let zones: Vec<_> = replicas.filter_map(Node::zone).collect();
+
+    let level = ConsistencyLevel::LocalQuorum;
+    Quorum::builder(count)
+        .read_rule(level.read_rule(&zones, zone).unwrap())
+        .write_rule(level.write_rule(&zones, zone).unwrap())
+        .build()
+        .unwrap()
+}
