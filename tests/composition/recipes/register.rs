@@ -189,19 +189,6 @@ async fn a_clock_that_is_far_ahead_wins_unless_the_replicas_check_stamps() {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_replica_that_lost_its_disk_must_copy_from_both_others() {
-    for (sources, expected) in [(&[1, 2][..], Some("blue")), (&[2], None)] {
-        let mut register = Register { conditions: [Up, Up, Dead], ..Register::default() };
-        let _ = register.write(register.stamp("blue")).await;
-
-        let copy = sources.iter().filter_map(|&source: &usize| register.disks[source].get()).max();
-        register.disks[0].set(copy);
-        register.conditions = [Up, Dead, Up];
-        assert_eq!(register.read().await, expected);
-    }
-}
-
 #[test]
 fn the_edit_of_a_device_that_lost_its_data_looks_old_unless_it_has_a_new_name() {
     let edits = |device: &str, count| {

@@ -20,7 +20,8 @@ use crate::{ConfigError, HlcTime};
 /// Otherwise, one node whose clock is far ahead can write values that no other node can overwrite.
 ///
 /// Use one clock per process; clones share their state. After a restart, `observe` the newest
-/// timestamp that you have stored, so that the clock continues from there.
+/// timestamp that you have stored, and do not write until that call succeeds. Otherwise, if the
+/// wall clock was set back, new writes get earlier timestamps than the stored values, and are lost.
 ///
 /// A timestamp consists of a millisecond and a counter. Normally, it is the wall clock's current
 /// millisecond with a counter of 0. If that would not be later than the previous timestamp, the
@@ -187,9 +188,9 @@ pub enum HlcError {
         max: Duration,
     },
     /// The wall clock was set back, and is now more than `max_drift` behind the last timestamp, so
-    /// other nodes would reject the next timestamp. Either wait for the wall clock to catch up, or
-    /// build a new `Hlc` and switch to a new [`ActorId`](crate::ActorId).
-    #[error("wall clock is {} behind the last timestamp: wait, or restart", duration::text(*by))]
+    /// other nodes would reject the next timestamp. The error ends when the wall clock has caught
+    /// up. A new `Hlc` would work at once, but until then, its writes can lose to earlier writes.
+    #[error("wall clock is {} behind the last timestamp: retry later", duration::text(*by))]
     ClockBehind {
         /// The difference between the wall clock and the last timestamp.
         by: Duration,

@@ -44,8 +44,8 @@ pub enum SweepRound {
 impl SweepRound {
     /// Returns whether a node that has this `status` for a key must remove the key in this round.
     ///
-    /// Read the status and remove the key atomically, for example under the key's lock. Otherwise,
-    /// you could remove a value that was written in between.
+    /// The key must not change between the reading of its status and its removal, or the removal
+    /// would delete the new value.
     pub const fn removes(self, status: TombstoneStatus) -> bool {
         matches!(self, Self::Remove) && status.is_stored()
     }
