@@ -18,7 +18,7 @@ pub(crate) enum Failure {
     #[error("UNAVAILABLE {0}")]
     Unavailable(String),
     /// The write may or may not take effect.
-    #[error("INDETERMINATE {0}; read the key to find out whether it was written")]
+    #[error("INDETERMINATE {0}; the write may still take effect")]
     Indeterminate(String),
     /// The request is not valid.
     #[error("ERR {0}")]
