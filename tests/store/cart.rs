@@ -6,7 +6,7 @@ use voussoir::quorum::{
 };
 
 use crate::mistake::Mistake;
-use crate::store::{Entry, Key, Store};
+use crate::store::{Entry, Key, Rings, Store};
 
 /// The key of the cart.
 pub(crate) const CART: Key = 7;
@@ -42,49 +42,57 @@ impl Store<Cart> {
     }
 
     /// Replaces or deletes the items that a client has `seen`, with the three steps of "Keeping
-    /// concurrent writes" on the page of `quorum`.
+    /// concurrent writes" on the page of `quorum`. Returns `None` if there is nothing to delete.
     pub(crate) fn change(
         &mut self,
         coordinator: &str,
         seen: &VectorClock,
         change: Change,
-    ) -> WriteOutcome {
-        let context = self.trim(seen);
-        let cart = self.change_locally(coordinator, &context, change);
-        self.write(coordinator, CART, cart)
+    ) -> Option<WriteOutcome> {
+        let context = self.trim(&self.servers[coordinator].rings, seen);
+        let cart = self.change_locally(coordinator, &context, change)?;
+        Some(self.write(coordinator, CART, cart))
     }
 
     /// Replaces or deletes all items for a client that sends no context, as "Last write wins" on
     /// the page of `DvvSet` describes.
-    pub(crate) fn overwrite(&mut self, coordinator: &str, change: Change) -> WriteOutcome {
+    pub(crate) fn overwrite(&mut self, coordinator: &str, change: Change) -> Option<WriteOutcome> {
         if !self.makes(Mistake::OverwritesWithoutFetching) {
             self.merge(coordinator, CART, &self.fetch()).expect("the clocks roughly agree");
         }
 
         let context = self.cart_on(coordinator).write_context();
-        let cart = self.change_locally(coordinator, &context, change);
-        self.write(coordinator, CART, cart)
+        let cart = self.change_locally(coordinator, &context, change)?;
+        Some(self.write(coordinator, CART, cart))
     }
 
-    /// Changes and stores the coordinator's own set, and returns that set.
+    /// Changes and stores the coordinator's own set, and returns the set to send to the replicas.
     pub(crate) fn change_locally(
         &mut self,
         coordinator: &str,
         context: &WriteContext,
         change: Change,
-    ) -> Cart {
+    ) -> Option<Cart> {
         let mut cart = self.cart_on(coordinator);
+        if self.makes(Mistake::WritesToAFreshSet) {
+            cart = Cart::new();
+        }
+
         let server = &self.servers[coordinator];
         match change {
             Change::Put(name) => {
                 let stamp = Stamp::new(server.hlc.tick().unwrap(), *server.actor.id());
                 cart.put(context, &server.actor, Item { name, stamp }).unwrap();
             }
-            Change::Delete => cart.delete(context).unwrap(),
+            // A real store returns this error to the client, which reads the key again and retries.
+            Change::Delete => cart.delete(context).expect("a quorum has what the client has read"),
+        }
+        if cart.context().is_empty() && !self.makes(Mistake::StoresEmptySets) {
+            return None;
         }
 
         self.merge(coordinator, CART, &cart).expect("a server accepts its own timestamps");
-        cart
+        Some(cart)
     }
 
     /// Removes the cart's tombstone from all nodes, if that is safe.
@@ -117,14 +125,15 @@ impl Store<Cart> {
     }
 
     /// Removes the writes from a client's context that a quorum of replicas does not know.
-    fn trim(&self, seen: &VectorClock) -> WriteContext {
+    fn trim(&self, rings: &Rings, seen: &VectorClock) -> WriteContext {
         if self.makes(Mistake::TrustsTheClientsContext) {
             return Cart::from_parts(seen.clone(), []).unwrap().write_context();
         }
 
-        let plan = self.plan(&self.rings, CART);
+        let plan = self.plan(rings, CART);
         let mut query = plan.query_op(&self.quorum).unwrap();
-        let QueryStep::Send(replicas) = query.start(plan.up(|id| self.is_up(id))) else {
+        let up = plan.up(|id| self.answers(id, rings.version));
+        let QueryStep::Send(replicas) = query.start(up) else {
             panic!("too few replicas are up");
         };
 

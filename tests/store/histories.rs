@@ -49,11 +49,16 @@ fn old_requests_miss_writes_if_they_are_neither_awaited_nor_rejected() {
 }
 
 #[test]
+fn a_rejected_client_misses_writes_if_it_keeps_its_plan() {
+    assert_a_write_is_missed(AreRejected, Mistake::RepeatsOnlyTheRejectedRequest);
+}
+
+#[test]
 fn each_mistake_after_a_failure_misses_writes() {
     for mistake in [
         Mistake::RemovesALostNodeAtOnce,
         Mistake::ReplacesALostNodeFromOneSource,
-        Mistake::AnswersWithAnEmptyDisk,
+        Mistake::AnswersAfterLosingData,
         Mistake::RetryTrustsEarlierCopies,
     ] {
         assert_a_write_is_missed(AreAwaited, mistake);

@@ -21,18 +21,22 @@ pub(crate) enum Mistake {
     // Finishing each step everywhere.
     IgnoresRequestsInProgress,
     AcceptsOldRingVersions,
+    RepeatsOnlyTheRejectedRequest,
     RestartForgetsTheRingVersion,
 
     // The failures of that chapter.
     RemovesALostNodeAtOnce,
     ReplacesALostNodeFromOneSource,
-    AnswersWithAnEmptyDisk,
+    AnswersAfterLosingData,
     CancelKeepsTheCopies,
     RetryTrustsEarlierCopies,
 
-    // The pages of `DvvSet`, `HintStore`, and `TombstoneGc`.
+    // The pages of `DvvSet`, `Hlc`, `HintStore`, and `TombstoneGc`.
     TrustsTheClientsContext,
+    WritesToAFreshSet,
+    StoresEmptySets,
     OverwritesWithoutFetching,
+    RestartIgnoresStoredTimestamps,
     RestartRenewsHints,
     SweepOmitsNodesThatAreDown,
     EveryMergeResetsTheAge,

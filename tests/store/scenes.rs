@@ -91,8 +91,9 @@ fn add(store: &mut Store<Cart>, coordinator: &str, name: &'static str) {
 }
 
 #[track_caller]
-fn assert_committed(outcome: WriteOutcome) {
-    assert!(matches!(outcome, WriteOutcome::Committed { .. }), "{outcome}");
+fn assert_committed(outcome: impl Into<Option<WriteOutcome>>) {
+    let outcome = outcome.into();
+    assert!(matches!(outcome, Some(WriteOutcome::Committed { .. })), "{outcome:?}");
 }
 
 /// Reads the cart from each pair of its replicas, and returns the different results in

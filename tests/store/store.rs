@@ -66,6 +66,7 @@ pub(crate) struct Server<E> {
     saved_hints: Vec<Hint<E>>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Row<E> {
     pub(crate) entry: E,
     /// When the entry last changed on this server.
@@ -80,7 +81,7 @@ struct Hint<E> {
     entry: E,
 }
 
-/// A write in progress. It keeps its plan, even if the rings change meanwhile.
+/// A write in progress. Its plan and its ring version come from the same rings.
 pub(crate) struct Write<E> {
     pub(crate) key: Key,
     pub(crate) entry: E,
@@ -181,8 +182,11 @@ impl<E: Entry> Store<E> {
     /// Lets one request of a write arrive at its node.
     pub(crate) fn deliver(&mut self, write: &mut Write<E>, node: u8) {
         let id = &write.plan[node];
-        if !self.answers(id, write.ring_version) {
+        if !self.is_up(id) {
             return write.on_fail(node);
+        }
+        if !self.answers(id, write.ring_version) {
+            return self.repeat_with_new_rings(write);
         }
 
         if let Some(target) = write.op.hint_target(node) {
@@ -241,14 +245,20 @@ impl<E: Entry> Store<E> {
             server.push_hint(hint);
         }
         self.servers.insert(id.to_owned(), server);
+
+        if !self.makes(Mistake::RestartIgnoresStoredTimestamps) {
+            self.observe_stored_timestamps(id);
+        }
     }
 
-    /// Handles the loss of a server's disk. The server never answers under that id again.
-    pub(crate) fn lose_disk(&mut self, id: &str) {
-        if self.makes(Mistake::AnswersWithAnEmptyDisk) {
-            return self.server(id).disk.clear();
+    /// Handles a server whose disk is empty, or was restored from a backup. The server never answers
+    /// under that id again.
+    pub(crate) fn replace_disk(&mut self, id: &str, disk: BTreeMap<Key, Row<E>>) {
+        if self.makes(Mistake::AnswersAfterLosingData) {
+            self.server(id).disk = disk;
+        } else {
+            self.servers.remove(id);
         }
-        self.servers.remove(id);
     }
 
     pub(crate) fn pass_time(&mut self, time: Duration) {
@@ -283,6 +293,30 @@ impl<E: Entry> Store<E> {
 
     pub(crate) fn makes(&self, mistake: Mistake) -> bool {
         self.mistake == Some(mistake)
+    }
+
+    /// Starts a write again after a node has rejected its ring version. The entry stays the same,
+    /// but earlier acknowledgments no longer count.
+    fn repeat_with_new_rings(&self, write: &mut Write<E>) {
+        if self.makes(Mistake::RepeatsOnlyTheRejectedRequest) {
+            write.ring_version = self.rings.version;
+        } else {
+            *write = self.begin_write(&self.rings, write.key, write.entry.clone());
+        }
+    }
+
+    /// Waits until a server's clock has passed the newest timestamp on its disk.
+    fn observe_stored_timestamps(&mut self, id: &str) {
+        let times = self.servers[id].disk.values().filter_map(|row| row.entry.time());
+        let Some(newest) = times.max() else { return };
+
+        for _ in 0..100 {
+            if self.servers[id].hlc.observe(newest).is_ok() {
+                return;
+            }
+            self.pass_time(Duration::from_millis(100));
+        }
+        panic!("the clock of {id} still rejects {newest} after 10 s");
     }
 
     fn send_hints(&mut self, id: &str, target: &String) -> Result<(), Unavailable> {

@@ -4,6 +4,8 @@
 //! any time. Switches are canceled and repeated. Requests are slow or get lost, hints arrive late,
 //! and each read hears from the stalest replicas first.
 
+use std::collections::BTreeMap;
+
 use fastrand::Rng;
 use voussoir::hashring::{Node, Ring, RingLayout};
 use voussoir::quorum::Quorum;
@@ -226,7 +228,7 @@ impl<'a> History<'a> {
         let Some(switch) = &self.switch else { return };
         if !self.store.has_lost_node_in(&switch.old) && !self.store.has_lost_node_in(&switch.new) {
             self.counts.lost_disks += 1;
-            self.store.lose_disk(id);
+            self.store.replace_disk(id, BTreeMap::new());
         }
     }
 

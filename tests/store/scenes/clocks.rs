@@ -84,15 +84,13 @@ impl Entry for Stamp {
 fn a_write_after_a_restart_is_lost_unless_the_clock_observes_the_newest_stored_timestamp() {
     let stamp = |hlc: &Hlc| Stamp::new(hlc.tick().unwrap(), ActorId::random());
 
-    let is_kept = |set_back_millis, observes| {
-        let mut store = Store::new(&ring_of(["a", "b", "c"]), Quorum::majority(3).unwrap(), None);
+    let is_kept = |set_back_millis, mistake| {
+        let mut store =
+            Store::new(&ring_of(["a", "b", "c"]), Quorum::majority(3).unwrap(), mistake);
         assert_committed(store.write("a", CART, stamp(&store.servers["a"].hlc)));
 
         set_clock_back(&mut store, "a", set_back_millis);
         store.restart("a");
-        if observes {
-            observe_stored_timestamp(&mut store, "a");
-        }
 
         let second = stamp(&store.servers["a"].hlc);
         assert_committed(store.write("a", CART, second));
@@ -101,21 +99,9 @@ fn a_write_after_a_restart_is_lost_unless_the_clock_observes_the_newest_stored_t
 
     // The second time is more than `max_drift`, so `observe` fails at first.
     for set_back_millis in [200, 5_000] {
-        assert!(is_kept(set_back_millis, true));
-        assert!(!is_kept(set_back_millis, false));
+        assert!(is_kept(set_back_millis, None));
+        assert!(!is_kept(set_back_millis, Some(Mistake::RestartIgnoresStoredTimestamps)));
     }
-}
-
-/// Waits until the server's clock accepts the timestamp on its disk.
-fn observe_stored_timestamp(store: &mut Store<Stamp>, id: &str) {
-    let newest = store.servers[id].get(CART).unwrap().time;
-    for _ in 0..100 {
-        if store.servers[id].hlc.observe(newest).is_ok() {
-            return;
-        }
-        store.pass_time(Duration::from_millis(100));
-    }
-    panic!("the clock still rejects {newest} after 10 s");
 }
 
 fn set_clock_back(store: &mut Store<impl Entry>, id: &str, millis: u64) {
@@ -126,7 +112,7 @@ fn set_clock_back(store: &mut Store<impl Entry>, id: &str, millis: u64) {
 /// Replaces the items on one server, and returns the set that the server is about to send.
 fn put_locally(store: &mut Store<Cart>, id: &str, name: &'static str) -> Cart {
     let context = store.cart_on(id).write_context();
-    store.change_locally(id, &context, Change::Put(name))
+    store.change_locally(id, &context, Change::Put(name)).unwrap()
 }
 
 /// Chooses the value to show, as the page of `DvvSet` does.

@@ -3,8 +3,8 @@
 use voussoir::quorum::{Dot, Quorum, VectorClock, WriteOutcome};
 
 use super::{
-    add, assert_committed, cancel, describe, new_store, possible_reads, ring_with_replicas,
-    switch_to, switch_until_copied, while_down,
+    add, assert_committed, cancel, describe, new_store, possible_reads, ring_of,
+    ring_with_replicas, switch_to, switch_until_copied, while_down,
 };
 use crate::cart::{CART, Change};
 use crate::mistake::Mistake;
@@ -48,6 +48,38 @@ fn a_node_that_joins_again_after_a_canceled_switch_also_needs_a_new_actor() {
 }
 
 #[test]
+fn a_node_that_is_restored_from_a_backup_hides_a_write_unless_it_is_replaced() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        add(&mut store, "a", "milk");
+        let backup = store.servers["c"].disk.clone();
+        while_down(&mut store, "b", |store| add(store, "a", "eggs"));
+
+        store.replace_disk("c", backup);
+        if store.is_lost("c") {
+            switch_to(&mut store, ring_of(["a", "b", "e"]));
+        }
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(None), ["eggs and milk"]);
+    assert_eq!(play(Some(Mistake::AnswersAfterLosingData)), ["eggs and milk", "milk"]);
+}
+
+#[test]
+fn a_coordinator_erases_its_previous_write_unless_it_writes_to_its_stored_set() {
+    let play = |mistake| {
+        let mut store = new_store(mistake);
+        add(&mut store, "a", "milk");
+        add(&mut store, "a", "eggs");
+        possible_reads(&store)
+    };
+
+    assert_eq!(play(None), ["eggs and milk"]);
+    assert_eq!(play(Some(Mistake::WritesToAFreshSet)), ["eggs"]);
+}
+
+#[test]
 fn a_forged_context_swallows_a_later_write_unless_it_is_trimmed() {
     let play = |mistake| {
         let mut store = new_store(mistake);
@@ -72,7 +104,7 @@ fn a_failed_write_takes_effect_twice_unless_its_retry_sends_the_same_set() {
         let seen = VectorClock::new();
         let put_milk = Change::Put("milk");
         let outcome = while_down(&mut store, "c", |store| store.change("a", &seen, put_milk));
-        assert!(matches!(outcome, WriteOutcome::NotStored { .. }), "{outcome}");
+        assert!(matches!(outcome, Some(WriteOutcome::NotStored { .. })), "{outcome:?}");
 
         // The coordinator has stored the write anyway, and a read need not reveal that.
         assert_eq!(possible_reads(&store), ["milk", "nothing"]);

@@ -1,7 +1,7 @@
 //! With `LOCAL_QUORUM`, a read sees the writes that its own zone has acknowledged.
 //!
-//! In both tests, the zone "eu" writes while it is cut off from the other zones. Afterward, each
-//! zone replaces a node, and two zones are added.
+//! Each write reaches only the replicas that it waits for. Afterward, each zone replaces a node,
+//! and two zones are added.
 
 use std::collections::BTreeMap;
 
@@ -17,18 +17,24 @@ const OLD_NODES: [u8; 4] = [1, 2, 3, 4];
 const NEW_NODES: [u8; 4] = [2, 3, 4, 5];
 
 #[test]
-fn with_a_ring_for_each_zone_local_reads_see_local_writes() {
-    // Each zone has its own ring and its own plans, just like a store of its own.
-    let new_zone = |zone| (zone, new_store(&ring(&[zone], OLD_NODES), 3));
-    let mut zones = BTreeMap::from(["eu", "us"].map(new_zone));
-    write_locally(zones.get_mut("eu").unwrap(), "eu");
+fn with_a_ring_for_each_zone_reads_see_the_writes_that_have_waited_for_their_zone() {
+    let missed_in_eu_and_us = |awaited_zones: &[&str]| {
+        // Each zone has its own ring and its own plans, just like a store of its own.
+        let new_zone = |zone| (zone, new_store(&ring(&[zone], OLD_NODES), 3));
+        let mut zones = BTreeMap::from(["eu", "us"].map(new_zone));
+        for &zone in awaited_zones {
+            write_locally(zones.get_mut(zone).unwrap(), zone);
+        }
 
-    zones.extend(["africa", "asia"].map(new_zone));
-    for (zone, store) in &mut zones {
-        switch_to(store, ring(&[zone], NEW_NODES));
-    }
+        zones.extend(["africa", "asia"].map(new_zone));
+        for (zone, store) in &mut zones {
+            switch_to(store, ring(&[zone], NEW_NODES));
+        }
+        ["eu", "us"].map(|zone| missed_writes(zones.get_mut(zone).unwrap(), zone))
+    };
 
-    assert_eq!(missed_writes(zones.get_mut("eu").unwrap(), "eu"), 0);
+    assert_eq!(missed_in_eu_and_us(&["eu"]), [0, usize::from(KEYS)], "LOCAL_QUORUM");
+    assert_eq!(missed_in_eu_and_us(&["eu", "us"]), [0, 0], "EACH_QUORUM");
 }
 
 #[test]
