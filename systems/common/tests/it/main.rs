@@ -16,3 +16,4 @@ mod quota;
 mod resp;
 mod server;
 mod sqlx_errors;
+mod sqlx_returning;
