@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::env;
 use std::io::{BufRead, BufReader};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -57,23 +58,31 @@ async fn pay(client: &reqwest::Client, urls: &[String; 2], first: usize, key: us
     panic!("no process accepted key {key}");
 }
 
-#[tokio::test]
-async fn each_payment_happens_once_although_a_process_is_killed() {
-    let directory = tempfile::tempdir().unwrap();
+/// Returns a Redis server that is ready, and its URL.
+fn start_redis(directory: &Path) -> Option<(Process, String)> {
     let mut server = Command::new("redis-server");
-    server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(&directory);
-    let Ok(_server) = server.stdout(Stdio::null()).spawn().map(Process) else {
+    server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(directory);
+    let Ok(server) = server.stdout(Stdio::null()).spawn().map(Process) else {
         assert!(env::var_os("CI").is_none(), "redis-server is missing");
-        return test_support::report_skipped_test("redis-server is missing");
+        test_support::report_skipped_test("redis-server is missing");
+        return None;
     };
 
-    let redis = format!("unix://{}/socket", directory.path().display());
+    let url = format!("unix://{}/socket", directory.display());
     let began = Instant::now();
-    let mut database = redis::Client::open(&*redis).unwrap();
-    while database.get_connection().is_err() {
+    let client = redis::Client::open(&*url).unwrap();
+    while client.get_connection().is_err() {
         assert!(began.elapsed() < Duration::from_secs(20), "Redis did not start");
         thread::sleep(Duration::from_millis(10));
     }
+    Some((server, url))
+}
+
+#[tokio::test]
+async fn each_payment_happens_once_although_a_process_is_killed() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some((_server, redis)) = start_redis(directory.path()) else { return };
+    let mut database = redis::Client::open(&*redis).unwrap();
 
     let (victim, first, mut runs) = start(&redis);
     let (survivor, second, other_runs) = start(&redis);
@@ -106,6 +115,26 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
         assert_eq!(answer, format!("payment {}\n", numbers[&key]));
     }
     assert!(other_runs.count() <= 100, "the layer let repeats run");
+}
+
+#[tokio::test]
+async fn the_handler_recognizes_a_key_and_its_amount_after_the_layer_has_forgotten_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some((_server, redis)) = start_redis(directory.path()) else { return };
+    let mut database = redis::Client::open(&*redis).unwrap();
+    let (_process, url, _output) = start(&redis);
+    let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
+
+    for (cents, status) in [("500", 200), ("900", 422), ("500", 200)] {
+        let request = client.post(&url).header("x-api-key", "secret").header("idempotency-key", 1);
+        assert_eq!(request.body(cents).send().await.unwrap().status(), status);
+
+        let responses: Vec<String> = database.keys("idempotency:*").unwrap();
+        database.del::<_, ()>(responses).unwrap();
+    }
+
+    let payments: Vec<u32> = database.lrange("payments:ada", 0, -1).unwrap();
+    assert_eq!(payments, [500]);
 }
 
 #[test]
