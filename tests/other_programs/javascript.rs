@@ -32,5 +32,6 @@ fn ids_ranges_and_clocks_are_not_rounded() {
         Stamp::new(HlcTime::from_bits(large), actor),
         VectorClock::from_iter([Dot::new(actor, 1)]),
     )));
+    assert!(!survives(&Layout::TWITTER.max_id_at(Nanos::MAX).to_u64()), "an id as a number");
     assert!(!survives(&VectorClock::from_iter([Dot::new(large, 1)])), "the page warns of this");
 }
