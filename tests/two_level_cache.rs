@@ -6,7 +6,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use program::Names;
+use redis::AsyncTypedCommands;
+use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use tempfile::TempDir;
+use tokio::runtime::Builder;
 
 #[expect(dead_code, reason = "the tests replace `main`")]
 #[path = "../examples/two_level_cache.rs"]
@@ -33,8 +36,20 @@ impl Server {
         Some(Self { process, directory })
     }
 
+    fn url(&self) -> String {
+        format!("unix://{}/socket", self.directory.path().display())
+    }
+
+    async fn patient_connection(&self) -> ConnectionManager {
+        let config = ConnectionManagerConfig::new()
+            .set_response_timeout(Some(PATIENCE))
+            .set_connection_timeout(Some(PATIENCE));
+        let client = redis::Client::open(self.url()).unwrap();
+        client.get_connection_manager_with_config(config).await.unwrap()
+    }
+
     async fn node(&self) -> Names {
-        let url = format!("unix://{}/socket", self.directory.path().display());
+        let url = self.url();
         let start = Instant::now();
         loop {
             if let Ok(node) = Names::connect(&url).await {
@@ -59,6 +74,11 @@ async fn read(node: &Names, row: &str) -> String {
     node.get(7, async { Ok(row.to_owned()) }).await.unwrap()
 }
 
+async fn deliver_removals(from: &Names, to: &Names) {
+    from.local.flush(PATIENCE).await.unwrap();
+    to.local.flush(PATIENCE).await.unwrap();
+}
+
 #[tokio::test]
 async fn nodes_share_a_value_until_one_of_them_invalidates_it() {
     let Some(server) = Server::start() else { return };
@@ -68,8 +88,7 @@ async fn nodes_share_a_value_until_one_of_them_invalidates_it() {
     assert_eq!(read(&other, "Grace").await, "Ada");
 
     one.invalidate(7).await.unwrap();
-    one.local.flush(PATIENCE).await.unwrap();
-    other.local.flush(PATIENCE).await.unwrap();
+    deliver_removals(&one, &other).await;
 
     // A handler of a multi-threaded server needs a future that is `Send`.
     let name = tokio::spawn(async move { read(&other, "Grace").await });
@@ -86,6 +105,62 @@ async fn without_redis_reads_work_and_an_invalidation_reports_its_failure() {
     assert_eq!(read(&node, "Grace").await, "Ada");
     assert!(node.invalidate(7).await.is_err());
     assert_eq!(read(&node, "Grace").await, "Grace");
+}
+
+#[tokio::test]
+async fn a_read_during_an_invalidation_keeps_the_old_value_unless_redis_comes_first() {
+    for (is_redis_first, expected) in [(true, "Grace"), (false, "Ada")] {
+        let Some(server) = Server::start() else { return };
+        let mut reader = server.node().await;
+        let mut writer = server.node().await;
+        reader.shared = server.patient_connection().await;
+        writer.shared = server.patient_connection().await;
+        read(&reader, "Ada").await;
+
+        // `BLPOP` holds back the later commands of the writer's connection until the read is done.
+        let delay = async { writer.shared.clone().blpop("read", 0.0).await.unwrap() };
+        let invalidate = async {
+            if is_redis_first {
+                writer.invalidate(7).await.unwrap();
+            } else {
+                writer.local.remove(&7);
+                writer.shared.clone().del("name:7").await.unwrap();
+            }
+        };
+        let read_meanwhile = async {
+            deliver_removals(&writer, &reader).await;
+            read(&reader, "Grace").await;
+            reader.shared.clone().lpush("read", "done").await.unwrap();
+        };
+        tokio::join!(biased; delay, invalidate, read_meanwhile);
+
+        deliver_removals(&writer, &reader).await;
+        assert_eq!(read(&reader, "Grace").await, expected);
+    }
+}
+
+#[test]
+fn the_last_removal_of_a_process_is_lost_unless_it_flushes_before_it_exits() {
+    // Each runtime plays one process. Dropping it ends its tasks, as an exit does.
+    let new_process = || Builder::new_current_thread().enable_all().build().unwrap();
+
+    for (flushes, expected) in [(true, "Grace"), (false, "Ada")] {
+        let Some(server) = Server::start() else { return };
+        let survivor = new_process();
+        let reader = survivor.block_on(server.node());
+        survivor.block_on(read(&reader, "Ada"));
+
+        new_process().block_on(async {
+            let writer = server.node().await;
+            writer.invalidate(7).await.unwrap();
+            if flushes {
+                writer.local.flush(PATIENCE).await.unwrap();
+            }
+        });
+
+        survivor.block_on(reader.local.flush(PATIENCE)).unwrap();
+        assert_eq!(survivor.block_on(read(&reader, "Grace")), expected);
+    }
 }
 
 /// The race that the guide names.

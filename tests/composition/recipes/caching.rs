@@ -1,0 +1,449 @@
+//! The advice for keeping a cache in step with its database, including the five caching patterns.
+
+use std::error::Error;
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::time::{sleep, timeout};
+use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
+use voussoir::cache::{Cache, Update};
+use voussoir::redis::{CacheInvalidator, Redis};
+
+use crate::service::{MS, SECOND};
+
+type TestResult<T = ()> = Result<T, Box<dyn Error>>;
+type Names = Cache<u32, Option<String>>;
+
+/// The time that a request takes to the database, and that its reply takes back.
+const ONE_WAY: Duration = Duration::from_millis(100);
+const TTL: Duration = Duration::from_secs(300);
+
+/// A database with one row, which has the key 7.
+#[derive(Clone)]
+struct Database(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    name: Option<String>,
+    reads: u32,
+    loses_replies_to_writes: bool,
+    error_for_batches: Option<ErrorKind>,
+}
+
+impl Database {
+    fn with_ada() -> Self {
+        let state = State { name: Some("Ada".to_owned()), ..State::default() };
+        Self(Arc::new(Mutex::new(state)))
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap()
+    }
+
+    /// The reply is slow enough for a whole write to overtake it.
+    async fn read(self) -> io::Result<Option<String>> {
+        self.state().reads += 1;
+        let name = self.state().name.clone();
+        sleep(3 * ONE_WAY).await;
+        Ok(name)
+    }
+
+    async fn write(&self, name: &str) -> io::Result<()> {
+        sleep(ONE_WAY).await;
+        self.state().name = Some(name.to_owned());
+
+        sleep(ONE_WAY).await;
+        if self.state().loses_replies_to_writes {
+            return Err(ErrorKind::ConnectionReset.into());
+        }
+        Ok(())
+    }
+}
+
+impl Store<u32, String> for Database {
+    type Error = io::Error;
+
+    async fn write_batch(
+        &self,
+        writes: &[Write<u32, String>],
+    ) -> Result<(), BatchError<io::Error>> {
+        sleep(ONE_WAY).await;
+        if let Some(kind) = self.state().error_for_batches {
+            return Err(BatchError::All(kind.into()));
+        }
+
+        self.state().name.clone_from(&writes[0].value);
+        Ok(())
+    }
+
+    fn is_permanent(error: &io::Error) -> bool {
+        error.kind() == ErrorKind::InvalidData
+    }
+}
+
+fn names() -> TestResult<Names> {
+    as_shown_in! { "crates/cache/docs/patterns.md":
+        let names = Cache::<u32, Option<String>>::builder(10_000).ttl(Duration::from_secs(300)).build()?;
+    }
+    Ok(names)
+}
+
+async fn read_through(names: &Names, database: &Database) -> TestResult<Option<String>> {
+    let read_name = |_| database.clone().read();
+    as_shown_in! { "crates/cache/docs/patterns.md":
+        let name = names.get_or_load_async(&7, read_name).await?;
+    }
+    Ok(name)
+}
+
+async fn cache_aside(names: &Names, database: &Database) -> TestResult {
+    let read_name = |_| database.clone().read();
+    as_shown_in! { "crates/cache/docs/patterns.md":
+        if names.get(&7).is_none() {
+            names.insert(7, read_name(7).await?);
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether a reader gets something other than what the database has.
+async fn is_outdated(names: &Names, database: &Database) -> TestResult<bool> {
+    let name = read_through(names, database).await?;
+    Ok(name != database.state().name)
+}
+
+/// How a writer changes the name to Grace.
+#[derive(Clone, Copy, Debug)]
+enum Writer {
+    Removes,
+    WritesThrough,
+    UsesInvalidator,
+    // The rest are the controls.
+    IgnoresCache,
+    RemovesFirst,
+    RemovesOnlyAfterSuccess,
+}
+
+const ADVISED_WRITERS: [Writer; 3] =
+    [Writer::Removes, Writer::WritesThrough, Writer::UsesInvalidator];
+
+impl Writer {
+    async fn write(self, names: &Names, database: &Database) -> TestResult {
+        let write_name = |_, name| database.write(name);
+
+        match self {
+            Self::Removes => {
+                as_shown_in! { "crates/cache/docs/patterns.md":
+                    let result = write_name(7, "Grace").await;
+                    names.remove(&7);
+                    result?;
+                }
+            }
+            Self::WritesThrough => {
+                as_shown_in! { "crates/cache/docs/patterns.md":
+                    let result = write_name(7, "Grace").await;
+                    match result {
+                        Ok(()) => names.insert(7, Some("Grace".to_owned())),
+                        Err(_) => names.remove(&7),
+                    };
+                    result?;
+                }
+            }
+            Self::UsesInvalidator => {
+                // These scenes have only one node, whose removals need no server.
+                let redis = Redis::connect_lazy("redis://127.0.0.1:1")?;
+                let invalidator = CacheInvalidator::start(&redis, "names", names);
+                as_shown_in! { "crates/redis/src/invalidation.rs":
+                    let result = write_name(7, "Grace").await;
+                    invalidator.remove(&7);
+                    result?;
+                }
+            }
+            Self::IgnoresCache => write_name(7, "Grace").await?,
+            Self::RemovesFirst => {
+                names.remove(&7);
+                write_name(7, "Grace").await?;
+            }
+            Self::RemovesOnlyAfterSuccess => {
+                write_name(7, "Grace").await?;
+                names.remove(&7);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Starts a load at each moment before, during, and after a write. Returns how many of these orders
+/// leave the old name in the cache.
+async fn outdated_orders(writer: Writer) -> TestResult<u32> {
+    let mut outdated = 0;
+    for start in (25..700).step_by(50) {
+        let names = names()?;
+        let database = Database::with_ada();
+
+        let read = sleep(start * MS).then(|()| read_through(&names, &database));
+        let write = sleep(400 * MS).then(|()| writer.write(&names, &database));
+        tokio::try_join!(read, write)?;
+
+        outdated += u32::from(is_outdated(&names, &database).await?);
+    }
+    Ok(outdated)
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_load_leaves_an_old_value_if_writers_change_the_cache_after_the_database() -> TestResult
+{
+    for writer in ADVISED_WRITERS {
+        assert_eq!(outdated_orders(writer).await?, 0, "{writer:?}");
+    }
+    for writer in [Writer::IgnoresCache, Writer::RemovesFirst] {
+        assert!(outdated_orders(writer).await? > 0, "{writer:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_reply_leaves_no_old_value_if_writers_remove_the_key_after_an_error() -> TestResult {
+    let is_outdated_after = async |writer: Writer| {
+        let names = names()?;
+        let database = Database::with_ada();
+        read_through(&names, &database).await?;
+
+        database.state().loses_replies_to_writes = true;
+        assert!(writer.write(&names, &database).await.is_err());
+        is_outdated(&names, &database).await
+    };
+
+    for writer in ADVISED_WRITERS {
+        assert!(!is_outdated_after(writer).await?, "{writer:?}");
+    }
+    assert!(is_outdated_after(Writer::RemovesOnlyAfterSuccess).await?);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_ttl_ends_the_old_value_that_a_canceled_writer_leaves() -> TestResult {
+    for writer in ADVISED_WRITERS {
+        for (names, stays_outdated) in [(names()?, false), (Names::new(10_000), true)] {
+            let database = Database::with_ada();
+            read_through(&names, &database).await?;
+
+            let before_reply = ONE_WAY * 3 / 2;
+            assert!(timeout(before_reply, writer.write(&names, &database)).await.is_err());
+            assert!(is_outdated(&names, &database).await?);
+
+            sleep(TTL).await;
+            assert_eq!(is_outdated(&names, &database).await?, stays_outdated, "{writer:?}");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_refresh_stores_no_old_value_if_the_writer_removes_the_key() -> TestResult {
+    for (writer, ends_outdated) in [(Writer::Removes, false), (Writer::IgnoresCache, true)] {
+        as_shown_in! { "crates/cache/docs/patterns.md":
+            let names = Cache::<u32, Option<String>>::builder(10_000)
+                .ttl(Duration::from_secs(300))
+                .refresh_ahead(Duration::from_secs(60))
+                .background_timeout(Duration::from_secs(20))
+                .build()?;
+        }
+        let database = Database::with_ada();
+        read_through(&names, &database).await?;
+
+        // Chance decides which read starts the refresh. If none did, the value would expire, and
+        // the next read would time out.
+        while database.state().reads == 1 {
+            timeout(MS, read_through(&names, &database)).await??;
+            sleep(ONE_WAY / 2).await;
+        }
+        writer.write(&names, &database).await?;
+
+        sleep(SECOND).await;
+        assert_eq!(is_outdated(&names, &database).await?, ends_outdated, "{writer:?}");
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn cache_aside_keeps_an_old_value_for_one_ttl_if_the_row_changes_during_the_query()
+-> TestResult {
+    for row_changes in [false, true] {
+        let names = names()?;
+        let database = Database::with_ada();
+
+        let read = cache_aside(&names, &database);
+        if row_changes {
+            tokio::try_join!(read, Writer::Removes.write(&names, &database))?;
+        } else {
+            read.await?;
+        }
+        assert_eq!(is_outdated(&names, &database).await?, row_changes);
+
+        sleep(TTL).await;
+        assert!(!is_outdated(&names, &database).await?);
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_through_keeps_the_latest_value_only_if_writers_take_turns() -> TestResult {
+    let is_outdated_after = async |first_writer: Writer, second_start: Duration| {
+        let names = names()?;
+        let database = Database::with_ada();
+
+        // This writer has a faster connection.
+        let second_write = async {
+            sleep(second_start).await;
+            database.state().name = Some("Edsger".to_owned());
+            names.insert(7, Some("Edsger".to_owned()));
+            Ok(())
+        };
+        tokio::try_join!(first_writer.write(&names, &database), second_write)?;
+        is_outdated(&names, &database).await
+    };
+
+    let before_reply = ONE_WAY * 3 / 2;
+    let after_reply = ONE_WAY * 3;
+    assert!(!is_outdated_after(Writer::WritesThrough, after_reply).await?);
+    assert!(is_outdated_after(Writer::WritesThrough, before_reply).await?);
+    assert!(!is_outdated_after(Writer::Removes, before_reply).await?);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_behind_shows_and_stores_a_change_only_with_its_own_loader_and_a_flush() -> TestResult
+{
+    let names = names()?;
+    let database = Database::with_ada();
+    let read_name = |_| database.clone().read();
+    read_through(&names, &database).await?;
+
+    let writes = WriteBehind::builder().build(database.clone())?;
+    as_shown_in! { "crates/cache/docs/patterns.md":
+        tokio::spawn(writes.run());
+
+        writes.put(7, "Grace".to_owned())?;
+        names.remove(&7);
+
+        let load = async |id| writes.get(&id, || read_name(id)).await;
+        let name = names.get_or_load_scoped_async(&7, load).await?;
+    }
+    assert_eq!(name.as_deref(), Some("Grace"));
+
+    // A program that ended here would lose the change.
+    assert_eq!(database.state().name.as_deref(), Some("Ada"));
+    as_shown_in! { "crates/cache/docs/patterns.md":
+        writes.flush_within(Duration::from_secs(20)).await?;
+    }
+    assert_eq!(database.state().name.as_deref(), Some("Grace"));
+
+    // A loader that bypasses the queue caches the old row, which then outlasts the write.
+    writes.put(7, "Edsger".to_owned())?;
+    names.remove(&7);
+    read_through(&names, &database).await?;
+    writes.flush_within(20 * SECOND).await?;
+    assert!(is_outdated(&names, &database).await?);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_behind_stores_the_latest_change_only_if_one_queue_has_the_key() -> TestResult {
+    for (is_one_queue, stored) in [(true, "Edsger"), (false, "Grace")] {
+        let database = Database::with_ada();
+        let new_queue = || WriteBehind::builder().build(database.clone());
+        let first = new_queue()?;
+        let second = if is_one_queue { first.clone() } else { new_queue()? };
+
+        first.put(7, "Grace".to_owned())?;
+        second.put(7, "Edsger".to_owned())?;
+        second.flush_within(20 * SECOND).await?;
+        first.flush_within(20 * SECOND).await?;
+
+        assert_eq!(database.state().name.as_deref(), Some(stored));
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_outlasts_a_wrong_password_unless_the_store_calls_that_permanent() -> TestResult {
+    // The store calls only `InvalidData` permanent.
+    for (error, stored) in [(ErrorKind::PermissionDenied, "Grace"), (ErrorKind::InvalidData, "Ada")]
+    {
+        let database = Database::with_ada();
+        let writes = WriteBehind::builder().build(database.clone())?;
+
+        database.state().error_for_batches = Some(error);
+        writes.put(7, "Grace".to_owned())?;
+        assert!(writes.flush_within(600 * SECOND).await.is_err());
+
+        database.state().error_for_batches = None;
+        writes.flush_within(20 * SECOND).await?;
+        assert_eq!(database.state().name.as_deref(), Some(stored));
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_row_lives_on_as_a_stale_value_unless_its_loader_returns_none() -> TestResult {
+    for (missing_row, served) in [(Ok(None), None), (Err("no such row"), Some("Ada"))] {
+        let names =
+            Names::builder(10).ttl(TTL).keep_stale(10 * TTL).background_timeout(SECOND).build()?;
+        names.insert(7, Some("Ada".to_owned()));
+        sleep(TTL + SECOND).await;
+
+        let name = names.get_or_stale_async(&7, SECOND, async move |_| missing_row).await?;
+        assert_eq!(name.value.as_deref(), served);
+        assert_eq!(names.get_stale(&7).flatten().as_deref(), served);
+    }
+    Ok(())
+}
+
+type Feeds = Cache<&'static str, Vec<u32>>;
+
+fn push_to_feeds(feeds: &Feeds, post: u32) {
+    as_shown_in! { "src/guide/designs.md":
+        for follower in ["ada", "bob"] {
+            feeds.update(follower, |feed| match feed {
+                Some(feed) => Update::Change([post].iter().chain(feed).take(500).copied().collect()),
+                None => Update::Remove,
+            });
+        }
+    }
+}
+
+#[test]
+fn a_feed_that_is_being_loaded_misses_a_post_unless_the_push_removes_it() {
+    let feed_after = |push: fn(&Feeds, u32)| {
+        let feeds = Feeds::new(10);
+
+        // Post 2 is stored and pushed after the query has read the table.
+        feeds.get_or_insert_with(&"ada", |_| {
+            push(&feeds, 2);
+            vec![1]
+        });
+        feeds.get_or_insert_with(&"ada", |_| vec![2, 1])
+    };
+
+    assert_eq!(feed_after(push_to_feeds), [2, 1]);
+    assert_eq!(feed_after(|feeds, _| _ = feeds.update("ada", |_| Update::Keep)), [1]);
+}
+
+#[test]
+fn a_feed_shows_a_post_once_although_it_was_both_loaded_and_pushed() {
+    let feeds = Feeds::new(10);
+    feeds.insert("ada", vec![2, 1]);
+    push_to_feeds(&feeds, 1);
+
+    let mut feed = feeds.get(&"ada").unwrap();
+    assert_eq!(feed, [1, 2, 1]);
+
+    as_shown_in! { "src/guide/designs.md":
+        feed.sort_by(|a, b| b.cmp(a));
+        feed.dedup();
+    }
+    assert_eq!(feed, [2, 1]);
+}
