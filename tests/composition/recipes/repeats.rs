@@ -1,0 +1,112 @@
+//! The advice for calls that must not run twice. The servers count the work that they have done.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+
+use axum::body::Body;
+use axum::http::{Request, Response, StatusCode};
+use tower::{Layer, ServiceExt, service_fn};
+use voussoir::breaker::{ErrorClass, Policy, PolicyBuilder, Retry};
+use voussoir::tower::{PolicyLayer, ReplayBody};
+
+use crate::service::SECOND;
+
+fn three_attempts() -> PolicyBuilder {
+    Policy::builder().timeout(30 * SECOND).attempt_timeout(SECOND).retry(Retry::default())
+}
+
+/// Returns how often a card is charged if each charge succeeds, but its caller gets an error.
+async fn charges(options: PolicyBuilder, error: ErrorClass) -> u32 {
+    let policy = options.build().unwrap();
+    let charges = AtomicU32::new(0);
+
+    let charge = async |_| {
+        charges.fetch_add(1, Relaxed);
+        Err::<(), _>(error)
+    };
+    policy.call_async_with(charge, |&class| class, |_, _| {}).await.unwrap_err();
+    charges.into_inner()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_reply_repeats_a_charge_only_if_the_policy_is_idempotent() {
+    for error in [ErrorClass::Transient, ErrorClass::TimedOut] {
+        assert_eq!(charges(three_attempts(), error).await, 1);
+        assert_eq!(charges(three_attempts().idempotent(), error).await, 3);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_503_of_a_proxy_repeats_a_charge_unless_it_is_classified_as_transient() {
+    let unavailable = ErrorClass::Unavailable { retry_after: SECOND };
+
+    assert_eq!(charges(three_attempts(), ErrorClass::Transient).await, 1);
+    assert_eq!(charges(three_attempts(), unavailable).await, 3);
+}
+
+/// A server that takes each order, answers it with one status, and refuses all other requests.
+#[derive(Clone)]
+struct Shop {
+    status_of_orders: StatusCode,
+    orders: Arc<AtomicU32>,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Redirects {
+    InFrontOfLayer,
+    BehindLayer,
+}
+
+impl Shop {
+    fn answer(&self, path: &str) -> StatusCode {
+        if path != "/orders" {
+            return StatusCode::TOO_MANY_REQUESTS;
+        }
+        self.orders.fetch_add(1, Relaxed);
+        self.status_of_orders
+    }
+}
+
+/// Places one order with a client that follows redirects by hand, and returns how many orders the
+/// shop has taken.
+async fn orders(layer: PolicyLayer, status_of_orders: StatusCode, redirects: Redirects) -> u32 {
+    let orders = Arc::new(AtomicU32::new(0));
+    let shop = Shop { status_of_orders, orders: Arc::clone(&orders) };
+
+    let client =
+        layer.layer(service_fn(move |request: Request<ReplayBody<Body>>| {
+            let mut status = shop.answer(request.uri().path());
+            if status.is_redirection() && redirects == Redirects::BehindLayer {
+                status = shop.answer("/receipt");
+            }
+            async move {
+                Response::builder().status(status).body(Body::empty()).map_err(io::Error::other)
+            }
+        }));
+
+    let order = Request::post("/orders").body(Body::empty()).unwrap();
+    let response = client.clone().oneshot(order).await.unwrap();
+    if response.status().is_redirection() {
+        let receipt = Request::get("/receipt").body(Body::empty()).unwrap();
+        client.oneshot(receipt).await.unwrap();
+    }
+    orders.load(Relaxed)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_redirect_that_is_followed_by_hand_repeats_a_post_only_behind_the_layer() {
+    let layer = || PolicyLayer::new(three_attempts().build().unwrap());
+
+    assert_eq!(orders(layer(), StatusCode::SEE_OTHER, Redirects::InFrontOfLayer).await, 1);
+    assert_eq!(orders(layer(), StatusCode::SEE_OTHER, Redirects::BehindLayer).await, 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_repeats_a_post_that_may_have_run_only_if_the_layer_calls_it_idempotent() {
+    let layer = || PolicyLayer::new(Policy::batch(SECOND).build().unwrap());
+    let status = StatusCode::SERVICE_UNAVAILABLE;
+
+    assert_eq!(orders(layer(), status, Redirects::InFrontOfLayer).await, 1);
+    assert_eq!(orders(layer().idempotent(|_| true), status, Redirects::InFrontOfLayer).await, 20);
+}
