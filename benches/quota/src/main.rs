@@ -4,6 +4,7 @@
 //! `Policy::batch` makes.
 
 mod nginx;
+mod one_quota;
 
 use std::error::Error;
 use std::thread;
@@ -20,6 +21,7 @@ use voussoir::breaker::{Policy, Retry};
 use voussoir::tower::PolicyLayer;
 
 use self::nginx::{Nginx, Refusal};
+use self::one_quota::OneQuota;
 
 const CALLS: u32 = 500;
 const WORKERS: usize = 32;
@@ -27,6 +29,9 @@ const PER_SECOND: u32 = 20;
 
 /// `Policy::batch` makes 20 attempts.
 const BATCH_RETRIES: u32 = 19;
+
+/// The waits that the guide suggests for an API that sends no `Retry-After`.
+const SUPPLIED_WAITS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(250)];
 
 /// An outage begins after this time, and lasts as long.
 const OUTAGE: Duration = Duration::from_secs(10);
@@ -43,6 +48,7 @@ struct Scene {
 #[derive(Clone, Copy)]
 enum Contestant {
     Batch,
+    BatchWithWait { status: u16, wait: Duration },
     OnlyRetry,
     ReqwestRetry,
     TunedReqwestRetry,
@@ -88,6 +94,13 @@ async fn play(scene: Scene, nginx: Nginx, contestant: Contestant) -> Result<Stri
         Contestant::Batch => {
             let layer = PolicyLayer::new(Policy::batch(Duration::from_secs(10)).build()?);
             measure(scene, nginx, "voussoir, `Policy::batch`", through(client, layer)).await
+        }
+        Contestant::BatchWithWait { status, wait } => {
+            let policy = Policy::batch(Duration::from_secs(10)).build()?;
+            let quota = OneQuota { status: status.try_into()?, wait };
+            let layer = PolicyLayer::new(policy).classify(quota);
+            let name = format!("voussoir, with a supplied wait of {} s", wait.as_secs_f64());
+            measure(scene, nginx, &name, through(client, layer)).await
         }
         Contestant::OnlyRetry => {
             let policy = Policy::builder()
@@ -156,13 +169,18 @@ async fn measure(
 
 impl Scene {
     fn contestants(self) -> Vec<Contestant> {
-        let mut contestants = vec![
-            Contestant::Batch,
+        let mut contestants = vec![Contestant::Batch];
+        if let Refusal::Status(status) = self.refusal {
+            contestants
+                .extend(SUPPLIED_WAITS.map(|wait| Contestant::BatchWithWait { status, wait }));
+        }
+
+        contestants.extend([
             Contestant::TunedReqwestRetry,
             Contestant::TunedBackon,
             Contestant::ReqwestRetry,
             Contestant::Backon,
-        ];
+        ]);
         if self.refusal == Refusal::RetryAfter {
             contestants.extend([Contestant::BackonWithRetryAfter, Contestant::OnlyRetry]);
         }
