@@ -181,5 +181,9 @@ fn a_key_stands_for_one_amount_of_one_account() {
     assert_eq!(bank.pay("ada", "other", 600), "declined");
     assert_eq!(bank.pay("ada", "k", 500), "paid");
 
+    // A negative amount would add to the balance.
+    bank.observer.send(&bank.statements("ada", "negative", -100).join(";"));
+    assert!(has_error(&bank.observer.output()));
+
     assert_eq!([bank.balance("ada"), bank.balance("bob")], [500, 700]);
 }
