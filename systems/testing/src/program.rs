@@ -63,6 +63,12 @@ impl Data {
         Self { has_client_limits: true, ..self }
     }
 
+    /// Adds `--store` with the URL of a database.
+    pub(crate) fn with_store(mut self, url: String) -> Self {
+        self.options.extend(["--store".to_owned(), url]);
+        self
+    }
+
     /// Adds `--objects` with an empty prefix in S3, if the environment names a bucket.
     #[must_use]
     pub fn with_objects(mut self) -> Self {
@@ -220,7 +226,7 @@ impl Drop for Program {
 /// Without it, another test or an outgoing connection could take the port between a kill and a restart. The socket
 /// does not listen, so the program can bind the port, and connections are refused while the program is down. Only
 /// Linux lets two sockets share an address in this way.
-fn reserve_port() -> (SocketAddr, Option<TcpSocket>) {
+pub(crate) fn reserve_port() -> (SocketAddr, Option<TcpSocket>) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.set_reuseaddr(true).unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

@@ -1,14 +1,10 @@
 //! The database loses its last commits while the nodes run, as in a failover to a standby that was behind.
 
-use std::fs;
-use std::net::TcpListener;
-use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use common::db::{Db, sql};
 use serde_json::{Value, json};
-use testing::{Data, Program, is_long, status};
+use testing::{Data, Postgres, Program, is_long, status};
 
 use crate::socket::Socket;
 use crate::support::{User, database, group, metrics, random, start, start_cluster, users};
@@ -186,59 +182,22 @@ async fn a_failover_that_loses_the_new_epoch_does_not_bring_back_the_old_one() {
     assert_eq!(recover(&node, &members[0], &id, &first, 1).await.1["recovered"], false);
 }
 
-/// A PostgreSQL server that the test may promote.
-struct Postgres<'a> {
-    directory: &'a Path,
-    port: u16,
-}
-
-impl Postgres<'_> {
-    /// Runs a script in the directory, with PostgreSQL's programs, which refuse to run as root.
-    fn run(&self, script: &str) -> bool {
-        let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
-            if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi
-            chown postgres . && exec setpriv --reuid postgres --regid postgres --clear-groups sh -ec "$0""#;
-        let mut command = Command::new("sh");
-        command.args(["-c", wrapper, script]).current_dir(self.directory);
-        command.env("PGDATA", "data").env("PGPORT", self.port.to_string());
-        command.output().unwrap().status.success()
-    }
-}
-
-impl Drop for Postgres<'_> {
-    fn drop(&mut self) {
-        self.run("pg_ctl stop --mode immediate");
-    }
-}
-
 /// No witness is missing here, so only the timeline can tell.
 #[tokio::test]
 async fn a_promoted_standby_begins_a_new_epoch_on_old_and_new_nodes() {
-    const START: &str = "pg_ctl start --log log --options '-h 127.0.0.1 -k . -c fsync=off'";
-    if std::env::var_os("TEST_STORE").is_none() {
-        return testing::skip("run it with .ci/with-servers");
-    }
-    let place = Data::local();
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let server = Postgres { directory: place.directory(), port };
-    let is_started =
-        server.run(&format!("initdb --auth trust --username postgres --no-sync; {START}"));
-    assert!(is_started, "{:?}", fs::read_to_string(place.directory().join("log")));
-
-    let data = Data::local();
-    let options = ["--store", &format!("postgres://postgres@127.0.0.1:{port}/postgres")];
-    let node = start(&data, &options);
+    let Some(server) = Postgres::start() else { return };
+    let data = server.data();
+    let node = start(&data, &[]);
     let members = users(&node, 0..1).await;
     let id = group(&node, &members).await;
     let mut socket = Socket::of(&node, &members[0]).await;
     let epoch = socket.call("history", &id, json!({})).await["epoch"].take();
 
-    assert!(
-        server.run(&format!("pg_ctl stop; touch data/standby.signal; {START}; pg_ctl promote"))
-    );
+    server.cut_off_standby();
+    server.fail_over();
     assert_eq!(socket.closed().await, 3010);
 
     drop(node);
-    let node = start(&data, &options);
+    let node = start(&data, &[]);
     assert_eq!(recover(&node, &members[0], &id, &epoch, 0).await.1["recovered"], false);
 }

@@ -1,0 +1,114 @@
+//! Fault injection: a PostgreSQL server fails over to a standby that lacks its last commits.
+
+use std::net::SocketAddr;
+use std::process::{Command, Output};
+use std::{env, fs};
+
+use tempfile::TempDir;
+use tokio::net::TcpSocket;
+
+use crate::clients::skip;
+use crate::program::{Data, reserve_port};
+use crate::until;
+
+/// The server has no Unix socket, because the standby would inherit its lock file.
+const START: &str =
+    "pg_ctl start --log log --options '-h 127.0.0.1 -k \"\" -c fsync=off -c shared_buffers=16MB'";
+
+const CRASH: &str = "pg_ctl stop --mode immediate";
+
+/// A PostgreSQL server that belongs to one test. Dropping it stops it.
+#[derive(Debug)]
+pub struct Postgres {
+    directory: TempDir,
+    address: SocketAddr,
+    /// Keeps the port during a failover.
+    _reservation: Option<TcpSocket>,
+}
+
+impl Postgres {
+    /// Starts an empty server. Returns `None`, and says that the test is skipped, unless the tests
+    /// run with servers.
+    pub fn start() -> Option<Self> {
+        if env::var_os("TEST_STORE").is_none() {
+            skip("run it with .ci/with-servers");
+            return None;
+        }
+
+        let directory = TempDir::new().unwrap();
+        let (address, reservation) = reserve_port();
+        let server = Self { directory, address, _reservation: reservation };
+
+        server.run("initdb --auth trust --username postgres --no-sync --wal-segsize 1");
+        server.run(START);
+        Some(server)
+    }
+
+    /// Returns storage with the database of this server, and a new data directory.
+    pub fn data(&self) -> Data {
+        Data::local().with_store(format!("postgres://postgres@{}/postgres", self.address))
+    }
+
+    /// Makes a standby that has all commits so far, and receives no later one.
+    pub fn cut_off_standby(&self) {
+        self.run("pg_basebackup --pgdata standby --checkpoint fast --no-sync --no-manifest");
+        self.run("touch standby/standby.signal");
+    }
+
+    /// Crashes the primary, and promotes the standby at the same address.
+    pub fn fail_over(&self) {
+        self.run(CRASH);
+        self.run("rm -r primary; mv standby primary");
+
+        self.run(START);
+        self.run("pg_ctl promote");
+    }
+
+    /// Waits until a node that has kept running during the failover can use the new primary.
+    pub async fn until_node_reconnects(&self) {
+        // For half a second, the node's pool may still hand out connections to the old primary.
+        let select = "select count(*) > 0 from pg_stat_activity
+                      where application_name = 'health check' and now() - backend_start > '1 s'";
+        let script = format!(r#"psql --no-psqlrc --no-align --tuples-only --command "{select}""#);
+
+        until("the node has reconnected", async || self.try_run(&script).stdout == b"t\n").await;
+    }
+
+    fn run(&self, script: &str) {
+        let output = self.try_run(script);
+        let errors = String::from_utf8_lossy(&output.stderr);
+        let log = || fs::read_to_string(self.directory.path().join("log")).unwrap_or_default();
+        assert!(output.status.success(), "`{script}` failed:\n{errors}\n{}", log());
+    }
+
+    /// Runs a script in the directory, with PostgreSQL's programs, which refuse to run as root.
+    fn try_run(&self, script: &str) -> Output {
+        let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
+            if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi
+            chown postgres . && exec setpriv --reuid postgres --regid postgres --clear-groups sh -ec "$0""#;
+
+        let mut command = Command::new("sh");
+        command.args(["-c", wrapper, script]).current_dir(&self.directory);
+        command.env("PGDATA", "primary").env("PGUSER", "postgres");
+        command.env("PGHOST", "127.0.0.1").env("PGPORT", self.address.port().to_string());
+        command.output().unwrap()
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        self.try_run(CRASH);
+    }
+}
+
+/// Returns the option or the SQL that the table "Failovers" in the README of `common` prints for a
+/// system, so that a test runs what an operator would copy.
+pub fn documented_failover_step(system: &str) -> String {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../common/README.md");
+    let readme = fs::read_to_string(path).unwrap();
+    let (_, section) = readme.split_once("## Failovers").expect("a section about failovers");
+
+    let first_cell = format!("| {system} |");
+    let row = section.lines().find(|line| line.starts_with(&first_cell)).expect("the system's row");
+    row.split('`').nth(1).expect("code in the row").to_owned()
+}
