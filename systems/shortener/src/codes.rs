@@ -3,6 +3,10 @@
 //! Random codes or hashes of the URL collide more often as the table fills. A counter never collides, but it would make
 //! all nodes wait for one row, and let anybody list the links. So each node reserves a range of numbers with one write,
 //! and a keyed permutation turns a number into a code. A crash only skips the rest of a range.
+//!
+//! A restore sets the counter back, so the same secret would give the codes of the lost links to
+//! new ones. Each epoch of the database therefore has its own secret. Codes of different epochs can
+//! collide by chance, so `links` skips a code that is taken.
 
 use common::Error;
 use common::db::{Db, DbError};

@@ -11,7 +11,7 @@ use crate::cache::LinkCache;
 use crate::codes::Codes;
 use crate::db;
 use crate::error::{Result, WriteError};
-use crate::link::{self, Link, LinkId, LinkName};
+use crate::link::{self, Domain, Link, LinkId, LinkName};
 use crate::retention::DeleteClicks;
 
 /// The number of collisions after which a node gives up.
@@ -67,12 +67,27 @@ impl Links {
         for _ in 0..ATTEMPTS {
             link.code = self.codes.next(length).await.map_err(Problem::unavailable)?;
 
-            // A code can happen to be a path of the service, or an alias that a client has chosen.
-            if link::is_code(&link.code) && self.insert(&link, commit).await? {
+            // A code can happen to be a path of the service, an alias that a client has chosen, or
+            // a code from an earlier epoch.
+            if link::is_code(&link.code)
+                && !self.would_hide_another(&link).await?
+                && self.insert(&link, commit).await?
+            {
                 return Ok(link);
             }
         }
         Err(Problem::unavailable(format!("found no free code of {length} characters")).into())
+    }
+
+    /// Returns whether a link of another domain has a code that is taken in the default domain.
+    /// The links of the default domain work on all domains, so the new link would get their visits.
+    async fn would_hide_another(&self, link: &Link) -> Result<bool, WriteError> {
+        if link.domain.is_default() {
+            return Ok(false);
+        }
+
+        let name = LinkName::new(&link.code, &Domain::DEFAULT);
+        Ok(db::links::find(&self.db, &name).await?.is_some())
     }
 
     /// Returns `false` if the name of the link is taken.

@@ -6,16 +6,21 @@ use common::db::{Db, sql};
 
 use super::Result;
 
-/// Returns the secret of the codes. The first node's `proposal` becomes that secret.
+/// Returns the secret of the current epoch. The first node's `proposal` becomes that secret.
 pub(crate) async fn secret(db: &Db, proposal: &str) -> Result<String> {
+    // Older versions stored their only secret as `codes`. It is not carried over, because such a
+    // database may be a restored backup.
+    let epoch = db.identity().epoch;
+
     // A read comes first, so that a node also starts on a full disk.
-    let select = || sql!("select value from secrets where name = 'codes'");
+    let select = || sql!("select value from secrets where name = :epoch", epoch);
     if let Some(secret) = db.optional(select()).await? {
         return Ok(secret);
     }
 
     db.execute(sql!(
-        "insert into secrets(name, value) values ('codes', :proposal) on conflict do nothing",
+        "insert into secrets(name, value) values (:epoch, :proposal) on conflict do nothing",
+        epoch,
         proposal
     ))
     .await?;
