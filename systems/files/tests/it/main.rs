@@ -5,6 +5,7 @@ mod access;
 mod clients;
 mod conflicts;
 mod conformance;
+mod failover;
 mod faults;
 mod history;
 mod quota;

@@ -2,6 +2,7 @@
 
 mod clients;
 mod conformance;
+mod failover;
 mod faults;
 mod files;
 mod idempotency;

@@ -3,6 +3,7 @@
 mod answers;
 mod clients;
 mod conformance;
+mod failover;
 mod faults;
 mod moderation;
 mod privacy;

@@ -3,6 +3,7 @@
 mod access;
 mod clients;
 mod conformance;
+mod failover;
 mod faults;
 mod files;
 mod memory;

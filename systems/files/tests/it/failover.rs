@@ -1,0 +1,115 @@
+//! PostgreSQL fails over to a standby that lacks the last commits, while the objects stay as they
+//! are. One test follows the documented procedure, and the others each omit a part of it.
+
+use std::{fs, slice};
+
+use common::objects::MARK;
+use serde_json::Value;
+use testing::{Data, Postgres, Program, answer, documented_failover_step, eventually};
+
+use crate::support::{Device, bytes, each, large, object_names, start};
+
+/// What Ada sees of the file that she uploads after the failover.
+#[derive(Debug, PartialEq)]
+struct Outcome {
+    is_readable: bool,
+    /// Whether her other device gets the change, or is told to list all files again.
+    is_synced: bool,
+}
+
+/// Makes two changes that the standby misses: an abandoned upload is deleted, and a file is saved.
+/// Returns the cursor of a device that has seen that file.
+async fn outrun_standby(server: &Postgres, data: &Data, node: &Program) -> String {
+    let ada = Device::of(slice::from_ref(node), "ada").await;
+    bytes(ada.chunk(large("report"))).await;
+    server.cut_off_standby();
+
+    ada.ok("DELETE /uploads").await;
+    eventually("the chunk is deleted", async || object_names(data).await.is_empty()).await;
+
+    ada.put("/lost", "lost").await;
+    ada.cursor().await
+}
+
+/// Repeats the abandoned upload, which the node acknowledges.
+async fn upload_again(node: &Program, cursor: &str) -> Outcome {
+    let ada = Device::of(slice::from_ref(node), "ada").await;
+    ada.put("/report", large("report")).await;
+
+    let download = ada.request("GET /dav/report").send().await.unwrap();
+    let is_readable = download.text().await.unwrap() == large("report");
+
+    // Without a further change, a device that misses the upload would wait in its long poll.
+    ada.put("/later", "later").await;
+    let (status, body) = answer(ada.request(&format!("GET /changes?since={cursor}"))).await;
+    let is_synced = status == 410 || each(&body["changes"], "path").contains(&"/report");
+
+    Outcome { is_readable, is_synced }
+}
+
+fn start_with_documented_option(data: &Data) -> Program {
+    start(data, &[&documented_failover_step("files")])
+}
+
+/// Starts a node with the `--take-over-objects` that the log names, which is the id of the mark.
+fn take_over_objects(data: &Data) -> Program {
+    let mark = fs::read(data.directory().join("files-objects").join(MARK)).unwrap();
+    let mark: Value = serde_json::from_slice(&mark).unwrap();
+    start(data, &["--take-over-objects", mark["id"].as_str().unwrap()])
+}
+
+async fn may_delete_objects(device: &Device) -> bool {
+    device.ok("GET /metrics").await.contains(r#"objects_owned{system="files"} 1"#)
+}
+
+#[tokio::test]
+async fn with_a_new_epoch_uploads_are_readable_and_reach_other_devices() {
+    let Some(server) = Postgres::start() else { return };
+    let data = server.data();
+    let mut node = start(&data, &[]);
+    let cursor = outrun_standby(&server, &data, &node).await;
+
+    node.kill();
+    server.fail_over();
+    let node = start_with_documented_option(&data);
+
+    assert_eq!(upload_again(&node, &cursor).await, Outcome { is_readable: true, is_synced: true });
+
+    // In its new epoch, the database looks like a copy until it takes over the objects.
+    let ada = Device::of(slice::from_ref(&node), "ada").await;
+    assert!(!may_delete_objects(&ada).await);
+
+    let _owner = take_over_objects(&data);
+    eventually("the database owns the objects", async || may_delete_objects(&ada).await).await;
+    assert!(ada.get("/report").await == large("report").as_bytes());
+}
+
+#[tokio::test]
+async fn without_a_new_epoch_an_upload_is_unreadable_and_devices_miss_it() {
+    let Some(server) = Postgres::start() else { return };
+    let data = server.data();
+    let mut node = start(&data, &[]);
+    let cursor = outrun_standby(&server, &data, &node).await;
+
+    node.kill();
+    server.fail_over();
+    node.restart();
+
+    let outcome = upload_again(&node, &cursor).await;
+    assert_eq!(outcome, Outcome { is_readable: false, is_synced: false });
+}
+
+#[tokio::test]
+async fn a_new_epoch_does_not_help_a_node_that_was_not_stopped() {
+    let Some(server) = Postgres::start() else { return };
+    let data = server.data();
+    let node = start(&data, &[]);
+    let cursor = outrun_standby(&server, &data, &node).await;
+
+    server.fail_over();
+    server.until_node_reconnects().await;
+    let _renewed = start_with_documented_option(&data);
+
+    let outcome = upload_again(&node, &cursor).await;
+    assert_eq!(outcome, Outcome { is_readable: false, is_synced: false });
+}

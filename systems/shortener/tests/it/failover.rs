@@ -1,0 +1,197 @@
+//! The database loses its newest links in a restore or a failover, and its counter goes back.
+//! Ada has already shared those links, so their codes must not lead to the links that Eve creates.
+
+use std::{env, fs};
+
+use common::db::sql;
+use serde_json::json;
+use testing::{Data, Postgres, Program, documented_failover_step, ok, program};
+
+use crate::{PROGRAM, api, client, code, database, example, open, start};
+
+/// The number of links that each user creates.
+const LINKS: usize = 10;
+
+/// Creates links whose target names the user, and returns their codes.
+async fn create_links(node: &Program, user: &str) -> Vec<String> {
+    let mut codes = Vec::new();
+    for _ in 0..LINKS {
+        codes.push(code(node, example(user)).await);
+    }
+    codes
+}
+
+/// Returns how many of the codes lead to the target of a user.
+async fn leading_to(node: &Program, codes: &[String], user: &str) -> usize {
+    let mut count = 0;
+    for code in codes {
+        let (_, target) = open(node, code).await;
+        count += usize::from(example(user)["url"] == target);
+    }
+    count
+}
+
+/// Lets Eve create links, and returns how many of the lost codes then lead to her target.
+async fn misdirected(node: &Program, lost: &[String]) -> usize {
+    create_links(node, "eve").await;
+    leading_to(node, lost, "eve").await
+}
+
+/// Makes a backup with `--backup`, and restores it to new storage.
+fn restored_backup(data: &Data) -> Data {
+    let restored = Data::new();
+    fs::remove_dir(restored.directory()).unwrap();
+    assert!(data.back_up(PROGRAM, restored.directory()));
+
+    if let Some(url) = restored.postgres() {
+        let dump = restored.directory().join("postgres.sql");
+        program("psql", &[url, "--file", dump.to_str().unwrap()]);
+    }
+    restored
+}
+
+fn plain_copy(data: &Data) -> Data {
+    let copy = Data::local();
+    fs::copy(data.directory().join("shortener.db"), copy.directory().join("shortener.db")).unwrap();
+    copy
+}
+
+async fn run_documented_sql(data: &Data) {
+    let statement: &str = documented_failover_step("shortener").leak();
+    database(data).await.execute(sql!(statement)).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restored_backup_does_not_reuse_the_codes_of_lost_links() {
+    let data = Data::new();
+    let kept = create_links(&start(&data, &[]), "bob").await;
+    let restored = restored_backup(&data);
+    let lost = create_links(&start(&data, &[]), "ada").await;
+
+    let node = start(&restored, &[]);
+    assert_eq!(misdirected(&node, &lost).await, 0);
+    assert_eq!(leading_to(&node, &kept, "bob").await, LINKS);
+}
+
+#[tokio::test]
+async fn data_of_an_older_version_keeps_its_links_and_its_backup_reuses_no_code() {
+    let data = Data::new();
+    let kept = create_links(&start(&data, &[]), "bob").await;
+
+    // Older versions had one secret for all epochs. This node has already read the secret, so it
+    // goes on as an older version would.
+    let old_node = start(&data, &[]);
+    database(&data).await.execute(sql!("update secrets set name = 'codes'")).await.unwrap();
+    let restored = restored_backup(&data);
+    let newest = create_links(&old_node, "ada").await;
+    drop(old_node);
+
+    for upgraded in [&data, &restored] {
+        let node = start(upgraded, &[]);
+        assert_eq!(misdirected(&node, &newest).await, 0);
+        assert_eq!(leading_to(&node, &kept, "bob").await, LINKS);
+    }
+}
+
+/// Makes the next node generate all earlier codes again. With a new secret, collisions would be too
+/// rare for a test.
+async fn force_collisions(data: &Data) {
+    database(data).await.execute(sql!("delete from ranges")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_generated_code_that_belongs_to_an_older_link_is_skipped() {
+    let data = Data::new();
+    let older = create_links(&start(&data, &[]), "bob").await;
+    force_collisions(&data).await;
+
+    let node = start(&data, &[]);
+    let newer = create_links(&node, "eve").await;
+
+    assert_eq!(leading_to(&node, &older, "bob").await, LINKS);
+    assert_eq!(leading_to(&node, &newer, "eve").await, LINKS);
+}
+
+#[tokio::test]
+async fn a_generated_code_on_another_domain_hides_no_link_of_the_default_domain() {
+    let data = Data::new();
+    let older = code(&start(&data, &[]), example("bob")).await;
+    force_collisions(&data).await;
+
+    let node = start(&data, &["--api-key", "secret"]);
+    let link = json!({ "longUrl": "https://example.com/eve", "domain": "go.example" });
+    assert_eq!(api(&node, "POST", "short-urls", link).await.0, 200);
+
+    let visit = client().get(node.url(&format!("/{older}"))).header("host", "go.example");
+    assert_eq!(visit.send().await.unwrap().headers()["location"], "https://example.com/bob");
+}
+
+#[tokio::test]
+async fn a_plain_copy_reuses_lost_codes_unless_it_gets_a_new_epoch() {
+    let data = Data::local();
+    start(&data, &[]).stop();
+    let control = plain_copy(&data);
+    let renewed = plain_copy(&data);
+    let lost = create_links(&start(&data, &[]), "ada").await;
+
+    run_documented_sql(&renewed).await;
+
+    assert_eq!(misdirected(&start(&control, &[]), &lost).await, LINKS);
+    assert_eq!(misdirected(&start(&renewed, &[]), &lost).await, 0);
+}
+
+/// What users see after a failover.
+#[derive(Debug, PartialEq)]
+struct Outcome {
+    /// The number of Ada's lost links that lead to Eve's target.
+    misdirected: usize,
+    /// Whether Ada gets a link to her target if she retries a request whose link was lost.
+    retry_works: bool,
+}
+
+/// Sends the same request with the same idempotency key each time, and returns the code.
+async fn create_with_key(node: &Program) -> String {
+    let request = client().post(node.url("/shorten")).header("idempotency-key", "ada's request");
+    let link = ok(request.json(&example("ada"))).await;
+    link["code"].as_str().unwrap().to_owned()
+}
+
+/// Loses Ada's links in a failover, and runs `repair` before the node starts again.
+async fn lose_links(server: &Postgres, repair: impl AsyncFnOnce(&Data)) -> Outcome {
+    let data = server.data();
+    let kept = create_links(&start(&data, &[]), "bob").await;
+    server.cut_off_standby();
+
+    // Redis does not fail over, so it still has the response for a link that is lost.
+    let redis = env::var("TEST_REDIS").expect(".ci/with-servers starts Redis");
+    let mut node = start(&data, &["--redis", &redis]);
+    let lost = create_links(&node, "ada").await;
+    create_with_key(&node).await;
+
+    node.kill();
+    server.fail_over();
+    repair(&data).await;
+    node.restart();
+
+    let misdirected = misdirected(&node, &lost).await;
+    let retried = create_with_key(&node).await;
+    assert_eq!(leading_to(&node, &kept, "bob").await, LINKS);
+
+    Outcome { misdirected, retry_works: leading_to(&node, &[retried], "ada").await == 1 }
+}
+
+#[tokio::test]
+async fn a_promoted_standby_with_a_new_epoch_gives_out_no_lost_code() {
+    let Some(server) = Postgres::start() else { return };
+
+    let outcome = lose_links(&server, run_documented_sql).await;
+    assert_eq!(outcome, Outcome { misdirected: 0, retry_works: true });
+}
+
+#[tokio::test]
+async fn a_promoted_standby_without_a_new_epoch_gives_out_the_lost_codes() {
+    let Some(server) = Postgres::start() else { return };
+
+    let outcome = lose_links(&server, async |_| {}).await;
+    assert_eq!(outcome, Outcome { misdirected: LINKS, retry_works: false });
+}

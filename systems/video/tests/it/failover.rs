@@ -1,0 +1,58 @@
+//! PostgreSQL fails over to a standby that lacks a video, so the next video gets the same position.
+
+use testing::{Postgres, Program, eventually};
+
+use crate::support::{User, get, start};
+use crate::tools::tiny_clip;
+
+async fn finds(node: &Program, title: &str) -> bool {
+    let videos = get(node, &format!("/videos?q={title}")).await;
+    videos.as_array().unwrap().iter().any(|video| video["title"] == title)
+}
+
+/// Starts a node whose search has seen a video that the standby misses.
+async fn outrun_standby(server: &Postgres, file: &[u8]) -> Program {
+    let node = start(&server.data(), &[]);
+    server.cut_off_standby();
+
+    User::new(&node, "ada").await.publish("walrus", file).await;
+    eventually("the search finds the video", async || finds(&node, "walrus").await).await;
+    node
+}
+
+/// Publishes a video, and returns whether the search learns its title.
+async fn finds_next_video(node: &Program, file: &[u8]) -> bool {
+    let ada = User::new(node, "ada").await;
+    ada.publish("quokka", file).await;
+
+    // The search reads the videos in order, so a later video shows that it has passed the first.
+    ada.publish("zebra", file).await;
+    eventually("the search finds a later video", async || finds(node, "zebra").await).await;
+
+    finds(node, "quokka").await
+}
+
+#[tokio::test]
+async fn a_restarted_node_finds_the_next_video() {
+    let Some(server) = Postgres::start() else { return };
+    let Some(file) = tiny_clip() else { return };
+    let mut node = outrun_standby(&server, &file).await;
+
+    node.kill();
+    server.fail_over();
+    node.restart();
+
+    assert!(finds_next_video(&node, &file).await);
+}
+
+#[tokio::test]
+async fn a_node_that_was_not_restarted_misses_the_next_video() {
+    let Some(server) = Postgres::start() else { return };
+    let Some(file) = tiny_clip() else { return };
+    let node = outrun_standby(&server, &file).await;
+
+    server.fail_over();
+    server.until_node_reconnects().await;
+
+    assert!(!finds_next_video(&node, &file).await);
+}
