@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use axum::body::Body;
 use axum::http::{Request, Response, StatusCode};
+use tokio::time::sleep;
 use tower::{Layer, ServiceExt, service_fn};
 use voussoir::breaker::{ErrorClass, Policy, PolicyBuilder, Retry};
 use voussoir::tower::{PolicyLayer, ReplayBody};
@@ -109,4 +110,35 @@ async fn a_batch_repeats_a_post_that_may_have_run_only_if_the_layer_calls_it_ide
 
     assert_eq!(orders(layer(), status, Redirects::InFrontOfLayer).await, 1);
     assert_eq!(orders(layer().idempotent(|_| true), status, Redirects::InFrontOfLayer).await, 20);
+}
+
+/// Forwards one order with an idempotency key to a slow server that ignores the key, and returns
+/// how many orders the server has taken.
+async fn orders_behind_gateway(layer: PolicyLayer) -> u32 {
+    let orders = Arc::new(AtomicU32::new(0));
+    let taken = Arc::clone(&orders);
+    let server = service_fn(move |_: Request<ReplayBody<Body>>| {
+        taken.fetch_add(1, Relaxed);
+        async {
+            sleep(2 * SECOND).await;
+            io::Result::Ok(Response::new(Body::empty()))
+        }
+    });
+
+    let order = Request::post("/orders").header("idempotency-key", "8e03978e");
+    let result = layer.layer(server).oneshot(order.body(Body::empty()).unwrap()).await;
+    assert!(result.is_err(), "no attempt has timed out");
+    orders.load(Relaxed)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_repeats_a_post_with_a_key_unless_it_decides_by_the_method() {
+    let policy = three_attempts().build().unwrap();
+    as_shown_in! { "src/guide/designs.md":
+        let policy = PolicyLayer::new(policy).idempotent(|request| request.method.is_idempotent());
+    }
+    assert_eq!(orders_behind_gateway(policy).await, 1);
+
+    let trusts_the_key = PolicyLayer::new(three_attempts().build().unwrap());
+    assert_eq!(orders_behind_gateway(trusts_the_key).await, 3);
 }
