@@ -23,6 +23,9 @@ const STALLS: u32 = 86_400;
 #[derive(Clone)]
 struct Estimate(u32);
 
+#[derive(Clone, Hash)]
+struct Tenant;
+
 /// Reads an endless event stream. Returns after how many seconds that fails, or `None` if it still runs after 20 minutes.
 async fn seconds_until_error(client: &ClientWithMiddleware, gap: u32) -> Result<Option<u64>> {
     let events = async |Path(gap): Path<u32>| {
@@ -88,5 +91,26 @@ async fn the_crawler_ends_a_body_that_stalls_or_trickles() -> Result<()> {
         assert!(seconds.is_some_and(|seconds| seconds <= 60), "{seconds:?}");
         assert_eq!(seconds_until_error(&plain, gap).await?, None);
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_service_ends_a_stream_of_keep_alive_events_only_with_the_clients_timeout() -> Result<()>
+{
+    let policy = Policy::builder().timeout(20 * SECOND).build()?;
+    let only_body_timeout = PolicyLayer::new(policy.clone()).body_timeout(60 * SECOND);
+    let plain = ClientBuilder::new(reqwest::Client::new()).with(only_body_timeout).build();
+    as_shown_in! { "src/guide/quota.md":
+        let layer = PolicyLayer::new(policy)
+            .key(|request| request.extensions.get::<Tenant>().cloned())
+            .hold_through_body()
+            .body_timeout(Duration::from_secs(60));
+        let http = reqwest::Client::builder().timeout(Duration::from_secs(600)).build()?;
+        let client = ClientBuilder::new(http).with(layer).build();
+    }
+
+    let seconds = seconds_until_error(&client, TRICKLES).await?;
+    assert!(seconds.is_some_and(|seconds| seconds <= 600), "{seconds:?}");
+    assert_eq!(seconds_until_error(&plain, TRICKLES).await?, None);
     Ok(())
 }
