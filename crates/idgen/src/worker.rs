@@ -6,8 +6,8 @@ use voussoir_core::ConfigError;
 /// The worker id is the number after the last `-`. Everything from the first dot on is ignored.
 ///
 /// **The number alone must identify the host.** `web-1` and `api-1` get the same worker id, and so
-/// do `web-1.eu` and `web-1.us`. If ids must be unique across such groups of hosts, add a different
-/// offset to the result for each group.
+/// do `web-1.eu` and `web-1.us`. If ids must be unique across such groups of hosts, add offsets
+/// that keep their ranges apart, such as 0 and 100 for groups of up to 100 hosts.
 ///
 /// # Errors
 ///
