@@ -140,3 +140,22 @@ fn no_deposit_is_missing_if_a_token_is_repeated_or_lost() {
     finish_second();
     assert_eq!(account.balance_and_deposits(), [2, 2]);
 }
+
+#[test]
+fn a_deposit_during_the_work_is_overwritten_unless_it_also_uses_the_statements() {
+    let Some(db) = Postgres::start() else { return };
+
+    let account = Account::as_printed(&db);
+    let finish_first = account.begin_deposit(1);
+    let finish_second = account.begin_deposit(2);
+    finish_second();
+    finish_first();
+    assert_eq!(account.balance_and_deposits(), [1, 1]);
+
+    let control = Account::as_printed(&db);
+    let finish_first = control.begin_deposit(1);
+    control.session.query("UPDATE accounts SET balance = balance + 1");
+    control.session.query("INSERT INTO ledger VALUES (1)");
+    finish_first();
+    assert_eq!(control.balance_and_deposits(), [1, 2]);
+}
