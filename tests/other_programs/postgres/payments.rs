@@ -187,3 +187,27 @@ fn a_key_stands_for_one_amount_of_one_account() {
 
     assert_eq!([bank.balance("ada"), bank.balance("bob")], [500, 700]);
 }
+
+#[test]
+fn an_interrupted_attempt_misleads_its_client_unless_it_answers_after_a_single_commit() {
+    let Some(db) = Postgres::start() else { return };
+    let bank = Bank::open(&db);
+    db.query("INSERT INTO accounts VALUES ('ada', 1000)");
+    let run_and_die = |statements: &[String]| Session::open(&db).query(&statements.join(";"));
+
+    // A handler that answered before its commit would confirm a payment that is never made.
+    let statements = bank.statements("ada", "early", 500);
+    let (_commit, before_commit) = statements.split_last().unwrap();
+    assert_eq!(run_and_die(before_commit), ["paid"]);
+    assert_eq!(bank.balance("ada"), 1000);
+
+    // The transaction has left nothing behind, so the key is free for any amount.
+    assert_eq!(bank.pay("ada", "early", 300), "paid");
+    assert_eq!(bank.balance("ada"), 700);
+
+    // Without `BEGIN`, the inserted row stays, and the client is both refused and charged.
+    let only_insert = &bank.statements("ada", "split", 500)[1..2];
+    run_and_die(only_insert);
+    assert_eq!(bank.pay("ada", "split", 300), "different amount");
+    assert_eq!(bank.balance("ada"), 400);
+}
