@@ -16,6 +16,7 @@ use crate::server::Server;
 pub(crate) struct Proxy {
     port: u16,
     target: Arc<AtomicU16>,
+    latency: watch::Sender<Duration>,
     /// What happens to the connections that are open when it changes.
     fault: watch::Sender<Fault>,
 }
@@ -36,15 +37,17 @@ impl Proxy {
         let proxy = Self {
             port: listener.local_addr().unwrap().port(),
             target: Arc::new(AtomicU16::new(target)),
+            latency: watch::Sender::new(latency),
             fault: watch::Sender::new(Fault::DropSilently),
         };
 
         let target = Arc::clone(&proxy.target);
+        let latency = proxy.latency.clone();
         let fault = proxy.fault.clone();
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
                 let port = target.load(Ordering::SeqCst);
-                tokio::spawn(forward(client, port, latency, fault.subscribe()));
+                tokio::spawn(forward(client, port, latency.subscribe(), fault.subscribe()));
             }
         });
         proxy
@@ -63,6 +66,11 @@ impl Proxy {
         self.target.store(port, Ordering::SeqCst);
     }
 
+    /// Changes the delay of all replies, including those that are being held back.
+    pub(crate) fn set_latency(&self, latency: Duration) {
+        self.latency.send_replace(latency);
+    }
+
     /// Stops all open connections without closing them, as a NAT gateway does that has forgotten
     /// them.
     pub(crate) fn drop_silently(&self) {
@@ -79,7 +87,7 @@ impl Proxy {
 async fn forward(
     mut client: TcpStream,
     port: u16,
-    latency: Duration,
+    mut latency: watch::Receiver<Duration>,
     fault: watch::Receiver<Fault>,
 ) -> std::io::Result<()> {
     if port == Proxy::NOWHERE {
@@ -116,15 +124,13 @@ async fn forward(
             if current().is_some() {
                 break;
             }
-            replies.send((Instant::now() + latency, buffer[..length].to_vec())).unwrap();
+            replies.send((Instant::now(), buffer[..length].to_vec())).unwrap();
         }
         Ok(())
     };
     let write_replies = async {
-        while let Some((due, bytes)) = delayed.recv().await {
-            if !latency.is_zero() {
-                sleep_until(due).await;
-            }
+        while let Some((received_at, bytes)) = delayed.recv().await {
+            hold_back(received_at, &mut latency).await;
             to_client.write_all(&bytes).await?;
         }
         Ok(())
@@ -134,6 +140,21 @@ async fn forward(
         result = requests => result,
         result = read_replies => result,
         result = write_replies => result,
+    }
+}
+
+/// Waits until a reply is as old as the latency, which may change meanwhile.
+async fn hold_back(received_at: Instant, latency: &mut watch::Receiver<Duration>) {
+    loop {
+        let due = received_at + *latency.borrow_and_update();
+        if due <= Instant::now() {
+            return;
+        }
+
+        tokio::select! {
+            () = sleep_until(due) => {}
+            Ok(()) = latency.changed() => {}
+        }
     }
 }
 

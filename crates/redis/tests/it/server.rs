@@ -61,6 +61,13 @@ impl Server {
         self.query::<redis::InfoDict>("INFO").get(field)
     }
 
+    /// Returns how often the server has run a command, whose name is in lowercase.
+    pub(crate) fn calls_of(&self, command: &str) -> u32 {
+        let info: redis::InfoDict = self.query("INFO commandstats");
+        let statistics: Option<String> = info.get(&format!("cmdstat_{command}"));
+        statistics.map_or(0, |it| it.split(['=', ',']).nth(1).unwrap().parse().unwrap())
+    }
+
     pub(crate) fn kill(&mut self) {
         self.process.kill().unwrap();
         self.process.wait().unwrap();
