@@ -98,7 +98,7 @@ async fn a_burst_of_distinct_keys_causes_no_fallback() {
     assert_eq!(admitted_in_slow_motion(&server, 1, 4_096, 4_096).await, 4_096);
 }
 
-fn server_of_long_run(options: &[String]) -> Option<Server> {
+pub(super) fn server_of_long_run(options: &[String]) -> Option<Server> {
     if !crate::is_long() {
         test_support::report_skipped_test("needs VOUSSOIR_LONG=1");
         return None;
@@ -111,7 +111,7 @@ fn block_for(time: Duration) -> redis::Cmd {
     redis::cmd("DEBUG").arg("SLEEP").arg(time.as_secs_f64()).clone()
 }
 
-async fn connect_fleet(url: &str, processes: u32) -> Vec<Redis> {
+pub(super) async fn connect_fleet(url: &str, processes: u32) -> Vec<Redis> {
     let mut fleet = Vec::new();
     for _ in 0..processes {
         fleet.push(try_connect(url).await.unwrap());
@@ -119,7 +119,7 @@ async fn connect_fleet(url: &str, processes: u32) -> Vec<Redis> {
     fleet
 }
 
-fn fallbacks(fleet: &[Redis]) -> u64 {
+pub(super) fn fallbacks(fleet: &[Redis]) -> u64 {
     fleet.iter().map(|redis| redis.stats().fallback_decisions).sum()
 }
 
@@ -160,7 +160,7 @@ async fn stall_fleet(
 
 /// Lets the processes take turns at checking new keys, `rate` per second in all, and requires that
 /// none is denied. Returns the 99th percentile of the latency.
-async fn send_checks(fleet: &[Redis], rate: u32, time: Duration) -> Duration {
+pub(super) async fn send_checks(fleet: &[Redis], rate: u32, time: Duration) -> Duration {
     let build = |redis| options("1000000/s").when_down(WhenDown::Allow).build(redis).unwrap();
     let limiters: Vec<_> = fleet.iter().map(build).collect();
     let start = Instant::now();

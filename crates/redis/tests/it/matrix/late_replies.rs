@@ -1,0 +1,262 @@
+//! The row in which Redis answers correctly, but later than any timeout.
+//!
+//! Redis runs every command, even if its sender has given up. So each type that calls Redis again
+//! by itself must bound the number of its commands, and must work again afterward.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use voussoir_core::{Claim, ClaimRequest, IdempotencyStore};
+use voussoir_redis::{Redis, SharedIdempotencyTable, SharedLock};
+
+use super::clients::KINDS;
+use super::{Cell, Traffic};
+use crate::proxy::{self, Proxy};
+use crate::server::Server;
+use crate::{connect, deployment, eventually, options, skip_first_wait, snowflake, try_connect};
+
+/// Longer than the 4 s for which a lock waits while Redis answers other calls.
+const LATENCY: Duration = Duration::from_millis(4_500);
+const FAULT: Duration = Duration::from_secs(12);
+
+/// The number of commands that a task sends during the fault if it waits for each reply.
+const ROUND_TRIPS: usize = FAULT.as_millis().div_ceil(LATENCY.as_millis()) as usize;
+/// The same for a task that gives up on each reply after the 1 s that a lease gets.
+const LEASE_TIMEOUTS: usize = FAULT.as_secs() as usize;
+/// A connection sends at most two probes per second, and its handshakes must fit in there, too.
+const OWN_COMMANDS: usize = 2 * FAULT.as_secs() as usize;
+
+/// How many calls meet the fault.
+const CALLS: usize = 20;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// The scenes mostly sleep, so one test plays them concurrently, each with a server of its own.
+#[tokio::test]
+async fn each_type_bounds_its_commands_and_recovers() {
+    if Server::start(&[]).is_none() {
+        return;
+    }
+
+    // Each scene has the most commands that it may send. Two for each call are the call that times
+    // out, and the one that withdraws or repeats it.
+    let scenes = [
+        ("checks", CALLS, calls_of("limiter").boxed_local()),
+        ("waiting for tokens", CALLS * ROUND_TRIPS, waiting_for_tokens().boxed_local()),
+        ("taking locks", 2 * CALLS, calls_of("lock").boxed_local()),
+        ("holding a lock", LEASE_TIMEOUTS, holding_a_lock().boxed_local()),
+        ("starting ids", LEASE_TIMEOUTS, starting_ids().boxed_local()),
+        ("running ids", LEASE_TIMEOUTS, calls_of("running ids").boxed_local()),
+        ("claiming keys", 2 * CALLS, calls_of("idempotency").boxed_local()),
+        ("holding a key", LEASE_TIMEOUTS, holding_a_key().boxed_local()),
+        ("storing records", 2 * CALLS, storing_records().boxed_local()),
+        // Each of the two nodes may also have a poll on its way when the fault begins.
+        #[cfg(feature = "cache")]
+        ("invalidation", 2 * (ROUND_TRIPS + 1), calls_of("invalidation").boxed_local()),
+        ("asking a sentinel", 0, asking_a_sentinel().boxed_local()),
+        ("asking a cluster", 1, asking_a_cluster().boxed_local()),
+    ];
+
+    let verdicts = scenes.map(|(name, most, scene)| async move {
+        let commands = scene.await;
+        println!("late replies | {name} | {commands:?}");
+
+        let is_bounded = commands.of_type <= most && commands.of_connection <= OWN_COMMANDS;
+        (!is_bounded).then_some(name)
+    });
+    let violations: Vec<_> = join_all(verdicts).await.into_iter().flatten().collect();
+    assert!(violations.is_empty(), "too many commands: {violations:?}");
+}
+
+/// Plays the calls and the audit of a client of the matrix.
+async fn calls_of(kind: &str) -> Commands {
+    let site = Site::start().await;
+    let kind = KINDS.iter().find(|it| it.name == kind).unwrap();
+    let client = Cell::start(kind, Traffic::Rare, site.connect().await).await.client;
+    let mut numbers = 0..;
+
+    let calls = numbers.by_ref().take(CALLS).map(|number| client.call(number));
+    let (commands, _) = site.answer_late(join_all(calls)).await;
+
+    eventually(kind.name, async || client.call(numbers.next().unwrap()).await.is_ok()).await;
+    client.audit(connect(&site.server).await).await.unwrap();
+    commands
+}
+
+async fn waiting_for_tokens() -> Commands {
+    let site = Site::start().await;
+    let limiter = options("1000/s").build(&site.connect().await).unwrap();
+
+    let waits = (0..CALLS).map(|_| limiter.until_ready_within("all", 1, FAULT * 5));
+    let (commands, results) = site.answer_late(join_all(waits)).await;
+
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    commands
+}
+
+async fn holding_a_lock() -> Commands {
+    let site = Site::start().await;
+    let locks = SharedLock::new(&site.connect().await);
+
+    // The lock is lost during the fault, so its holder first renews it and then releases it.
+    let (began, has_begun) = oneshot::channel();
+    let holder = locks.run("job", async |_| {
+        began.send(()).unwrap();
+        sleep(FAULT).await;
+    });
+    let fault = async {
+        has_begun.await.unwrap();
+        site.answer_late(async {}).await
+    };
+    let (_, (commands, ())) = tokio::join!(holder, fault);
+
+    let is_free = async || matches!(locks.try_run("job", async |_| ()).await, Ok(Some(())));
+    eventually("the lock is free", is_free).await;
+    commands
+}
+
+async fn starting_ids() -> Commands {
+    let site = Site::start().await;
+    skip_first_wait(&site.server, snowflake::KEY);
+    let redis = site.connect().await;
+
+    let (commands, ids) = site.answer_late(snowflake::start(&redis, 10, HOUR)).await;
+
+    let ids = ids.unwrap();
+    eventually("the generator has a lease", async || ids.next().await.is_ok()).await;
+    assert_eq!(snowflake::taken_workers(&site.server), 1);
+    commands
+}
+
+async fn holding_a_key() -> Commands {
+    let site = Site::start().await;
+    let table = SharedIdempotencyTable::new(&site.connect().await, "test", 1);
+    let _running = claim(&table, 0).await;
+
+    let (commands, ()) = site.answer_late(async {}).await;
+
+    let is_held = async || matches!(claim(&table, 0).await, Claim::Running);
+    eventually("the key is held", is_held).await;
+    commands
+}
+
+async fn storing_records() -> Commands {
+    let site = Site::start().await;
+    // A short queue timeout must not shorten the wait for a late reply.
+    let redis = site.connect().await.with_queue_timeout(Duration::from_millis(500));
+    let table = SharedIdempotencyTable::new(&redis, "test", CALLS as u32).lease(HOUR).unwrap();
+    let claims = join_all((0..CALLS).map(|key| claim(&table, key))).await;
+
+    let responses = claims.into_iter().map(|claim| async move {
+        let Claim::Granted(keep) = claim else { panic!("the key was not granted") };
+        timeout(LATENCY, keep(b"paid".to_vec())).await.expect("a response awaits a late reply");
+    });
+    let (commands, _) = site.answer_late(join_all(responses)).await;
+
+    for key in 0..CALLS {
+        let is_stored = async || matches!(claim(&table, key).await, Claim::Stored(_));
+        eventually("the record is stored", is_stored).await;
+    }
+    commands
+}
+
+async fn claim(table: &SharedIdempotencyTable, key: usize) -> Claim {
+    table.claim(ClaimRequest::new("ada", &key.to_string(), 100)).await
+}
+
+/// Only the sentinel answers late, so only its commands are counted.
+async fn asking_a_sentinel() -> Commands {
+    let primary = start_server(&[]).await;
+    let site = Site::in_front_of(start_server(&["--sentinel"]).await).await;
+    site.server.run(&format!("SENTINEL MONITOR main 127.0.0.1 {} 2", primary.port()));
+
+    checking_through(&site, &format!("redis+sentinel://127.0.0.1:{}/main", site.proxy.port())).await
+}
+
+async fn asking_a_cluster() -> Commands {
+    let mut nodes = spawn_blocking(|| deployment::cluster(1, 0, Vec::new)).await.unwrap().unwrap();
+    let site = Site::in_front_of(nodes.remove(0)).await;
+    site.server.run(&format!("CONFIG SET cluster-announce-port {}", site.proxy.port()));
+
+    checking_through(&site, &format!("redis+cluster://127.0.0.1:{}", site.proxy.port())).await
+}
+
+/// Makes one check during the fault, because an outage makes a connection look for new primaries.
+async fn checking_through(site: &Site, url: &str) -> Commands {
+    let limiter = options("1000/s").build(&try_connect(url).await.unwrap()).unwrap();
+
+    let (commands, _) = site.answer_late(limiter.check("ada")).await;
+
+    eventually("Redis decides a check", async || limiter.check("ada").await.is_allowed()).await;
+    commands
+}
+
+/// The commands that have reached a server.
+#[derive(Clone, Copy, Debug, Default)]
+struct Commands {
+    of_type: usize,
+    /// Handshakes, probes, and questions about the primaries.
+    of_connection: usize,
+}
+
+impl Commands {
+    fn count(&mut self, words: &[Vec<u8>]) {
+        // A probe is the only script without arguments: `EVALSHA hash 1 key`.
+        if words[0].starts_with(b"EVAL") && words.len() > 4 {
+            self.of_type += 1;
+        } else {
+            self.of_connection += 1;
+        }
+    }
+}
+
+/// A server whose commands are counted, and whose replies can be delayed.
+struct Site {
+    server: Server,
+    proxy: Proxy,
+    commands: Arc<Mutex<Commands>>,
+}
+
+impl Site {
+    async fn start() -> Self {
+        Self::in_front_of(start_server(&[]).await).await
+    }
+
+    async fn in_front_of(server: Server) -> Self {
+        let commands = Arc::new(Mutex::new(Commands::default()));
+        let counter = Arc::clone(&commands);
+        let url = proxy::rewriting(&server, move |words| counter.lock().unwrap().count(words));
+
+        let port = url.rsplit(':').next().unwrap().parse().unwrap();
+        let proxy = Proxy::start(port, Duration::ZERO).await;
+        Self { server, proxy, commands }
+    }
+
+    /// Connects with the default timeouts.
+    async fn connect(&self) -> Redis {
+        try_connect(&self.proxy.url()).await.unwrap()
+    }
+
+    /// Starts the fault and `work`. Returns the commands during the fault, and the work's output.
+    async fn answer_late<F: Future>(&self, work: F) -> (Commands, F::Output) {
+        *self.commands.lock().unwrap() = Commands::default();
+        self.proxy.set_latency(LATENCY);
+
+        let fault = async {
+            sleep(FAULT).await;
+            self.proxy.set_latency(Duration::ZERO);
+            *self.commands.lock().unwrap()
+        };
+        tokio::join!(fault, work)
+    }
+}
+
+/// Starts a server without stalling the other scenes.
+async fn start_server(options: &'static [&str]) -> Server {
+    spawn_blocking(|| Server::start(options)).await.unwrap().unwrap()
+}
