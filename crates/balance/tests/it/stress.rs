@@ -10,7 +10,7 @@ use voussoir_balance::{
 };
 use voussoir_core::ManualClock;
 
-use crate::common::{builder, eject, scaled, weighted};
+use crate::common::{builder, eject, scaled};
 
 const THREADS: usize = 4;
 
@@ -86,29 +86,6 @@ fn every_call_is_counted_once_while_everything_changes() {
             let pick = balancer.pick_ordered([&*backend.id]).expect("well again");
             assert_eq!(pick.value().load(Ordering::Relaxed), backend.calls, "{algorithm}");
         }
-    }
-}
-
-#[test]
-fn threads_share_one_round() {
-    for shares in [[1, 1, 1, 1], [1, 2, 3, 4]] {
-        let balancer = Balancer::builder(Algorithm::RoundRobin)
-            .backends(weighted(&shares.map(|share| share as u32)))
-            .build()
-            .expect("valid");
-        let rounds = scaled(2_500);
-        let calls = rounds * shares.iter().sum::<u64>();
-
-        thread::scope(|scope| {
-            for _ in 0..THREADS {
-                scope.spawn(|| {
-                    (0..calls).for_each(|_| balancer.pick().expect("a backend").success());
-                });
-            }
-        });
-
-        let calls: Vec<_> = balancer.backends().iter().map(|backend| backend.calls).collect();
-        assert_eq!(calls, shares.map(|share| share * rounds * THREADS as u64));
     }
 }
 
@@ -190,30 +167,6 @@ fn each_change_of_health_is_one_event() {
     let is_unhealthy = balancer.backends()[0].health == Health::Unhealthy;
     assert_eq!(unhealthy, healthy + u64::from(is_unhealthy));
     assert_ne!(balancer.is_healthy(), is_unhealthy);
-}
-
-#[test]
-fn threads_never_eject_more_than_the_maximal_share() {
-    let policy = EjectionOptions::default().failures(1).max_share(0.3);
-    let balancer = builder(Algorithm::Random, 10).ejection(policy).build().expect("valid");
-    let ejected = || balancer.backends().iter().filter(|backend| backend.ejected).count();
-
-    thread::scope(|scope| {
-        for _ in 0..THREADS {
-            scope.spawn(|| {
-                for _ in 0..500 {
-                    let pick = balancer.pick().expect("seven backends stay");
-                    if pick.id() == "0" {
-                        pick.success();
-                    } else {
-                        pick.failure();
-                    }
-                    assert!(ejected() <= 3);
-                }
-            });
-        }
-    });
-    assert_eq!(ejected(), 3);
 }
 
 #[test]

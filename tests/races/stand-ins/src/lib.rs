@@ -1,0 +1,78 @@
+//! What the primitives use of `std`, `parking_lot`, `arc_swap`, and `ahash`, with a chance to
+//! switch threads before each access to shared memory.
+
+pub mod sync;
+
+use std::sync::Arc;
+pub use std::*;
+
+pub use shuttle::sync::MutexGuard;
+
+pub mod hash {
+    pub use std::hash::*;
+
+    pub use crate::RandomState;
+}
+
+pub mod thread {
+    pub use std::thread::available_parallelism;
+
+    pub use shuttle::thread::*;
+}
+
+/// A hasher without a secret seed, so that a failure can be repeated.
+pub type RandomState = hash::BuildHasherDefault<hash::DefaultHasher>;
+
+/// Lets the scheduler run another thread.
+pub fn switch() {
+    thread::sleep(time::Duration::ZERO);
+}
+
+#[derive(Debug, Default)]
+pub struct Mutex<T>(shuttle::sync::Mutex<T>);
+
+impl<T> Mutex<T> {
+    pub fn new(value: T) -> Self {
+        Self(shuttle::sync::Mutex::new(value))
+    }
+
+    pub fn lock(&self) -> MutexGuard<'_, T> {
+        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+    }
+
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        self.0.try_lock().ok()
+    }
+
+    pub fn get_mut(&mut self) -> &mut T {
+        self.0.get_mut().unwrap_or_else(|poisoned| poisoned.into_inner())
+    }
+}
+
+pub struct ArcSwap<T>(std::sync::Mutex<Arc<T>>);
+
+pub type Guard<T> = T;
+
+impl<T> ArcSwap<T> {
+    pub fn from_pointee(value: T) -> Self {
+        Self(Arc::new(value).into())
+    }
+
+    pub fn load(&self) -> Arc<T> {
+        switch();
+        self.0.lock().unwrap().clone()
+    }
+
+    pub fn load_full(&self) -> Arc<T> {
+        self.load()
+    }
+
+    pub fn swap(&self, new: Arc<T>) -> Arc<T> {
+        switch();
+        mem::replace(&mut self.0.lock().unwrap(), new)
+    }
+
+    pub fn store(&self, new: Arc<T>) {
+        self.swap(new);
+    }
+}
