@@ -1,8 +1,12 @@
+use std::mem;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use parking_lot::switch;
-use voussoir_breaker::{Bulkhead, BulkheadPermit, CircuitBreaker, CircuitOpen, Outcome, Permit};
+use voussoir_breaker::{
+    Bulkhead, BulkheadPermit, CircuitBreaker, CircuitOpen, ErrorClass, Outcome, Permit, Policy,
+    PolicyBuilder, PolicyRegistry, Retry,
+};
 use voussoir_core::internal::Random;
 
 use crate::race::{draw, linearizable, race};
@@ -98,5 +102,99 @@ fn a_bulkhead_with_keys_loses_neither_a_permit_nor_a_wake_up() {
     ]);
     race(Pool::new, &[any; 4], |Pool { bulkhead, .. }| {
         assert_eq!((bulkhead.available(), bulkhead.waiting()), (bulkhead.limit(), 0));
+    });
+}
+
+fn policy() -> PolicyBuilder {
+    Policy::builder().no_timeout().clock(clock(|| 0))
+}
+
+/// A policy in which each successful call earns one retry.
+struct Budget {
+    policy: Policy,
+    earned: Counter,
+    spent: Counter,
+}
+
+impl Budget {
+    fn new(random: &mut Random) -> Self {
+        let retry = Retry::new(Duration::ZERO).max_attempts(2).budget(1.0);
+        let policy = policy().retry(retry).idempotent().build().unwrap();
+        let budget = Self { policy, earned: Counter::default(), spent: Counter::default() };
+
+        // Retries that time out are the quickest way to use up the budget's reserve.
+        while budget.retries(Err(ErrorClass::TimedOut)) > 0 {}
+        for _ in 0..random.below(3) {
+            budget.succeed();
+        }
+        budget
+    }
+
+    /// Makes a call whose attempts all have this result, and returns the number of its retries.
+    fn retries(&self, result: Result<(), ErrorClass>) -> u64 {
+        let mut attempts = 0;
+        let attempt = |_| {
+            attempts += 1;
+            result
+        };
+        _ = self.policy.call_with(attempt, |&class| class, |_, _| {});
+        attempts - 1
+    }
+
+    fn succeed(&self) {
+        self.earned.add(1);
+        self.retries(Ok(()));
+    }
+
+    /// Returns whether the call was retried.
+    fn fail(&self) -> bool {
+        let retries = self.retries(Err(ErrorClass::Transient));
+        assert!(self.spent.add(retries) <= self.earned.get(), "a token was spent twice");
+        retries > 0
+    }
+}
+
+#[test]
+fn a_retry_budget_allows_exactly_the_retries_that_were_earned() {
+    let any = role!(|budget: Budget| [budget.succeed(), budget.fail()]);
+    race(Budget::new, &[any; 3], |budget| {
+        while budget.fail() {}
+        assert_eq!(budget.spent.get(), budget.earned.get());
+    });
+}
+
+/// Returns a registry with room for two more names, each of which gets a single permit.
+fn registry(_: &mut Random) -> PolicyRegistry {
+    let registry = PolicyRegistry::new(policy().bulkhead(Bulkhead::builder(1)), 3).unwrap();
+
+    // The first clone of a policy switches threads. That must not happen later, under a lock of the
+    // registry's `DashMap`, which has no stand-in and would block all threads.
+    drop(registry.get("first"));
+    registry
+}
+
+#[test]
+fn threads_that_ask_for_a_new_name_get_the_same_policy() {
+    fn take_permit(registry: &PolicyRegistry) -> bool {
+        registry.get("a").bulkhead().unwrap().try_acquire().map(mem::forget).is_ok()
+    }
+
+    let client = role!(|registry: PolicyRegistry| [take_permit(registry)]);
+    linearizable(registry, &[client; 2], take_permit);
+}
+
+#[test]
+fn a_registry_has_exactly_its_room_after_names_have_come_and_gone() {
+    let any = role!(|registry: PolicyRegistry| [
+        drop(registry.get("a")),
+        drop(registry.get("b")),
+        drop(registry.get("c")),
+        registry.remove("a").is_some(),
+    ]);
+    race(registry, &[any; 3], |registry| {
+        for name in ["x", "y", "z"] {
+            drop(registry.get(name));
+        }
+        assert_eq!(registry.iter().len(), 3);
     });
 }

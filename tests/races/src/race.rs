@@ -8,7 +8,7 @@ use std::sync::Arc;
 use parking_lot::thread;
 use voussoir_core::internal::Random;
 
-use crate::scheduler::explore;
+use crate::scheduler::{self, explore};
 
 thread_local! {
     /// The starts and ends of the steps in this run. Its threads share one real thread.
@@ -72,7 +72,7 @@ fn race_and_judge<S: Send + Sync>(
 ) {
     let roles = roles.to_vec();
     let run = move |seed| {
-        LOG.set(vec![format!("seed {seed}")]);
+        LOG.set(Vec::new());
         let (scene, mut random) = prepare(new, seed);
         let scene = Arc::new(scene);
 
@@ -89,7 +89,8 @@ fn race_and_judge<S: Send + Sync>(
     };
 
     let result = catch_unwind(AssertUnwindSafe(|| explore(run)));
-    assert!(result.is_ok(), "{}", LOG.take().join("\n"));
+    let steps = LOG.take().join("\n");
+    assert!(result.is_ok(), "with VOUSSOIR_SEED={}, this order fails:\n{steps}", scheduler::seed());
 }
 
 fn prepare<S>(new: fn(&mut Random) -> S, seed: u64) -> (S, Random) {

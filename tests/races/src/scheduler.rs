@@ -12,13 +12,18 @@ use voussoir_core::internal::Random;
 pub(crate) fn explore(run: impl Fn(u64) + Send + Sync + 'static) {
     let runs = if env::var_os("VOUSSOIR_LONG").is_some() { 100_000 } else { 4_000 };
     // Each long run has its own seed, so that it tries orders that no earlier run has tried.
-    let round: u64 = env::var("VOUSSOIR_SEED").map_or(0, |seed| seed.parse().unwrap());
-    let seeds = round * runs..(round + 1) * runs;
+    let first = seed() % (u64::MAX / runs) * runs;
+    let seeds = first..first + runs;
 
     let mut config = Config::new();
     config.failure_persistence = FailurePersistence::None;
     config.stack_size = 1 << 20;
     Runner::new(Priorities::new(seeds), config).run(move || run(thread_rng().next_u64()));
+}
+
+/// Returns `VOUSSOIR_SEED`, or else 0.
+pub(crate) fn seed() -> u64 {
+    env::var("VOUSSOIR_SEED").map_or(0, |seed| seed.parse().expect("a number as seed"))
 }
 
 /// Runs the thread with the highest priority for a short or a long time, and then gives it the
