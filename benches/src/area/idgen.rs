@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ferroid::generator::{AtomicSnowflakeGenerator, LockSnowflakeGenerator};
-use ferroid::time::{MonotonicClock, TWITTER_EPOCH, TimeSource};
+use ferroid::time::{CachedClock, TWITTER_EPOCH, TimeSource};
 use voussoir::idgen::{Base62, ClockStrategy, Layout, ShortCode, Snowflake};
 use voussoir::time::Nanos;
 
@@ -78,9 +78,9 @@ fn std_clock() -> Timed {
     case.floor(Floor::SystemTime).allocations()
 }
 
-/// The default clock of `ferroid` is a number that a background thread updates each millisecond.
+/// The README of `ferroid` uses a cached clock, which a background thread updates each millisecond.
 fn default_clocks() -> Timed {
-    let clock = MonotonicClock::<1>::with_epoch(TWITTER_EPOCH);
+    let clock = CachedClock::<1>::with_epoch(TWITTER_EPOCH);
     Timed::new("20-bit sequence, default clocks", ours(), wide_peers(clock))
 }
 
