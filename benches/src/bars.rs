@@ -44,7 +44,7 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("breaker", "open, against failsafe",       Times(0.5)),
     ("breaker", "bulkhead, acquire and release", Times(0.75)),
     ("breaker", "bulkhead, acquire and release, 2 threads", Times(1.0)),
-    // The peer of these rows has no keys.
+    // The peer of these rows has fixed shares, and never forgets a key.
     ("breaker", "bulkhead, 1000 keys*",         NoGoal),
     ("tower", "bulkhead, against the same yield", Times(1.1)),
     // These rows show what the yield costs.

@@ -13,6 +13,7 @@ use core::hint::black_box;
 use core::time::Duration;
 use std::sync::Arc;
 
+use dashmap::DashMap;
 use failsafe::failure_policy::{consecutive_failures, success_rate_over_time_window};
 use failsafe::{CircuitBreaker as _, FailurePolicy, backoff};
 use tokio::sync::Semaphore;
@@ -54,13 +55,26 @@ fn bulkhead(name: &str, permits: u32) -> Timed {
     Timed::new(name, ours, vec![semaphore(permits)])
 }
 
-/// Shows what fair shares cost, because the semaphore of `tokio` knows no keys.
+/// The peer has a semaphore for all calls, and a smaller one for each key, so that no key can take
+/// every permit. Unlike ours, its shares are fixed, and it never forgets a key.
 fn keyed_bulkhead() -> Timed {
+    const KEYS: usize = 1000;
+
     let ours = Bulkhead::builder(16).build();
     let ours = Contestant::each("voussoir", move |index| {
-        black_box(ours.for_key(&(index % 1000)).try_acquire()).is_ok()
+        black_box(ours.for_key(&(index % KEYS)).try_acquire()).is_ok()
     });
-    Timed::new("bulkhead, 1000 keys", ours, vec![semaphore(16)])
+
+    let shared = Arc::new(Semaphore::new(16));
+    let by_key = DashMap::with_hasher(ahash::RandomState::new());
+    let peer = Contestant::each("tokio, a semaphore per key", move |index| {
+        let new_semaphore = || Arc::new(Semaphore::new(12));
+        let own = Arc::clone(by_key.entry(index % KEYS).or_insert_with(new_semaphore).value());
+        let permits = [own, Arc::clone(&shared)].map(Semaphore::try_acquire_owned);
+        black_box(permits).iter().all(Result::is_ok)
+    });
+
+    Timed::new("bulkhead, 1000 keys", ours, vec![peer])
 }
 
 fn semaphore(permits: u32) -> Contestant {

@@ -49,6 +49,13 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         keyed::<_, ahash::RandomState>("String, same hasher", &by_string, Rule::Plenty),
     ]);
 
+    // Without popular keys, each bucket has time to refill.
+    let occasional = Requests::uniform(numbers(inputs.large));
+    cases.extend([
+        keyed::<_, RandomState>("refilled u64, defaults", &occasional, Rule::Refilled),
+        keyed::<_, ahash::RandomState>("refilled u64, same hasher", &occasional, Rule::Refilled),
+    ]);
+
     let address = |number: &u64| IpAddr::from(Ipv6Addr::from_bits((*number).into()));
     cases.push(memory("u64", by_number.keys()));
     cases.push(memory("IpAddr", &by_number.keys().iter().map(address).collect()));
@@ -62,21 +69,29 @@ enum Rule {
     /// A burst of 2^32 − 1 requests, then one per second: no key becomes idle, so no limiter may drop its
     /// state.
     Plenty,
+    /// The same burst, but a token returns within a microsecond. A bucket is full again by its next
+    /// request, like that of a client far below its limit. We evict such keys as we go, while
+    /// governor keeps them until its user cleans up, which is not measured.
+    Refilled,
     /// One request per hour, which has been made.
     UsedUp,
 }
 
 impl Rule {
     fn verb(self) -> &'static str {
-        if self == Self::Plenty { "allow" } else { "deny" }
+        if self == Self::UsedUp { "deny" } else { "allow" }
     }
 
     fn period(self) -> Duration {
-        if self == Self::Plenty { Duration::from_secs(1) } else { Duration::from_secs(3600) }
+        match self {
+            Self::Plenty => Duration::from_secs(1),
+            Self::Refilled => Duration::from_micros(1),
+            Self::UsedUp => Duration::from_secs(3600),
+        }
     }
 
     fn burst(self) -> NonZeroU32 {
-        if self == Self::Plenty { NonZeroU32::MAX } else { NonZeroU32::MIN }
+        if self == Self::UsedUp { NonZeroU32::MIN } else { NonZeroU32::MAX }
     }
 
     fn ours(self) -> TokenBucket {
@@ -90,7 +105,7 @@ impl Rule {
 
     fn timed(self, name: String, ours: Contestant, peers: Vec<Contestant>) -> Timed {
         let case = Timed::new(name, ours, peers);
-        if self == Self::Plenty { case } else { case.denied() }
+        if self == Self::UsedUp { case.denied() } else { case }
     }
 
     /// Uses up the limit if it is one request, and creates a contestant.
@@ -252,8 +267,8 @@ fn algorithms() -> Vec<Case> {
     .into()
 }
 
-/// One limit for each key. Every key exists already. governor has two stores: `DashMap`, its default, and a
-/// `HashMap` in a mutex. `S` is their hasher.
+/// One limit for each key. Every key has made a request before. governor has two stores: `DashMap`,
+/// its default, and a `HashMap` in a mutex. `S` is their hasher.
 fn keyed<K, S>(kind: &str, requests: &Requests<K>, rule: Rule) -> Case
 where
     K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static,
