@@ -251,8 +251,8 @@ impl<E: Entry> Store<E> {
         }
     }
 
-    /// Handles a server whose disk is empty, or was restored from a backup. The server never answers
-    /// under that id again.
+    /// Handles a server whose disk is empty, or was restored from a backup. The server never
+    /// answers under that id again.
     pub(crate) fn replace_disk(&mut self, id: &str, disk: BTreeMap<Key, Row<E>>) {
         if self.makes(Mistake::AnswersAfterLosingData) {
             self.server(id).disk = disk;
