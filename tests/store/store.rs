@@ -125,7 +125,7 @@ impl<E: Entry> Store<E> {
         ReplicaPlan::between(current, next).unwrap()
     }
 
-    /// Reads a key. `reorder` stands for the network, and decides which replies arrive first.
+    /// Reads a key. `reorder` simulates the network, and decides which replies arrive first.
     pub(crate) fn read(
         &self,
         rings: &Rings,

@@ -223,7 +223,7 @@ impl<'a> History<'a> {
     }
 
     /// Destroys a disk, unless an earlier loss is not repaired yet. A write may have only two
-    /// copies, so no store could survive two losses at once.
+    /// copies, so no store could survive two overlapping losses.
     fn lose_disk(&mut self, id: &str) {
         let Some(switch) = &self.switch else { return };
         if !self.store.has_lost_node_in(&switch.old) && !self.store.has_lost_node_in(&switch.new) {

@@ -10,7 +10,7 @@ use crate::store::Key;
 pub(super) const PROCESSES: usize = 3;
 pub(super) const REPLICAS: usize = 2;
 
-/// Stands for the time before step 1, in which a process uses only the old ring.
+/// The time before step 1, in which a process uses only the old ring.
 const NO_STEP: u8 = 0;
 
 /// Whether nodes compare the versions of entries.

@@ -189,7 +189,7 @@ pub enum HlcError {
     },
     /// The wall clock was set back, and is now more than `max_drift` behind the last timestamp, so
     /// other nodes would reject the next timestamp. The error ends when the wall clock has caught
-    /// up. A new `Hlc` would work at once, but until then, its writes can lose to earlier writes.
+    /// up. A new `Hlc` would work immediately, but its writes could lose to earlier writes.
     #[error("wall clock is {} behind the last timestamp: retry later", duration::text(*by))]
     ClockBehind {
         /// The difference between the wall clock and the last timestamp.
