@@ -107,6 +107,30 @@ async fn new_connections_are_served_during_the_shutdown_delay() {
 }
 
 #[tokio::test]
+async fn stopping_waits_for_a_request_that_is_still_on_its_way() {
+    for address_of in [Gateway::address, Gateway::console_address] {
+        let server = Upstream::named("a").await;
+        let gateway = gateway("", &[server.address]).await;
+        let address = address_of(&gateway);
+
+        // Connections are accepted in order, so the response proves that `early` is accepted too.
+        let mut early = TcpStream::connect(address).await.unwrap();
+        let check = console_request("GET", "/healthz").body(full("")).unwrap();
+        read(send_from(CLIENT, address, check).await).await;
+
+        let stopping = tokio::spawn(gateway.stop());
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        assert!(!stopping.is_finished(), "the process would have ended");
+
+        let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+        early.write_all(request).await.unwrap();
+        let mut response = String::new();
+        early.read_to_string(&mut response).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
+    }
+}
+
+#[tokio::test]
 async fn stopping_cancels_requests_that_do_not_end_in_time() {
     let server = Upstream::start(|_| async { std::future::pending().await }).await;
     let gateway = gateway("[timeouts]\nshutdown = \"200ms\"\n", &[server.address]).await;
