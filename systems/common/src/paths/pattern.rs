@@ -23,7 +23,7 @@ use super::segments::{is_dots, is_same, split};
 /// | `/*` | every path | |
 ///
 /// `{name}` matches one segment, which the key of a rule can use. `*` matches any
-/// number of segments at the end.
+/// number of segments at the end. To match a literal `*` or `{`, write `%2A` or `%7B`.
 ///
 /// ```
 /// use common::paths::PathPattern;
@@ -32,7 +32,7 @@ use super::segments::{is_dots, is_same, split};
 /// assert!(posts.matches("/users/7/posts/"));
 ///
 /// let error = "/users/{id".parse::<PathPattern>().unwrap_err();
-/// assert_eq!(error.to_string(), "invalid path `/users/{id` at column 8: expected {name} as a whole segment, or %7B");
+/// assert_eq!(error.to_string(), "invalid path `/users/{id` at column 8: expected {name} as a whole segment");
 /// # Ok::<(), voussoir::ConfigError>(())
 /// ```
 ///
@@ -242,15 +242,18 @@ impl fmt::Display for PathPattern {
     }
 }
 
-// The expected text for each kind of mistake.
-const NOT_A_ROOT: &str = "a path such as /users/{id}";
-const EMPTY: &str = "no slash at the end and no double slash";
+// The expected text for each kind of mistake. Patterns also select the paths that need credentials,
+// so these messages must not lead to a pattern that matches less than its author meant, such as
+// `/admin` for `/admin/`, or `/admin%2A` for `/admin*`.
+const NOT_A_ROOT: &str = "a path such as /users/{id} or /admin/*";
+const EMPTY: &str = "no double slash";
+const LAST_SLASH: &str = "/* at the end to include all paths below, or no slash to leave them out";
 const DOTS: &str = "a path without . and .. segments";
-const STAR: &str = "* as the whole last segment, or %2A";
-const BRACE: &str = "{name} as a whole segment, or %7B";
+const STAR: &str = "* as the whole last segment, or {name} for a segment in the middle";
+const BRACE: &str = "{name} as a whole segment";
 const NAME: &str = "letters, digits, and _ between the braces";
 const REPEATED: &str = "each name once";
-const QUERY: &str = "a path without ? and #, or %3F and %23";
+const QUERY: &str = "a path without ? and #";
 
 impl FromStr for PathPattern {
     type Err = ConfigError;
@@ -276,6 +279,9 @@ impl FromStr for PathPattern {
             if is_open {
                 // The star was not the last segment.
                 return Err(error(start - 2, STAR));
+            }
+            if start == text.len() {
+                return Err(error(start, LAST_SLASH));
             }
             if part == "*" {
                 is_open = true;

@@ -45,9 +45,9 @@ fn errors_name_the_column_and_what_is_expected() {
     for (text, column, message) in [
         ("", 1, "a path such"),
         ("login", 1, "a path such"),
-        ("//", 2, "no slash"),
-        ("/login/", 8, "no slash"),
-        ("/a//b", 4, "no slash"),
+        ("//", 2, "no double slash"),
+        ("/login/", 8, "/* at the end"),
+        ("/a//b", 4, "no double slash"),
         ("/a/../b", 4, "a path without ."),
         ("/%2e", 2, "a path without ."),
         ("/*/a", 2, "* as"),
