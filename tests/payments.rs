@@ -46,7 +46,7 @@ fn start(redis: &str) -> (Process, String, impl Iterator<Item = String> + use<>)
 /// Pays as many cents as the key says. After a failure, tries the other process.
 async fn pay(client: &reqwest::Client, urls: &[String; 2], first: usize, key: usize) -> String {
     for url in urls.iter().cycle().skip(first).take(100) {
-        let request = client.post(url).header("x-api-key", "secret").header("idempotency-key", key);
+        let request = client.post(url).bearer_auth("secret").header("idempotency-key", key);
         if let Ok(response) = request.body(key.to_string()).send().await
             && response.status() == 200
             && let Ok(text) = response.text().await
@@ -126,7 +126,7 @@ async fn the_handler_recognizes_a_key_and_its_amount_after_the_layer_has_forgott
     let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
 
     for (cents, status) in [("500", 200), ("900", 422), ("500", 200)] {
-        let request = client.post(&url).header("x-api-key", "secret").header("idempotency-key", 1);
+        let request = client.post(&url).bearer_auth("secret").header("idempotency-key", 1);
         assert_eq!(request.body(cents).send().await.unwrap().status(), status);
 
         let responses: Vec<String> = database.keys("idempotency:*").unwrap();
@@ -135,6 +135,26 @@ async fn the_handler_recognizes_a_key_and_its_amount_after_the_layer_has_forgott
 
     let payments: Vec<u32> = database.lrange("payments:ada", 0, -1).unwrap();
     assert_eq!(payments, [500]);
+}
+
+#[tokio::test]
+async fn a_stranger_is_refused_before_the_idempotency_layer() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some((_server, redis)) = start_redis(directory.path()) else { return };
+    let (_process, url, _output) = start(&redis);
+    let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
+
+    // The stranger repeats the owner's request, whose response is stored by then.
+    for (token, status) in [("secret", 200), ("guess", 401)] {
+        let request = client.post(&url).bearer_auth(token).header("idempotency-key", 1);
+        assert_eq!(request.body("500").send().await.unwrap().status(), status);
+    }
+
+    // A `GET` skips the key function. Status 405 means that the request has passed all layers.
+    for (token, status) in [("secret", 405), ("guess", 401)] {
+        let request = client.get(&url).bearer_auth(token);
+        assert_eq!(request.send().await.unwrap().status(), status);
+    }
 }
 
 #[test]

@@ -1,4 +1,6 @@
 //! The service with voussoir.
+//!
+//! This benchmark accepts any API key. A real service must authenticate in front of the rate limit.
 
 use std::time::Duration;
 
