@@ -62,7 +62,7 @@ pub(crate) struct HealthState {
 }
 
 impl HealthState {
-    /// A backend gets calls until its checks fail.
+    /// The state of a new backend, which counts as healthy until it fails its checks.
     pub(crate) const NEW: Self = Self { current: Health::Healthy, streak: 0 };
 
     /// Counts a check, and returns the new health if it has changed.

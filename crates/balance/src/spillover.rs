@@ -9,16 +9,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use voussoir_core::Nanos;
 
-/// A failure raises the level by this, times the square of the score that its backend had before.
-/// So rare errors hardly matter, and the five failures that eject a backend reach the highest
-/// level.
+/// A local failure raises the spillover level (0 to 1) by this factor times the square of the
+/// backend's previous outlier score. Rare errors thus hardly matter, while the five failures in a
+/// row that eject a backend by default raise the level to 1.
 const STEP: f64 = 0.04;
 
-/// The level needs this time to fall from 1 to 0. It must be longer than the time in which an
-/// overload becomes visible.
+/// The time that the spillover level takes to fall from 1 to 0, which brings the calls back to the
+/// local zone. It must be longer than an overload takes to show up as failures.
 const FADE_TIME: Duration = Duration::from_secs(60);
 
-/// It also needs this many calls, so that a quiet service does not forget between two of them.
+/// The minimum number of calls over which the spillover level falls from 1 to 0. If only time
+/// counted, a service with little traffic would forget the failures between two calls.
 const FADE_CALLS: u32 = 300;
 
 #[derive(Default)]
@@ -37,7 +38,8 @@ struct State {
 }
 
 impl ZoneSpillover {
-    /// Counts the failure of a local backend, whose score it has raised to `score`.
+    /// Counts a failed call to a local backend. `score` is the backend's outlier score after that
+    /// failure.
     pub(crate) fn count_failure(&self, score: f64, now: Nanos) {
         let earlier_score = score - 1.0;
         if earlier_score <= 0.0 {
@@ -57,7 +59,9 @@ impl ZoneSpillover {
         }
 
         let mut state = self.state.lock();
-        // The time that one pick cannot use is left for the next ones, which may come in a burst.
+        // Lower the level for the time that has passed, but by at most `1 / FADE_CALLS` per pick.
+        // Any excess time carries over to later picks, so that the level also falls if the calls
+        // come in bursts.
         let passed = now.saturating_duration_since(state.faded_until).min(FADE_TIME / FADE_CALLS);
         state.level = (state.level - passed.div_duration_f64(FADE_TIME)).max(0.0);
         state.faded_until = state.faded_until.saturating_add(passed).min(now);
