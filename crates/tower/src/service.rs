@@ -12,7 +12,8 @@ pub struct Layered<L, S> {
 }
 
 impl<L, S: Clone> Layered<L, S> {
-    /// Takes the instance that `poll_ready` has prepared, and leaves a clone.
+    /// Takes the inner service that `poll_ready` has made ready, and leaves a clone in its place.
+    /// The caller needs the original, because a clone may not be ready.
     pub(crate) fn take_ready(&mut self) -> S {
         let clone = self.inner.clone();
         mem::replace(&mut self.inner, clone)

@@ -99,7 +99,8 @@ pub(super) fn timeout_of(request: &dyn Any) -> Option<Duration> {
         return None;
     }
 
-    // The extension has a private type, so only a request of reqwest can read it.
+    // reqwest stores the timeout in an extension whose type is private. To read it, copy the
+    // extensions into a dummy request, and convert that into a `reqwest::Request`.
     let mut reader = Request::get("http://localhost/").body("").ok()?;
     reader.extensions_mut().clone_from(extensions);
     reqwest::Request::try_from(reader).ok()?.timeout().copied()

@@ -41,15 +41,16 @@ use http::{Request, Response};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NoEffect;
 
-/// Marks a request whose idempotency key was granted.
+/// Marks a request that holds an idempotency key, so that a layer that rejects this request adds
+/// `NoEffect` to its response.
 ///
-/// A `Refusal` alone is no proof: after its effect, a handler may call another service and return
-/// that one's refusal.
+/// A `Refusal` in the response would not prove that the handler did not run. The handler may have
+/// done its work, called another service, and returned that service's refusal.
 #[derive(Clone, Copy)]
 pub(crate) struct KeyGranted;
 
-/// Adds [`NoEffect`] to the response of a layer that has not passed `request` on, if the request
-/// holds a key.
+/// Marks the response to a request that a layer has rejected with [`NoEffect`], if the request
+/// holds an idempotency key. The key is then freed for a retry.
 pub(crate) fn rejected<A, B>(request: &Request<A>, mut response: Response<B>) -> Response<B> {
     if request.extensions().get::<KeyGranted>().is_some() {
         response.extensions_mut().insert(NoEffect);

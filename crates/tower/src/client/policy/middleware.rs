@@ -25,12 +25,14 @@ impl Middleware for PolicyLayer {
         next: Next<'_>,
     ) -> Result<Response, Error> {
         let Ok(uri) = request.url().as_str().parse() else {
-            // reqwest cannot send this request either, and has the better error.
+            // reqwest cannot send a request with this URL either. Pass the request on, so that the
+            // caller gets reqwest's own error.
             return next.run(request, extensions).await;
         };
 
-        // A body in memory stays in the request. As a stream, later middleware could not sign it,
-        // and reqwest could not send it again after status 307.
+        // Take the body out to record it only if it is a stream. Recording would turn an in-memory
+        // body into a stream, which later middleware cannot sign, and which reqwest cannot send
+        // again after status 307.
         let stream = request.body_mut().take_if(|body| body.as_bytes().is_none());
         let is_stream = stream.is_some();
 
@@ -53,7 +55,7 @@ impl Middleware for PolicyLayer {
     }
 }
 
-/// The rest of the middleware, and what all attempts of a request pass to it.
+/// The middleware that comes after this layer, and the parts of a request that all attempts share.
 struct Chain<'a> {
     /// The request without its headers, and without a body that is a stream.
     template: Request,
@@ -78,17 +80,18 @@ impl Chain<'_> {
 
         let mut extensions = self.extensions.lock().clone();
         let result = self.next.clone().run(request, &mut extensions).await;
-        // Dropped after the lock, because destructors are user code.
+        // Keep the old extensions until the lock is released, because their destructors are user
+        // code.
         let _earlier = mem::replace(*self.extensions.lock(), extensions);
 
         result.map(into_http).map_err(ChainError)
     }
 }
 
-/// The error of the rest of the middleware.
+/// An error from later middleware, or from reqwest itself.
 struct ChainError(Error);
 
-/// A classifier gets the errors of reqwest as they are, as with a `ReqwestService`.
+/// Unwraps reqwest's errors, so that a classifier sees the same type as with a `ReqwestService`.
 impl From<ChainError> for BoxError {
     fn from(ChainError(error): ChainError) -> Self {
         match error {

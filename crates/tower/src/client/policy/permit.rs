@@ -1,9 +1,10 @@
 //! Passes the outcome of a response body to the circuit breaker, even if nobody reads the body.
 //!
-//! A body only notices that it has become long when it is polled. If callers hold their responses
-//! unread, or backpressure stops them, a breaker would see nothing but the failures of other
-//! requests. So a task reports the success in time. A task for each response would be expensive,
-//! and is only needed while the breaker misses successes.
+//! A body that is still running after `LONG_BODY` counts as a success, but can only report that
+//! when it is polled. If callers do not read their responses, for example because of backpressure,
+//! the breaker would see nothing but the failures of other requests. So a background task reports
+//! the success instead. A task for every response would be expensive, so we only spawn one while
+//! the breaker needs a success to close or to stay closed.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -48,7 +49,8 @@ struct BodyPermit {
 }
 
 impl Recipient for BodyPermit {
-    // If each body that stalls counted as a success first, the breaker would never miss a success.
+    // Once a body has stalled, further bodies must deliver data to count as a success. Otherwise,
+    // each would count as a success before it times out, and the breaker would never open.
     fn trusts_silent_body(&self) -> bool {
         !(self.can_stall && self.permit.has_stalled())
     }
@@ -58,10 +60,11 @@ impl Recipient for BodyPermit {
     }
 }
 
-/// A permit to which both the body and a task report.
+/// A circuit breaker's permit, shared by the response body and by the background task that reports
+/// a success if nobody reads the body.
 struct Shared {
-    /// `None` while one of them reports. A report can call the observer of the breaker, so it must
-    /// not hold the lock.
+    /// `None` while the body or the task is reporting. A report can call the breaker's observer, so
+    /// the permit is taken out and used without the lock.
     permit: Option<BodyPermit>,
     /// The outcomes that the holder of the permit has yet to report.
     queue: VecDeque<Outcome>,

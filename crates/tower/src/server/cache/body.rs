@@ -16,8 +16,8 @@ use voussoir_core::internal::timeout;
 
 use super::store::{Budget, Insertion};
 
-/// The largest frame of a stored body. A server may copy a frame and keep it for as long as its
-/// client reads nothing.
+/// A stored body is sent in frames of at most this size. That limits the memory for a slow client,
+/// because the HTTP server may copy a frame, and keep the copy until the client has read it.
 const FRAME_BYTES: usize = 64 << 10;
 
 pin_project! {
@@ -34,12 +34,12 @@ pin_project! {
     }
 }
 
-/// What follows the data that was read ahead.
+/// The remainder of a body whose beginning the layer has read ahead of its client.
 struct Rest<B: Body> {
     /// The error or the trailers that have ended the reading.
     last: Option<Result<Frame<Bytes>, B::Error>>,
     has_ended: bool,
-    /// Accounts for the data that was read ahead, until the client has it.
+    /// Counts the data that was read ahead toward the memory limit, until the client has read it.
     budget: Option<Budget>,
     body: Pin<Box<CachedBody<B>>>,
 }
@@ -121,7 +121,8 @@ impl<B: Body<Data = Bytes>> CachedBody<B> {
                 if !budget.reserve(data.len() as u64) {
                     break;
                 }
-                // A body that is always ready must not keep the timer from firing.
+                // Yield to tokio now and then, so that the timeout can fire even if the body is
+                // always ready.
                 consume_budget().await;
             }
         };
@@ -133,8 +134,8 @@ impl<B: Body<Data = Bytes>> CachedBody<B> {
 }
 
 impl PartialCopy {
-    /// Servers do not poll a body again after its last byte, so the response is stored as soon as
-    /// it is known to be complete.
+    /// Adds `data` to the copy, and stores the response as soon as it is known to be complete. We
+    /// cannot wait for the end of the stream, because servers stop polling after the last byte.
     fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> BodyCopy {
         let length = (self.data.len() + data.len()) as u64;
         if !self.insertion.budget.reserve(length.max(self.content_length.unwrap_or(0))) {
@@ -166,7 +167,8 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
         }
 
         if let Some(rest) = this.rest {
-            // Even an empty `Bytes` can keep its buffer alive.
+            // Free the read-ahead buffer before giving its budget back. `data` is empty by now, but
+            // even an empty `Bytes` can keep its buffer alive.
             *this.data = Bytes::new();
             rest.budget = None;
             return match rest.last.take() {
@@ -181,7 +183,7 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
         *this.copy = match (mem::take(this.copy), &frame) {
             (BodyCopy::Growing(copy), None) => copy.append(&[], true),
             (BodyCopy::Growing(copy), Some(frame)) => {
-                // An error or trailers end the copy.
+                // Discard the copy if this frame is an error or trailers, which we cannot cache.
                 let data = frame.as_ref().ok().and_then(Frame::data_ref);
                 data.map_or(BodyCopy::None, |data| copy.append(data, inner.is_end_stream()))
             }

@@ -16,8 +16,8 @@ use voussoir_core::{Backoff, Nanos};
 
 use super::store::Key;
 
-/// The time between two fetches that hang doubles up to this one, which limits how late a recovery
-/// is noticed.
+/// While the fetches for a response hang, further fetches start at intervals that double up to this
+/// limit. The limit bounds how long the cache takes to notice that the service has recovered.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
 /// The flights of all keys that have requests in progress.
@@ -27,16 +27,17 @@ pub(super) struct Flights {
     members: AtomicU64,
 }
 
-/// The requests for one response.
+/// The concurrent requests for one missing response. Some fetch it, and the others wait.
 struct Flight {
     /// The requests that call the service, with the time at which they began.
     fetches: BTreeMap<u64, Nanos>,
-    /// The last waiter is the next to fetch. After an outage, the one that has waited longest would
-    /// be canceled by its timeout before the service answers, and so would each of its successors.
+    /// The waiting requests. The last one, which has the most time left, is the next to fetch. If
+    /// the oldest went first after an outage, it would time out before the service answers, and so
+    /// would each of its successors.
     waiters: BTreeMap<Rank, Arc<Notify>>,
-    /// The time since which no fetch has stored a response.
+    /// When the flight began to wait for the service. Each completed fetch resets this time.
     since: Nanos,
-    /// The number of fetches since then.
+    /// The number of fetches that have started in the current wait.
     attempts: u32,
     /// The number of waiters that may fetch immediately, because another fetch has failed.
     spare_turns: usize,
@@ -46,7 +47,8 @@ struct Flight {
 /// Orders waiters by their deadline, and then by their arrival.
 type Rank = (Nanos, u64);
 
-/// What a request needs from its flight.
+/// The facts about a request that decide whether it waits for another request's fetch, or calls the
+/// service itself.
 #[derive(Clone, Copy)]
 pub(super) struct Terms {
     pub(super) soft_timeout: Duration,
@@ -59,22 +61,23 @@ pub(super) struct Terms {
 pub(super) enum NextStep {
     /// The request calls the service now.
     Fetch,
-    /// The request is no longer a member, because the service has answered another one.
+    /// The wait is over, because the service has answered another request. This request should look
+    /// in the store again.
     Completed,
     Wait {
-        /// The time at which it gets its turn, unless it is woken before.
+        /// When the request may call the service itself, or `None` if it is not next in line.
         until: Option<Nanos>,
     },
 }
 
-/// The place of a request in a flight: first among the waiters, and perhaps later among the
-/// fetches.
+/// A request's place in a flight (the group of requests for the same missing response). A member
+/// starts as a waiter, and may later get its turn to call the service.
 pub(super) struct Member {
     flights: Arc<Flights>,
     key: Key,
     rank: Rank,
     wake: Arc<Notify>,
-    /// The time since which the flight had been waiting when the request joined it.
+    /// When the flight began to wait for the service, which can be before this request joined.
     pub(super) since: Nanos,
 }
 
@@ -91,8 +94,8 @@ impl Flights {
         Member { flights: Arc::clone(self), key, rank, wake, since: flight.since }
     }
 
-    /// Sends all waiters back to the store, because the service has answered a request from the
-    /// time `sent`.
+    /// Wakes all waiters for `key` so that they look in the store again, because the service has
+    /// answered the fetch that began at `sent`.
     pub(super) fn complete(&self, key: &Key, sent: Nanos) {
         self.change(key, |flight| flight.complete(sent));
     }
@@ -118,12 +121,13 @@ impl Member {
             .unwrap_or(NextStep::Completed)
     }
 
-    /// Returns whether a fetch has failed since the last response was stored.
+    /// Returns whether a fetch in this flight has failed in a way that allows stale responses, and
+    /// none has completed since.
     pub(super) fn is_outage(&self) -> bool {
         self.flights.change(&self.key, |flight| flight.is_outage).unwrap_or(false)
     }
 
-    /// Waits until the turn may have changed.
+    /// Waits until the flight has changed, so that the request should call `turn` again.
     pub(super) async fn woken(&self) {
         self.wake.notified().await;
     }
@@ -133,7 +137,8 @@ impl Member {
         self.as_leader(|flight| !flight.waiters.is_empty()).unwrap_or(false)
     }
 
-    /// Ends the fetch with an answer of the service, whether or not that was stored.
+    /// Ends this request's fetch and wakes the waiters, because the service has responded. The
+    /// response may or may not have been stored.
     pub(super) fn complete(&self, sent: Nanos) {
         self.as_leader(|flight| flight.complete(sent));
     }
@@ -194,14 +199,16 @@ impl Flight {
         NextStep::Fetch
     }
 
-    /// Returns the time at which the next waiter stops relying on the running fetches.
+    /// Returns when the next waiter may start its own fetch instead of waiting for the running
+    /// ones.
     fn next_fetch(&self, now: Nanos, terms: Terms) -> Nanos {
         let Some(&newest) = self.fetches.values().max() else { return now };
         if self.spare_turns > 0 || Some(newest) <= terms.too_old {
             return now;
         }
 
-        // Without jitter, because all waiters must compute the same time.
+        // The backoff has no jitter, because this time is computed again whenever the next waiter
+        // wakes up, and must come out the same.
         let gaps =
             Backoff::exponential(terms.soft_timeout).cap(LONGEST_GAP.max(terms.soft_timeout));
         newest.saturating_add(gaps.delay(self.attempts))
@@ -213,7 +220,8 @@ impl Flight {
             waiter.notify_one();
         }
 
-        // A fetch that began earlier has nothing newer to offer, and may hang.
+        // Let future requests wait only for the fetches that began after the completed one. An
+        // older fetch has nothing newer to offer, and may be hanging.
         old.fetches.retain(|_, began| *began > sent);
         self.since = old.fetches.values().copied().min().unwrap_or(sent);
         self.attempts = u32::from(!old.fetches.is_empty());
@@ -221,9 +229,9 @@ impl Flight {
     }
 
     fn fail(&mut self, id: u64, is_outage: bool) {
-        // Two waiters replace each failure, so that they do not fail one after the other. But a
-        // fetch that is refused while an earlier one is still being served is no reason to give up
-        // on that one.
+        // Let two waiters fetch for each failed fetch, so that in an outage, the waiters do not
+        // have to fail one at a time. But if an earlier fetch is still running, keep waiting for
+        // it: the service may have refused this fetch while it still serves the earlier one.
         let began = self.fetches.remove(&id);
         if self.fetches.values().all(|&other| Some(other) >= began) {
             self.spare_turns = (self.spare_turns + 2).min(self.waiters.len());

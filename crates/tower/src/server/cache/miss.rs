@@ -19,16 +19,16 @@ use super::rules::directive;
 use super::store::Lookup;
 use super::{CacheLayer, ResponseResult, from_cache};
 
-/// The range of the default soft timeout. It ends below the common timeout of 5 s, which the layer
-/// may not know of.
+/// The bounds of the default soft timeout, after which a fetch counts as hanging. The upper bound
+/// is below 5 s, because a timeout of 5 s is common, and the layer cannot always see it.
 const SHORTEST_PATIENCE: Duration = Duration::from_secs(1);
 const LONGEST_PATIENCE: Duration = Duration::from_secs(4);
 
 /// The shortest default of [`CacheLayer::max_wait`] for a request without a deadline.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The default wait ends this long after the deadline, so that a request that times out never
-/// reaches the service.
+/// By default, a request waits for another request's response until this long after its own
+/// deadline. Its timeout thus cancels it first, and it does not add to the load on the service.
 const AFTER_DEADLINE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -44,14 +44,14 @@ pub(super) struct Miss {
     /// How long the service took for the last response, or zero.
     pub(super) latency: Duration,
     arrived: Nanos,
-    /// The time since which this request or its flight has been waiting for the service.
+    /// When this request arrived, or when earlier requests began to wait for the same response.
     waiting_since: Nanos,
 }
 
-/// The end of a wait.
+/// What a request does once it has finished waiting for other requests' fetches.
 enum Waited {
     Response(Response<Bytes>),
-    /// The request calls the service. With a member, others may wait for it.
+    /// The request calls the service. If it has a `Member`, other requests can wait for the result.
     Fetch(Option<Member>),
 }
 
@@ -61,7 +61,8 @@ impl Miss {
         let time_left = request.extensions().get().map(Deadline::remaining);
         let latency = lookup.forecast().map_or(Duration::ZERO, |forecast| forecast.latency);
 
-        // The other half of the time is for a second fetch.
+        // Limit the soft timeout to half of the request's remaining time, which leaves the other
+        // half for a second fetch if the first one hangs.
         let usual = latency.saturating_mul(2).clamp(SHORTEST_PATIENCE, LONGEST_PATIENCE);
         let longest = time_left.map_or(Duration::MAX, |time| time / 2);
         let soft_timeout = layer.soft_timeout.unwrap_or(usual).min(longest);
@@ -118,8 +119,8 @@ impl Miss {
 
     /// Fetches a new response in the background, unless another request does that.
     ///
-    /// A `HEAD` fetches nothing. It must not become a `GET`, because a router may have chosen
-    /// `service` for its method.
+    /// A `HEAD` request starts no refresh, because its response has no body to store. We cannot
+    /// turn it into a `GET` either, because a router may have chosen `service` by the method.
     pub(super) fn refresh<S, A, B>(self, service: S, request: Request<A>)
     where
         S: Service<Request<A>, Response = Response<B>, Future: Send, Error: Send> + Send + 'static,
@@ -141,7 +142,8 @@ impl Miss {
         end.saturating_duration_since(self.layer.clock.now())
     }
 
-    /// Waits for the responses to other requests, for as long as these are likely to be shared.
+    /// Waits for another request to fetch the response, as long as that response is expected to be
+    /// cacheable.
     async fn wait(&mut self) -> Waited {
         loop {
             let lifetime = self.lookup.forecast().map_or(Duration::ZERO, |it| it.lifetime);
@@ -153,7 +155,8 @@ impl Miss {
                 return waited;
             }
 
-            // The response was private, too old, or of another variant.
+            // Another request got a response that we cannot use, because it was private, too old,
+            // or for another `Vary` variant. Look the URL up again to see whether to keep waiting.
             self.lookup.renew(&self.client);
             if let Some(response) = self.fresh_response() {
                 return Waited::Response(response);
@@ -161,14 +164,16 @@ impl Miss {
         }
     }
 
-    /// Returns `None` if the service has answered another request with a response that this one
-    /// cannot use.
+    /// Joins the other requests for the same response, and waits for a response or for this
+    /// request's turn to call the service. Returns `None` if the service has answered another
+    /// request with a response that this one cannot use.
     async fn wait_in_flight(&mut self, lifetime: Duration) -> Option<Waited> {
         let member = self.join();
         let terms = self.terms(self.arrived.as_duration().checked_sub(lifetime));
         let end = self.end_of_wait();
 
-        // A request that arrives during a hang does not have to notice it again.
+        // Count the soft timeout from when the first request began to wait. If the service already
+        // hangs, a new request can then get a stale response without waiting all over again.
         self.waiting_since = self.arrived.min(member.since);
         let overdue = self.waiting_since.saturating_add(self.soft_timeout);
         let mut has_looked = false;
@@ -178,8 +183,9 @@ impl Miss {
                 return Some(Waited::Response(response));
             }
 
-            // Only a request that has just arrived starts a fetch although it may have a stale
-            // response.
+            // During an outage, serve a stale response, but not on the first pass through this
+            // loop. A new request first checks whether it is its turn to fetch, so that some
+            // requests still reach the service and notice when it recovers.
             let now = self.layer.clock.now();
             let is_outage = overdue <= now || member.is_outage();
             if is_outage
@@ -209,8 +215,8 @@ impl Miss {
         }
     }
 
-    /// Returns a member if no other request is fetching a successor of the stored response. Never
-    /// waits.
+    /// Tries to become the request that refreshes the stored response, without waiting. Fails if
+    /// another request is already refreshing it, unless that fetch seems to hang.
     fn try_to_lead(&self) -> Option<Member> {
         if self.lookup.found.is_none() || !self.can_store() {
             return None;

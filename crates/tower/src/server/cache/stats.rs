@@ -29,7 +29,8 @@ pub struct CacheLayerStats {
     pub bypassed: u64,
     /// Calls that the layer made to the service for misses and refreshes.
     pub fetches: u64,
-    /// Fetches that ended with an error, or with status 429 or 5xx. Canceled fetches do not count.
+    /// Fetches that ended with an error, status 429, or a 5xx status other than 501. Canceled
+    /// fetches do not count.
     pub failed_fetches: u64,
     /// The number of bytes of the cache's capacity that are currently in use.
     pub bytes: u64,

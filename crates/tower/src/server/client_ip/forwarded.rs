@@ -47,7 +47,8 @@ fn rsplit_outside_quotes(text: &[u8], separator: u8) -> impl Iterator<Item = &[u
     let mut before = text;
     let mut is_quoted = false;
 
-    // `rsplit` asks about each byte once, from the right.
+    // `rsplit` calls the closure once for each byte, from right to left, so `before` can track the
+    // text to the left of the current byte.
     text.rsplit(move |byte| {
         before.split_off_last();
         is_quoted ^= *byte == b'"' && !is_escaped(before);
@@ -66,8 +67,7 @@ fn is_token(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte)
 }
 
-/// Removes the backslashes from the text between two quotes. Returns `None` if it contains a quote
-/// without one.
+/// Unescapes the content of a quoted string. Returns `None` if it contains an unescaped quote.
 fn unescape(quoted: &[u8]) -> Option<Vec<u8>> {
     let mut bytes = quoted.iter();
     let mut plain = Vec::new();

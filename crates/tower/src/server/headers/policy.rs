@@ -1,7 +1,7 @@
 //! The value of `RateLimit-Policy`, which is the same for all requests under a limit.
 //!
-//! Each thread keeps the values that it has built last. If the layer kept them, all threads would
-//! write the reference count of one value, which takes as long as building it again.
+//! Each thread caches the values that it has built most recently. With one cache in the layer, all
+//! threads would contend for a value's reference count, which takes as long as building it again.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -11,7 +11,8 @@ use itoa::Buffer as Digits;
 
 use super::join;
 
-/// Bounds the memory and the search, because each customer can have a limit of their own.
+/// The number of header values that each thread caches. Every customer can have a different limit,
+/// so without this bound, the cache and the time to search it would keep growing.
 const MAX_KEPT: usize = 16;
 
 thread_local! {
@@ -19,7 +20,7 @@ thread_local! {
     static KEPT: RefCell<VecDeque<Kept>> = const { RefCell::new(VecDeque::new()) };
 }
 
-/// A value, and all that it depends on.
+/// A cached header value, and the inputs that it was built from.
 struct Kept {
     name: Option<String>,
     limit: u32,
@@ -27,8 +28,8 @@ struct Kept {
     value: HeaderValue,
 }
 
-/// Returns the value for `limit` requests in `window` seconds. Only the latest draft has the
-/// `name` of the plan, which must be escaped.
+/// Returns the `RateLimit-Policy` value for `limit` requests in `window` seconds. `name` is the
+/// plan's name, already escaped, or `None` for the older header styles, which do not show it.
 pub(super) fn header(name: Option<&str>, limit: u32, window: u64) -> Option<HeaderValue> {
     let find_or_keep = |kept: &RefCell<VecDeque<Kept>>| {
         let mut kept = kept.borrow_mut();
@@ -49,7 +50,7 @@ pub(super) fn header(name: Option<&str>, limit: u32, window: u64) -> Option<Head
         Some(value)
     };
 
-    // A thread that is ending has no values.
+    // If the thread is exiting and its cache is already destroyed, build the value without it.
     KEPT.try_with(find_or_keep).unwrap_or_else(|_| build(name, limit, window))
 }
 

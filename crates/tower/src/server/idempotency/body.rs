@@ -1,4 +1,4 @@
-//! A body that the layer can read without taking anything away from its receiver.
+//! A body that the layer can read into memory, and still pass on in full.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -74,7 +74,8 @@ impl<B: Body<Data = Bytes, Error: Into<BoxError>>> Body for BufferedBody<B> {
         let read = self.data.len() as u64;
         let mut hint = match (&self.unread, &self.end) {
             (Some(unread), _) => unread.size_hint(),
-            // With a length, the receiver would take the data before an error for the whole body.
+            // The body ends with an error, so give no exact length. The receiver would stop reading
+            // at that length, miss the error, and treat the truncated data as complete.
             (None, Some(Err(_))) => SizeHint::new(),
             (None, _) => SizeHint::with_exact(0),
         };

@@ -30,12 +30,14 @@ pub(super) async fn of_response<B: Body<Data = Bytes, Error: Into<BoxError>>>(
     limit: usize,
 ) -> Vec<u8> {
     let mut head = format!("{}\n", response.status().as_str()).into_bytes();
-    // A replayed cookie could replace a newer session, and does not belong in a store.
+    // Leave out `Set-Cookie`. A replayed cookie could overwrite a newer session, and session
+    // cookies do not belong in the store.
     for (name, value) in response.headers().iter().filter(|(name, _)| *name != SET_COOKIE) {
         head.extend([name.as_ref(), &b"\n"[..], value.as_bytes(), b"\n"].concat());
     }
 
-    // A stream may never end, and its client expects each part immediately.
+    // Store the response only if its length is known. We cannot buffer a stream, because it may
+    // never end, and its client expects each part immediately.
     if response.body().size_hint().exact().is_some()
         && let Some(body_limit) = limit.checked_sub(head.len() + 1)
         && let Ok(body) = response.body_mut().read(body_limit).await
