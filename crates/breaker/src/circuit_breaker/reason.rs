@@ -1,4 +1,4 @@
-//! The evidence for an opening.
+//! The reasons why a circuit breaker opens.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The options of retries as a configuration file has them.
+//! The retry options as they appear in a configuration file.
 
 use serde::de::{Error, IgnoredAny};
 use serde::{Deserialize, Deserializer};
@@ -14,7 +14,8 @@ pub(super) struct RetryFile {
     max_attempts: u32,
     #[serde(default = "default_budget", with = "share")]
     budget: f64,
-    /// An option of the policy. It is listed here only so that its error can say where it belongs.
+    /// `idempotent` is an option of the policy, not of `retry`. This field exists only to tell a
+    /// user who puts it here where it belongs.
     #[serde(default, rename = "idempotent", deserialize_with = "reject_idempotent")]
     _idempotent: (),
 }
@@ -26,7 +27,8 @@ impl From<RetryFile> for Retry {
 }
 
 fn reject_idempotent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
-    // A binary format such as postcard has no keys, and asks for every field in turn.
+    // A binary format such as postcard has no keys, and asks for every field in turn. Getting here
+    // then does not mean that the user set the option, so read nothing and succeed.
     if !deserializer.is_human_readable() {
         return Ok(());
     }

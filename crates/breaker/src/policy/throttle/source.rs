@@ -35,11 +35,11 @@ impl<L: RateLimit> IntoRateLimit<RateLimiter> for L {
     }
 }
 
-/// The option `rate_limit` or `cost_limit`. Not part of the public API.
+/// The value of the `rate_limit` or `cost_limit` option. Not part of the public API.
 #[derive(Clone)]
 pub enum Source {
-    /// Each policy counts for itself. The plan has the default name, because a file has only its
-    /// limits.
+    /// Each policy builds its own limiter from these limits. The plan always has the default name,
+    /// because a configuration file stores only the limits.
     Limits(Plan),
     /// All policies with this option use the same limiter.
     Limiter(Arc<dyn RateLimit>),
@@ -64,7 +64,8 @@ impl Source {
     }
 }
 
-/// Limiters are equal if they come from the same call of the builder's method, as observers are.
+/// Limiters are compared by identity, as observers are, so a builder with a limiter equals only its
+/// own clones.
 impl PartialEq for Source {
     fn eq(&self, other: &Self) -> bool {
         match (self, other) {
@@ -95,7 +96,8 @@ mod text {
 
     impl Serialize for Source {
         fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-            // Leaving it out would silently remove the limit.
+            // A limiter cannot be serialized. Fail, because skipping it would silently remove the
+            // limit from the configuration.
             let Self::Limits(plan) = self else {
                 return Err(ser::Error::custom(
                     "cannot serialize rate_limit or cost_limit: expected a limit such as \"50/s\", \
