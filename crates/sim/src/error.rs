@@ -48,8 +48,8 @@ fn help(report: &Report) -> String {
         help: the documentation of voussoir-sim explains each property, and `allow` skips one\n\
         help: the client must use tokio's clock, because `std::time::Instant` stands almost still in a simulation";
 
-    // Only a scenario that was generated from a seed has this field. One that was written by hand
-    // needs no replay.
+    // Offer a replay only for a scenario that was generated from a seed. A handwritten scenario
+    // does not have `trouble` set.
     if report.scenario.trouble.is_none() {
         return GENERAL.to_owned();
     }

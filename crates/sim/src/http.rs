@@ -104,7 +104,8 @@ impl Server {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         };
 
-        // Reads what is there, as the task of a connection does.
+        // Read as much of the request body as is ready, as a real connection does, but do not wait
+        // for the rest, because some bodies never end.
         let mut body = pin!(request.into_body());
         let read_request = poll_fn(|context| {
             let _ = poll_end(body.as_mut(), context);

@@ -85,7 +85,8 @@ pub(crate) fn stream(seed: u64) -> Random {
     Random::seeded(Random::seeded(seed).next_u64())
 }
 
-/// Each method takes exactly one number from the generator.
+/// Random draws for the model. Each method consumes exactly one number from the generator, so its
+/// arguments do not affect later draws.
 pub(crate) trait Draw {
     /// Returns a number in `0..bound`, or 0 if `bound` is 0.
     fn index(&mut self, bound: usize) -> usize;
@@ -101,7 +102,7 @@ pub(crate) trait Draw {
         choices[self.index(choices.len())]
     }
 
-    /// Returns `true` in one of `cases` cases.
+    /// Returns `true` with a probability of `1 / cases`.
     fn one_in(&mut self, cases: usize) -> bool {
         self.index(cases) == 0
     }

@@ -1,8 +1,8 @@
 //! One outage as plain data, so that it can be printed, shrunk, and played with several clients.
 //!
-//! A scenario has each `fault`, the `membership` changes, and a noisy `neighbor`. `generator` draws
-//! one from a seed, and `ingredient` adds the optional parts. `validate` checks it against the
-//! `limits`, and `text` prints it.
+//! `fault`, `membership`, and `neighbor` define the parts of a scenario. `generator` draws a
+//! scenario from a seed, and `ingredient` adds the optional parts. `validate` checks a scenario
+//! against the `limits`, and `text` prints it.
 
 pub(crate) mod fault;
 pub(crate) mod generator;
@@ -33,8 +33,8 @@ use crate::report::comparison::Comparison;
 use crate::report::summary::Summary;
 use crate::time::Period;
 
-/// The default deadline of callers, in timeouts. It leaves time for several attempts and their
-/// backoff.
+/// The callers' default deadline, as a multiple of the attempt timeout. It leaves time for several
+/// attempts and their backoff.
 const DEADLINE_TIMEOUTS: u32 = 10;
 
 /// One outage: the servers, the traffic, and what goes wrong.
@@ -109,8 +109,8 @@ pub struct Scenario {
 
     pub(crate) faults: Vec<Fault>,
     pub(crate) neighbor: Option<Neighbor>,
-    /// A time that counts as trouble even without a fault. So a scenario keeps its length when it
-    /// loses a fault.
+    /// A period that counts as part of the outage even if no fault is active. It keeps the
+    /// scenario's length the same when faults are removed, as in shrinking.
     pub(crate) trouble: Option<Period>,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) observe_for: Duration,
@@ -477,7 +477,8 @@ impl Scenario {
 }
 
 impl Scenario {
-    /// Returns the time of the faults and the neighbor. It lasts until all servers are warm.
+    /// Returns the period that covers all faults and the noisy neighbor, extended until all servers
+    /// have warmed up.
     pub(crate) fn trouble(&self) -> Period {
         let faults = self.faults.iter().map(|fault| fault.time);
         let neighbor = self.neighbor.map(|neighbor| neighbor.time);
@@ -492,7 +493,7 @@ impl Scenario {
         trouble
     }
 
-    /// Returns the time at which failures must be back at their calm level.
+    /// Returns the time by which failures must be back at the level of a run without faults.
     pub(crate) fn recovered_at(&self) -> Duration {
         self.trouble().end + Duration::from_secs(12) + 3 * self.timeout
     }
@@ -502,7 +503,7 @@ impl Scenario {
         self.recovered_at() + self.observe_for
     }
 
-    /// Returns the longest latency with which a good call counts as a success.
+    /// Returns the highest latency at which a well-behaved caller's call still counts as a success.
     pub(crate) fn longest_success(&self) -> Duration {
         if self.worker_pool.is_some() {
             return Duration::MAX;
@@ -520,8 +521,8 @@ impl Scenario {
         self.faults.iter().filter(move |fault| fault.time.contains(at))
     }
 
-    /// Returns the utilization of the slowest servers if servers with this total weight share all
-    /// calls.
+    /// Returns how busy servers with this total weight would be if they got all calls. This ignores
+    /// that `unequal_speeds` makes some servers faster.
     pub(crate) fn utilization(&self, weight: f64) -> f64 {
         self.rate * self.service_time.as_secs_f64() / (self.workers as f64 * weight)
     }

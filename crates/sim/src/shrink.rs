@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 use crate::scenario::ingredient::Ingredient;
 use crate::simulation::Simulation;
 
-/// Below this utilization, queues play no role.
+/// Below this utilization, calls hardly queue, so shrinking stops adding workers.
 const IDLE: f64 = 0.1;
 
 pub(crate) fn shrink(
@@ -31,8 +31,8 @@ pub(crate) fn shrink(
     }
 }
 
-/// Returns the scenarios that are one step simpler and keep the user's facts. No step undoes
-/// another, so shrinking ends.
+/// Returns the scenarios that are one step simpler, and keep the options that the user has set. No
+/// step undoes another, so shrinking always ends.
 fn simplifications(scenario: &Scenario, facts: &Simulation) -> Vec<Scenario> {
     let mut all = Vec::new();
     let mut step = |change: &dyn Fn(&mut Scenario)| {

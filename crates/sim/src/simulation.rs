@@ -21,7 +21,8 @@ use crate::scenario::limits::{self, part_within, within};
 use crate::scenario::{Quota, Scenario};
 use crate::shrink;
 
-/// A seed then has about two ingredients.
+/// The share of the seeds to which `all_ingredients` adds each ingredient. This gives a scenario
+/// about two ingredients on average.
 const USUAL_SHARE: f64 = 1.0 / 6.0;
 
 /// A search for outages that your client handles badly.
@@ -337,11 +338,13 @@ impl Simulation {
         self.latency.map(Latency::mean).or(self.service_time)
     }
 
-    /// Sets the stated facts that the generator, an ingredient, or shrinking may have replaced.
+    /// Applies the options that the user has set, overriding what the generator, an ingredient, or
+    /// shrinking has chosen.
     pub(crate) fn impose_on(&self, scenario: &mut Scenario) {
         let distribution = self.latency.map(Latency::distribution).or(self.distribution);
         scenario.distribution = distribution.unwrap_or(scenario.distribution);
-        // Faster servers would shift the percentiles.
+        // If the user has set latency percentiles, keep all servers equally fast, because faster
+        // servers would shift those percentiles.
         scenario.unequal_speeds &= self.latency.is_none();
 
         scenario.queue = self.queue.or(scenario.queue);
@@ -390,7 +393,8 @@ impl Simulation {
         limits::check_distribution(latency.distribution())
     }
 
-    /// If the baseline fails without a fault, a client that fails all calls would pass.
+    /// Checks that a healthy server can answer in time. If it could not, the baseline would fail
+    /// even without a fault, and a client that fails every call would pass the comparison.
     fn validate_time_to_answer(&self) -> Result<(), ConfigError> {
         let (option, time) = match (self.latency, self.service_time) {
             (Some(latency), _) => ("latency", latency.p50),

@@ -9,7 +9,7 @@ pub(crate) const TICK: Duration = Duration::from_millis(1);
 /// Longer than any scenario, and short enough to add to an `Instant`.
 const NEVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Converts seconds that are not negative.
+/// Converts a non-negative number of seconds to a `Duration`, capped at `NEVER`.
 pub(crate) fn seconds(seconds: f64) -> Duration {
     Duration::try_from_secs_f64(seconds).map_or(NEVER, |time| time.min(NEVER))
 }

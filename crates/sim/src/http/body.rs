@@ -10,7 +10,7 @@ use http_body::{Body, Frame};
 
 use crate::model::server::BoxFuture;
 
-/// More than clients usually keep for a retry.
+/// The size of an upload, chosen to be more than clients usually buffer for a retry.
 pub(super) const UPLOAD_BYTES: usize = 100_000;
 
 static ZEROS: [u8; UPLOAD_BYTES] = [0; UPLOAD_BYTES];
@@ -33,7 +33,7 @@ enum End {
     Now,
     Never,
     Reset,
-    /// The future returns `false` for a reset.
+    /// The body ends when the future completes: normally on `true`, and with a reset on `false`.
     Later(BoxFuture<bool>),
 }
 

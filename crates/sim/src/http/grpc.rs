@@ -17,7 +17,8 @@ const RESOURCE_EXHAUSTED: &str = "8";
 const INTERNAL: &str = "13";
 const UNAVAILABLE: &str = "14";
 
-// A `google.rpc.Status` with this code and a `RetryInfo` of 1 s, as protobuf in base64.
+// Each is a `google.rpc.Status` with the code in its name and a `RetryInfo` of 1 s, as protobuf in
+// base64.
 const RESOURCE_EXHAUSTED_DETAILS: &str =
     "CAgaMAoodHlwZS5nb29nbGVhcGlzLmNvbS9nb29nbGUucnBjLlJldHJ5SW5mbxIECgIIAQ";
 const UNAVAILABLE_DETAILS: &str =
@@ -56,7 +57,8 @@ pub(super) fn response(rest: Rest) -> Response<SimBody> {
     response
 }
 
-/// Returns the equivalent of an HTTP status. It has no body, and its status is in its headers.
+/// Returns the gRPC error response for an HTTP status. It has no body, so the gRPC status is in the
+/// headers.
 pub(super) fn error_response(http_status: u16, retry_after: bool) -> Response<SimBody> {
     let (status, details) = match http_status {
         429 => (RESOURCE_EXHAUSTED, Some(RESOURCE_EXHAUSTED_DETAILS)),

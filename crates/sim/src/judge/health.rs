@@ -1,5 +1,5 @@
-//! What the healthy servers of a scenario could do. The properties ask no more of a client than
-//! that.
+//! Computes how much traffic a scenario's healthy servers could serve, so that the properties do
+//! not demand the impossible from a client.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::time::{Period, TICK, seconds};
 /// The longest time that a breaker may need to notice the end of an outage.
 const LONGEST_GRACE: Duration = Duration::from_secs(5);
 
-/// The members without a fault at one moment. Standbys count only if no primary server is among
-/// them.
+/// The servers that no fault affects at one moment. Standbys count only if no primary server is
+/// healthy.
 pub(crate) struct Healthy {
     pub(crate) members: Vec<Member>,
     pub(crate) are_all: bool,
@@ -23,21 +23,23 @@ pub(crate) struct Healthy {
 }
 
 impl Scenario {
-    /// Returns the healthy servers at the moment of a fault at which they have the least capacity.
+    /// Returns the healthy servers at the worst moment of any fault, when their capacity is lowest.
     pub(crate) fn fewest_healthy(&self) -> Option<Healthy> {
         let moments = self.faults.iter().flat_map(|fault| self.turning_points(fault));
         let healthy = moments.map(|at| self.healthy_at(at));
-        // The first of equally bad moments, at which the fault has just begun.
+        // On a tie, keep the first moment, at which the fault has just begun. `max_by` would keep
+        // the last.
         healthy
             .reduce(|worst, next| if next.utilization > worst.utilization { next } else { worst })
     }
 
-    /// Returns whether no server is healthy at any time of a fault.
+    /// Returns whether all servers are unhealthy for the whole duration of `fault`.
     pub(crate) fn is_total(&self, fault: &Fault) -> bool {
         self.turning_points(fault).all(|at| self.healthy_at(at).members.is_empty())
     }
 
-    /// Returns the times after faults on all servers in which failures do not count.
+    /// Returns the grace period after each outage of all servers. `NoHarm` ignores failures in
+    /// these periods.
     pub(crate) fn grace_periods(&self) -> Vec<Period> {
         let ends_outage = |fault: &&Fault| {
             self.healthy_at(fault.time.end.saturating_sub(TICK)).members.is_empty()
@@ -50,8 +52,8 @@ impl Scenario {
         self.faults.iter().filter(ends_outage).map(grace).collect()
     }
 
-    /// Returns whether overloaded servers refuse calls, and answer the others within half of the
-    /// time that they have.
+    /// Returns whether the servers shed load: their queue is so short that even its last call is
+    /// answered within half of the time that the client waits.
     pub(crate) fn sheds_load(&self) -> bool {
         let time = self.timeout.min(self.patience.unwrap_or(Duration::MAX));
         self.queue.is_some_and(|queue| {
@@ -68,7 +70,8 @@ impl Scenario {
         seconds(calls * total_weight(&members) / f64::from(smallest) / self.rate_per_process())
     }
 
-    /// Returns the calm scenario in which only these servers exist, and none of them is fast.
+    /// Returns the scenario with only these servers, all at normal speed, and without faults or a
+    /// noisy neighbor.
     pub(crate) fn with_only(&self, members: &[Member]) -> Self {
         Self {
             servers: members.len(),

@@ -50,7 +50,7 @@ impl Property {
         Self::AtMostOnce,
     ];
 
-    /// Returns what the property needs to apply.
+    /// Describes what a scenario must have for the property to be checked.
     pub(crate) fn condition(self) -> &'static str {
         match self {
             Self::NoHarm | Self::Recovery | Self::Amplification => "a scenario",

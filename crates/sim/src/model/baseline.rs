@@ -10,11 +10,12 @@ use crate::model::server::Server;
 use crate::scenario::Scenario;
 use crate::time::nearest_tick;
 
-/// Makes one attempt with a timeout, by round robin. It follows the weights and the membership, and
-/// uses all zones, but no standby.
+/// Plays the scenario with the baseline client, which makes one attempt with a timeout. It picks
+/// servers by weighted round robin, follows membership changes, and uses all zones, but no standby.
 ///
-/// For a client that chooses among servers, it also picks at random, and the worse run counts.
-/// Random picks make longer queues, and that is not harm that the client's protections cause.
+/// If the user's client chooses among servers, the baseline is also played with random picks, and
+/// the worse run counts. Random picks cause longer queues than round robin, and the client's
+/// protections should not be blamed for that.
 pub(crate) fn play(scenario: &Scenario, client: &Run) -> Run {
     let in_turn = play_with(scenario, Cluster::next_server);
     if scenario.all_servers() == 1 || !client.chooses_servers {

@@ -24,7 +24,8 @@ pub enum ServerBulkhead {
 impl Scenario {
     /// Creates the bulkhead of a server with this weight, if servers have one.
     pub(crate) fn new_bulkhead(&self, weight: u32) -> Option<Bulkhead> {
-        // The limits of the options keep both products below 2^32.
+        // Neither product overflows a `u32`, because validation limits the queue, the workers, and
+        // the weight.
         let queue = self.queue.map_or(u32::MAX, |places| places as u32 * weight);
         let options = Bulkhead::builder(self.workers as u32 * weight).queue(queue, self.timeout);
 

@@ -137,7 +137,7 @@ impl Cluster {
         self.server(member)
     }
 
-    /// Returns a server for a random number. Its chance is proportional to its weight.
+    /// Maps a random number to a server. Each server's chance is proportional to its weight.
     pub(crate) fn server_for(&self, number: u64) -> Server {
         let member = self.0.rotation.lock().by_weight(number);
         self.server(member)

@@ -31,15 +31,15 @@ pub(crate) enum CallResult {
     Failure,
     /// The success came after the caller's deadline.
     LateSuccess,
-    /// The client claimed a success that no server has had.
+    /// The client reported a success, although no server had served the call successfully.
     UnfoundedSuccess,
     /// The call never ended.
     Missing,
 }
 
 impl CallResult {
-    /// The failures that a client does not report as such, each with the end of a sentence about
-    /// their calls.
+    /// The results that count as failures although the client reported none. Each comes with the
+    /// text that follows "N calls" in a report.
     pub(crate) const ODD: [(Self, &str); 3] = [
         (Self::LateSuccess, "succeeded after the caller's `deadline`, and count as failed"),
         (Self::UnfoundedSuccess, "returned true without a server's success, and count as failed"),
@@ -85,7 +85,7 @@ impl Totals {
     }
 }
 
-/// Adds up calls. Its memory does not grow with their number.
+/// Accumulates the `Totals` of many calls without storing each call.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Tally {
     sums: Totals,
@@ -129,7 +129,7 @@ impl Run {
         tally.totals()
     }
 
-    /// Returns the totals of `count` equal parts of the time up to `end`.
+    /// Splits the time up to `end` into `count` equal parts, and returns the totals of each.
     pub(crate) fn timeline(&self, end: Duration, count: usize) -> Vec<Totals> {
         let mut parts = vec![Tally::default(); count];
         for record in self.good() {
@@ -149,7 +149,8 @@ impl Run {
     }
 }
 
-/// Returns in which of `count` equal parts of the time up to `end` a moment lies.
+/// Splits the time up to `end` into `count` equal parts, and returns the index of the part that
+/// contains `at`.
 pub(crate) fn part_of(at: Duration, end: Duration, count: usize) -> usize {
     ((at.as_nanos() * count as u128 / end.as_nanos()) as usize).min(count - 1)
 }

@@ -25,12 +25,12 @@ use crate::scenario::Scenario;
 use crate::scenario::fault::FaultKind;
 use crate::time::{TICK, nearest_tick};
 
-/// After the start of the last call, calls have this long to end, or as long as `PATIENT_TIMEOUTS`
-/// timeouts if that is longer.
+/// How long a run waits for unfinished calls after the last call has started. It waits for
+/// `PATIENT_TIMEOUTS` times the timeout instead if that is longer.
 const LAST_WAIT: Duration = Duration::from_secs(600);
 const PATIENT_TIMEOUTS: u32 = 60;
 
-/// A client without its type, so that the simulator is compiled only once.
+/// A type-erased client, so that the simulator is not compiled again for each client type.
 pub(crate) type Client = Box<dyn Fn(Call) -> Pin<Box<dyn Future<Output = bool>>>>;
 pub(crate) type NewClient<'a> = &'a (dyn Fn(Cluster) -> Client + Sync);
 
@@ -44,16 +44,16 @@ pub(crate) fn boxed(client: impl AsyncFn(Call) -> bool + 'static) -> Client {
 
 /// Plays a valid scenario.
 ///
-/// Each run has a new thread. The caller may be inside a runtime, where no other can start, and no
-/// thread-local state may pass from one run to the next.
+/// Each run gets a new thread, because the caller may already be inside a tokio runtime, and
+/// runtimes cannot be nested. This also keeps thread-local state from leaking between runs.
 pub(crate) fn play(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     let play_here = || {
         let runtime = Builder::new_current_thread().enable_time().start_paused(true).build();
         let runtime =
             runtime.expect("a runtime without I/O and without threads needs no resources");
 
-        // Destructors of the client run when the tasks are dropped. Outside the runtime, they would
-        // see real time.
+        // Stay inside the runtime until `tasks` is dropped. That runs the client's destructors,
+        // which must see simulated time rather than real time.
         let _context = runtime.enter();
         let tasks = LocalSet::new();
         tasks.block_on(&runtime, drive(scenario, new_client))
@@ -74,7 +74,8 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
 
     if !scenario.client_start.is_zero() {
         arrivals.retain(|arrival| arrival.at >= scenario.client_start);
-        // Rounds up, so that a fault that begins at the same time has begun.
+        // `wait_until` rounds to the nearest tick. Add half a tick to round up, so that a fault
+        // with the same start time is already active when the client starts.
         world.wait_until(scenario.client_start + TICK / 2).await;
     }
 
@@ -89,7 +90,8 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
         arrivals,
     });
 
-    // In a task, because the main future is polled less often than the calls.
+    // Send the calls from a task, because the `LocalSet` polls this main future less often than it
+    // polls the calls' tasks.
     join(spawn_local(Rc::clone(&callers).send_all())).await;
     callers.wait_for_answers().await;
     let run = Run { records: callers.records(), chooses_servers: cluster.has_listed_servers() };
@@ -101,7 +103,8 @@ async fn drive(scenario: &Scenario, new_client: NewClient<'_>) -> Run {
     run
 }
 
-/// Gives the sliding windows of the client the same phase in each run.
+/// Waits for the next whole minute, so that the client's sliding windows line up with the scenario
+/// in the same way in each run.
 async fn wait_for_whole_minute() {
     const MINUTE: u64 = 60_000;
     let now = Clock::system().now().as_nanos() / 1_000_000;
@@ -146,14 +149,15 @@ fn schedule_changes(world: &Arc<World>, cluster: &Cluster) -> [JoinHandle<()>; 2
     ]
 }
 
-/// Waits for a task, and passes its panic on. A watcher of the client can cause one.
+/// Waits for a task, and propagates its panic, such as one from a client's `Cluster::watch`
+/// callback.
 async fn join(task: JoinHandle<()>) {
     if let Err(Ok(panic)) = task.await.map_err(JoinError::try_into_panic) {
         resume_unwind(panic);
     }
 }
 
-/// The code that uses the client.
+/// The simulated callers, which pass each call to a client and record its answer.
 struct Callers {
     world: Arc<World>,
     /// One for each process.
@@ -162,7 +166,7 @@ struct Callers {
     /// For each arrival: whether the client has claimed a success, and when.
     answers: RefCell<Vec<Option<(bool, Duration)>>>,
     waiting: Cell<usize>,
-    /// The free workers, if good callers have a pool.
+    /// The free workers, if the scenario sends its calls from a worker pool.
     pool: Option<Semaphore>,
     /// For each arrival: when the client got the call.
     starts: Vec<Cell<Duration>>,

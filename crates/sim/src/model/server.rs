@@ -23,8 +23,8 @@ use crate::scenario::fault::FaultKind;
 use crate::scenario::membership::Member;
 use crate::time::{TICK, nearest_tick, seconds};
 
-/// Servers ignore further attempts of a call. A client that retries without a delay would otherwise
-/// stop the clock.
+/// After this many attempts at one call, further attempts hang. Simulated time advances only while
+/// all tasks wait, so a client that retried forever without a delay would freeze it.
 const MAX_ATTEMPTS: u32 = 1_000;
 
 /// The time in each `Retry-After`.
@@ -49,11 +49,11 @@ pub struct Server {
 pub(crate) enum Rest {
     Complete,
     Broken,
-    /// Returns whether the stream has ended without a reset.
+    /// A streaming body. The future resolves to `true` if the stream ends without a reset.
     Stream(BoxFuture<bool>),
 }
 
-/// What the faults of a server do to an attempt that they do not fail immediately.
+/// The effects of a server's faults on an attempt that does not fail immediately.
 struct Damage {
     slowdown: f64,
     paused_until: Duration,
@@ -154,7 +154,8 @@ impl Server {
     /// Counts an attempt, and returns its random stream. The first attempt of a call gets the same
     /// random numbers in each run.
     async fn begin_attempt(&self, call: Call) -> Result<Random, ServerError> {
-        // The client may have kept a call of another run.
+        // Refuse an unknown id instead of panicking: the client may have kept a `Call` from another
+        // run.
         let attempts = self.world.ledger.get(call.id).ok_or(ServerError::ConnectionRefused)?;
         let earlier = attempts.lock().sent;
         if earlier == MAX_ATTEMPTS {
@@ -313,7 +314,7 @@ async fn status(code: u16, retry_after: bool) -> ServerError {
     ServerError::Status { code, retry_after: retry_after.then_some(RETRY_AFTER) }
 }
 
-/// Counts a call for as long as a server has it.
+/// A guard that counts a call while it is queued or running on a server.
 struct Place<'a>(&'a AtomicUsize);
 
 impl<'a> Place<'a> {
@@ -329,8 +330,8 @@ impl Drop for Place<'_> {
     }
 }
 
-/// Work that continues in a task of its own if the client cancels it. A task for each call would be
-/// slower.
+/// Work that moves to a task of its own if the client cancels it. Spawning a task for every call up
+/// front would be slower.
 struct Uncancelable(Option<BoxFuture<Result<(), ServerError>>>);
 
 impl Future for Uncancelable {

@@ -13,24 +13,24 @@ use voussoir_breaker::Bulkhead;
 use crate::scenario::Scenario;
 use crate::time::nearest_tick;
 
-/// A run has one thread. The state is `Sync` only because tower stacks require that.
+/// The shared state of one run. A run has only one thread, but tower stacks require `Sync`.
 pub(crate) struct World {
     pub(crate) scenario: Scenario,
     start: Instant,
-    /// By the id of the call.
+    /// The attempts at each call, indexed by the call's id.
     pub(crate) ledger: Vec<Mutex<Attempts>>,
-    /// By the id of the server.
+    /// The state of each server, indexed by the server's id.
     pub(crate) machines: Vec<Machine>,
-    /// The bucket of the fault `SharedLimit`.
+    /// The bucket of the `SharedLimit` fault.
     pub(crate) shared_limit: Bucket,
     /// The bucket of the scenario's rate limit.
     pub(crate) quota: Bucket,
 }
 
-/// A token bucket that all servers share. It holds the tokens of one second, and one more.
+/// A token bucket that all servers share. It holds one second's worth of tokens, plus one token.
 #[derive(Default)]
 pub(crate) struct Bucket {
-    /// The second at which it is full again.
+    /// When the bucket will be full again, in seconds since the start of the scenario.
     full_at: Mutex<f64>,
 }
 
@@ -102,7 +102,8 @@ impl World {
         if weight >= before {
             machine.workers.add_permits(difference);
         } else {
-            // Workers retire after the calls that are already waiting.
+            // Remove workers by acquiring their permits for good. The semaphore is fair, so calls
+            // that are already waiting go first.
             let retired = Arc::clone(&machine.workers).acquire_many_owned(difference as u32);
             tokio::spawn(async { retired.await.map(OwnedSemaphorePermit::forget) });
         }

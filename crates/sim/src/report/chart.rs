@@ -12,20 +12,20 @@ const MARGIN: f64 = 20.0;
 const PLOT_LEFT: f64 = 64.0;
 const PLOT_WIDTH: f64 = WIDTH - PLOT_LEFT - MARGIN;
 const PLOT_HEIGHT: f64 = 130.0;
-/// A plot with its heading and the labels of its time axis.
+/// The height of a plot, including its heading and the labels of its time axis.
 const PANEL_HEIGHT: f64 = PLOT_HEIGHT + 60.0;
 const LINE_HEIGHT: f64 = 18.0;
 /// The characters that fit into a line of text.
 const LINE_LENGTH: usize = 110;
 const POINTS: usize = 80;
-/// The bars of an overview, with the lines of text above and below them.
+/// The height of the overview's bars, including the text above and below them.
 const OVERVIEW_HEIGHT: f64 = 7.0 * LINE_HEIGHT;
 const LONGEST_BAR: f64 = 100.0;
 
-/// The styles of the two runs.
+/// The CSS classes of the two runs.
 const CLASSES: [&str; 2] = ["client", "baseline"];
 
-/// The lines also differ in their dashes, for readers who cannot tell the colors apart.
+/// The chart's CSS. The baseline is dashed, for readers who cannot tell the colors apart.
 const STYLE: &str = "\
 svg{font:13px system-ui,sans-serif}\
 .page{fill:#fff}text{fill:#1f2328}.heading{font-weight:600}.grid{stroke:#d1d9e0}\
@@ -49,11 +49,11 @@ pub(crate) struct Chart<'a> {
     pub(crate) findings: Vec<String>,
 }
 
-/// The totals of many scenarios, which are drawn as bars above the one in which the runs differ
-/// most.
+/// The totals of many scenarios. They are drawn as bars, above the plots of the scenario in which
+/// the two clients differ most.
 pub(crate) struct Overview {
     pub(crate) scenarios: u64,
-    /// In the order of the runs.
+    /// The totals of the two clients, in the same order as `Chart::runs`.
     pub(crate) totals: [Totals; 2],
 }
 
@@ -166,7 +166,7 @@ impl Chart<'_> {
     }
 
     fn write_panel(&self, f: &mut fmt::Formatter<'_>, panel: &Panel, y: f64) -> fmt::Result {
-        // The run of interest comes last, so that it lies on top.
+        // Draw the reference run (index 1) first, so that the tested client's line lies on top.
         let lines = [1, 0].map(|index| (CLASSES[index], self.points(self.runs[index].1, panel)));
         let values = lines.iter().flat_map(|(_, points)| points).map(|&(_, value)| value);
         let highest = round_number(values.fold(1.0, f64::max));
@@ -200,7 +200,7 @@ impl Chart<'_> {
 
         for (class, Period { start, end }) in neighbor.into_iter().chain(faults) {
             let x = self.x_of(start);
-            // A reset takes no time.
+            // A `Reset` fault can have no duration, so a minimum width keeps it visible.
             let width = (self.x_of(end) - x).max(2.0);
             writeln!(
                 f,
@@ -220,7 +220,7 @@ impl Chart<'_> {
         Ok(())
     }
 
-    /// Returns the position and the value of each part of the time that has calls.
+    /// Returns the x coordinate and the panel's value for each time slice that has calls.
     fn points(&self, run: &Run, panel: &Panel) -> Vec<(f64, f64)> {
         let parts = run.timeline(self.scenario.end(), POINTS).into_iter().enumerate();
         let x_of = |index: usize| PLOT_LEFT + PLOT_WIDTH * (index as f64 + 0.5) / POINTS as f64;

@@ -9,7 +9,7 @@ use crate::judge::property::Property;
 use crate::model::run::{CallResult, Tally, Totals};
 use crate::report::Report;
 
-/// A longer list of seeds is cut off.
+/// The most seeds that are printed in a list.
 const LISTED_SEEDS: usize = 5;
 
 /// How your client and the baseline performed over a number of scenarios, and which properties
@@ -131,7 +131,7 @@ impl Summary {
         }
     }
 
-    /// Writes what the numbers do not show. Each note begins a new line.
+    /// Writes the notes below the table, each on a new line.
     pub(crate) fn write_notes(&self, f: &mut fmt::Formatter<'_>, client: &str) -> fmt::Result {
         if self.client().retried == 0 {
             write!(

@@ -208,9 +208,10 @@ impl FromStr for Ingredient {
     }
 }
 
-/// Adds the ingredients that the seed of the scenario has.
+/// Draws which ingredients the scenario gets, from its seed, and adds them.
 pub(crate) fn add_all(facts: &Simulation, scenario: &mut Scenario) {
-    // The streams follow the order of the variants, so a new one at the end changes no other.
+    // Each ingredient gets its own seed, indexed by its position in the enum. Adding a variant at
+    // the end therefore leaves the other ingredients' random numbers unchanged.
     let mut stream = random::stream(!scenario.seed);
     let seeds: Vec<_> = Ingredient::ALL.iter().map(|_| stream.next_u64()).collect();
 
@@ -236,15 +237,16 @@ fn keeping_utilization(
     change(scenario);
     spread_workers(scenario, weight_before);
 
-    // The workers are rounded up, so a longer service time restores the utilization.
+    // Rounding the workers up has lowered the utilization, so lengthen the service time to make up
+    // for it.
     let stretch = utilization / scenario.utilization(scenario.local_weight());
     let stretched = seconds(scenario.service_time.as_secs_f64() * stretch);
     let longest = longest_service_time(facts, scenario.timeout);
     scenario.service_time = stretched.min(longest).max(scenario.service_time);
 }
 
-/// Gives the local zone at least as many workers and queue slots as it had with another total
-/// weight.
+/// Rescales the workers and the queue after the local zone's total weight has changed from
+/// `weight_before`, so that the zone has at least as many workers and queue slots as before.
 fn spread_workers(scenario: &mut Scenario, weight_before: f64) {
     let weight = scenario.local_weight();
     let workers_before = scenario.workers as f64;
@@ -259,13 +261,14 @@ fn add_weights(scenario: &mut Scenario, random: &mut Random) {
     let large = random.one_of(&[2, 3, 5, 10]);
     scenario.weights = (0..scenario.servers).map(|_| random.one_of(&[1, 1, 2, large])).collect();
 
-    // At least two weights differ.
+    // Make sure that at least two weights differ.
     let first = random.index(scenario.servers);
     scenario.weights[first] = 1;
     scenario.weights[(first + 1) % scenario.servers] = large;
 
     if random.one_in(2) {
-        // The server grows, and may shrink back. It can be one with a fault.
+        // Double one server's weight during the run, and perhaps restore it later. The server may
+        // be one that has a fault.
         let server = random.index(scenario.servers);
         let weight = scenario.weights[server];
         let grows_at = draw_time(scenario, random);
@@ -282,7 +285,8 @@ fn add_zones(scenario: &mut Scenario, random: &mut Random) {
     let count = (scenario.servers / random.one_of(&[2, 3])).max(1);
     let first = random.index(scenario.servers - count + 1);
 
-    // Servers in one zone often fail together.
+    // Servers in one zone often fail together, so sometimes make the local zone consist of exactly
+    // the servers that the first fault hits.
     let victims = scenario.faults.first().and_then(|fault| fault.servers.clone());
     let local = victims.filter(|_| random.one_in(3)).unwrap_or(first..first + count);
 
@@ -294,7 +298,8 @@ fn add_standby(scenario: &mut Scenario, random: &mut Random) {
     let servers = scenario.servers;
     let count = (servers / random.one_of(&[2, 3])).max(1);
 
-    // The standbys follow a local server, which stays primary.
+    // Pick a local server to stay primary, because a scenario needs one, and make the servers after
+    // it standbys.
     let local: Vec<_> = (0..servers).filter(|id| !scenario.remote.contains(id)).collect();
     let primary = random.one_of(&local);
     scenario.standby = (1..=count).map(|offset| (primary + offset) % servers).collect();
@@ -305,7 +310,8 @@ fn add_membership(scenario: &mut Scenario, random: &mut Random) {
     let mut times: Vec<_> = (0..count).map(|_| draw_time(scenario, random)).collect();
     times.sort();
 
-    // A server whose weight changes stays, because the change needs it.
+    // Do not replace a server whose weight will change, because that change would be invalid once
+    // the server has left.
     let is_reweighted = |id: &usize| scenario.changes.iter().any(|change| change.server == *id);
     let mut replaceable: Vec<_> = (0..scenario.servers).filter(|id| !is_reweighted(id)).collect();
 
@@ -346,7 +352,8 @@ fn add_membership(scenario: &mut Scenario, random: &mut Random) {
 
 fn add_patience(scenario: &mut Scenario, random: &mut Random) {
     let drawn = scenario.timeout.min(Duration::from_secs(1)).mul_f64(random.log_uniform(0.3, 0.9));
-    // Most calls to a healthy server still end in time.
+    // Allow at least four times the service time if the timeout permits, so that most calls to a
+    // healthy server still end in time.
     scenario.patience =
         Some(drawn.max(4 * scenario.service_time).min(scenario.timeout.mul_f64(0.9)));
 }
@@ -358,13 +365,13 @@ fn add_rate_limit(scenario: &mut Scenario, random: &mut Random) {
 }
 
 fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut Random) {
-    /// Bounds the CPU time of a seed.
+    /// Roughly the most calls that the neighbor sends, which bounds the CPU time of a run.
     const MOST_CALLS: f64 = 3000.0;
 
     let Some(mut neighbor) = scenario.neighbor else { return };
 
-    // No bulkhead can take a worker back, so good callers must have the time to wait for a heavy
-    // call.
+    // A bulkhead cannot interrupt a running call, so keep heavy calls short enough that the other
+    // callers have time to wait for one.
     let longest_call = scenario.patience.unwrap_or(scenario.timeout) / 10;
     if facts.mean_service_time().is_none() {
         shorten_calls(scenario, (longest_call / 2).max(TICK));
@@ -384,7 +391,7 @@ fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut 
     scenario.neighbor = Some(neighbor);
     scenario.bulkhead = Some(ServerBulkhead::ByAccount);
     scenario.queue = Some((10 * scenario.workers + 50).min(*limits::QUEUE.end()));
-    // As `BulkheadLayer` does.
+    // Add `Retry-After` to rejections, as the real `BulkheadLayer` does.
     scenario.retry_after = true;
 }
 

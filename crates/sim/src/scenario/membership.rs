@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::scenario::Scenario;
 
-/// A cold server begins with this factor for its service time. The factor falls evenly to 1.
+/// How many times slower a server is just after it starts. The factor falls linearly to 1 during
+/// the warm-up.
 const COLD_SLOWDOWN: f64 = 3.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +36,7 @@ pub(crate) struct Member {
     pub(crate) is_standby: bool,
 }
 
-/// Returns the primary servers, or the standbys if there is no other.
+/// Returns the primary servers, or the standbys if there is no primary server.
 pub(crate) fn preferred(members: &[Member]) -> Vec<Member> {
     let needs_standbys = members.iter().all(|member| member.is_standby);
     members.iter().copied().filter(|member| member.is_standby == needs_standbys).collect()
@@ -86,13 +87,13 @@ impl Scenario {
         }
     }
 
-    /// Returns the weight that carries the traffic while all is well: that of the first primary
-    /// servers in the local zone.
+    /// Returns the total weight of the local primary servers at the start of the scenario. These
+    /// servers carry the traffic while all is well.
     pub(crate) fn local_weight(&self) -> f64 {
         total_weight(self.first_members().iter().filter(|it| !it.is_remote && !it.is_standby))
     }
 
-    /// Returns the times at which a server that `includes` accepts joins or restarts.
+    /// Returns the times at which servers join or restart. `includes` selects the servers by id.
     pub(crate) fn cold_starts(
         &self,
         includes: impl Fn(usize) -> bool + Copy,
@@ -105,7 +106,7 @@ impl Scenario {
         joins.map(|join| join.at).chain(restarts.map(|fault| fault.time.end))
     }
 
-    /// Returns the factor for the service time of a server that may be cold.
+    /// Returns how many times slower a server is at `at` because it is still warming up.
     pub(crate) fn slowdown(&self, server: usize, at: Duration) -> f64 {
         if self.warm_up.is_zero() {
             return 1.0;

@@ -31,7 +31,8 @@ impl Scenario {
         self.neighbor.map_or(Ok(()), validate_neighbor)?;
         self.trouble.map_or(Ok(()), |trouble| validate_period("trouble", trouble))?;
 
-        // Only now is it safe to compute the length.
+        // `trouble` and `end` add up the times that were checked above, so calling them any earlier
+        // could overflow.
         let latest_start = self.trouble().end;
         if self.client_start > latest_start {
             let given = format!("{:?}", self.client_start);
