@@ -10,7 +10,7 @@ pub(crate) fn decode(text: &[u8]) -> Result<u64, CodeError> {
         if !found.is_ascii_digit() {
             return Err(CodeError::Character { column, found, expected: "0-9" });
         }
-        // 19 digits are less than 10^19, which is less than 2^64.
+        // This cannot overflow: a number with 19 digits is below 10^19, which is less than 2^64.
         number = number * 10 + u64::from(found - b'0');
     }
 

@@ -218,7 +218,7 @@ impl Layout {
         time.as_nanos().saturating_sub(self.epoch.as_nanos()).div_ceil(MILLISECOND)
     }
 
-    /// Returns the time at which a timestamp begins, or [`Nanos::MAX`] if that is later.
+    /// Returns the time at which a timestamp begins, capped at [`Nanos::MAX`].
     pub(crate) const fn start_of(&self, timestamp: u64) -> Nanos {
         Nanos::from_nanos(
             timestamp.saturating_mul(MILLISECOND).saturating_add(self.epoch.as_nanos()),

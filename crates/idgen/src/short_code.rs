@@ -48,7 +48,7 @@ impl ShortCode {
         if !(1..=10).contains(&length) {
             return Err(ConfigError::new("length", length, "1 to 10 characters"));
         }
-        // The capacity is at most 62^10, which is less than 2^60.
+        // `pow` cannot overflow: the capacity is at most 62^10, which is less than 2^60.
         Ok(Self { length: length as usize, feistel: Feistel::new(62_u64.pow(length), key) })
     }
 

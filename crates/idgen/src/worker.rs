@@ -34,7 +34,8 @@ pub fn worker_of_host(name: &str) -> Result<u64, ConfigError> {
 
     let number = label.rsplit_once('-').map_or("", |(_, number)| number);
 
-    // `parse` would accept `+7`, and `007` would give two hosts one worker.
+    // `parse` alone would accept `+7` and `007`, which would give `web-007` the worker id of
+    // `web-7`.
     let is_canonical = number == "0" || number.starts_with(|first| matches!(first, '1'..='9'));
     match number.parse() {
         Ok(worker) if is_canonical => Ok(worker),

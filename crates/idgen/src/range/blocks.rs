@@ -24,7 +24,8 @@ pub(super) struct Blocks {
     end: u64,
 }
 
-/// How long a block should last, as in Leaf: long enough to restart the source unnoticed.
+/// How long a block should last, as in Meituan's Leaf. This is long enough to restart the database
+/// behind the source without running out of numbers.
 const TARGET: Duration = Duration::from_secs(15 * 60);
 
 /// The next action of a caller that needs a number.
@@ -62,7 +63,8 @@ impl Blocks {
     pub(super) fn step(&mut self, now: impl FnOnce() -> Nanos) -> Step {
         if self.is_due() {
             self.is_requesting = true;
-            // How long an unavailable source took says nothing about the demand.
+            // Keep the size when repeating a failed request, because the time since that request
+            // does not show how long a block lasts.
             if !self.has_failed {
                 self.adapt_size(now());
             }
@@ -100,7 +102,8 @@ impl Blocks {
     }
 
     /// Ends a request without a block. The next request follows when half of the remaining numbers
-    /// are used, so that requests become more frequent, but do not occur for each number.
+    /// are used, so retries become more frequent as the numbers run out, without slowing every
+    /// call.
     pub(super) fn fail(&mut self) {
         self.is_requesting = false;
         self.has_failed = true;
@@ -109,8 +112,8 @@ impl Blocks {
 
     fn switch(&mut self) {
         self.current = mem::replace(&mut self.next, 0..0);
-        // As in Leaf: request the next block when a tenth is used, so that most of a block is left
-        // while the source is unavailable.
+        // Request the next block when a tenth of this one is used, as Meituan's Leaf does. Most of
+        // the block is then still left if the source turns out to be unavailable.
         let len = len(&self.current);
         self.low_water = len - len.div_ceil(10);
     }

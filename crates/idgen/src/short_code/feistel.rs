@@ -57,8 +57,8 @@ impl Feistel {
         })
     }
 
-    /// Permutes a number until the result is below the capacity. This ends, because the cycle of a
-    /// permutation leads back to the first number.
+    /// Permutes a number until the result is below the capacity. The loop ends, because repeating a
+    /// permutation eventually leads back to `number`, which is below the capacity.
     fn walk(&self, number: u64, permute: impl Fn(u64) -> u64) -> u64 {
         let mut next = permute(number);
         while next >= self.capacity {
@@ -71,8 +71,8 @@ impl Feistel {
         (number >> self.half, number & ((1 << self.half) - 1))
     }
 
-    /// Multiplies by two odd constants of `SplitMix64`. The highest bits of a product depend on all
-    /// bits of its factors.
+    /// The round function. It mixes `half` with the key, using the two odd multipliers of
+    /// `SplitMix64`, and returns the product's highest bits, because they depend on all input bits.
     fn round(&self, half: u64, key: u64) -> u64 {
         let mixed = (half ^ key).wrapping_mul(0xBF58_476D_1CE4_E5B9);
         let mixed = (mixed ^ mixed >> 32).wrapping_mul(0x94D0_49BB_1331_11EB);
