@@ -22,11 +22,13 @@ pub(crate) struct ErrorBackoff<K> {
     pub(crate) key: K,
     pub(crate) failure: Failure,
     pub(crate) end: Nanos,
-    /// When the key would be loaded again if the load had succeeded. It is never before `end`.
+    /// The time of the key's next regular reload: when the new value would have expired if the load
+    /// had succeeded. This is never before `end`.
     pub(crate) due: Nanos,
 }
 
-/// A semaphore with one permit for the early retries of a whole cache.
+/// A semaphore that lets a cache run only one early retry at a time. An early retry reloads a stale
+/// key after a failed load, without waiting for the key's next regular reload.
 #[derive(Default)]
 pub(crate) struct EarlyRetries {
     is_running: Arc<AtomicBool>,
@@ -39,7 +41,7 @@ impl EarlyRetries {
     }
 }
 
-/// The permit to load a stale key before it is due.
+/// The permit to retry a stale key before its next regular reload. It is released on drop.
 pub(crate) struct EarlyRetryPermit(Arc<AtomicBool>);
 
 impl Drop for EarlyRetryPermit {
