@@ -1,4 +1,4 @@
-//! A counter for statistics that also counts in the recorder of `metrics`.
+//! A counter that `stats` methods can read, and that is also exported through the `metrics` crate.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,7 +25,8 @@ impl Counter {
             count: AtomicU64::new(0),
         };
 
-        // A series that starts at 0 shows its first increase.
+        // Export the counter with a value of 0 right away. If it first appeared with a value of 1,
+        // monitoring would not see that as an increase.
         counter.add(0);
         counter
     }

@@ -12,8 +12,9 @@ use voussoir_ratelimit::{Decision, Denied, Plan};
 
 use crate::stored_plan::StoredPlan;
 
-/// Other processes can return tokens, and Redis can restart, so all denials are forgotten after
-/// this time. That also bounds their memory.
+/// How often all cached denials are discarded. A denial can become wrong without this process
+/// noticing, if another process refunds tokens or Redis restarts. Discarding also bounds memory
+/// use.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(1);
 
 /// The denials of a limiter, in shards, so that threads with different keys rarely wait for each
@@ -32,11 +33,12 @@ impl ShardedDenials {
 pub(crate) struct Denials {
     by_key: HashMap<Digest, Denial>,
     cleared_at: Nanos,
-    /// Grows when this process returns tokens. The reply to an earlier call may be outdated.
+    /// Incremented whenever a denial is invalidated, for example by a refund. If this changes
+    /// during a call to Redis, the reply may be out of date, and is not cached.
     pub(crate) epoch: u64,
 }
 
-/// Redis decided at an unknown time from `asked` to `answered`.
+/// A cached denial. Redis made the decision at some unknown moment between `asked` and `answered`.
 pub(crate) struct Denial {
     plan: Plan,
     is_custom: bool,
@@ -71,7 +73,9 @@ impl Denials {
             return None;
         }
 
-        // Deny only until the earliest possible end, but tell the client the latest one.
+        // Redis decided at some moment between `asked` and `answered`. Expire the denial counting
+        // from `asked`, so that it never lasts too long. Report the wait counting from `answered`,
+        // so that the client never retries too early.
         let is_denied = now < denial.asked.saturating_add(denial.denied.retry_after()?);
         is_denied.then(|| decision.after(now.saturating_duration_since(denial.answered)))
     }

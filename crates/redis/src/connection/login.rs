@@ -13,7 +13,8 @@ use crate::error::RedisError;
 /// Sends the current password to each server. Fails only if one of them refuses it.
 pub(super) async fn renew(topology: &Topology, deployment: &Deployment) -> Result<(), RedisError> {
     match send_to_all(topology, deployment).await {
-        // The call may have waited for a connection attempt that still had the old password.
+        // A connection attempt was rejected, but it may have begun before the password changed. Try
+        // once more before reporting the new password as wrong.
         Err(Failure::Unsent(_)) => Ok(send_to_all(topology, deployment).await?),
         result => Ok(result?),
     }
@@ -35,7 +36,7 @@ async fn send_to_all(topology: &Topology, deployment: &Deployment) -> Result<(),
 
 fn check_reply(reply: Reply, address: &ConnectionAddr) -> Result<(), Failure> {
     match reply {
-        // Only the code, because the rest of the reply can quote the password.
+        // Report only the error code, because the rest of the reply can contain the password.
         Err(Failure::Refused(error)) => {
             let code = error.code().unwrap_or("ERR");
             let reason = format!("{address}: the server has refused the new password with {code}");

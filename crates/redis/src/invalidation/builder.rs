@@ -34,7 +34,8 @@ pub struct CacheInvalidatorBuilder {
     pub(super) max_staleness: Option<Duration>,
 }
 
-// The types of the cache are not known yet. With these, callers need not name any.
+// The key and value types are not known until `start`. Using `()` as a placeholder lets callers
+// write `CacheInvalidator::builder` without type annotations.
 impl CacheInvalidator<(), ()> {
     /// Returns a builder. Invalidators with the same `name` share their removals.
     pub fn builder(name: impl Into<String>) -> CacheInvalidatorBuilder {

@@ -1,5 +1,5 @@
-//! The removals of this node that Redis has not confirmed yet. Their memory is bounded, because
-//! removing everything can stand in for any number of keys.
+//! This node's removals that Redis has not confirmed yet. Their memory is bounded: if too many keys
+//! are waiting, they are replaced by a single instruction to clear the whole cache.
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -8,11 +8,12 @@ use serde::Serialize;
 
 const MAX_BYTES: usize = 256 * 1024;
 
-/// A batch of this size takes one round trip even on a new TCP connection, so it needs no longer
-/// timeout than a check.
+/// The size limit for a batch of removals. This much can be sent in one round trip even on a new
+/// TCP connection, so the short timeout for rate limit checks is enough.
 const BATCH_BYTES: usize = 8 * 1024;
 
-/// The line of [`Removal::All`]. It is not JSON, so no key has the same line.
+/// How [`Removal::All`] is written in a batch. This is not valid JSON, so it cannot be mistaken for
+/// a key.
 pub(super) const ALL: &str = "*";
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -49,25 +50,26 @@ pub(super) struct Batch {
     /// One line for each removal.
     pub(super) text: String,
     pub(super) len: u64,
-    /// The ticket of its last removal.
+    /// The sequence number of the last removal in the batch.
     pub(super) ticket: u64,
 }
 
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The batch that is sent until Redis confirms it. Redis may already have it, so it covers no
-    /// later removal.
+    /// The batch that is sent, and resent, until Redis confirms it. Other nodes may already have
+    /// applied it, so a new removal must be queued even if this batch contains the same key.
     sending: Batch,
-    /// The later removals, with their tickets.
+    /// The removals that have not been sent yet, each with its sequence number (ticket).
     queue: VecDeque<(u64, Removal)>,
-    /// The removals of `queue`.
+    /// The same removals as in `queue`, for finding duplicates.
     queued: HashSet<Removal>,
     bytes: usize,
     last_ticket: u64,
 }
 
 impl Outbox {
-    /// Adds a removal, unless a queued one covers it. Returns `false` if it does not fit.
+    /// Queues a removal, unless the same removal or `Removal::All` is already queued. Returns
+    /// `false` if the outbox is full.
     pub(super) fn push(&mut self, removal: Removal) -> bool {
         if self.queued.contains(&Removal::All) || self.queued.contains(&removal) {
             return true;
@@ -119,7 +121,8 @@ impl Outbox {
         self.sending = Batch::default();
     }
 
-    /// Returns a number that the confirmed batches reach once they cover all removals so far.
+    /// Returns the sequence number of the newest removal. Once Redis has confirmed a batch with at
+    /// least this `ticket`, all removals so far have been delivered.
     pub(super) fn ticket(&self) -> u64 {
         self.last_ticket
     }

@@ -9,10 +9,11 @@ use crate::connection::endpoint::ConnectError;
 /// connection.
 pub(super) struct Down {
     pub(super) error: ConnectError,
-    /// Calls with a longer timeout still try: a server that is too slow for checks may be fast
-    /// enough for locks.
+    /// The timeout that the server has missed. Calls with a longer timeout do not fail fast,
+    /// because a server that is too slow for rate limit checks may still be fast enough for locks.
     pub(super) missed_timeout: Duration,
-    /// The calls that were in flight when that timeout was last missed, and still are.
+    /// How many more replies the server must send to catch up. This starts as the number of calls
+    /// that were in flight when the timeout was last missed.
     pub(super) owed_replies: usize,
 }
 
@@ -21,7 +22,7 @@ impl Down {
         call.timeouts.silence <= self.missed_timeout && !call.request.is_urgent()
     }
 
-    /// Returns `None` if the server has caught up with this reply.
+    /// Counts one reply. Returns `None` if the server has now caught up, and is no longer down.
     pub(super) fn after_reply(self) -> Option<Self> {
         let owed_replies = self.owed_replies.saturating_sub(1);
         (owed_replies > 0).then_some(Self { owed_replies, ..self })
