@@ -1,13 +1,13 @@
-//! The hash of keys and labels, and the random numbers that place a node. Any change here moves
-//! data.
+//! The hash of keys and labels, and the pseudorandom numbers that place a node. These results must
+//! never change, because users' stored keys would then belong to different nodes.
 
 pub(crate) use xxhash_rust::xxh3::xxh3_64 as hash;
 
 /// Returns the random numbers that place a node with this label: the outputs of `SplitMix64`,
 /// seeded with the label's hash.
 ///
-/// Hashing label and number as one string would make "node1" + "1" equal to "node" + "11"
-/// (buraksezer/consistent#17).
+/// Hashing the label with a counter appended would make nodes collide, because "node1" followed by
+/// "1" is the same string as "node" followed by "11" (buraksezer/consistent#17).
 pub(crate) fn sequence(label: &str) -> impl Iterator<Item = u64> + use<> {
     let seed = hash(label.as_bytes());
     (1_u64..).map(move |number| mix(seed.wrapping_add(number.wrapping_mul(0x9E37_79B9_7F4A_7C15))))

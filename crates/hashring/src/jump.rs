@@ -64,8 +64,9 @@ fn bucket(hash: u64, buckets: u32) -> Option<u32> {
     while next < i64::from(buckets) {
         bucket = next;
         key = key.wrapping_mul(2_862_933_555_777_941_757).wrapping_add(1);
-        // Dividing two numbers below 2^32 as `f64` gives the same result on every platform. `i64`
-        // because CPUs convert it to and from `f64` in one instruction.
+        // Floating point is safe here: dividing two numbers below 2^32 as `f64` gives the same
+        // result on every platform. `bucket` and `next` are `i64` because CPUs convert that type to
+        // and from `f64` in one instruction.
         let quotient = f64::from(1_u32 << 31) / (f64::from((key >> 33) as u32) + 1.0);
         next = ((bucket + 1) as f64 * quotient) as i64;
     }

@@ -28,8 +28,9 @@ pub(crate) struct Points {
     bits: u32,
 }
 
-/// The number of words that a lookup compares without branching on the size of the bucket. Between
-/// 1 in 180 and 1 in 4,000 buckets are larger.
+/// The number of words that a lookup compares without branching on the size of the bucket. Larger
+/// buckets need a binary search. With an average of 1 to 2 points per bucket, about 0.4% to 5% of
+/// the buckets are that large.
 const PADDING: usize = 4;
 
 /// Enough for 40,000 nodes with 400 points each.
@@ -38,7 +39,8 @@ pub(crate) const MAX_POINTS: u64 = 1 << 24;
 impl Points {
     /// Sorts `points`, which are pairs of a hash and the index of one of `node_count` owners.
     pub(crate) fn new(node_count: usize, points: &[(u64, u32)]) -> Self {
-        // On average 1 to 2 points per bucket. At least 2 buckets, because a shift by 64 overflows.
+        // Aim for 1 to 2 points per bucket, but use enough bits to store any owner's index.
+        // `max(2)` keeps `bits` above 0, because the shift by `64 - bits` would otherwise overflow.
         let bits_for_owners = node_count.max(2).next_power_of_two().ilog2();
         let bits = points.len().max(2).ilog2().max(bits_for_owners);
         if points.is_empty() {
@@ -78,8 +80,8 @@ impl Points {
         self.words.len().saturating_sub(PADDING)
     }
 
-    /// Returns the index of the first point at or after `hash`. After the last point, this is
-    /// [`len`](Self::len), whose owner is that of the first point.
+    /// Returns the index of the first point at or after `hash`. If there is none, returns
+    /// [`len`](Self::len), where a copy of the first point makes the ring wrap around.
     #[inline]
     pub(crate) fn index_of(&self, hash: u64) -> usize {
         if self.words.is_empty() {
@@ -141,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// Many equal and adjacent hashes, also at both ends of the ring.
+    /// Generates hashes that are often equal or adjacent, including at both ends of the ring.
     fn hash() -> impl Strategy<Value = u64> {
         prop_oneof![
             0..8_u64,

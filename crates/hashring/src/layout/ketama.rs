@@ -30,7 +30,8 @@ pub(super) fn for_each_point(
     }
 }
 
-/// Returns the node's share of 40 digests (160 points) per node, rounded down.
+/// Returns how many MD5 digests to compute for `node`. The ring has 40 digests (160 points) per
+/// node in total, and each node gets a share in proportion to its weight, rounded down.
 ///
 /// The calculation uses `f32` and the same order of operations as libmemcached. The result is
 /// therefore often one digest too low, and a light node can get none at all.
@@ -45,7 +46,8 @@ fn digest_count(nodes: &NodeTable, node: &Node, vnodes: u32) -> u32 {
 mod tests {
     use super::*;
 
-    /// uhashring and other clients include port 11211 in the string.
+    /// This layout strips port 11211 before hashing a label, but uhashring and other clients keep
+    /// it. Users can match those clients by writing the port twice.
     #[test]
     fn writing_the_default_port_twice_includes_it() {
         let first_point = |label: &str| {

@@ -42,7 +42,7 @@ impl PartialEq for Cost {
 
 impl Eq for Cost {}
 
-/// The number of binary digits after the point.
+/// The number of fractional bits in the fixed-point logarithms.
 const FRACTION_BITS: u32 = 56;
 
 /// The number of leading bits of the score that select a table entry.
@@ -58,7 +58,8 @@ static LOG2: [u64; (1 << INDEX_BITS) + 1] = log2_table();
 fn negative_log2(score: u64) -> u64 {
     let score = score | 1;
     let zeros = score.leading_zeros();
-    // Without the leading 1, the rest is a fraction of 2^63.
+    // Normalize the score to the form 1.xxx in binary, and keep the 63 bits after the point. Their
+    // top bits select a table entry, and the rest interpolate toward the next entry.
     let fraction = (score << zeros) & !(1 << 63);
     let index = (fraction >> (63 - INDEX_BITS)) as usize;
     let rest = fraction & ((1 << (63 - INDEX_BITS)) - 1);
@@ -86,7 +87,7 @@ const fn log2_entry(i: u64) -> u64 {
         return 1 << FRACTION_BITS;
     }
 
-    // A number from 1 to 2 with 63 binary digits.
+    // `x` is `1 + i / 1024` as a fixed-point number with 63 fractional bits.
     let mut x = ((1 << INDEX_BITS) + i) << (63 - INDEX_BITS);
     let mut digits = 0;
     let mut count = 0;
@@ -128,7 +129,7 @@ mod tests {
             let log = negative_log2(0_u64.wrapping_sub(distance)) as f64;
             let fraction = distance as f64 / 2.0_f64.powi(64);
             let exact = -(-fraction).ln_1p() / std::f64::consts::LN_2 * 2.0_f64.powi(56);
-            // One digit more because the lowest bit of the score is always set.
+            // The `+ 1.0` allows an error of one unit in the last place of the fixed-point result.
             assert!((log - exact).abs() <= exact / 1500.0 + 1.0, "{distance}: {log} {exact}");
         }
     }

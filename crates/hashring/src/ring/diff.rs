@@ -44,7 +44,8 @@ impl Ring {
             return Err(ConfigError::new("layout", format!("{:?}", next.layout), expected));
         }
 
-        // Replicas can change only at a point of one of the rings.
+        // Cut the circle at the points of both rings. All hashes between two neighboring cuts have
+        // the same replicas, so it is enough to compare the rings at the end of each range.
         let mut ends: Vec<u64> =
             self.points.iter().chain(next.points.iter()).map(|(hash, _)| hash).collect();
         ends.sort_unstable();
@@ -70,7 +71,8 @@ impl Ring {
             }
         }
 
-        // The last range can continue in the first.
+        // The ring wraps around, so merge the last move into the first if they are adjacent and
+        // involve the same nodes.
         if let [first, .., last] = &mut *moves
             && continues(last, first)
         {
