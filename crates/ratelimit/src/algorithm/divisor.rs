@@ -1,5 +1,5 @@
-//! Division by a number that rarely changes. On many CPUs, the divisions of a check take as long as
-//! all the rest of it.
+//! Fast division by a number that rarely changes. On many CPUs, ordinary divisions would take as
+//! long as all the rest of a rate limit check.
 
 /// A divisor with its reciprocal, so that a division needs only two multiplications (Barrett
 /// reduction).
@@ -11,7 +11,7 @@ pub(crate) struct Divisor {
 }
 
 impl Divisor {
-    /// Takes one division. A `value` of 0 counts as 1.
+    /// Precomputes the reciprocal, which costs one division. A `value` of 0 is treated as 1.
     #[inline]
     pub(crate) fn new(value: u64) -> Self {
         let value = value.max(1);
@@ -22,12 +22,14 @@ impl Divisor {
     #[inline]
     pub(crate) fn floor(self, dividend: u128) -> u64 {
         let Ok(dividend) = u64::try_from(dividend) else {
-            // `/` could panic, so the compiler would keep it even if nobody reads the result.
+            // `checked_div` cannot panic, so the compiler can remove this division if the caller
+            // ignores the result. With `/`, it would have to keep the code that might panic.
             let quotient = dividend.checked_div(self.value.into()).unwrap_or(u128::MAX);
             return u64::try_from(quotient).unwrap_or(u64::MAX);
         };
 
-        // The estimate is too small by at most 1.
+        // The reciprocal is rounded down, so the estimate can be too small by 1. In that case, the
+        // remainder is at least the divisor, and we add the missing 1.
         let estimate = ((u128::from(dividend) * u128::from(self.reciprocal)) >> 64) as u64;
         estimate + u64::from(dividend - estimate * self.value >= self.value)
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use voussoir_core::duration;
 
-/// Less than 2^60 nanoseconds.
+/// The longest period, 10,000 days. That is less than 2^60 nanoseconds, which keeps the algorithms'
+/// arithmetic from overflowing.
 pub(crate) const MAX_PERIOD: Duration = Duration::from_secs(24 * 10_000 * 3600);
 
 /// Periods that have a name in the text form.

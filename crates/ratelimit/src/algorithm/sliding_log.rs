@@ -70,7 +70,8 @@ impl SlidingWindowLog {
             log.used -= cost;
         }
 
-        // The clock may have been set back.
+        // If the clock was set back, some requests are dated in the future. Move them to `now`, so
+        // that they expire after one period instead of waiting for the clock to catch up.
         for (time, _) in log.requests.iter_mut().rev().take_while(|(time, _)| *time > now) {
             *time = now;
         }

@@ -47,7 +47,8 @@ impl<T: fmt::Debug> fmt::Debug for Answer<T> {
 #[must_use = "futures do nothing unless you await them"]
 pub struct AnswerFuture<T>(Option<Answer<T>>);
 
-// The result is only moved, and never pinned.
+// The future is `Unpin` even if `T` is not, because `poll` only moves the result out, and never
+// pins it.
 impl<T> Unpin for AnswerFuture<T> {}
 
 impl<T> Future for AnswerFuture<T> {
