@@ -133,7 +133,8 @@ impl<'a> Reader<'a> {
     pub(crate) fn varint(&mut self) -> Result<u64, DecodeError> {
         let mut value = 0;
         for (at, &byte) in self.rest.iter().enumerate() {
-            // The tenth byte holds the last of 64 bits. A last byte of 0 would be superfluous.
+            // Reject a value that overflows: nine bytes hold 63 bits, so the tenth can add only
+            // one. Also reject a trailing zero byte, because the same value has a shorter encoding.
             if (at == 9 && byte > 1) || (at > 0 && byte == 0) {
                 return Err(self.invalid("the shortest varint of at most 64 bits"));
             }
@@ -146,8 +147,8 @@ impl<'a> Reader<'a> {
         Err(self.truncated())
     }
 
-    /// Reads the number of entries that follow. Each takes at least `min_bytes`, so a forged number
-    /// cannot cause a large allocation.
+    /// Reads the number of entries that follow. Fails if the remaining input is too short for that
+    /// many entries of `min_bytes` each, so that a forged number cannot cause a large allocation.
     pub(crate) fn count(&mut self, min_bytes: usize) -> Result<usize, DecodeError> {
         let count = self.varint()?;
         let max = self.rest.len() / min_bytes;

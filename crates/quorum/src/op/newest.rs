@@ -2,7 +2,8 @@ use std::cmp::Ordering;
 
 use crate::{ReplicaSet, Version};
 
-/// The merge of the replies to a read, and the replicas that have it.
+/// The newest version among a read's replies, with concurrent versions merged, and the replicas
+/// that have that version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Newest<S> {
     pub(super) version: Option<S>,
@@ -32,7 +33,8 @@ impl<S: Version> Newest<S> {
                 newest.clone_from(version);
                 self.holders = only;
             }
-            // No replica has the merged version.
+            // The versions are concurrent. Merging them gives a version that no replica has
+            // reported, so there are no holders.
             None => {
                 newest.join(version);
                 self.holders = ReplicaSet::EMPTY;
@@ -40,17 +42,17 @@ impl<S: Version> Newest<S> {
         }
     }
 
-    /// Returns whether a reply would leave the version unchanged.
+    /// Returns whether the newest version so far includes all the writes of `version`.
     pub(super) fn covers(&self, version: Option<&S>) -> bool {
         version <= self.version.as_ref()
     }
 
-    /// Returns whether a reply has seen everything that the version has.
+    /// Returns whether `version` includes all the writes of the newest version so far.
     pub(super) fn is_covered_by(&self, version: Option<&S>) -> bool {
         version >= self.version.as_ref()
     }
 
-    /// Returns those of the replicas that lack the version.
+    /// Returns the members of `replicas` that lack the newest version.
     pub(super) fn behind(&self, replicas: ReplicaSet) -> ReplicaSet {
         if self.version.is_none() { ReplicaSet::EMPTY } else { replicas - self.holders }
     }

@@ -77,7 +77,8 @@ impl Hlc {
     /// unchanged.
     pub fn observe(&self, remote: HlcTime) -> Result<HlcTime, HlcError> {
         let mut last = self.0.last.lock();
-        // A thread that read the wall clock before the lock could report that it was set back.
+        // Read the wall clock under the lock. Otherwise, another thread could store a later reading
+        // first, and ours would look as if the clock had been set back.
         let wall = self.wall();
         self.check_against(wall, remote)?;
 
@@ -112,7 +113,8 @@ impl Hlc {
     }
 
     fn check_against(&self, wall: HlcTime, remote: HlcTime) -> Result<(), HlcError> {
-        // A time is only acceptable if a write can follow it.
+        // Check the successor of `remote`, because this node must be able to issue a later
+        // timestamp to overwrite the value that came with `remote`.
         let Some(ahead) = self.too_far_ahead(wall, remote.successor()) else { return Ok(()) };
         Err(HlcError::DriftExceeded { remote, ahead, max: self.0.max_drift })
     }

@@ -37,7 +37,8 @@ impl TombstoneStatus {
         }
     }
 
-    /// Returns whether the node has had no other version for longer than `grace`.
+    /// Returns whether this status permits removing the tombstone: the node either does not have
+    /// the key, or has had this tombstone for longer than `grace`.
     pub(super) fn is_settled(self, grace: Duration) -> bool {
         match self {
             Self::Absent => true,

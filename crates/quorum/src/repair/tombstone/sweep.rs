@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use super::TombstoneStatus;
 
-/// How many times a removal is sent. After that, a node is probably down, and a later sweep
-/// continues.
+/// The maximum number of removal rounds in a sweep. If they are not enough, a node is probably
+/// down, and the remaining tombstones are left to a later sweep.
 const MAX_REMOVALS: u8 = 8;
 
 /// A state machine that removes a batch of tombstones from all nodes. See
@@ -74,8 +74,9 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
             return None;
         }
 
-        // One objection keeps a tombstone from being removed, and one copy makes the removal
-        // repeat.
+        // After the `Ask` round, a tombstone stays in the sweep unless some node objects, so its
+        // flag starts as `true`. After a `Remove` round, it stays if some node still had it, so its
+        // flag starts as `false`.
         let is_asking = self.phase == Phase::Asking;
         self.continues = vec![is_asking; self.tombstones.len()];
         self.silent.clone_from(&self.nodes);
@@ -100,7 +101,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
             if self.phase == Phase::Asking {
                 *continues &= status.is_settled(self.grace);
             } else {
-                // A repair may have copied the tombstone from this node to one that had removed it.
+                // If this node still had the tombstone, repeat the removal. A repair may just have
+                // copied the tombstone from this node to one that had already removed it.
                 *continues |= status.is_stored();
             }
         }
@@ -122,7 +124,8 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
             Phase::Asking | Phase::Removing(_) | Phase::Done => return Phase::Done,
         };
 
-        // A node that has not responded may still have any of them.
+        // If a node has not responded, keep all tombstones for the next round, because that node
+        // may still have any of them.
         if all_answered {
             let mut continues = self.continues.iter();
             self.tombstones.retain(|_| continues.next() == Some(&true));
