@@ -15,7 +15,8 @@ pub trait Weight: Arithmetic + Copy + Ord + Debug + Send + Sync + 'static {}
 
 /// The operations on weights. The crate does not export this trait, which seals [`Weight`].
 pub trait Arithmetic {
-    /// What the header of an index says about its weights.
+    /// Whether this is a decayed weight. An index stores the flag in its header, so that it cannot
+    /// be opened with the wrong weight type.
     const IS_DECAYED: bool;
 
     /// Returns the number that an index stores. Numbers sort like their weights.

@@ -34,7 +34,8 @@ impl Folder {
 
     fn push_str(&mut self, text: &str) {
         for c in text.nfd() {
-            // Even if this character is removed, its marks do not belong to the one before it.
+            // Forget the previous base character now, because a rule may remove `c`. The combining
+            // marks that follow `c` must not be attributed to the character before it.
             if is_base(c) {
                 self.base = None;
             }
@@ -42,8 +43,8 @@ impl Folder {
             if c.is_ascii() {
                 self.keep(self.fold.ascii(c));
             } else if let Some(keys) = hangul::keys(c) {
-                // Keys are final, because their compatibility forms would be replaced by keys
-                // again.
+                // Replace a Korean letter with its keystrokes, and do not fold those again. The
+                // width rule would turn them back into letters, and the recursion would never end.
                 self.keep(keys.chars());
             } else if let Some(replacement) = self.replacement(c) {
                 self.push_str(&replacement);
@@ -66,9 +67,9 @@ impl Folder {
     fn replacement(&self, c: char) -> Option<Cow<'static, str>> {
         let Fold { case, diacritics, width, variants, punctuation, invisible } = self.fold;
 
-        // Case is first, so that strings that differ only in case get the same key from every fold.
-        // Punctuation and variants precede width, which turns `™` into `TM`, and `゛` into a space
-        // and a mark.
+        // Case is first, so that strings that differ only in case get the same key whichever other
+        // options are set. Punctuation and variants must come before width, which would turn `™`
+        // into `TM`, and `゛` into a space and a mark, before their own rules could see them.
         None.or_else(|| case.then(|| rules::case(c))?)
             .or_else(|| invisible.then(|| rules::invisible(c))?)
             .or_else(|| punctuation.then(|| rules::punctuation(c))?)

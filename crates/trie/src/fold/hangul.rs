@@ -4,13 +4,15 @@
 //! these prefixes of each other: it has different letters for a consonant at the start of a
 //! syllable, at its end, and alone, and one letter for some pairs of keys.
 
-/// The letters from U+1100, U+1161, and U+11A8, in the form that stands alone. Unicode never
-/// composes it.
+/// The standalone forms of the initial consonants (from U+1100), the vowels (from U+1161), and the
+/// final consonants (from U+11A8), in code point order. Unicode normalization never composes these
+/// forms into syllables.
 const INITIALS: &str = "ㄱㄲㄴㄷㄸㄹㅁㅂㅃㅅㅆㅇㅈㅉㅊㅋㅌㅍㅎ";
 const VOWELS: &str = "ㅏㅐㅑㅒㅓㅔㅕㅖㅗㅘㅙㅚㅛㅜㅝㅞㅟㅠㅡㅢㅣ";
 const FINALS: &str = "ㄱㄲㄳㄴㄵㄶㄷㄹㄺㄻㄼㄽㄾㄿㅀㅁㅂㅄㅅㅆㅇㅈㅊㅋㅌㅍㅎ";
 
-/// Returns the keys for a character of decomposed text, or `None` if it stays as it is.
+/// Returns the keystrokes that type a decomposed Korean letter, or `None` if `c` needs no
+/// replacement.
 pub(crate) fn keys(c: char) -> Option<&'static str> {
     let (letters, first) = match c {
         '\u{1100}'..='\u{1112}' => (INITIALS, 0x1100),
@@ -18,13 +20,14 @@ pub(crate) fn keys(c: char) -> Option<&'static str> {
         '\u{11a8}'..='\u{11c2}' => (FINALS, 0x11a8),
         _ => return pair(c),
     };
-    // Each letter has three bytes.
+    // Each letter takes three bytes in UTF-8.
     let letter = &letters[3 * (c as usize - first)..][..3];
     letter.chars().find_map(pair).or(Some(letter))
 }
 
-/// Returns the keys of a letter that needs two. Ignoring width turns ㅀ and ㅄ into the two old
-/// letters.
+/// Returns the keystrokes for a letter that is typed with two keys. The archaic letters U+111A and
+/// U+1121 are listed because they are the compatibility forms of ㅀ and ㅄ, which the width rule can
+/// produce.
 fn pair(c: char) -> Option<&'static str> {
     Some(match c {
         'ㄳ' => "ㄱㅅ",

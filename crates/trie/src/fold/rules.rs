@@ -46,7 +46,8 @@ pub(super) fn variant(c: char) -> Replacement {
         return look_up(tables::VARIANTS, c);
     }
 
-    // Unicode guarantees that digits are encoded in runs from 0 to 9. Some runs are adjacent.
+    // Unicode encodes digits in runs from 0 to 9, so a digit's value is the number of digits
+    // directly before it. The `% 10` is needed because some runs are adjacent.
     let value = ('\0'..c).rev().take_while(|&before| is_digit(before)).count() % 10;
     Some("0123456789"[value..=value].into())
 }
@@ -57,13 +58,15 @@ pub(super) fn width(c: char) -> Replacement {
     (!parts.is_empty()).then_some(parts.into())
 }
 
-/// `base` is the character that `c` belongs to if it is a combining mark.
+/// Removes an optional combining mark, or replaces a letter such as `æ` with its plain form. If `c`
+/// is a combining mark, `base` is the character that it belongs to.
 pub(super) fn diacritic(c: char, base: Option<char>) -> Replacement {
     if !is_combining_mark(c) {
         return look_up(tables::LETTERS, c);
     }
 
-    // Every Cyrillic keyboard has й, and Unicode's collation also treats it as a letter of its own.
+    // Keep the breve that turns и into й. Users can type й directly, and Unicode's collation also
+    // treats it as a letter of its own.
     let is_short_i = c == BREVE && matches!(base, Some('и' | 'И'));
     if is_optional_mark(c) && !is_short_i { REMOVE } else { None }
 }

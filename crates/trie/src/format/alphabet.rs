@@ -46,7 +46,8 @@ pub(crate) fn fingerprint(fold: Fold, alphabet: &str) -> u64 {
 mod tests {
     use super::*;
 
-    /// Two folds represent two versions of the data, which differ in the treatment of `é` alone.
+    /// The two folds stand in for two versions of the Unicode data. Among the characters in this
+    /// test, they treat only `é` differently.
     #[test]
     fn only_a_change_to_a_character_of_the_alphabet_changes_the_fingerprint() {
         let differs =

@@ -1,9 +1,10 @@
 //! The words of all strings, for searches in any order.
 //!
-//! The distinct words form an index of their own, in which the weight of a word is that of its best
-//! string and the payload is the position of its posting list. Strings are numbered by their
-//! position in the order of results, so every posting list is sorted by it. Forward lists contain
-//! the words of each string (Gog, Pibiri and Venturini, "Efficient and effective query
+//! Strings are numbered by their *position* in the order of results, best first. Each word has a
+//! *posting list* with the positions of the strings that contain it, in ascending order, and each
+//! string has a *forward list* of its words. The distinct words form an index of their own, in
+//! which a word's weight is `u32::MAX` minus the position of its best string, and its payload is
+//! the offset of its posting list (Gog, Pibiri and Venturini, "Efficient and effective query
 //! auto-completion", 2020).
 
 use std::cmp::Reverse;
@@ -16,7 +17,7 @@ use crate::format::tree::Tree;
 use crate::format::{stored, write};
 use crate::words::words;
 
-/// Adds the sections for words to an index.
+/// Adds the sections that word search needs to an index.
 pub(crate) fn write<'k>(
     string: impl Fn(u32) -> &'k [u8],
     fold: Fold,
@@ -86,12 +87,12 @@ fn put_list(to: &mut Vec<u8>, list: impl ExactSizeIterator<Item = u32>) {
     }
 }
 
-/// The sections for words of an index.
+/// The sections of an index that word search reads.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Terms<'a> {
     /// The distinct words.
     pub(crate) words: Tree<'a>,
-    /// The rank of each string, in the order of results.
+    /// Maps a string's position in the order of results (best first) to its rank in byte order.
     pub(crate) ranking: Packed<'a>,
     postings: &'a [u8],
     offsets: &'a [u8],
@@ -99,8 +100,8 @@ pub(crate) struct Terms<'a> {
 }
 
 impl<'a> Terms<'a> {
-    /// Finds the sections in `bytes`, which start with `header`. Returns `None` if the index has
-    /// none.
+    /// Finds the sections in `bytes`, which start with `header`. Returns `None` if the index was
+    /// built without word search.
     pub(crate) fn new(header: &Header, bytes: &'a [u8]) -> Option<Self> {
         let words = header.section(bytes, Section::Words);
         Some(Self {

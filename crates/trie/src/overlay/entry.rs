@@ -3,7 +3,7 @@
 pub(crate) struct Entry {
     pub(crate) weight: u64,
     pub(crate) payload: u64,
-    /// The rank in the index below, or [`Entry::NO_BASE`].
+    /// The string's rank in the underlying index, or [`Entry::NO_BASE`] if it is not in the index.
     base: u32,
     is_live: bool,
 }
@@ -28,7 +28,7 @@ impl Entry {
         self.is_live.then_some(self.weight)
     }
 
-    /// Returns the rank in the index below if the string is there.
+    /// Returns the string's rank in the underlying index, if it is in the index.
     pub(crate) fn base(&self) -> Option<u32> {
         (self.base != Self::NO_BASE).then_some(self.base)
     }

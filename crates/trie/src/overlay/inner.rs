@@ -1,19 +1,20 @@
 use smallvec::SmallVec;
 
-/// The maximum number of children of an inner node. Changing a shared node increments the reference
-/// count of each child, and the counts are far apart in memory, so fewer children and another level
-/// cost less.
+/// The maximum number of children of an inner node. It is small because changing a shared node
+/// clones it, which increments each child's reference count. Those counts are far apart in memory,
+/// so a wider node would cost more than an extra level does.
 pub(crate) const FAN: usize = 8;
 
-/// The border between two neighbors: greater than all keys of the first, and at most the first key
-/// of the second.
+/// The separator key between two adjacent children. It is greater than all keys of the left child,
+/// and at most the first key of the right child.
 pub(crate) type Border = SmallVec<[u8; 64]>;
 
-/// The children of an inner node `N`, with what is known about them without visiting them.
+/// An inner node of the B-tree. It stores the entry count and best weight of each child `N`, so
+/// that a search can read them without visiting the child.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Inner<N> {
     children: SmallVec<[Child<N>; FAN]>,
-    /// The border before each child except the first, one after the other, each as short as
+    /// The borders (separator keys) between adjacent children, concatenated. Each is as short as
     /// possible.
     bytes: Border,
 }
@@ -23,9 +24,11 @@ pub(crate) struct Child<N> {
     pub(crate) node: N,
     /// The number of entries below.
     pub(crate) count: u32,
-    /// Where the border before the child ends in `bytes`. Seven borders have at most 57,351 bytes.
+    /// Where the separator key before this child ends in the parent's `bytes`. A `u16` is enough,
+    /// because a node's seven separators have at most 57,351 bytes.
     end: u16,
-    /// Whether any entry below is live, and the best weight of those.
+    /// Whether the child has any entries that are not deleted. If so, `best` is their greatest
+    /// weight.
     is_live: bool,
     best: u64,
 }
@@ -61,8 +64,8 @@ impl<N: Clone> Inner<N> {
         &self.bytes[self.start(at)..self.children[at].end.into()]
     }
 
-    /// Returns the last child for whose border `before` is true. It is true for all children up to
-    /// that one.
+    /// Returns the index of the last child whose border satisfies `before`, or 0 if there is none.
+    /// As with `partition_point`, the borders that satisfy `before` must come first.
     pub(crate) fn partition(&self, before: impl Fn(&[u8]) -> bool) -> usize {
         let mut low = 1;
         let mut high = self.children.len();

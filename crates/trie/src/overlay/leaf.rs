@@ -1,11 +1,13 @@
 use super::entry::Entry;
 
-/// The maximum number of entries in a leaf. Changing a shared leaf copies about 2 kB. With 32
-/// entries it would copy half as much and increment twice as many reference counts of neighbors.
+/// The maximum number of entries in a leaf. Changing a shared leaf copies about 2 kB. A maximum of
+/// 32 would halve that, but with twice as many leaves, a change would increment more reference
+/// counts on its way down the tree.
 pub(crate) const LEAF: usize = 64;
 
-/// The size from which a leaf is split even if it has few entries, so that changes of long keys do
-/// not copy more than those of short ones. The next keys still fit the 16 bits of `ends`.
+/// The total size of the keys, in bytes, above which a leaf is split even if it has few entries.
+/// This bounds how much a change copies if the keys are long. It is far enough below 2^16 that the
+/// offsets in `ends` still fit into a `u16` when further keys overshoot it.
 const FULL: usize = 1 << 14;
 
 /// How many extra bytes a leaf reserves when its keys outgrow it.
@@ -71,7 +73,8 @@ impl Leaf {
         self.entries.iter().filter_map(Entry::live_weight).max()
     }
 
-    /// Returns the number of keys for which `before` is true. They come before all others.
+    /// Returns the number of keys that satisfy `before`. As with `partition_point`, those keys must
+    /// come first.
     pub(crate) fn partition(&self, before: impl Fn(&[u8]) -> bool) -> usize {
         let mut low = 0;
         let mut high = self.len();

@@ -1,13 +1,16 @@
-//! The ranks of an index that changes hide: one bit per rank, shared by all readers of the index.
+//! A bitmap of the strings in an index that the overlay hides, because they were changed or
+//! removed. It has one bit per rank, and is shared by all readers of the index.
 //!
-//! Readers see different epochs, and a bit may have been set after a reader's epoch. So each page
-//! stores the epoch of the last change that set one of its bits. If that is not later than the
-//! reader's, all bits are right for the reader. Otherwise only clear bits are, and for set bits the
-//! reader has to look into its overlay. Changes copy nothing, and a check reads one cache line.
+//! Each reader sees the changes up to its *epoch*, so it must ignore bits that were set later. Each
+//! page therefore stores the epoch of the last change that set one of its bits. If that is not
+//! later than the reader's epoch, the reader can trust the whole page. Otherwise, it can trust only
+//! the clear bits, and must confirm a set bit in its own overlay. Changes copy nothing, and a check
+//! reads one cache line.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Words of bits per page. Together with `last` they fill a cache line.
+/// The number of 64-bit words in a page's bitmap. Together with `Page::last`, they fill a cache
+/// line.
 const WORDS: usize = 7;
 
 const RANKS: u32 = 64 * WORDS as u32;
@@ -24,7 +27,8 @@ pub(crate) struct Shadow {
 }
 
 impl Shadow {
-    /// Creates a shadow for an index of `strings` that hides nothing.
+    /// Creates a shadow in which nothing is hidden. `strings` is the number of strings in the
+    /// index.
     pub(crate) fn new(strings: u32) -> Self {
         let page =
             || Page { bits: std::array::from_fn(|_| AtomicU64::new(0)), last: AtomicU64::new(0) };
@@ -37,13 +41,14 @@ impl Shadow {
     /// decrease.
     pub(crate) fn hide(&self, rank: u32, epoch: u64) {
         let Some(page) = self.pages.get((rank / RANKS) as usize) else { return };
-        // A reader that sees the bit also sees this epoch or a later one.
+        // Store the epoch first, and then set the bit with `Release`. A reader that sees the bit
+        // then also sees this epoch or a later one, and can tell if the bit may be too new for it.
         page.last.store(epoch, Ordering::Relaxed);
         page.bits[(rank % RANKS / 64) as usize].fetch_or(1 << (rank % 64), Ordering::Release);
     }
 
-    /// Returns whether a rank is hidden from readers of `epoch`. `is_changed` looks it up in the
-    /// reader's overlay.
+    /// Returns whether a rank is hidden from readers of `epoch`. If the rank's bit may have been
+    /// set after that epoch, `is_changed` decides by looking the string up in the reader's overlay.
     #[inline]
     pub(crate) fn hides(&self, rank: u32, epoch: u64, is_changed: impl FnOnce() -> bool) -> bool {
         let Some(page) = self.pages.get((rank / RANKS) as usize) else { return false };

@@ -6,12 +6,12 @@ use crate::format::tree::Tree;
 #[derive(Clone, Copy)]
 pub(crate) struct OverlayView<'a> {
     pub(crate) root: &'a Node,
-    /// The hidden ranks, and the epoch of the entries.
+    /// The bitmap of hidden strings, and the epoch (the number of changes) that `root` reflects.
     pub(crate) shadow: (&'a Shadow, u64),
 }
 
 impl OverlayView<'_> {
-    /// Returns whether a string of the index below was changed or deleted.
+    /// Returns whether the overlay has changed or deleted the index's string with this `rank`.
     #[inline]
     pub(crate) fn hides(&self, tree: Tree<'_>, rank: u32) -> bool {
         let is_changed = || self.root.get(&tree.strings.get(rank)).is_some();

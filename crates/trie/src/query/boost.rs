@@ -1,7 +1,7 @@
 //! Changes the weights of a few strings for one query.
 //!
-//! The strings are looked up and merged with the other hits. Waiting for them to appear among the
-//! hits would read the whole index if its weights are equal.
+//! The boosted strings are looked up directly, and merged with the other hits. Scanning the hits
+//! until they turn up could mean reading the whole index, for example if all weights are equal.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -19,7 +19,8 @@ pub(crate) struct Boosted<'a, W> {
 }
 
 impl<'a, W: Weight> Boosted<'a, W> {
-    /// `find` returns the hits of the query that have a key.
+    /// Looks up the boosted strings, and applies their percentages. `find(key)` must return the
+    /// query's hits that have exactly this folded key.
     pub(crate) fn new(
         fold: Fold,
         boosts: &[(&str, u32)],
@@ -34,7 +35,8 @@ impl<'a, W: Weight> Boosted<'a, W> {
             hits.extend(find(key).into_iter().map(boost));
         }
 
-        // Unlike `sort_by`, this cannot panic if a damaged index makes the order inconsistent.
+        // Sort by a key rather than with `sort_by` and `Hit::order`. A damaged index can make that
+        // comparison inconsistent, and `sort_by` could then panic.
         let errors = |hit: &Hit<'_, W>| if hit.by_distance { hit.distance } else { 0 };
         hits.sort_by_cached_key(|hit| (Reverse(errors(hit)), hit.weight, Reverse(hit.stored())));
         Self { percents, hits }

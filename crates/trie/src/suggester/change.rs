@@ -5,8 +5,8 @@ use crate::weight::Weight;
 /// The weight and the payload of a string.
 pub(super) type Value<W> = (W, u64);
 
-/// What a caller asked for, rather than its result: the result depends on the index, which may be
-/// replaced.
+/// A change to one string. It records the operation rather than the resulting value, so that it can
+/// be replayed on a new index, in which the string may have a different value.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Change<W> {
     /// Sets weight and payload, or removes the string.

@@ -26,13 +26,15 @@ pub struct Checkpoint<W = u64> {
 
 /// The changes since a checkpoint.
 struct Journal<W> {
-    /// The changes by the stored form of their string. Only the writer of the suggester locks them.
+    /// The net change to each string, keyed by the string's stored form. It is updated and replayed
+    /// only under the suggester's writer lock.
     changes: Mutex<BTreeMap<Box<[u8]>, Change<W>>>,
-    /// For a compaction, the [generation](Journals::generation) of the strings that it copies.
+    /// If the checkpoint belongs to a compaction, the [generation](Journals::generation) at which
+    /// that compaction began.
     compacts: Option<u64>,
 }
 
-/// No user code runs while the changes are locked.
+/// No user code runs while `changes` is locked, so a user's panic cannot leave it half updated.
 impl<W> RefUnwindSafe for Journal<W> {}
 
 impl<W: Weight> Checkpoint<W> {
@@ -54,7 +56,8 @@ impl<W> fmt::Debug for Checkpoint<W> {
 /// The journals of all checkpoints of a suggester.
 pub(super) struct Journals<W> {
     open: Vec<Weak<Journal<W>>>,
-    /// How often an index from elsewhere has replaced the strings.
+    /// How many times the user has swapped in an index that did not come from `compact`. A
+    /// compaction that began in an earlier generation is stale.
     generation: u64,
 }
 
@@ -63,12 +66,12 @@ impl<W: Weight> Journals<W> {
         Self { open: Vec::new(), generation: 0 }
     }
 
-    /// Starts a journal for an index from elsewhere.
+    /// Starts a journal for an index that the user builds from their own data.
     pub(super) fn start(&mut self) -> Checkpoint<W> {
         self.start_with(None)
     }
 
-    /// Starts a journal for an index of the current strings.
+    /// Starts a journal for a compaction, which builds its index from the current strings.
     pub(super) fn start_compaction(&mut self) -> Checkpoint<W> {
         self.start_with(Some(self.generation))
     }
@@ -80,12 +83,13 @@ impl<W: Weight> Journals<W> {
         Checkpoint { journal }
     }
 
-    /// Records a change in all journals. `result` is what it has made of the current string.
+    /// Records a change in all open journals. `result` is the string's value after the change.
     pub(super) fn record(&mut self, key: &[u8], change: Change<W>, result: Option<Value<W>>) {
         self.open.retain(|journal| {
             let Some(journal) = journal.upgrade() else { return false };
-            // A compaction must not change any weight, but decayed weights that are added in
-            // another order may be rounded differently.
+            // For a compaction, record the resulting value instead of the operation. Replaying
+            // combined increases would add decayed weights in a different order, which can round
+            // differently, and a compaction must not change any weight.
             let change = if journal.compacts.is_some() { Change::Replace(result) } else { change };
 
             let mut changes = journal.changes.lock();
@@ -97,7 +101,8 @@ impl<W: Weight> Journals<W> {
         });
     }
 
-    /// Checks that the index of `checkpoint` may replace the current one, and notes that it does.
+    /// Checks that the index built for `checkpoint` may be swapped in. Unless it is a compaction,
+    /// this starts a new generation, which makes all compactions in progress stale.
     pub(super) fn admit(&mut self, checkpoint: &Checkpoint<W>) -> Result<(), SwapError> {
         let journal = &checkpoint.journal;
         if !self.open.iter().any(|open| open.as_ptr() == Arc::as_ptr(journal)) {

@@ -39,7 +39,8 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
 
     /// Changes the string with this stored form, and returns its old and its new value.
     ///
-    /// Only the newest state of an index may be changed, because all of them share its shadow.
+    /// Call this only on the newest state. All states of an index share one `Shadow` (the bitmap of
+    /// changed strings), whose epochs must never decrease.
     pub(super) fn apply(&mut self, key: &[u8], change: Change<W>) -> [Option<Value<W>>; 2] {
         let (path, entry) = self.overlay.root.find(key);
         let rank = self.rank(key, entry);
@@ -59,12 +60,14 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
             None => Entry::deleted(rank),
         };
         self.overlay.root.put(&path, key, changed, entry);
-        // A damaged index may have more strings than it says.
+        // Saturate, because a damaged index may contain more strings than its header says, so
+        // removals could take `len` below zero.
         self.len = (self.len + usize::from(new.is_some())).saturating_sub(old.is_some().into());
         [old, new]
     }
 
-    /// Returns the rank of a string in the index. Its entry in the overlay saves the search.
+    /// Returns the rank of a string in the index. If the string has an `entry` in the overlay, the
+    /// rank is taken from there, which saves a search.
     fn rank(&self, key: &[u8], entry: Option<Entry>) -> Option<u32> {
         entry.map_or_else(|| self.base.index.tree().rank_of(key), |entry| entry.base())
     }

@@ -96,7 +96,8 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         let old = self.shared.state.swap(Arc::new(state));
         drop(journals);
 
-        // Writers need not wait until these are freed.
+        // Free the old state and the checkpoint after unlocking, so that writers need not wait for
+        // that.
         drop((old, checkpoint));
         Ok(())
     }
