@@ -51,7 +51,8 @@ impl Nanos {
     /// Creates a time from its distance to the origin, saturating at [`Nanos::MAX`].
     #[inline]
     pub const fn from_duration(since_origin: Duration) -> Self {
-        // `Duration::as_nanos` computes in 128 bits, which takes as long as a limiter's decision.
+        // Avoid `Duration::as_nanos`: its 128-bit arithmetic takes as long as a rate limiter's
+        // whole decision.
         let whole = since_origin.as_secs().saturating_mul(1_000_000_000);
         Self(whole.saturating_add(since_origin.subsec_nanos() as u64))
     }

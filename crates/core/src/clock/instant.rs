@@ -1,6 +1,7 @@
 //! Converts an [`Instant`] to [`Nanos`].
 
-// On Linux and in browsers, only tokio's clock returns an `Instant`.
+// On Linux and in browsers, only tokio's clock needs this conversion, so it is dead code without
+// the `tokio` feature.
 #![cfg_attr(
     all(any(target_os = "linux", target_os = "unknown"), not(feature = "tokio")),
     allow(dead_code)
@@ -13,13 +14,14 @@ use crate::Nanos;
 
 pub(super) const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-/// Some platforms have no `Instant` before the start of the machine, so the origin is not stored.
+/// The reference point for conversions. The clock's origin lies a year earlier, but we cannot store
+/// the origin itself: on some platforms, an `Instant` cannot be earlier than the boot time.
 static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Converts an `Instant` to the time since the origin, which lies a year before the first reading.
+/// Converts an `Instant` to the time since the origin, which lies a year before `FIRST_READING`.
 ///
-/// A test can pause tokio's time before the first reading of the process. With a later origin, its
-/// clock would show 0 until it has caught up.
+/// The year leaves room for earlier instants, which occur if a test pauses tokio's time before
+/// `FIRST_READING` is set. Without that room, they would all be converted to 0.
 #[inline]
 pub(super) fn since_origin(instant: Instant) -> Nanos {
     let first = Nanos::from_duration(YEAR);
@@ -35,7 +37,7 @@ pub(super) fn moment() -> (Nanos, Instant) {
     (Nanos::from_duration(YEAR), *FIRST_READING)
 }
 
-// On Windows, an `Instant` may not reach back before the start of the machine.
+// The test needs an `Instant` from yesterday, which Windows may not have if it has booted since.
 #[cfg(test)]
 #[cfg(unix)]
 mod tests {

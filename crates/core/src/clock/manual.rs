@@ -11,8 +11,9 @@ use parking_lot::Mutex;
 
 use crate::Nanos;
 
-/// How often sleeping tasks yield before the clock takes a step. One round is not enough, because
-/// tokio polls the main future of a test only after 61 other polls.
+/// How many times sleeping tasks yield before an auto-advancing clock jumps ahead, so that all
+/// other tasks can run first. One yield is not enough, because tokio may poll other tasks 61 times
+/// before it polls a test's main future again.
 const YIELDS_PER_STEP: u32 = 128;
 
 /// A mock clock that you advance manually, for tests and simulations.
@@ -133,7 +134,7 @@ impl ManualClock {
         ended.into_values().for_each(Waker::wake);
     }
 
-    /// Waits for a delay, and advances the clock if it does so by itself.
+    /// Waits until `time` has passed. On an auto-advancing clock, this also moves the time forward.
     pub(super) async fn sleep(&self, time: Duration) {
         let Some(sleep) = RunningSleep::begin(&self.0, time) else { return };
         let (end, _) = sleep.key;
@@ -143,7 +144,8 @@ impl ManualClock {
         poll_fn(|context| {
             let poll = sleep.poll(context.waker());
             if advances && poll.is_pending() {
-                // The tasks that the last step has woken run first, because they may begin shorter
+                // Do not count the first yield after the time has changed. The tasks that the
+                // change woke should run before the next jump, because they may begin shorter
                 // sleeps.
                 if time_of_last_poll == Some(self.now()) {
                     self.count_yield();
@@ -156,7 +158,8 @@ impl ManualClock {
         .await;
     }
 
-    /// Advances to the end of the next sleep if the other tasks have had their turns.
+    /// Counts one yield of a sleeping task. After `YIELDS_PER_STEP` yields, advances the clock to
+    /// the end of the earliest sleep.
     fn count_yield(&self) {
         let mut state = self.0.lock();
         state.yields = state.yields.saturating_add(1);
@@ -219,7 +222,8 @@ impl<'a> RunningSleep<'a> {
 
 impl Drop for RunningSleep<'_> {
     fn drop(&mut self) {
-        // The variable keeps the waker until the lock is released.
+        // Bind the waker, so that it is dropped after the lock is released. Its destructor may use
+        // this clock, which would deadlock under the lock.
         let _waker = self.state.lock().sleeps.remove(&self.key);
     }
 }

@@ -1,11 +1,11 @@
-//! A clock that never goes back. Otherwise, a clock that is set back by a day would keep values,
-//! delay writes, and hold circuit breakers open for a day.
+//! Hides the backward jumps of a clock. Without this, setting a clock back by a day would keep
+//! cached values, delay writes, and hold circuit breakers open for an extra day.
 
 use parking_lot::Mutex;
 
 use crate::Nanos;
 
-/// The sum of the forward steps of a clock.
+/// A time that follows a clock when it moves forward, and stays put when it jumps backward.
 #[derive(Default)]
 pub(super) struct SteadyTime(Mutex<State>);
 
@@ -18,7 +18,8 @@ struct State {
 impl SteadyTime {
     /// Advances by the step since the last reading, and returns the time.
     pub(super) fn advance(&self, read_clock: impl FnOnce() -> Nanos) -> Nanos {
-        // The clock is read under the lock, because readings out of order would look like steps.
+        // Read the clock under the lock. Otherwise, another thread could store a later reading
+        // first, and ours would look as if the clock had been set back.
         let mut state = self.0.lock();
         let reading = read_clock();
 

@@ -19,7 +19,8 @@ const MAX_TIMER_MILLIS: u128 = i32::MAX as u128;
 
 static FIRST_READING: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// As on the other platforms, the origin lies a year before the first reading.
+/// Returns the time since the first reading plus a year. The extra year lets callers subtract a
+/// duration without saturating at zero.
 pub(super) fn now() -> Nanos {
     Nanos::from_duration(YEAR + FIRST_READING.elapsed())
 }
@@ -38,7 +39,8 @@ pub(super) async fn delay(time: Duration) {
     let end = now().saturating_add(time);
     let mut time_left = time;
     loop {
-        // Rounded up, because some hosts advance their clock only by the timers that have fired.
+        // Round up. Some hosts advance their clock only by the delays of timers that have fired, so
+        // a delay that was rounded down to 0 ms would never get us to `end`.
         let millis = time_left.as_nanos().div_ceil(1_000_000).min(MAX_TIMER_MILLIS);
         Delay::new(Duration::from_millis(millis as u64)).await;
 

@@ -26,7 +26,8 @@ impl Unit {
     pub(super) fn named(name: &str) -> Option<Self> {
         Some(match name {
             "ns" | "nanosecond" | "nanoseconds" => Self::Nanosecond,
-            // The micro sign and the Greek letter are both in use.
+            // "µs" can be written with the micro sign or with the Greek letter mu, which look
+            // alike.
             "us" | "\u{b5}s" | "\u{3bc}s" | "microsecond" | "microseconds" => Self::Microsecond,
             "ms" | "millisecond" | "milliseconds" => Self::Millisecond,
             "s" | "sec" | "secs" | "second" | "seconds" => Self::Second,
@@ -67,7 +68,8 @@ impl Unit {
         const SECOND: u128 = Unit::Second.nanos() as u128;
         let unit = u128::from(self.nanos());
 
-        // At most (2^64 + 1) * 86.4e12 < 2^111, and 10^18 * 86.4e12 < 2^107.
+        // This cannot overflow. The largest unit, a day, has 86.4e12 ns, so `fraction * unit` is
+        // below 10^18 * 86.4e12 < 2^107, and the sum is at most (2^64 + 1) * 86.4e12 < 2^111.
         let nanos =
             u128::from(whole) * unit + u128::from(fraction) * unit / 1_000_000_000_000_000_000;
         let secs = u64::try_from(nanos / SECOND).ok()?;

@@ -1,39 +1,46 @@
-//! Tells an outage from a burst of failures, and from one client whose calls fail.
+//! Distinguishes an outage from a short burst of failures, or from one client whose calls fail.
 //!
-//! A client can add failures, but it cannot take away the successes of others. So the proof of an
-//! outage is that successes are overdue. This is an accrual failure detector (Hayashibara and
-//! others, 2004), with successes as its heartbeats.
+//! A client can add failures, but it cannot take away the successes of other clients. So we assume
+//! an outage only when successes are *overdue*: there has been none for much longer than usual.
+//! This is an accrual failure detector (Hayashibara and others, 2004), with successes as its
+//! heartbeats.
 //!
-//! Lengths of time that are an `f64` are in seconds.
+//! All `f64` durations are in seconds.
 
 use std::time::Duration;
 
 use crate::Nanos;
 
-/// The shortest time without a success that is an outage. A shorter one can have a single cause,
-/// such as a closed connection.
+/// Calls must fail for at least this many seconds to count as an outage. A shorter burst of
+/// failures can come from a single event, such as a closed connection.
 const MIN_OUTAGE: f64 = 1.0;
 
-/// Successes are overdue after this many usual gaps. With random arrivals, the usual gap is twice
-/// the mean gap, and one gap in 160,000 is twelve times the mean.
+/// Successes are overdue when calls have failed for this many times the usual gap between
+/// successes.
+///
+/// That rarely happens by chance. The usual gap gives long gaps more weight, so with random
+/// arrivals it is twice the mean gap, and only one gap in 160,000 reaches twelve times the mean.
 const OVERDUE_GAPS: f64 = 6.0;
 
-/// The longest usual gap. Without a limit, a quiet night would hide the outages of the next
-/// morning.
+/// The upper limit for the usual gap between successes, in seconds. Without it, a quiet night would
+/// make long gaps look normal, and hide an outage on the next morning.
 const MAX_USUAL_GAP: f64 = 60.0;
 
-/// The usual gap is an average over this time, plus `MEMORY_GAPS` gaps.
+/// The usual gap between successes is a moving average. It covers about this many seconds, plus the
+/// length of `MEMORY_GAPS` gaps.
 const MIN_MEMORY: f64 = 2.0;
 
-/// A quiet server needs a longer memory, because a single gap says little.
+/// How many gaps between successes the moving average covers in addition to `MIN_MEMORY`. This
+/// keeps a single gap from dominating the average of a server that gets few calls.
 const MEMORY_GAPS: f64 = 8.0;
 
 /// An accrual failure detector for one server. It tracks the calls since the last success, and how
 /// often the server usually succeeds.
 #[derive(Clone, Debug, Default)]
 pub struct FailureDetector {
-    /// The last success. Before the first one, this is the end of the first call: that success may
-    /// be the answer to the only good call among many bad ones, so the wait for it counts as a gap.
+    /// When the current wait for a success began: at the last success or, if there has been none
+    /// yet, at the end of the first call. The wait for the first success counts as a gap because
+    /// good calls may simply be rare among many bad ones.
     gap_start: Option<Nanos>,
     /// The usual time between two successes.
     usual_gap: f64,
@@ -45,8 +52,8 @@ pub struct FailureDetector {
 #[derive(Clone, Copy, Debug)]
 struct Streak {
     calls: u32,
-    /// When the first of them ended. The time before does not count, because the server may have
-    /// had no calls.
+    /// When the first of these calls ended. We do not measure from the last success, because the
+    /// server may simply have had no calls in between.
     start: Nanos,
 }
 
@@ -76,10 +83,11 @@ impl FailureDetector {
         if streak_time >= overdue_after { streak.calls } else { 0 }
     }
 
-    /// Returns whether a success at `now` would change no later answer, because it only repeats the
-    /// last one.
+    /// Returns whether the caller can skip recording a success at `now`, because one with the same
+    /// time has just been recorded, and another would make no difference.
     pub fn is_repetition(&self, now: Nanos) -> bool {
-        // A gap of zero has no weight, except among the first gaps.
+        // A second success at the same time adds a gap of zero. The moving average ignores such a
+        // gap, but the plain mean that is used for the first `MEMORY_GAPS` gaps does not.
         let knows_usual_gap = f64::from(self.successes) > MEMORY_GAPS;
         knows_usual_gap && self.streak.is_none() && self.gap_start == Some(now)
     }
@@ -94,7 +102,8 @@ impl FailureDetector {
         self.streak.map_or(0, |streak| streak.calls)
     }
 
-    /// Returns the time since the first of these calls ended, or zero if there is none.
+    /// Returns the time since the first call in the current streak of failures ended, or zero if
+    /// there is no streak.
     pub fn streak_time(&self, now: Nanos) -> Duration {
         self.streak.map_or(Duration::ZERO, |streak| now.saturating_duration_since(streak.start))
     }
@@ -113,21 +122,23 @@ impl FailureDetector {
         MIN_OUTAGE.max(OVERDUE_GAPS * self.usual_gap)
     }
 
-    /// Returns the moving average with one more gap.
+    /// Returns what `usual_gap` becomes when this gap between two successes is added to the
+    /// average.
     fn usual_gap_after(&self, gap: f64) -> f64 {
         let usual = self.usual_gap;
 
-        // The first gaps cannot tell yet what is long, so their plain mean counts. It replaces the
-        // wait for the first success, which may have been an outage.
+        // With only a few gaps, we cannot tell yet which are unusually long, so take their plain
+        // mean. `gaps` is 1 for both of the first two successes, so the first real gap overwrites
+        // the wait for the first success, which may have been an outage.
         let gaps = f64::from(self.successes.max(1));
         if gaps <= MEMORY_GAPS {
             return usual + (gap - usual) / gaps;
         }
 
-        // An outage is a long gap, too, and must not hide the next outage.
+        // Cap the gap, so that one outage cannot raise the average enough to hide the next outage.
         let gap = gap.min(self.overdue_after());
-        // A gap counts by its length. Otherwise, a burst of successes would make the next normal
-        // pause an outage.
+        // Give longer gaps more weight. Otherwise, the many tiny gaps in a burst of successes would
+        // pull the average down, and the next normal pause would look like an outage.
         let weight = gap / (gap + MIN_MEMORY + MEMORY_GAPS * usual);
         usual + weight * (gap - usual)
     }
