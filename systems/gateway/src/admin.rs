@@ -30,7 +30,8 @@ pub(crate) fn app(state: Arc<State>) -> Routes {
         .route("/healthz", get(async || "ok"))
         .route("/requests/{id}", get(commands::requests))
         .route("/reload", post(commands::reload))
-        // Each server renews its lease every second, and many of them can share an address.
+        // Registrations have no rate limit, because each server renews its lease every second, and
+        // many servers can share one IP address.
         .route("/services/{cluster}/{id}", put(registration::register).unlimited())
         .route("/services/{cluster}/{id}", delete(registration::leave))
         .route("/upstreams", get(commands::upstreams))
@@ -58,12 +59,14 @@ async fn authorize(
         return refuse(StatusCode::FORBIDDEN, message).into_response();
     }
 
-    // The token of a cluster only opens that cluster, and the token of the console opens none.
+    // Requests under `/services/CLUSTER` need that cluster's token, and do not accept the console's
+    // token. A cluster's token is not valid anywhere else.
     let token = match request.uri().path().strip_prefix("/services/") {
         Some(rest) => rest.split('/').next().and_then(|cluster| state.token(cluster)),
         None => console.token.clone(),
     };
-    // The paths of requests can contain secrets.
+    // Reading needs no token, except under `/requests/`: it shows the paths that clients have
+    // requested, which can contain secrets.
     let is_private = !request.method().is_safe() || request.uri().path().starts_with("/requests/");
     if is_private && !token.is_some_and(|token| has_token(request.headers(), &token)) {
         let reason = format_args!(

@@ -58,10 +58,12 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::upstream::context::RequestContext;
 
-/// A buffer of a message counts three times. These buffers move between threads, whose allocators keep the freed ones for a while.
+/// A message's buffer is charged to the client at this multiple of its size. These buffers move
+/// between threads, and each thread's allocator holds on to freed buffers for a while.
 const BUFFER_COST: usize = 3;
 
-/// The bytes for sending a message, and for the copy of its start that the policy keeps for retries.
+/// The extra bytes that are charged for each request message. They cover the send buffers, and the
+/// copy of the message's beginning that the policy keeps for retries.
 const SEND_COST: usize = 256 << 10;
 
 /// The gRPC API of a route.
@@ -163,7 +165,8 @@ where
     Either::Right(answer.map(|result| Ok(result.unwrap_or_else(Status::into_response))).boxed())
 }
 
-/// Lets a policy retry and hedge a call by the rules for its REST request. As a `POST`, it would hardly ever be retried.
+/// Makes a policy decide on retries and hedging by the method of the original REST request. The
+/// gRPC call itself is always a `POST`, which would hardly ever be retried.
 pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
     fn method(call: &Parts) -> &Method {
         call.extensions.get().map_or(&call.method, |rest: &RestRequest| &rest.method)
@@ -172,8 +175,8 @@ pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
     policy.idempotent(|call| method(call).is_idempotent()).hedge_if(|call| method(call).is_safe())
 }
 
-/// Gives an error of earlier middleware, such as the rate limiter, the format of the API's other errors. Returns the
-/// problem of any response that the gateway has written itself.
+/// Rewrites an `earlier` error, such as the rate limiter's, in the JSON format of the API's other
+/// errors. Returns the problem if the response is any error of the gateway itself.
 pub(crate) fn explain<B: From<Bytes>>(
     response: &mut Response<B>,
     earlier: Option<Problem>,
@@ -242,7 +245,8 @@ impl Call {
 
     async fn read(&self, mut body: RequestBody) -> Result<Bytes, Problem> {
         let Transcoder { options, longest_pause, upload_rate, .. } = &*self.transcoder;
-        // The route may stream other bodies, but a message is only useful as a whole.
+        // Buffer the body even if the route streams its requests, because we can only translate a
+        // complete message.
         body.buffer(MinRate::new(*longest_pause, *upload_rate)).await?;
 
         let mut data = Vec::new();
@@ -272,11 +276,13 @@ fn into_call(head: &mut Parts, binding: &Binding) {
     head.extensions.insert(RestRequest { method, uri });
     head.version = Version::HTTP_2;
 
-    // The gateway must be able to read the response, so the client cannot ask for `grpc-accept-encoding`.
+    // Remove the client's gRPC headers, except for the timeout. With `grpc-accept-encoding`, for
+    // example, the server could compress its response, which we could not translate.
     headers::remove_if(&mut head.headers, |name| {
         name.starts_with("grpc-") && name != grpc::TIMEOUT
     });
-    // HTTP allows more names than gRPC, and servers fail a call with such metadata.
+    // Remove headers whose names are valid in HTTP but not in gRPC, because servers would fail the
+    // call.
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     headers::remove_if(&mut head.headers, |name| !name.bytes().all(is_allowed));
     for name in [ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, EXPECT, TRANSFER_ENCODING] {
@@ -286,7 +292,8 @@ fn into_call(head: &mut Parts, binding: &Binding) {
     head.headers.insert(TE, HeaderValue::from_static("trailers"));
 }
 
-/// Returns the problem of a request that matches no binding. `allowed` has the methods of its path.
+/// Returns the problem for a request that matches no binding. `allowed` lists the HTTP methods that
+/// the request's path does support.
 fn unmatched(allowed: &[&str]) -> Problem {
     if allowed.is_empty() { Problem::NoRoute } else { Problem::WrongMethod }
 }

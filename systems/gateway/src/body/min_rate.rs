@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-/// The time that a sender has left. Waiting uses it up, and each byte adds some, up to the longest pause.
+/// Enforces a minimum transfer rate with a time allowance. Waiting for the sender uses the
+/// allowance up, and each byte that arrives adds `per_byte` to it, up to `longest_pause`.
 #[derive(Debug)]
 pub(crate) struct MinRate {
     longest_pause: Duration,
     per_byte: Duration,
     left: Duration,
-    /// Exists while the gateway waits.
+    /// Fires when the time is used up. It is `None` unless the gateway is waiting for the sender.
     timer: Option<Pin<Box<Sleep>>>,
 }
 

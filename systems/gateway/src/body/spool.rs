@@ -27,7 +27,8 @@ use crate::protocol::problem::Problem;
 /// The size of a block. A body up to this size never touches the disk.
 pub(crate) const BLOCK: usize = 64 << 10;
 
-/// A disk that fails does so for each large body.
+/// Limits disk warnings to one per minute for each kind of error, because a failing disk would
+/// otherwise cause one for every large body.
 static WARNINGS: LazyLock<RateLimiter> =
     LazyLock::new(|| RateLimiter::new(TokenBucket::per_minute(1)));
 
@@ -56,9 +57,10 @@ struct State {
     file: Option<TempFile>,
     /// The offsets of the unread blocks in the file, the oldest first.
     spilled: VecDeque<u64>,
-    /// The offsets of the blocks that have been read.
+    /// The offsets of the blocks in the file that have been read, and can be reused.
     free: Vec<u64>,
-    /// A copy, because a frame of one byte can keep a whole buffer of its connection alive.
+    /// The newest unread bytes. They are copied out of their frames, because even a one-byte frame
+    /// can keep its connection's whole read buffer allocated.
     newest: Vec<u8>,
     end: End,
     length: Option<u64>,
@@ -88,16 +90,19 @@ pub(crate) struct SpoolWriter {
     shared: Arc<Shared>,
     account: Account,
     file_length: u64,
-    /// Why a block last stayed in memory.
+    /// The error from the last failed attempt to write a block to the file.
     disk_error: Option<ErrorKind>,
     has_ended: bool,
 }
 
 impl SpoolWriter {
-    /// Moves as much of `data` into memory as fits there. `is_last` says that the body ends with it, because a server
-    /// does not poll a body again after its announced length.
+    /// Moves as much of `data` into the block in memory as fits.
+    ///
+    /// Set `is_last` if the body ends with `data`. The reader must learn of the end together with
+    /// the last bytes, because hyper stops polling a body once it has the announced length.
     pub(crate) fn push(&mut self, data: &mut Bytes, is_last: bool) {
-        // Only the reader can change the length meanwhile, and it only shortens it.
+        // `count` bytes still fit when we take the lock again below, because in between, the reader
+        // can only remove bytes from `newest`.
         let length = self.shared.state.lock().newest.len();
         let count = data.len().min(BLOCK - length);
         self.has_ended = is_last && count == data.len();
@@ -119,8 +124,9 @@ impl SpoolWriter {
 
     /// Moves the block in memory to the file, if it is full. Returns `false` if it must stay in memory.
     pub(crate) async fn spill(&mut self) -> bool {
-        // A disk that hangs must not delay each block by its timeout. And a write that has timed out may still happen, and
-        // would then destroy another block.
+        // After an error, try the disk again only if it was merely full. A hung disk would delay
+        // every block by a timeout, and a write that has timed out may still happen later,
+        // overwriting a newer block at the same offset.
         let is_full = |error| matches!(error, ErrorKind::QuotaExceeded | ErrorKind::StorageFull);
         if !self.disk_error.is_none_or(is_full) {
             return false;
@@ -183,7 +189,8 @@ impl SpoolWriter {
         self.shared.state.lock().bytes_read
     }
 
-    /// Ends the body with `data`, even if that exceeds the block. `length` is that of the whole body.
+    /// Appends `data`, even if it does not fit into the block in memory, and ends the body.
+    /// `length` is the total number of bytes that were written to this spool.
     pub(crate) fn finish_with(mut self, data: &[u8], length: u64) {
         self.change(|state| {
             state.newest.reserve_exact(data.len());
@@ -212,7 +219,7 @@ impl SpoolWriter {
     }
 }
 
-/// A body that was canceled must never look complete.
+/// Ends an unfinished body with an error, so that the reader cannot mistake it for a complete one.
 impl Drop for SpoolWriter {
     fn drop(&mut self) {
         if !self.has_ended {

@@ -15,7 +15,8 @@ use tokio::time::timeout;
 
 use crate::body::budget::{Account, Charge, Resource};
 
-/// Limits the threads that wait for the disk. Otherwise, a slow disk would take those that DNS lookups and logs need.
+/// Limits the threads that do file I/O. Otherwise, a slow disk could tie up all of tokio's blocking
+/// threads, which DNS lookups and logging need too.
 static THREADS: Semaphore = Semaphore::const_new(16);
 
 /// The time after which a disk counts as hung.
@@ -27,7 +28,8 @@ pub(super) struct TempFile(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// Only `None` while it is dropped.
+    /// The file, and the charge for its length. This is an `Option` only so that `drop` can take
+    /// it.
     open: Option<(File, Charge)>,
     directory: Arc<PathBuf>,
 }
@@ -50,7 +52,8 @@ impl TempFile {
 
         let this = self.clone();
         on_thread(self.length().account(), move || {
-            // The disk may be smaller than the bounds. One client must not fill it for all others.
+            // The disk may be smaller than the configured bounds. Stop a client once it holds more
+            // space than is still free, so that it cannot fill the disk for everyone else.
             let directory = &this.0.directory;
             let free = disk::free_bytes(directory)?.saturating_sub(disk::reserve_of(directory));
             if this.length().account().used(Resource::Disk) > free {
@@ -63,7 +66,8 @@ impl TempFile {
     }
 
     pub(super) async fn read(self, offset: u64, length: usize) -> io::Result<Bytes> {
-        // Allocated here, so that the allocator does not keep a heap of such buffers for each thread.
+        // Allocate before switching threads. Otherwise, the allocator would keep a heap of these
+        // buffers for each blocking thread.
         let mut data = vec![0; length];
         let account = self.length().account().clone();
         on_thread(&account, move || read_at(self.file(), &mut data, offset).map(|()| data.into()))
@@ -81,7 +85,8 @@ impl TempFile {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        // The file system frees the blocks when the file is closed, which takes long for a large one.
+        // Close the file on a blocking thread. Closing makes the file system free its blocks, which
+        // is slow for a large file.
         if let Ok(runtime) = Handle::try_current()
             && let Some((file, length)) = self.open.take()
         {
@@ -93,7 +98,8 @@ impl Drop for Shared {
     }
 }
 
-/// Returns the permits for a thread. A client first waits for its own share, so that its flood does not delay other clients.
+/// Waits for the two permits that file I/O needs: the client's own, and then a global one. In this
+/// order, a client with many operations cannot fill the global queue ahead of others.
 async fn wait_for_thread(account: &Account) -> impl Send + use<> {
     let share = account.disk_threads().acquire_owned().await;
     (share, THREADS.acquire().await)

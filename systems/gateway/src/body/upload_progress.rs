@@ -39,8 +39,11 @@ impl UploadProgress {
         self.problem.get().copied()
     }
 
-    /// Returns how long to wait for the response before asking again, or the error for the side that is late. The time
-    /// counts from the last part, or from the `start` of the wait.
+    /// Returns how long the caller should wait for the response before it calls this again. Once
+    /// the time is up, returns a timeout that blames the client if the upload is stalled, and
+    /// otherwise the upstream.
+    ///
+    /// The time counts from the body's latest part, or from `start` if there has been none.
     pub(crate) fn time_left(
         &self,
         start: Instant,

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde::Deserialize;
 
-/// The prefix of the names of clients with tokens, so that no subject can take the name of an API key.
+/// The prefix for the names of clients that authenticate with a token. It keeps a token's `sub`
+/// from impersonating an API key's client of the same name.
 pub(crate) const NAME_PREFIX: &str = "token:";
 
 /// `[auth]`: the keys and tokens of clients.

@@ -21,7 +21,8 @@ impl Default for Config {
 
 /// Reads the `text` of a file. Adds the defaults.
 pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
-    // `toml` itself would make the compiler repeat the code of each section three times.
+    // Go through a JSON value. Deserializing `Config` directly with `toml` would make the compiler
+    // generate the code for each section three times.
     let mut document: Value = toml::from_str(text)
         .map_err(|error| describe(file, text, error.span().unwrap_or_default(), error.message()))?;
     defaults::add(&mut document);
@@ -86,8 +87,8 @@ fn reword(path: &str, message: &str) -> String {
     format!("{found}, expected {expected}")
 }
 
-/// Describes an error at the option with this path, such as `upstream.1.id` or `upstream[1].id`, or at the
-/// innermost table around it if the file does not contain it.
+/// Formats an error that points at the option with this path, such as `upstream.1.id` or
+/// `upstream[1].id`. If the file omits that option, points at the closest enclosing table.
 pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> String {
     let document = DeTable::parse(text).expect("valid TOML");
     let mut span = 0..0;
@@ -115,7 +116,7 @@ fn describe(file: &str, text: &str, span: Range<usize>, message: &str) -> String
     let row = text[..start].lines().count();
     let column = text[start..span.start].chars().count();
     let line = text[start..].lines().next().unwrap_or_default().replace('\t', " ");
-    // Marks only the first line of a section.
+    // If the span has several lines, as a whole section does, underline only the first.
     let width = text[span].lines().next().unwrap_or_default().chars().count().max(1);
 
     let place = format!("{file}:{}:{}", row + 1, column + 1);

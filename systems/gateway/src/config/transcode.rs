@@ -34,7 +34,7 @@ pub struct Transcode {
     pub max_values: usize,
 }
 
-/// The default of gRPC servers.
+/// Returns 4 MiB, which is also the default limit in gRPC servers.
 fn default_max_message() -> usize {
     4 << 20
 }

@@ -135,7 +135,8 @@ impl Bounds {
 
     pub(crate) fn temp_directory(&self) -> PathBuf {
         self.temp_directory.clone().unwrap_or_else(|| {
-            // Many systems keep `/tmp` in memory.
+            // Prefer `/var/tmp`, because many systems keep `/tmp` in memory, and the purpose of
+            // these files is to save memory.
             let is_unset = cfg!(unix) && std::env::var_os("TMPDIR").is_none();
             if is_unset && tempfile::tempfile_in("/var/tmp").is_ok() {
                 "/var/tmp".into()

@@ -54,7 +54,8 @@ impl Server {
 
     async fn run(&self) -> Result<SocketAddr, Error> {
         let shutdown = Shutdown::default();
-        // The gateway limits the clients.
+        // This server needs no limits of its own, because the gateway in front of it limits the
+        // clients.
         let trust = vec!["127.0.0.1/32".parse()?];
         let server = common::Server::new(&ServerOptions { trust, ..ServerOptions::unlimited() });
         let running = server.start(self.address, self.app.clone(), shutdown.clone()).await?;
@@ -63,10 +64,12 @@ impl Server {
     }
 }
 
-/// Greets all requests. For 7 seconds of every 30, `flaky` fails most of them, except for the `/hello` of the README.
+/// Returns an app that answers every path with a greeting. The `flaky` server fails most requests
+/// for 7 seconds out of every 30, but never fails `/hello`, which the README uses.
 fn app(id: &'static str, delay: u64) -> Router {
     let started = Instant::now();
-    // hyper closes the connection if the body is not read.
+    // The unused `Bytes` argument makes axum read the body. hyper would close the connection if the
+    // body stayed unread.
     let greet = async move |uri: Uri, _: Bytes| {
         sleep(Duration::from_millis(rand::random_range(delay..3 * delay))).await;
         let is_failing = (12..19).contains(&(started.elapsed().as_secs() % 30));

@@ -63,7 +63,8 @@ pub(crate) enum Problem {
     BadResponse,
     #[error("The upstream did not respond in time. It may have processed the request.")]
     ResponseTimeout,
-    /// Like `ResponseTimeout`, for a retry that would wait for the same upstream again.
+    /// A retry was not sent, because the request had already timed out at the same upstream. The
+    /// client sees a `ResponseTimeout`.
     #[error("{}", Self::ResponseTimeout)]
     AlreadyTimedOut,
     #[error("The upstream refused the request and has not processed it.")]
@@ -105,7 +106,8 @@ impl Problem {
         }
     }
 
-    /// Returns whether the failure is in the client's request body, and not in an upstream.
+    /// Returns whether an attempt failed while the gateway was reading or buffering the client's
+    /// request, so that the upstream is not to blame.
     pub(crate) fn is_of_client(self) -> bool {
         matches!(self, Self::BadRequest(_) | Self::RequestTimeout | Self::TooLarge)
             || matches!(self, Self::TooManyBytes | Self::Overloaded | Self::DiskFailed(_))
@@ -137,7 +139,8 @@ impl Problem {
         if let Self::Guessing { seconds } = self {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
-        // The rate limiter knows the exact wait, and has its own header.
+        // Suggest a retry after one second, except for `RateLimited`: there, the rate limiter sets
+        // `Retry-After` to the exact wait.
         if matches!(status.as_u16(), 429 | 503) && self != Self::RateLimited {
             response.headers_mut().entry(RETRY_AFTER).or_insert(1.into());
         }
@@ -155,7 +158,7 @@ impl Problem {
 #[error("{problem}")]
 pub(crate) struct NoResponse {
     pub(crate) problem: Problem,
-    /// Whether a stale connection can explain it.
+    /// Whether the cause may be a dead pooled connection rather than the upstream itself.
     pub(crate) is_stale: bool,
 }
 

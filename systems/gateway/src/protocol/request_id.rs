@@ -1,5 +1,6 @@
-//! Request ids. Each request gets a number, which identifies it in the logs of all servers that it passes through. The
-//! number is in two headers: `X-Request-Id`, and `traceparent` for distributed tracing.
+//! Request ids. Each request gets a number, which identifies it in the logs of all servers that it
+//! passes through. The number goes into `X-Request-Id` and, if the access log is on, into
+//! `traceparent` for distributed tracing. Valid values from the client are kept instead.
 
 use std::time::Duration;
 
@@ -31,7 +32,8 @@ pub(crate) struct RequestNumber<'a> {
 
 impl RequestIds {
     pub(crate) fn new() -> Result<Self, ConfigError> {
-        // Requests never wait for the clock. Ids from the future do no harm.
+        // If the generator runs out of ids or the clock goes backward, borrow future timestamps
+        // instead of making requests wait. An inexact time in a request id does no harm.
         let borrow = ClockStrategy::Borrow { at_most: Duration::MAX };
         let ids = Snowflake::builder(Layout::TWITTER)
             .worker(0)
@@ -44,7 +46,8 @@ impl RequestIds {
     }
 
     pub(crate) fn next(&self) -> RequestNumber<'_> {
-        // The ids last until the year 2080.
+        // The generator fails only when its timestamps run out in the year 2080, so any fallback
+        // will do.
         let id = self.ids.next().map_or(1, SnowflakeId::to_u64);
         RequestNumber { source: self, id }
     }

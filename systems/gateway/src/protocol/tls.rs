@@ -102,7 +102,8 @@ pub(crate) fn first_expiry(config: &Tls) -> Option<(UnixTime, usize)> {
         let own = chain.first()?.try_into().ok()?;
         let nobody = RootCertStore::empty();
 
-        // rustls reveals the date only in this error. It checks the dates before it looks for an issuer.
+        // rustls reveals the expiry date only in its error for an expired certificate, so we verify
+        // at a time far in the future. No issuers are needed, because it checks the dates first.
         let too_late = UnixTime::since_unix_epoch(Duration::MAX);
         match verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], too_late, &[]) {
             Err(InvalidCertificate(ExpiredContext { not_after, .. })) => Some((not_after, index)),

@@ -33,7 +33,7 @@ impl Config {
         let mut config = read(file, text)?;
         resolve_paths(&mut config, Path::new(file).parent().unwrap_or(Path::new("")));
         let locate = |error: InvalidOption| at_option(file, text, &error.path, &error.message);
-        // Finds the options that do not fit together.
+        // Build a snapshot and throw it away, only to find options that do not fit together.
         Snapshot::new(&config, None, &Metrics::new()).map_err(locate)?;
         config.expired = tls::find_expired(&config.tls).map(locate);
         Ok(config)

@@ -8,8 +8,9 @@ use listenfd::ListenFd;
 use parking_lot::Mutex;
 use socket2::SockRef;
 
-/// The number of connections that may wait to be accepted. With tokio's 128, the kernel resets some of a burst.
-/// With many more, a flood of connections delays those of other clients.
+/// The number of connections that may wait to be accepted. With tokio's default of 128, the kernel
+/// resets some connections during a burst. With a much longer queue, one client's flood would delay
+/// the connections of all others.
 const BACKLOG: i32 = 1024;
 
 /// The listeners that the process got at its start and has not used yet.
@@ -30,7 +31,8 @@ pub(crate) fn close_unused() {
 
 /// Returns the inherited listener with this address, or a new one.
 pub(crate) async fn listen(address: SocketAddr) -> io::Result<TcpListener> {
-    // `ListenStream=8080` of systemd opens `[::]:8080`, which also serves `0.0.0.0:8080`.
+    // Accept a listener on `[::]:8080` for the address `0.0.0.0:8080`. That is what systemd opens
+    // for `ListenStream=8080`, and it serves IPv4 too.
     let fits = |other: SocketAddr| {
         let serves_all = other.is_ipv6() && other.ip().is_unspecified();
         other == address || serves_all && address == ([0; 4], other.port()).into()

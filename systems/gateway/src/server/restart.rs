@@ -1,9 +1,9 @@
-//! Zero-downtime restarts. The process starts its program again, and hands over its listeners and its state. As soon as
-//! the new process accepts connections, it stops the old one.
+//! Zero-downtime restarts. The process starts its program again, and hands over its listeners and
+//! its state. As soon as the new process accepts connections, it stops the old one.
 //!
-//! The state is a stream of [`Change`]s on the standard input of the new process, one line of JSON for each. An empty line
-//! ends those that lead to the current state. Both processes accept commands for a moment, so the stream continues until
-//! the old one ends.
+//! The state is sent to the new process's standard input as [`Change`]s, one line of JSON for each.
+//! First come the changes that rebuild the current state, and then an empty line. The old process
+//! still accepts commands for a moment, so it keeps sending further changes until it exits.
 
 use std::io::{self, BufRead};
 use std::net::TcpListener;
@@ -38,7 +38,7 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The link between a process and its predecessor and successors.
 pub(crate) struct Restarts {
     signals: Signals,
-    /// The lines of the process that this one replaces.
+    /// The lines of JSON in which the previous process sends its state.
     inherited: mpsc::Receiver<String>,
     /// The state of this process, and the task that sends it to its successor.
     handover: Option<(Arc<State>, JoinHandle<io::Result<()>>)>,
@@ -49,7 +49,8 @@ impl Restarts {
     pub(crate) fn new() -> io::Result<Self> {
         let (sender, inherited) = mpsc::channel(64);
         if replaced_process().is_some() {
-            // Not a task of the runtime, which would wait for the read when the process stops.
+            // Read on a plain thread. With a blocking task, the runtime would wait for the read to
+            // return when it shuts down.
             thread::spawn(move || {
                 let mut lines = io::stdin().lock().lines().map_while(Result::ok);
                 lines.try_for_each(|line| sender.blocking_send(line))
@@ -75,7 +76,8 @@ impl Restarts {
     /// Stops the process that this one replaces. Then starts the program again on each signal, until the new
     /// process stops this one.
     pub(crate) async fn run(&mut self, gateway: &Gateway) {
-        // A task of its own, like the one that sends, because both must continue while this process stops.
+        // Apply the old process's remaining changes in a separate task. The future of `run` is
+        // dropped when our own shutdown begins, but changes can still arrive after that.
         let mut inherited = mem::replace(&mut self.inherited, mpsc::channel(1).1);
         let state = Arc::clone(&gateway.state);
         tokio::spawn(async move {
@@ -108,7 +110,8 @@ impl Restarts {
         }
     }
 
-    /// Starts a new process. Returns its exit status, which only happens if it fails.
+    /// Starts a new process, and waits for its exit status. This returns only if the new process
+    /// fails, because otherwise that process stops ours first.
     async fn run_successor(&mut self, gateway: &Gateway) -> io::Result<String> {
         let mut process = start_again(&gateway.listeners)?;
         tracing::info!(id = process.id(), "started a new process");
@@ -145,7 +148,8 @@ fn parse(line: &str) -> Option<Change> {
 
 fn start_again(listeners: &[TcpListener]) -> io::Result<Child> {
     let mut arguments = env::args_os();
-    // Not `current_exe`, which would not find a newer version of the program.
+    // Start the program by the name that we were started with. If an upgrade has replaced the
+    // binary, `current_exe` would not lead to the new version.
     let mut command = Command::new(arguments.next().unwrap_or_default());
     command
         .args(arguments)
@@ -162,7 +166,8 @@ fn start_again(listeners: &[TcpListener]) -> io::Result<Child> {
     tokio::process::Command::from(command).spawn()
 }
 
-/// Returns the process that this one replaces. A different parent means that it has already exited.
+/// Returns the process that this one replaces, or `None` if there is none. If that process is no
+/// longer our parent, it has already exited.
 fn replaced_process() -> Option<Pid> {
     let replaced = Pid::from_raw(env::var(REPLACED).ok()?.parse().ok()?);
     (getppid() == replaced).then_some(replaced)

@@ -33,7 +33,8 @@ pub(crate) struct LogEntry {
     pub(crate) status: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_status: Option<u8>,
-    /// The name of the problem, if the gateway answered itself or the response is incomplete.
+    /// The name of the problem, if the gateway answered with an error of its own, the response is
+    /// incomplete, or a gRPC call failed.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
     /// Whether the gateway has rejected the request because of its client.
@@ -57,7 +58,8 @@ pub(crate) struct Attempt {
     pub(crate) error: Option<String>,
     #[serde(skip)]
     pub(crate) problem: Option<Problem>,
-    /// Whether a stale connection can explain why there is no response.
+    /// Whether the attempt may have failed because of a dead pooled connection rather than the
+    /// upstream itself.
     #[serde(skip)]
     pub(crate) is_stale: bool,
 }
@@ -102,7 +104,8 @@ impl Texts {
         texts
     }
 
-    /// Adds the value for the next name. Truncates it, because the gateway keeps thousands of entries.
+    /// Appends the value for the next entry of `NAMES`. Truncates it to `longest` bytes, because
+    /// the gateway keeps thousands of log entries in memory.
     pub(crate) fn push(&mut self, text: impl AsRef<[u8]>, longest: usize) {
         let text = text.as_ref();
         self.0.extend_from_slice(&text[..text.len().min(longest)]);

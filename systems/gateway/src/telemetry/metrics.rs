@@ -152,7 +152,8 @@ impl Metrics {
     }
 }
 
-/// Converts `OpenMetrics` to the older format, which `promtool` expects. There, a family has the name of its samples.
+/// Converts `OpenMetrics` to the older Prometheus text format, which `promtool` expects. In that
+/// format, `HELP` and `TYPE` lines include the name's suffix, such as `_total`.
 pub(crate) fn to_prometheus_text(open_metrics: &str) -> String {
     let mut text = String::new();
     let mut help = "";

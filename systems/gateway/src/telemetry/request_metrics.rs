@@ -39,9 +39,10 @@ pub(crate) struct RequestFamilies {
 pub(crate) struct RequestMetrics {
     pub(crate) name: Arc<str>,
     pub(crate) in_flight: Gauge,
-    /// Explains the ejection of an upstream.
+    /// The cause of the latest failure, which operators see as the reason if the upstream is
+    /// ejected.
     pub(crate) last_failure: Mutex<String>,
-    /// The responses by status, which has three digits.
+    /// The number of responses, indexed by their three-digit status code.
     responses: [AtomicU64; 1000],
     /// The requests without a complete response, or with a gRPC failure instead.
     unanswered: Counter,

@@ -99,14 +99,17 @@ impl Api {
         Ok(Self { types, bindings })
     }
 
-    /// Returns the binding of a request, or else the methods that its path has.
+    /// Returns the binding that matches a request. If there is none, the error lists the HTTP
+    /// methods that the path does support.
     pub(super) fn find(&self, method: &Method, path: &str) -> Result<Match, Vec<&str>> {
         let mut allowed = Vec::new();
         let mut has_verb = false;
 
         for (index, binding) in self.bindings.iter().enumerate() {
             let Some(values) = binding.template.capture(path) else { continue };
-            // A known verb with the wrong method must not become a part of a variable.
+            // If the path has matched a template with a verb, such as `/{name}:publish`, and only
+            // the method was wrong, stop here. A template such as `/{name}` would take `:publish`
+            // as part of the name.
             if has_verb && !binding.template.has_verb() {
                 break;
             }
@@ -152,14 +155,17 @@ impl Binding {
         })
     }
 
-    /// A binding for `HEAD` precedes that for `GET`, and both precede one for all methods.
+    /// Returns the key by which bindings are sorted for matching. For the same template, `HEAD`
+    /// comes before `GET`, which also matches `HEAD` requests, and a binding for all methods comes
+    /// last.
     fn precedence(&self) -> impl Ord + use<'_> {
         let method = self.method.as_ref().map(Method::as_str);
         (self.template.precedence(), method.is_none(), method == Some("GET"), method)
     }
 }
 
-/// Adds the files one by one, which skips those that occur again in several concatenated descriptor sets.
+/// Decodes a descriptor set. The files are added one by one, so that duplicates are skipped if
+/// several sets have been concatenated.
 fn read_types(descriptor_set: &[u8]) -> Result<DescriptorPool, BoxError> {
     #[derive(Message)]
     struct FileDescriptorSet {
@@ -175,7 +181,8 @@ fn read_types(descriptor_set: &[u8]) -> Result<DescriptorPool, BoxError> {
         syntax: String,
     }
 
-    // It begins with the well-known types, which the details of an error need.
+    // Start from the global pool, which has the well-known types that we need to print error
+    // details.
     let mut types = DescriptorPool::global();
     for file in FileDescriptorSet::decode(descriptor_set)?.files {
         let FileHeader { name, syntax } = FileHeader::decode(&*file)?;

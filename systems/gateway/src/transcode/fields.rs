@@ -1,4 +1,5 @@
-//! The fields that a URL sets, such as `author.name`. A URL has only strings, so they become the JSON of their type.
+//! The message fields that a URL's path or query can set, such as `author.name`. A URL has only
+//! strings, so each value is converted to the JSON for the field's type, and then parsed.
 
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, Value};
 use serde_json::json;
@@ -80,7 +81,8 @@ impl FieldPath {
         match (message.get_field_mut(&self.leaf), value) {
             (Value::List(list), Some(Value::List(more))) => list.extend(more),
             (Value::Map(map), Some(Value::Map(more))) => map.extend(more),
-            // `0` and `""` must also replace what the body has said.
+            // A default value such as `0` or `""` is parsed as `None`, but must still overwrite a
+            // value from the request body.
             (field, value) => *field = value.unwrap_or_else(|| Value::default_value(&kind)),
         }
         Ok(())
@@ -113,7 +115,8 @@ fn to_json(kind: &Kind, text: &str) -> serde_json::Value {
     }
 }
 
-/// Clients also write `update_mask=page_count`, where JSON would have `pageCount`.
+/// Converts `page_count` to `pageCount`. The JSON of a field mask requires camel case, but clients
+/// also write `update_mask=page_count` in URLs.
 fn camel_case(text: &str) -> String {
     let mut words = text.split('_');
     let mut result = words.next().unwrap_or_default().to_owned();

@@ -1,8 +1,8 @@
-//! Converts between messages and [their JSON](https://protobuf.dev/programming-guides/json/), with bounds for memory and
-//! recursion. `prost-reflect` has the rules.
+//! Converts between messages and [their JSON](https://protobuf.dev/programming-guides/json/), with
+//! limits on memory and recursion. `prost-reflect` implements the mapping itself.
 //!
-//! All conversions use the same deserializer and serializer, because the compiler instantiates those rules for each
-//! type.
+//! All conversions use the same deserializer type and serializer type, because the compiler would
+//! generate the mapping's code again for each additional type.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -25,10 +25,11 @@ pub(super) const MAX_DEPTH: usize = 30;
 /// The deepest nesting in a response.
 const MAX_RESPONSE_DEPTH: usize = 100;
 
-/// The deepest nesting of `Any` in a response. Each level is a copy of all levels within it.
+/// The deepest nesting of `Any` in a response. The limit is low because decoding each level copies
+/// all the levels inside it.
 const MAX_ANY_DEPTH: usize = 4;
 
-/// How many times longer than the largest message its JSON may be.
+/// A response's JSON may be at most this many times as long as `max_message`.
 const EXPANSION: usize = 4;
 
 /// The part of a request that does not fit its message.
@@ -46,9 +47,11 @@ impl InvalidField {
     }
 }
 
-/// Returns the number of values without parsing them, or an error if there are too many or they are nested too deeply.
+/// Counts the values in JSON without parsing it. Returns an error if there are too many, or if they
+/// are nested too deeply.
 ///
-/// With `has_masks`, any string may be a `FieldMask`, in which each comma begins a small value.
+/// With `has_masks`, any string may be a `FieldMask`, which is parsed into a list of
+/// comma-separated paths. Commas in strings then count too, each as a fraction of a value.
 pub(super) fn count_values(
     json: &[u8],
     max_values: usize,
@@ -125,7 +128,8 @@ fn deserialize(
     let options = DeserializeOptions::new().deny_unknown_fields(!ignore_unknown);
 
     DynamicMessage::deserialize_with_options(message, tracked, &options).map_err(|error| {
-        // The path says more than a position, which would also be wrong for `parse_field`.
+        // Report the field's path instead of the line and column. It is more useful, and the column
+        // would be wrong for `parse_field`, which wraps its input in an object.
         let error = error.to_string();
         let reason = error.rsplit_once(" at line ").map_or(&*error, |(reason, _)| reason);
         let path = track.path().to_string();
@@ -175,7 +179,8 @@ impl Printer {
         message: &DynamicMessage,
         field: &FieldDescriptor,
     ) -> serde_json::Result<Vec<u8>> {
-        // `prost-reflect` prints only whole messages, and leaves out the fields with default values.
+        // `prost-reflect` prints only whole messages, so print one and extract the field. An unset
+        // field could be left out, so in that case, print an empty message with all its defaults.
         let object = if message.has_field(field) {
             self.message(message)?
         } else {
@@ -220,8 +225,8 @@ impl Write for Output {
     }
 }
 
-/// Bounds the recursion of the serializer. The decoder's own bound starts again within each `Any`, so a message could
-/// overflow the stack.
+/// A JSON formatter that limits the depth of nesting. The protobuf decoder has its own limit, but
+/// starts counting from zero inside each `Any`, so nested `Any`s could overflow the stack.
 #[derive(Default)]
 struct Nesting {
     /// For each open object, whether it is an `Any`.

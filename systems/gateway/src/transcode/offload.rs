@@ -12,11 +12,14 @@ use voussoir::breaker::Bulkhead;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
 
-/// Up to this many bytes, another thread is not worth its cost.
+/// Messages up to this many bytes are translated in place, because switching threads is not worth
+/// its cost.
 const SMALL: usize = 8 << 10;
 
-/// One client translates only one large message at a time. The queue sheds no load: admission has bounded it, and the
-/// server has already worked for a response.
+/// Limits concurrent translations of large messages, to one per client and about one per core.
+///
+/// The queue is practically unlimited. The number of requests was already limited when they were
+/// admitted, and rejecting a response here would waste the work that the server has done.
 static THREADS: LazyLock<Bulkhead> = LazyLock::new(|| {
     let cores = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u32);
     let bulkhead = Bulkhead::builder(cores.max(2)).max_per_key(1);

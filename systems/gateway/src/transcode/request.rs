@@ -13,10 +13,11 @@ use super::json::{self, InvalidField};
 use super::{raw_body, update_mask};
 use crate::config::Transcode;
 
-/// Each nested message is a tree, even if its JSON has only three bytes.
+/// The estimated bytes of memory for each parsed JSON value. It is high because even the three
+/// bytes `{},` can become a nested message with its own tree of fields.
 const MEMORY_PER_VALUE: usize = 1 << 10;
 
-/// How often parsing copies a string.
+/// How many copies of a request's strings parsing can make, for estimating its memory.
 const COPIES: usize = 3;
 
 /// The parts of a request from which its message comes.
@@ -65,7 +66,8 @@ impl Input {
             update_mask::fill(&mut message, field, &self.body);
         }
 
-        // The path comes last and wins, because the route has checked the client's rights for that path.
+        // Apply the path's variables last, so that the body and the query cannot override them. The
+        // route has authorized the client only for the resource in the path.
         for (field, value) in binding.variables.iter().zip(&self.values) {
             let text = str::from_utf8(value);
             let text = text.map_err(|_| InvalidField::new(&field.name(), "expected UTF-8"))?;
@@ -128,7 +130,8 @@ impl Input {
                 Err(reason) => return Err(invalid(reason)),
             };
 
-            // Of two values, a firewall and the server could each take a different one (parameter pollution).
+            // Reject a second value for the same field, because a firewall might check one value
+            // while the server uses the other (parameter pollution).
             if !field.leaf().is_list() && !seen.insert((field.name(), key.map(str::to_owned))) {
                 return Err(invalid("expected only one value"));
             }

@@ -33,7 +33,8 @@ pub(crate) struct Status {
     retry_after: Option<u64>,
 }
 
-/// The part of a `google.rpc.Status` that has no header of its own.
+/// The `details` field of a `google.rpc.Status`. We skip its code and message, which also arrive in
+/// their own headers.
 #[derive(Message)]
 struct Details {
     #[prost(message, repeated, tag = "3")]
@@ -53,7 +54,7 @@ impl Status {
         Self::new(Problem::BadResponse, code, message)
     }
 
-    /// Reads the trailers of a server.
+    /// Returns the error that a server reports in its trailers, or `Ok` if the call has succeeded.
     pub(super) fn check(
         trailers: &HeaderMap,
         types: &DescriptorPool,
@@ -68,7 +69,7 @@ impl Status {
         let header = |name| trailers.get(name).map_or(&[][..], HeaderValue::as_bytes);
         let message = percent_decode(header("grpc-message")).decode_utf8_lossy().into_owned();
 
-        // Servers may omit the padding.
+        // Servers send this Base64 with or without padding, so strip any padding before decoding.
         let details = header("grpc-status-details-bin").split(|&byte| byte == b'=').next();
         let details = details.and_then(|text| BASE64_STANDARD_NO_PAD.decode(text).ok());
         let details = details.and_then(|bytes| Details::decode(&*bytes).ok()).unwrap_or_default();
@@ -110,7 +111,8 @@ impl Status {
 
 impl From<Problem> for Status {
     fn from(problem: Problem) -> Self {
-        // For a gRPC client, an unknown path is a method that is not implemented.
+        // `code_of` maps an unknown path to `UNIMPLEMENTED`, as gRPC clients expect. A REST client
+        // expects `NOT_FOUND`.
         let code =
             if problem == Problem::NoRoute { code::NOT_FOUND } else { grpc::code_of(problem) };
         Self::new(problem, code, problem.to_string())

@@ -26,10 +26,11 @@ pub(super) struct Template {
 /// The variants are in the order of their precedence.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Segment {
-    /// Without percent-encoding.
+    /// Text that must match exactly. It is stored percent-decoded.
     Literal(Vec<u8>),
     One,
-    /// Only in a [`Template::precedence`]. It puts `/a` before `/a/**`, but `/**/a` before `/**`.
+    /// Marks the end of a template in the sort key from [`Template::precedence`]. It sorts `/a`
+    /// before `/a/**`, but `/**/a` before `/**`.
     End,
     Many,
 }
@@ -48,7 +49,8 @@ impl Template {
     pub(super) fn capture(&self, path: &str) -> Option<Vec<Vec<u8>>> {
         let mut path = path.strip_prefix('/')?;
         if let Some(verb) = &self.verb {
-            // An encoded colon belongs to the last segment.
+            // Split before decoding, because an encoded colon (`%3A`) is part of the last segment,
+            // and does not start a verb.
             let (rest, given) = path.rsplit_once(':')?;
             path = percent_decode_str(given).eq(percent_decode_str(verb)).then_some(rest)?;
         }
@@ -83,9 +85,12 @@ impl Template {
         Some(values.collect())
     }
 
-    /// Returns a key that sorts the more specific of two templates first. Equal keys match the same paths.
+    /// Returns a key that sorts the more specific of two templates first. Templates with equal keys
+    /// match the same paths.
     ///
-    /// A verb counts most, because `*` would also match it. Then segments count from the left: a literal, `*`, `**`.
+    /// Templates with a `:verb` come first, because another template's `*` would match the verb
+    /// too. Then segments are compared from the left: a literal comes before `*`, and `*` before
+    /// `**`.
     pub(super) fn precedence(&self) -> impl Ord + use<'_> {
         let segments: Vec<_> = self.segments.iter().chain([&Segment::End]).collect();
         (self.verb.is_none(), segments, &self.verb)

@@ -8,7 +8,9 @@ use serde_json::value::RawValue;
 
 const FIELD_MASK: &str = "google.protobuf.FieldMask";
 
-/// Fills the mask of a request if it has exactly one, and that is empty. `json` is the valid value of the field `body`.
+/// If `request` has exactly one `FieldMask` field and it is empty, fills it with the fields that
+/// appear in `json`. `json` is the request body, which has already been parsed into the `body`
+/// field.
 pub(super) fn fill(request: &mut DynamicMessage, body: &FieldDescriptor, json: &[u8]) {
     let is_mask = |field: &FieldDescriptor| {
         !field.is_list() && field.kind().as_message().is_some_and(|it| it.full_name() == FIELD_MASK)
@@ -49,7 +51,8 @@ fn collect_paths(message: &MessageDescriptor, json: &[u8], prefix: &str, paths: 
     }
 }
 
-/// Returns the type of a field whose JSON is an object with the fields of that type. A mask replaces all others as a whole.
+/// Returns a field's message type if a mask can name the fields inside it. Returns `None` for
+/// scalars, lists, maps, and well-known types, which are updated as a whole.
 fn with_own_fields(field: &FieldDescriptor) -> Option<MessageDescriptor> {
     let message = field.kind().as_message()?.clone();
     let is_whole = field.is_list() || field.is_map() || message.package_name() == "google.protobuf";

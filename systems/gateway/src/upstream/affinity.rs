@@ -19,7 +19,7 @@ impl Affinity {
 
     /// Returns the id of the upstream that a request asks for.
     pub(crate) fn upstream<'a>(&self, request: &'a HeaderMap) -> Option<&'a str> {
-        // Other cookies in the same line may contain any bytes.
+        // Split the line as bytes, so that invalid UTF-8 in another cookie does not hide ours.
         let lines = request.get_all(COOKIE).iter().map(HeaderValue::as_bytes);
         lines.flat_map(|line| line.split(|byte| *byte == b';')).find_map(|cookie| {
             str::from_utf8(cookie).ok()?.trim().strip_prefix(&self.0)?.strip_prefix('=')

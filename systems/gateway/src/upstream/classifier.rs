@@ -15,14 +15,16 @@ use crate::protocol::problem::{NoResponse, Problem};
 pub(crate) enum Classifier {
     /// For the balancer, which avoids upstreams with many failures.
     Balancer,
-    /// For retries. Another upstream would probably respond with status 500, too.
+    /// For retries. Status 500 is not retried, because another upstream would probably return it
+    /// too.
     Retry,
 }
 
 impl Classify for Classifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         let failed = match self {
-            // gRPC errors have status 200. Like status 429, an exhausted quota concerns only its client.
+            // Status 200 can carry a gRPC error. Do not count `RESOURCE_EXHAUSTED` against the
+            // upstream: like status 429, it concerns only one client's quota.
             Self::Balancer if status == StatusCode::OK => {
                 let class = DefaultClassifier.response(status, headers);
                 return class.filter(|_| grpc::status(headers) != Some(code::RESOURCE_EXHAUSTED));
@@ -43,7 +45,8 @@ impl Classify for Classifier {
             _ => error.downcast_ref(),
         };
 
-        // A stale connection says nothing about its server, and the balancer ignores this class.
+        // A dead pooled connection says nothing about the server's health. Report it as
+        // `Permanent`, which the balancer does not count as a failure.
         if matches!(self, Self::Balancer) && error.is_some_and(|error| error.is_stale) {
             return ErrorClass::Permanent;
         }
@@ -53,12 +56,13 @@ impl Classify for Classifier {
             Some(Problem::ResponseTimeout) => ErrorClass::TimedOut,
             Some(Problem::BadResponse) => ErrorClass::Transient,
             Some(Problem::Unprocessed) => ErrorClass::Refused { retry_after: None },
-            // The client is at fault, or there is no upstream.
+            // Either reading the client's request has failed, or no upstream is left to try.
             _ => ErrorClass::Permanent,
         }
     }
 
-    /// The client gets the header and decides, so that the gateway holds no request for as long as an upstream likes.
+    /// Ignores `Retry-After`, so that an upstream cannot make the gateway hold a request for a long
+    /// time. If the response reaches the client, the client can decide whether to wait.
     fn retry_after(&self, _: StatusCode, _: &HeaderMap) -> Option<Duration> {
         None
     }

@@ -9,9 +9,11 @@ use crate::upstream::Upstream;
 use crate::upstream::members::Members;
 
 pub(crate) struct ClusterObserver {
-    /// Also counts the ejections that are too short for `gateway_upstream_state` to show them.
+    /// Counts all ejections, including those that are too short to show up in the
+    /// `gateway_upstream_state` gauge.
     ejections: Counter,
-    /// An upstream that fails only some of its requests can be ejected and return (flap) several times per second.
+    /// Limits the log lines about ejections. An upstream that fails only some of its requests can
+    /// be ejected and return several times per second (flapping).
     lines: RateLimiter,
 }
 

@@ -11,14 +11,15 @@ use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
 use crate::telemetry::log_entry::Attempt;
 
-/// Describes a request, in its extensions.
+/// What a route's middleware needs to know about a request. It is stored in the request's
+/// extensions.
 #[derive(Debug)]
 pub(crate) struct RequestContext {
     /// The address of the client.
     pub(crate) address: IpAddr,
     /// The client whose rate limit applies.
     pub(crate) client: ClientKey,
-    /// The memory and disk space of the address.
+    /// The account to which the request's memory and disk space are charged.
     pub(crate) account: Account,
     /// The plan of the client, which selects its rate limit.
     pub(crate) plan: Option<Arc<str>>,

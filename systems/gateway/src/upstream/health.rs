@@ -40,7 +40,7 @@ pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutd
             let Some(cluster) = cluster.upgrade() else { return };
             let outcome = check(&upstream, &cluster.options.health).await;
 
-            // Fails if the upstream has just left.
+            // Ignore the error, which only means that the upstream has just been removed.
             let _ = cluster.balancer.report(upstream.id(), outcome);
         }
     });
@@ -53,7 +53,8 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
     let mut is_stale = false;
     let mut answer = timeout(config.timeout, ask(upstream, config, true, &mut is_stale)).await;
     if is_stale {
-        // Only a new connection shows whether the server is at fault.
+        // The pooled connection may have been dead. Check again on a new connection before blaming
+        // the server.
         answer = timeout(config.timeout, ask(upstream, config, false, &mut false)).await;
     }
 
@@ -74,8 +75,10 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
     outcome
 }
 
-/// Returns the answer of a healthy upstream. A server that does not know the check, or rejects it, still shows
-/// that it works.
+/// Sends one health check, and describes the answer. Returns an error if the check fails.
+///
+/// Any HTTP status below 500 passes, and so does gRPC's `UNIMPLEMENTED`: such a server may not know
+/// the check, but it is evidently running.
 async fn ask(
     upstream: &Upstream,
     config: &Health,

@@ -1,7 +1,8 @@
 //! The servers that have registered themselves, and the times at which the gateway forgets them.
 //!
-//! An expired lease means that its server is gone, or that renewals do not arrive: the console is unreachable, or the
-//! gateway was paused. So the last servers that pass their health checks stay.
+//! An expired lease does not prove that its server is gone. Renewals also stop if the console is
+//! unreachable, or if the gateway was paused. So a server that passes its health checks stays after
+//! its lease has expired, until another server can take over.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,8 @@ struct Lease {
     unbroken_since: Instant,
     /// Whether the lease has expired, but the server stays.
     is_overdue: bool,
-    /// Whether the server has been unhealthy since the last renewal. What answers at its address now may be another program.
+    /// Whether the server has been unhealthy since its last renewal. If so, passing checks later
+    /// does not keep it beyond its lease, because another program may have taken over its address.
     has_failed: bool,
 }
 
@@ -127,7 +129,8 @@ impl Leases {
             let lease = &self.0[index];
             let Some(end) = lease.end(config).filter(|end| *end <= now) else { continue };
 
-            // A renewal after the end shows that this server could have renewed, too.
+            // Look for a server that can take over. A registered one counts only if it has renewed
+            // since this lease ended, which proves that renewals are reaching the gateway.
             let registered = self.0.iter().filter(|other| {
                 other.renewed >= end
                     && other.end(config).is_none_or(|end| now < end)

@@ -28,7 +28,8 @@ pub(crate) fn check_config(config: &Config, listeners: &[SocketAddr]) -> Result<
     Err(InvalidOption::new(format!("upstream.{index}.url"), message))
 }
 
-/// Checks that a request whose `Via` already names this gateway has not passed too many.
+/// Returns an error if `Via` lists more than `MAX_HOPS` voussoir gateways. The caller has already
+/// added this gateway to the header.
 pub(crate) fn check_request(headers: &HeaderMap) -> Result<(), Problem> {
     let hops = headers.get_all(VIA).iter().flat_map(|line| line.as_bytes().split(|it| *it == b','));
     let gateways = hops.filter(|hop| hop.ends_with(b" voussoir")).count();
@@ -45,7 +46,8 @@ pub(crate) fn is_one_of(upstream: &Upstream, listeners: &[SocketAddr]) -> bool {
     let targets = match host.parse::<IpAddr>() {
         Ok(ip) if !ip.is_unspecified() => vec![ip.to_canonical()],
         Err(_) if !host.eq_ignore_ascii_case("localhost") => return false,
-        // A connection to 0.0.0.0 also stays on this machine.
+        // The host is `localhost`, or an unspecified address such as 0.0.0.0, which also connects
+        // to this machine.
         _ => vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()],
     };
 
@@ -62,7 +64,8 @@ fn accepts(listener: IpAddr, target: IpAddr) -> bool {
     }
 }
 
-/// Returns whether an address belongs to this machine. The kernel then also chooses it as the source. No packet is sent.
+/// Returns whether an address belongs to this machine. If it does, a UDP socket that connects to
+/// the address gets that same address as its source. Connecting sends no packet.
 fn is_local(ip: IpAddr) -> bool {
     let any: IpAddr =
         if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

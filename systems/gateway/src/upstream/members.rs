@@ -12,7 +12,8 @@ use crate::upstream::Upstream;
 pub(crate) struct Members {
     /// In the order of the configuration, and then of their registrations.
     pub(crate) upstreams: Vec<Upstream>,
-    /// With `balance.hash`, one for each priority, the highest first.
+    /// One hash ring for each priority, with the standbys last. It is empty unless `balance.hash`
+    /// is set.
     pub(crate) rings: Vec<Ring>,
 }
 

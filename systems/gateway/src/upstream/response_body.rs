@@ -70,7 +70,8 @@ impl Body for UpstreamBody {
 
         match &frame {
             Some(Err(error)) => metrics.count_late_failure(with_sources(&**error)),
-            // hyper does not poll a body again after `is_end_stream`.
+            // Keep the connection only while more frames follow. We cannot wait for `None` to
+            // release it, because hyper stops polling a body once `is_end_stream` is true.
             Some(Ok(_)) if !body.is_end_stream() => {}
             _ => {
                 if let Some(unread) = self.0.take() {

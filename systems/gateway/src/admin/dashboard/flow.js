@@ -25,7 +25,8 @@ function way({ kind, index, lane }, { arch, ends, left }) {
     : [arch.x, mix(arch.y - arch.inner * 0.62, arch.y - 8, lane)];
   const half = (gate[0] - left) / 2, first = [from, [left + half, from[1]], [gate[0] - half, gate[1]], gate];
   if (denied) return [first, [gate, [gate[0] - 30, gate[1] - 26], [gate[0] - 62, gate[1] + 10], [gate[0] - 84 - lane * 40, arch.y + 34]]];
-  // The upstream of a dot may have left, and it may have been the last one.
+  // The dot's upstream may have been removed. Fall back to the first upstream, or to the arch if
+  // none is left.
   const end = ends[index] ?? ends[0] ?? arch, reach = (end.x - arch.x) / 2;
   return [first, [gate, [arch.x + reach, gate[1]], [end.x - reach, end.y], [end.x - 14, end.y]]];
 }

@@ -2,7 +2,8 @@
 const samples = [];
 let arrived = 0;
 
-// Returns a latency in milliseconds. Assumes that those in one bucket are spread evenly, as Prometheus does.
+// Returns a latency quantile in milliseconds. Like Prometheus, it assumes that the latencies within
+// a bucket are spread evenly.
 function quantile(limits, counts, share) {
   let rank = share * counts.reduce((sum, count) => sum + count);
   for (const [i, count] of counts.entries()) {
@@ -11,7 +12,8 @@ function quantile(limits, counts, share) {
   }
 }
 
-// The samples contain counters. Rates follow from the last sample, and latencies and recent failures from the last ten seconds.
+// Stores a sample, and derives figures from its counters: rates since the previous sample, and
+// latencies and recent failures over the last ten seconds.
 function take(sample) {
   const last = samples.at(-1) ?? sample, old = samples.at(-20), seconds = Math.max(sample.at - last.at, 1) / 1000;
   const measure = (entry, recent) => Object.assign(entry, {
@@ -23,13 +25,15 @@ function take(sample) {
     entry.rate = (calls.requests - before.requests) / seconds;
     entry.failed = (calls.failures - before.failures) / seconds;
     entry.recentFailures = Math.max(0, calls.failures - (start?.failures ?? 0));
-    // A response can break long after its request was counted.
+    // Never show fewer requests than failures. A response can fail long after its request was
+    // counted, so the last ten seconds may contain only the failure.
     entry.recentRequests = Math.max(entry.recentFailures, calls.requests - (start?.requests ?? 0));
     measure(entry, calls.latencies.map((count, i) => count - (start?.latencies[i] ?? 0)));
   }
   sample.allowed = (sample.requests.allowed - last.requests.allowed) / seconds;
   sample.denied = (sample.requests.denied - last.requests.denied) / seconds;
-  // Failures count after all retries. Latencies are those of upstreams, because quick refusals would hide them.
+  // Take the failures from the routes, which count a request only after all retries. Take the
+  // latencies from the upstreams, because a route's quick refusals would hide slow responses.
   sample.failed = total(sample.routes, route => route.failed);
   measure(sample, sample.limits.concat(0).map((_, i) => total(sample.upstreams, upstream => upstream.recent[i])));
   samples.push(sample);
@@ -70,7 +74,7 @@ function frame(time) {
   requestAnimationFrame(frame);
   const passed = Math.min((time - before) / 1000, 0.1), sample = samples.at(-1);
   before = time;
-  // Without motion, the charts only move with the samples.
+  // If the user prefers reduced motion, repaint only as often as samples arrive.
   if (!sample || (still && time - painted < 500)) return;
   painted = time;
   const now = sample.at + Math.min(performance.now() - arrived, 1500) - 500;
@@ -86,7 +90,7 @@ $("theme").onclick = () => {
   const dark = getComputedStyle(document.documentElement).colorScheme.includes("dark");
   const theme = dark ? "light" : "dark";
   document.documentElement.dataset.theme = theme;
-  // The address keeps the choice for a reload.
+  // Store the theme in the URL, so that it survives a reload.
   history.replaceState(null, "", `?theme=${theme}${location.hash}`);
   readTint();
 };

@@ -18,7 +18,8 @@ function fit(canvas) {
   return { pen, width: box.width, height: box.height };
 }
 
-// A curve through the points between the data. It does not overshoot, so rates never look negative.
+// Draws a smooth curve through the midpoints between data points. It does not overshoot, so rates
+// never look negative.
 function trace(pen, points) {
   pen.moveTo(points[0][0], points[0][1]);
   for (let i = 1; i < points.length - 1; i++) {
@@ -86,7 +87,8 @@ function chart(canvas, now, samples, series, { labels = true, least = 10, unit =
   pen.restore();
 }
 
-// Draws equal neighbors as one rectangle, without gaps.
+// Draws a timeline. Consecutive samples of the same color become one rectangle, so that no seams
+// show.
 function strip(canvas, now, samples, colorOf) {
   const { pen, width, height } = fit(canvas);
   const x = at => width - (now - at) / SPAN * width;

@@ -1,6 +1,7 @@
-// Shows the upstreams. From MANY on, it shows their clusters, the worst first.
+// Shows the upstreams. If there are MANY or more, groups them by cluster, the least healthy first.
 const MANY = 8, MOST_ENDS = 5;
-// The balancer avoids a failing server even while it is healthy. Above this share of failures, its card stands out.
+// A server's card is highlighted above this failure rate, because the balancer avoids a failing
+// server even while its state is still "healthy".
 const NOTABLE_FAILURES = 0.1;
 const cards = new Map(), clusters = new Map();
 
@@ -57,7 +58,7 @@ function noteChange(upstream) {
   $("log").children[5]?.remove();
 }
 
-// Returns the upstreams or groups to which the picture of the flow leads.
+// Updates the cards. Returns the upstreams, or groups of them, to draw in the flow diagram.
 function showUpstreams(upstreams) {
   const groups = [...Map.groupBy(upstreams, upstream => upstream.cluster)].map(([id, members]) => group(id, members));
   mirror(clusters, groups, "cluster", prepareCluster);

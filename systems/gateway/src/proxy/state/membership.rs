@@ -23,7 +23,8 @@ const MAX_UNSENT: usize = 10_000;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
-    /// `token` is that of the cluster, because a new one ends its registrations.
+    /// A server has registered. `token` is its cluster's token; if the new process has a different
+    /// one, it drops the registration.
     Registered {
         cluster: String,
         id: String,
@@ -39,7 +40,8 @@ pub(crate) enum Change {
     Undrained {
         id: String,
     },
-    /// Otherwise, the new process would send requests to the upstream until its own checks have failed.
+    /// An upstream is failing its health checks. If the new process were not told, it would send
+    /// requests there until its own checks have failed.
     Unhealthy {
         id: String,
         url: String,
@@ -98,11 +100,12 @@ impl State {
 
     /// Stops or resumes the new requests to an upstream, if it exists.
     pub(crate) fn set_draining(&self, id: &str, is_draining: bool) {
-        // A reload must not replace the cluster in the meantime.
+        // Hold the lock throughout, so that a reload cannot replace the cluster and lose this
+        // change.
         let sources = self.sources.lock();
         let Some(cluster) = self.cluster_with(id) else { return };
 
-        // The balancer of the cluster knows the upstream.
+        // Both calls fail only for an unknown id, and we have just found this id in the cluster.
         if is_draining {
             let _ = cluster.balancer.drain(id);
             sources.tell_successor(Change::Drained { id: id.to_owned() });
@@ -151,7 +154,8 @@ impl State {
         (changes, later)
     }
 
-    /// Closes the receiver of [`hand_over`](Self::hand_over) after the changes that it has not read yet.
+    /// Closes the channel from [`hand_over`](Self::hand_over). Its receiver still gets the changes
+    /// that are already queued.
     #[cfg(unix)]
     pub(crate) fn end_handover(&self) {
         self.sources.lock().successor = None;
@@ -216,7 +220,8 @@ impl State {
 impl Sources {
     fn tell_successor(&self, change: Change) {
         if let Some(successor) = &self.successor {
-            // A process that has failed, or that reads nothing, will not replace this one.
+            // Ignore a closed or full channel. It means that the new process has failed or is not
+            // reading, so it will not replace this one.
             let _ = successor.try_send(change);
         }
     }

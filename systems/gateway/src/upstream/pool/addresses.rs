@@ -25,7 +25,8 @@ pub(super) struct Addresses {
     lookups: Option<Lookups>,
 }
 
-/// Ready when the wait for the first addresses is over. The lookups continue until it is dropped.
+/// A future that completes when the wait for the first DNS lookup is over. Later lookups continue
+/// in the background until the future is dropped.
 type Lookups = Shared<BoxFuture<'static, Option<Balanced<Arc<Endpoint>>>>>;
 
 impl Addresses {
@@ -50,7 +51,8 @@ impl Addresses {
         let reachable = self.endpoints.pick_if(|it| is_new(it) && !it.value().is_down());
         let pick = reachable.or_else(|_| self.endpoints.pick_if(is_new)).ok()?;
         let endpoint = Arc::clone(pick.value());
-        // Each endpoint finds out itself when it is reachable again, so no request has to serve as a probe.
+        // Report no outcome to the balancer, so that it never ejects an endpoint and probes it with
+        // real requests. An endpoint that is down tests its own recovery in the background.
         pick.ignore();
         Some(endpoint)
     }
@@ -62,7 +64,8 @@ impl Addresses {
         connect: impl Fn(Arc<Endpoint>) -> F,
     ) -> Result<T, AttemptError> {
         if let (None, Some(lookups)) = (&first, &self.lookups) {
-            // After the timeout, there is no endpoint to try.
+            // Wait for the first DNS lookup. If it times out, the loop below finds no endpoint, and
+            // we report that the name cannot be resolved.
             let _ = timeout(self.connector.timeouts.connect, lookups.clone()).await;
         }
 
@@ -80,7 +83,8 @@ impl Addresses {
             problem: Problem::ConnectFailed,
             cause: format!("cannot resolve `{}`", self.connector.host),
         });
-        // A timeout can also come from one client's burst, which fills the listen backlog of the server.
+        // Do not mark the upstream as unreachable after a mere timeout. One client's burst can
+        // cause that, by filling the server's listen backlog.
         if error.problem == Problem::ConnectFailed {
             self.connector.is_unreachable.store(true, Relaxed);
         }
