@@ -46,13 +46,14 @@ pub struct Config {
     /// The options of the file that a reload cannot change, with their values.
     #[serde(skip)]
     pub fixed: Vec<(&'static str, String)>,
-    /// The error for a certificate that has expired. It does not prevent a start, because other hosts still need the
-    /// gateway.
+    /// The error for a certificate that has expired. It does not prevent a start, because other
+    /// hosts still need the gateway.
     #[serde(skip)]
     pub expired: Option<String>,
     /// The address for clients.
     pub listen: SocketAddr,
-    /// The path that the gateway itself answers with status 200, for a load balancer in front of it.
+    /// The path that the gateway itself answers with status 200, for a load balancer in front of
+    /// it.
     pub health_page: Option<String>,
     /// The addresses of clients.
     pub client: Client,
@@ -200,7 +201,8 @@ pub struct Console {
     pub hosts: Vec<String>,
 }
 
-/// `[cluster.NAME]`: options of the upstreams of a service. Missing sections default to the top-level ones.
+/// `[cluster.NAME]`: options of the upstreams of a service. Missing sections default to the
+/// top-level ones.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Cluster {
@@ -224,8 +226,8 @@ pub struct Upstream {
     /// `http` or `https`, the host, and the port.
     #[serde(deserialize_with = "value::server")]
     pub url: Uri,
-    /// With `https`, the PEM file with the issuers whose certificates are trusted. By default, those that
-    /// the system trusts.
+    /// With `https`, the PEM file with the issuers whose certificates are trusted. By default,
+    /// those that the system trusts.
     pub issuers: Option<PathBuf>,
     /// The cluster. All upstreams of a cluster provide the same service.
     pub cluster: String,

@@ -1,9 +1,11 @@
-//! Transcoding: turns a REST request into a gRPC call, and the call's messages into JSON. The rules are those of
+//! Transcoding: turns a REST request into a gRPC call, and the call's messages into JSON. The rules
+//! are those of
 //! [`google/api/http.proto`](https://github.com/googleapis/googleapis/blob/master/google/api/http.proto).
 //!
-//! This is middleware in the middle of a route. Authentication, rate limits, the cache, and buffering come before it, and
-//! see the REST request. Retries and load balancing come after it, and see an ordinary gRPC call. So an invalid request
-//! never reaches a server, and a retry translates nothing twice.
+//! This is middleware in the middle of a route. Authentication, rate limits, the cache, and
+//! buffering come before it, and see the REST request. Retries and load balancing come after it,
+//! and see an ordinary gRPC call. So an invalid request never reaches a server, and a retry
+//! translates nothing twice.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -78,7 +80,8 @@ pub(crate) struct Transcoder {
 }
 
 impl Transcoder {
-    /// Reads the descriptor set. `section` is the position of the options in the file.
+    /// Reads the descriptor set. `section` locates the options in the configuration file for error
+    /// messages.
     pub(crate) fn new(
         section: &str,
         options: &Transcode,
@@ -100,8 +103,8 @@ impl Transcoder {
         Ok(self.api.bindings[found.index].target.path())
     }
 
-    /// Returns whether a request is a gRPC call that may pass unchanged. That is not the default, because such a call
-    /// would evade the routes that protect single paths of the REST API.
+    /// Returns whether a request is a gRPC call that may pass unchanged. That is not the default,
+    /// because such a call would evade the routes that protect single paths of the REST API.
     fn forwards<B>(&self, request: &Request<B>) -> bool {
         let service = request.uri().path().split('/').nth(1);
         let has_service = |name: &String| service == Some(name);
@@ -138,8 +141,8 @@ impl Transcoder {
     }
 }
 
-/// Passes a request to a service that is always ready. Translates it if its route has a transcoder, unless it is a
-/// gRPC call that the transcoder forwards.
+/// Passes a request to a service that is always ready. Translates it if its route has a transcoder,
+/// unless it is a gRPC call that the transcoder forwards.
 pub(crate) fn pass<S, B>(
     transcoder: Option<&Arc<Transcoder>>,
     request: Request<RequestBody>,
@@ -269,7 +272,8 @@ impl Call {
     }
 }
 
-/// Turns the head of a REST request into that of a gRPC call. Its other headers are the call's metadata.
+/// Turns the head of a REST request into that of a gRPC call. Its other headers are the call's
+/// metadata.
 fn into_call(head: &mut Parts, binding: &Binding) {
     let method = std::mem::replace(&mut head.method, Method::POST);
     let uri = std::mem::replace(&mut head.uri, binding.target.clone());

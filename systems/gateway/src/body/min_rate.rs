@@ -1,4 +1,5 @@
-//! The minimum transfer rate of a body. Only the time in which the gateway waits for the sender counts.
+//! The minimum transfer rate of a body. Only the time in which the gateway waits for the sender
+//! counts.
 
 use std::pin::Pin;
 use std::task::Context;
@@ -25,8 +26,8 @@ impl MinRate {
         Self { longest_pause, per_byte, left: longest_pause, timer: None }
     }
 
-    /// Records that the gateway is waiting for bytes, and returns whether the time is up. If not, wakes the task when
-    /// it is.
+    /// Records that the gateway is waiting for bytes, and returns whether the time is up. If not,
+    /// wakes the task when it is.
     pub(crate) fn is_late(&mut self, cx: &mut Context<'_>) -> bool {
         self.timer.get_or_insert_with(|| Box::pin(sleep(self.left))).as_mut().poll(cx).is_ready()
     }

@@ -1,8 +1,10 @@
-//! A queue for the unread bytes of one body: the newest in memory, and older ones in a temporary file.
+//! A queue for the unread bytes of one body: the newest in memory, and older ones in a temporary
+//! file.
 //!
-//! The writer appends to a block in memory. If that is full, the writer can wait for the reader, or *spill* the block to
-//! the file. The reader takes the blocks of the file first, and then whatever is in memory. Blocks of the file are reused,
-//! so the file is only as large as the reader has ever been behind.
+//! The writer appends to a block in memory. If that is full, the writer can wait for the reader, or
+//! *spill* the block to the file. The reader takes the blocks of the file first, and then whatever
+//! is in memory. Blocks of the file are reused, so the file is only as large as the reader has ever
+//! been behind.
 
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
@@ -32,7 +34,8 @@ pub(crate) const BLOCK: usize = 64 << 10;
 static WARNINGS: LazyLock<RateLimiter> =
     LazyLock::new(|| RateLimiter::new(TokenBucket::per_minute(1)));
 
-/// Creates a spool whose file is charged to `account`. `length` is that of the whole body, if it is known.
+/// Creates a spool whose file is charged to `account`. `length` is that of the whole body, if it is
+/// known.
 pub(crate) fn spool(account: Account, length: Option<u64>) -> (SpoolWriter, SpoolReader) {
     let state = Mutex::new(State { length, ..State::default() });
     let shared = Arc::new(Shared { state, has_read: Notify::new() });
@@ -122,7 +125,8 @@ impl SpoolWriter {
         data.advance(count);
     }
 
-    /// Moves the block in memory to the file, if it is full. Returns `false` if it must stay in memory.
+    /// Moves the block in memory to the file, if it is full. Returns `false` if it must stay in
+    /// memory.
     pub(crate) async fn spill(&mut self) -> bool {
         // After an error, try the disk again only if it was merely full. A hung disk would delay
         // every block by a timeout, and a write that has timed out may still happen later,

@@ -1,4 +1,5 @@
-//! The temporary file of a spool. It has no name, so it disappears with its last handle, even after a crash.
+//! The temporary file of a spool. It has no name, so it disappears with its last handle, even after
+//! a crash.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};

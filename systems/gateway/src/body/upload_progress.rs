@@ -1,4 +1,5 @@
-//! The progress of a request body. It shows whether the client or the upstream causes a delay or an error.
+//! The progress of a request body. It shows whether the client or the upstream causes a delay or an
+//! error.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};

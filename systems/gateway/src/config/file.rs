@@ -1,4 +1,5 @@
-//! Reads the configuration file, and shows the line of an error, so that you can fix it without a manual.
+//! Reads the configuration file, and shows the line of an error, so that you can fix it without a
+//! manual.
 
 use std::ops::Range;
 use std::path::Path;

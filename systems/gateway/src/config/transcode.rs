@@ -23,7 +23,8 @@ pub struct Transcode {
     /// Whether responses also have the fields with default values, such as `0` and `[]`.
     #[serde(default)]
     pub emit_defaults: bool,
-    /// Whether responses have the names of the `.proto` file, such as `page_count`, instead of `pageCount`.
+    /// Whether responses have the names of the `.proto` file, such as `page_count`, instead of
+    /// `pageCount`.
     #[serde(default)]
     pub proto_names: bool,
     /// The largest request body, and the largest message in each direction, in bytes.

@@ -1,5 +1,5 @@
-//! The clients of the demo. The gateway trusts their `X-Forwarded-For` header, so that it limits them
-//! separately.
+//! The clients of the demo. The gateway trusts their `X-Forwarded-For` header, so that it limits
+//! them separately.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ use super::Traffic;
 use crate::config::{Timeouts, Upstream};
 use crate::upstream::pool::Pool;
 
-/// The mean requests per second of each client, and its API key. The last two exceed the default limit,
-/// but one of them has a key.
+/// The mean requests per second of each client, and its API key. The last two exceed the default
+/// limit, but one of them has a key.
 const CLIENTS: [(f64, Option<&str>); 6] =
     [(5.0, None), (7.0, None), (4.0, None), (6.0, None), (26.0, Some("demo")), (26.0, None)];
 

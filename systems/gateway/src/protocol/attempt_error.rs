@@ -1,4 +1,5 @@
-//! The reason why an attempt failed. Clients only learn the problem, and operators also learn its cause.
+//! The reason why an attempt failed. Clients only learn the problem, and operators also learn its
+//! cause.
 
 use std::error::Error;
 use std::iter::successors;

@@ -6,7 +6,8 @@ use http::{HeaderMap, HeaderValue, Response};
 
 use super::problem::Problem;
 
-/// Returns whether the client names HTML first, as browsers do when they navigate. Scripts and programs get JSON.
+/// Returns whether the client names HTML first, as browsers do when they navigate. Scripts and
+/// programs get JSON.
 pub(crate) fn is_wanted(request: &HeaderMap) -> bool {
     request.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
 }

@@ -46,16 +46,16 @@ impl RequestIds {
     }
 
     pub(crate) fn next(&self) -> RequestNumber<'_> {
-        // The generator fails only when its timestamps run out in the year 2080, so any fallback
-        // will do.
+        // The timestamps last until the year 2080. If the generator does fail, use a fixed number
+        // instead of failing the request.
         let id = self.ids.next().map_or(1, SnowflakeId::to_u64);
         RequestNumber { source: self, id }
     }
 }
 
 impl RequestNumber<'_> {
-    /// Returns the id of a request, which sorts by time, such as `1ptWyK4WgZU-5tXaP0kQz1b`. If the client
-    /// sent an id that is safe to log, returns that one.
+    /// Returns the id of a request, which sorts by time, such as `1ptWyK4WgZU-5tXaP0kQz1b`. If the
+    /// client sent an id that is safe to log, returns that one.
     pub(crate) fn get_or_insert(self, headers: &mut HeaderMap) -> HeaderValue {
         let mut given = headers.get_all(REQUEST_ID).iter();
         if let (Some(id), None) = (given.next(), given.next())
@@ -70,8 +70,9 @@ impl RequestNumber<'_> {
         id
     }
 
-    /// Starts a trace for a request that belongs to none, so that the log and the traces of the upstreams have
-    /// the same id. Other traces pass through unchanged, because the gateway exports no spans.
+    /// Starts a trace for a request that belongs to none, so that the log and the traces of the
+    /// upstreams have the same id. Other traces pass through unchanged, because the gateway exports
+    /// no spans.
     pub(crate) fn start_trace(self, headers: &mut HeaderMap) {
         if !headers.get(TRACEPARENT).is_some_and(|given| is_valid(given.as_bytes())) {
             let header =

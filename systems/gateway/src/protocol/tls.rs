@@ -1,4 +1,5 @@
-//! TLS termination for clients, with the certificate for the requested host name (SNI), and TLS to upstreams.
+//! TLS termination for clients, with the certificate for the requested host name (SNI), and TLS to
+//! upstreams.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -22,11 +23,12 @@ use crate::config::error::InvalidOption;
 use crate::config::{Certificate, Tls, Upstream};
 use crate::protocol::socket::Socket;
 
-/// A connection without or with TLS. With one type for both, the compiler generates the HTTP code only once.
+/// A connection without or with TLS. With one type for both, the compiler generates the HTTP code
+/// only once.
 pub(crate) type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
-/// The certificates by their host names. The first one also has the name "", for clients that name no
-/// host, or an unknown one.
+/// The certificates by their host names. The first one also has the name "", for clients that name
+/// no host, or an unknown one.
 #[derive(Debug)]
 struct Certificates(HashMap<String, Arc<CertifiedKey>>);
 
@@ -67,7 +69,8 @@ pub(crate) fn server_config(config: &Tls) -> Result<Option<Arc<ServerConfig>>, I
     Ok(Some(Arc::new(config)))
 }
 
-/// Returns the options for TLS to an upstream. Returns `None` if its URL does not begin with `https`.
+/// Returns the options for TLS to an upstream. Returns `None` if its URL does not begin with
+/// `https`.
 pub(crate) fn client_config(upstream: &Upstream) -> Result<Option<Arc<ClientConfig>>, String> {
     if upstream.url.scheme() != Some(&Scheme::HTTPS) {
         return Ok(None);

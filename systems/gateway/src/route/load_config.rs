@@ -1,5 +1,5 @@
-//! Loads a configuration. This is not in `config`, because only building the routes shows whether all options
-//! fit together.
+//! Loads a configuration. This is not in `config`, because only building the routes shows whether
+//! all options fit together.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! Everything that the configuration decides about requests. A snapshot is checked as a whole and replaced as
-//! a whole, so that no request sees a mixture of two configurations.
+//! Everything that the configuration decides about requests. A snapshot is checked as a whole and
+//! replaced as a whole, so that no request sees a mixture of two configurations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub(crate) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Checks a configuration and creates its snapshot, which takes over the state of the `old` one.
+    /// Checks a configuration and creates its snapshot, which takes over the state of the `old`
+    /// one.
     pub(crate) fn new(
         config: &Config,
         old: Option<&Self>,

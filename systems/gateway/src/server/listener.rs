@@ -1,5 +1,5 @@
-//! The sockets that accept connections. The program can take them over from systemd or from the process
-//! that it replaces, so that they stay open during a restart.
+//! The sockets that accept connections. The program can take them over from systemd or from the
+//! process that it replaces, so that they stay open during a restart.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -16,8 +16,8 @@ const BACKLOG: i32 = 1024;
 /// The listeners that the process got at its start and has not used yet.
 static INHERITED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
 
-/// Takes over the listeners that `LISTEN_FDS` announces. Changes the environment, so call it before other
-/// threads start.
+/// Takes over the listeners that `LISTEN_FDS` announces. Changes the environment, so call it before
+/// other threads start.
 pub(crate) fn inherit() {
     let mut all = ListenFd::from_env();
     let listeners = (0..all.len()).filter_map(|index| all.take_tcp_listener(index).ok().flatten());

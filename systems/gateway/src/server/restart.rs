@@ -45,7 +45,8 @@ pub(crate) struct Restarts {
 }
 
 impl Restarts {
-    /// Installs the handler for the restart signal. Until this call, the signal terminates the process.
+    /// Installs the handler for the restart signal. Until this call, the signal terminates the
+    /// process.
     pub(crate) fn new() -> io::Result<Self> {
         let (sender, inherited) = mpsc::channel(64);
         if replaced_process().is_some() {
@@ -73,8 +74,8 @@ impl Restarts {
         Ok(changes)
     }
 
-    /// Stops the process that this one replaces. Then starts the program again on each signal, until the new
-    /// process stops this one.
+    /// Stops the process that this one replaces. Then starts the program again on each `SIGUSR2`,
+    /// until the new process stops this one.
     pub(crate) async fn run(&mut self, gateway: &Gateway) {
         // Apply the old process's remaining changes in a separate task. The future of `run` is
         // dropped when our own shutdown begins, but changes can still arrive after that.

@@ -74,8 +74,8 @@ pub(crate) enum End {
     Upstream,
 }
 
-/// Strings from the request and response headers, one per line, so that they need one allocation. HTTP allows no line
-/// breaks in them.
+/// Strings from the request and response headers, one per line, so that they need one allocation.
+/// HTTP allows no line breaks in them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Texts(Vec<u8>);
 
@@ -132,7 +132,8 @@ impl Serialize for Texts {
     }
 }
 
-/// Returns the first value for each name, which is empty if the header is missing. One pass is faster than several lookups.
+/// Returns the first value for each name, which is empty if the header is missing. One pass is
+/// faster than several lookups.
 fn first_values<'a, const N: usize>(
     headers: &'a HeaderMap,
     names: &[HeaderName; N],

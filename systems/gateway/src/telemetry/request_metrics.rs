@@ -1,5 +1,5 @@
-//! The metrics of the requests to one upstream or on one route. A successful request only updates atomic
-//! counters.
+//! The metrics of the requests to one upstream or on one route. A successful request only updates
+//! atomic counters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ use serde::Serialize;
 /// The status of a request whose client disconnected before the response, as in nginx.
 pub(crate) const CLIENT_LEFT: u16 = 499;
 
-/// The upper bounds of the latency histogram's buckets, in seconds. They are at most 50 % apart, so that the
-/// quantiles in the dashboard are good estimates.
+/// The upper bounds of the latency histogram's buckets, in seconds. They are at most 50 % apart, so
+/// that the quantiles in the dashboard are good estimates.
 pub(crate) const BUCKETS: [f64; 29] = [
     0.001, 0.0015, 0.002, 0.003, 0.004, 0.005, 0.007, 0.01, 0.015, 0.02, 0.03, 0.04, 0.05, 0.07,
     0.1, 0.15, 0.2, 0.3, 0.4, 0.5, 0.7, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.0, 10.0,

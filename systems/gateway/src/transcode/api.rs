@@ -74,7 +74,8 @@ pub(super) struct Match {
 }
 
 impl Api {
-    /// Reads and checks a descriptor set. `section` is the position of the options in the file.
+    /// Reads and checks a descriptor set. `section` locates the options in the configuration file
+    /// for error messages.
     pub(super) fn load(options: &Transcode, section: &str) -> Result<Self, InvalidOption> {
         let invalid = |message| InvalidOption::new(format!("{section}.descriptor_set"), message);
         let file = options.descriptor_set.display();

@@ -42,7 +42,8 @@ impl FieldPath {
         &self.leaf
     }
 
-    /// Returns whether the message has another member of a `oneof`, which setting this field would remove.
+    /// Returns whether the message has another member of a `oneof`, which setting this field would
+    /// remove.
     pub(super) fn has_rival(&self, mut message: &DynamicMessage) -> bool {
         for field in self.parents.iter().chain([&self.leaf]) {
             let is_rival = |other: FieldDescriptor| other != *field && message.has_field(&other);
@@ -81,8 +82,8 @@ impl FieldPath {
         match (message.get_field_mut(&self.leaf), value) {
             (Value::List(list), Some(Value::List(more))) => list.extend(more),
             (Value::Map(map), Some(Value::Map(more))) => map.extend(more),
-            // A default value such as `0` or `""` is parsed as `None`, but must still overwrite a
-            // value from the request body.
+            // A default value such as `0` or `""` can be parsed as `None`, but must still overwrite
+            // a value from the request body.
             (field, value) => *field = value.unwrap_or_else(|| Value::default_value(&kind)),
         }
         Ok(())
@@ -95,8 +96,8 @@ impl FieldPath {
     }
 }
 
-/// Converts a string from a URL to JSON. The protobuf JSON mapping accepts strings for numbers, bytes, timestamps, and
-/// durations, but not for the types that are handled here.
+/// Converts a string from a URL to JSON. The protobuf JSON mapping accepts strings for numbers,
+/// bytes, timestamps, and durations, but not for the types that are handled here.
 fn to_json(kind: &Kind, text: &str) -> serde_json::Value {
     let is = |name| kind.as_message().is_some_and(|message| message.full_name() == name);
 

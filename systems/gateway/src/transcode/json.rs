@@ -18,8 +18,8 @@ use serde_path_to_error::Track;
 
 use crate::config::Transcode;
 
-/// The deepest nesting in a request. Servers reject more than 100 nested messages, often with a status that reports a
-/// server error, and one level of a `Struct` takes three messages.
+/// The deepest nesting in a request. Servers reject more than 100 nested messages, often with a
+/// status that reports a server error, and one level of a `Struct` takes three messages.
 pub(super) const MAX_DEPTH: usize = 30;
 
 /// The deepest nesting in a response.
@@ -29,7 +29,7 @@ const MAX_RESPONSE_DEPTH: usize = 100;
 /// all the levels inside it.
 const MAX_ANY_DEPTH: usize = 4;
 
-/// A response's JSON may be at most this many times as long as `max_message`.
+/// The JSON of one response message may be at most this many times as long as `max_message`.
 const EXPANSION: usize = 4;
 
 /// The part of a request that does not fit its message.
@@ -144,7 +144,8 @@ fn deserialize(
     })
 }
 
-/// Checks that `json` is exactly one value. Otherwise, returns the position of the error, and its field if it is known.
+/// Checks that `json` is exactly one value. Otherwise, returns the position of the error, and its
+/// field if it is known.
 fn check_syntax<T>(json: &[u8], parsed: Result<T, InvalidField>) -> Result<T, InvalidField> {
     let Err(error) = serde_json::from_slice::<IgnoredAny>(json) else { return parsed };
     let field = parsed.err().map(|invalid| invalid.field).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Runs the translation of large messages on other threads, and only a few at a time.
 //!
-//! A large message takes milliseconds, which would delay all connections of a worker. And while it is parsed, it can take
-//! many times its size in memory.
+//! A large message takes milliseconds, which would delay all connections of a worker. And while it
+//! is parsed, it can take many times its size in memory.
 
 use std::sync::LazyLock;
 use std::time::Duration;

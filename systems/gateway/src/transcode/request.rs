@@ -160,8 +160,8 @@ fn query_field(binding: &Binding, path: &str, has_key: bool) -> Result<FieldPath
     }
 }
 
-/// Decodes a part of a query. Unlike the usual query parsers, it does not replace invalid UTF-8, which would give two
-/// URLs the same meaning.
+/// Decodes a part of a query. Unlike the usual query parsers, it does not replace invalid UTF-8,
+/// which would give two URLs the same meaning.
 fn decode(text: &str) -> Option<String> {
     String::from_utf8(percent_decode_str(&text.replace('+', " ")).collect()).ok()
 }

@@ -1,4 +1,5 @@
-//! Errors as `google.rpc.Status` in JSON, with the HTTP status that `google/rpc/code.proto` gives each code.
+//! Errors as `google.rpc.Status` in JSON, with the HTTP status that `google/rpc/code.proto` gives
+//! each code.
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD};

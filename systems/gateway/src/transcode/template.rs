@@ -1,4 +1,5 @@
-//! The path templates of `google/api/http.proto`, such as `/v1/{book.name=shelves/*/books/*}:publish`.
+//! The path templates of `google/api/http.proto`, such as
+//! `/v1/{book.name=shelves/*/books/*}:publish`.
 //!
 //! ```text
 //! Template  = "/" Segments [ ":" LITERAL ]
@@ -7,7 +8,8 @@
 //! FieldPath = IDENT { "." IDENT }
 //! ```
 //!
-//! The specification allows `**` only at the end. Some of Google's own APIs have it elsewhere, so we accept one anywhere.
+//! The specification allows `**` only at the end. Some of Google's own APIs have it elsewhere, so
+//! we accept one anywhere.
 
 use std::ops::Range;
 use std::str::FromStr;

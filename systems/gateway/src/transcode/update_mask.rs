@@ -1,5 +1,6 @@
-//! Fills the `update_mask` of a `PATCH` request with the fields in its body, as grpc-gateway does. Many servers read an empty
-//! mask as "all fields", and would erase those that the client has omitted (<https://google.aip.dev/134>).
+//! Fills the `update_mask` of a `PATCH` request with the fields in its body, as grpc-gateway does.
+//! Many servers read an empty mask as "all fields", and would erase those that the client has
+//! omitted (<https://google.aip.dev/134>).
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ pub(super) fn fill(request: &mut DynamicMessage, body: &FieldDescriptor, json: &
     }
 }
 
-/// Adds the path of each field in a JSON object. For a nested message, adds those of its fields, if it has any.
+/// Adds the path of each field in a JSON object. For a nested message, adds those of its fields, if
+/// it has any.
 fn collect_paths(message: &MessageDescriptor, json: &[u8], prefix: &str, paths: &mut Vec<String>) {
     let object: BTreeMap<String, &RawValue> = serde_json::from_slice(json).unwrap_or_default();
 

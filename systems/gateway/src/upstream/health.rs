@@ -14,7 +14,8 @@ use crate::protocol::grpc;
 use crate::upstream::Upstream;
 use crate::upstream::cluster::Cluster;
 
-/// The method of the gRPC health checking protocol, its request for the whole server, and the healthy response.
+/// The method of the gRPC health checking protocol, its request for the whole server, and the
+/// healthy response.
 const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
 const WHOLE_SERVER: &[u8] = &[0; 5];
 const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];

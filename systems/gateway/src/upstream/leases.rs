@@ -73,8 +73,8 @@ impl Leases {
         true
     }
 
-    /// Adds a server. It replaces one with the same id, and an earlier process at the same address. Returns
-    /// the servers that it has replaced.
+    /// Adds a server. It replaces one with the same id, and an earlier process at the same address.
+    /// Returns the servers that it has replaced.
     pub(crate) fn insert(
         &mut self,
         server: &Upstream,
@@ -107,8 +107,8 @@ impl Leases {
         self.take(|known| known.id == id).pop()
     }
 
-    /// Removes the servers whose leases have expired, unless they are the last healthy ones. Returns those that it has
-    /// removed.
+    /// Removes the servers whose leases have expired, unless they are the last healthy ones.
+    /// Returns those that it has removed.
     pub(crate) fn expire(
         &mut self,
         config: &Config,
@@ -167,8 +167,8 @@ impl Leases {
         taken.map(|lease| lease.server).collect()
     }
 
-    /// Returns the leases that stay valid if the configuration `new` replaces `old`. A new token ends the
-    /// leases of its cluster, because the old one may have been stolen.
+    /// Returns the leases that stay valid if the configuration `new` replaces `old`. A new token
+    /// ends the leases of its cluster, because the old one may have been stolen.
     pub(crate) fn after_reload(&self, old: &Config, new: &Config) -> Self {
         let is_valid = |Lease { server, .. }: &&Lease| {
             new.token(&server.cluster) == old.token(&server.cluster) && !is_configured(server, new)

@@ -1,8 +1,8 @@
-//! Loop detection: keeps the gateway from proxying to itself, which would turn one request into thousands of
-//! connections.
+//! Loop detection: keeps the gateway from proxying to itself, which would turn one request into
+//! thousands of connections.
 //!
-//! Addresses are checked when they are configured or registered. A loop through a DNS name or through another proxy
-//! shows only in the requests.
+//! Addresses are checked when they are configured or registered. A loop through a DNS name or
+//! through another proxy shows only in the requests.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 

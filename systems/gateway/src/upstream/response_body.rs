@@ -17,8 +17,8 @@ use crate::upstream::pool::Connection;
 
 /// The data that an upstream sends.
 ///
-/// If the client disconnects, it is dropped, which closes the connection and does not count against the
-/// upstream.
+/// If the client disconnects, this body is dropped, which closes an HTTP/1.1 connection or resets
+/// an HTTP/2 stream. That does not count against the upstream.
 #[derive(Debug, Default)]
 pub(crate) struct UpstreamBody(Option<Box<Unread>>);
 

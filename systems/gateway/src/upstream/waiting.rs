@@ -13,7 +13,7 @@ const COUNTERS: usize = 128;
 pub(super) struct Waiting([AtomicU32; COUNTERS]);
 
 impl Waiting {
-    /// Adds a request, and returns how many its client has now.
+    /// Adds a request, and returns the new value of its client's counter.
     pub(super) fn add(&self, request: &RequestContext) -> u32 {
         self.counter(request).fetch_add(1, Relaxed) + 1
     }

@@ -1,4 +1,5 @@
-//! Membership changes that no file records: registrations and drains. A restart hands them over to the new process.
+//! Membership changes that no file records: registrations and drains. A restart hands them over to
+//! the new process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -161,7 +162,8 @@ impl State {
         self.sources.lock().successor = None;
     }
 
-    /// Applies a change of the process that this one replaces, as far as it fits the new configuration.
+    /// Applies a change of the process that this one replaces, as far as it fits the new
+    /// configuration.
     pub(crate) fn take_over(&self, change: Change) {
         if let Err(error) = self.apply(change) {
             tracing::warn!("cannot take over a server: {error}");

@@ -1,4 +1,5 @@
-//! Compares the matcher with a naive one that backtracks, and with the way in which clients expand a template.
+//! Compares the matcher with a naive one that backtracks, and with the way in which clients expand
+//! a template.
 
 use std::fmt::Write;
 

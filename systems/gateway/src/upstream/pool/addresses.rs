@@ -1,5 +1,5 @@
-//! The addresses of one upstream. The library follows its DNS name in the background, so that requests do not wait for
-//! a name server.
+//! The addresses of one upstream. The library follows its DNS name in the background, so that
+//! requests do not wait for a name server.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -41,7 +41,8 @@ impl Addresses {
         Self { connector, endpoints, fixed, lookups }
     }
 
-    /// Returns the endpoint whose turn it is, except for those that were `tried`. Unreachable ones come last.
+    /// Returns the endpoint whose turn it is, except for those that were `tried`. Unreachable ones
+    /// come last.
     pub(super) fn pick(&self, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
         if let Some(endpoint) = &self.fixed {
             return tried.is_empty().then(|| Arc::clone(endpoint));
