@@ -135,7 +135,8 @@ impl<B: Body<Data = Bytes>> CachedBody<B> {
 
 impl PartialCopy {
     /// Adds `data` to the copy, and stores the response as soon as it is known to be complete. We
-    /// cannot wait for the end of the stream, because servers stop polling after the last byte.
+    /// cannot wait for the end of the stream, because a server may stop polling after the last
+    /// byte.
     fn append(mut self: Box<Self>, data: &[u8], is_last: bool) -> BodyCopy {
         let length = (self.data.len() + data.len()) as u64;
         if !self.insertion.budget.reserve(length.max(self.content_length.unwrap_or(0))) {

@@ -32,8 +32,8 @@ struct Flight {
     /// The requests that call the service, with the time at which they began.
     fetches: BTreeMap<u64, Nanos>,
     /// The waiting requests. The last one, which has the most time left, is the next to fetch. If
-    /// the oldest went first after an outage, it would time out before the service answers, and so
-    /// would each of its successors.
+    /// the oldest went first after an outage, it could time out before the service answers, and so
+    /// could each of its successors.
     waiters: BTreeMap<Rank, Arc<Notify>>,
     /// When the flight began to wait for the service. Each completed fetch resets this time.
     since: Nanos,

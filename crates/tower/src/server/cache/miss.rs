@@ -216,7 +216,8 @@ impl Miss {
     }
 
     /// Tries to become the request that refreshes the stored response, without waiting. Fails if
-    /// another request is already refreshing it, unless that fetch seems to hang.
+    /// nothing is stored, if this request's response cannot be stored, or if another request is
+    /// already refreshing it and does not seem to hang.
     fn try_to_lead(&self) -> Option<Member> {
         if self.lookup.found.is_none() || !self.can_store() {
             return None;

@@ -1,4 +1,5 @@
-//! The future of the rate limit layer, which allocates only if the request waits or is refused.
+//! The future of the rate limit layer, which is boxed only if the request waits or is refused, or
+//! in shadow mode.
 
 use std::fmt;
 use std::pin::Pin;
