@@ -9,7 +9,7 @@ use crate::scenario::fault::Fault;
 use crate::scenario::membership::{Member, preferred, total_weight};
 use crate::time::{Period, TICK, seconds};
 
-/// The longest time that a breaker may need to notice the end of an outage.
+/// The longest time that a circuit breaker is given to notice the end of an outage.
 const LONGEST_GRACE: Duration = Duration::from_secs(5);
 
 /// The servers that no fault affects at one moment. Standbys count only if no primary server is
@@ -27,8 +27,7 @@ impl Scenario {
     pub(crate) fn fewest_healthy(&self) -> Option<Healthy> {
         let moments = self.faults.iter().flat_map(|fault| self.turning_points(fault));
         let healthy = moments.map(|at| self.healthy_at(at));
-        // On a tie, keep the first moment, at which the fault has just begun. `max_by` would keep
-        // the last.
+        // On a tie, keep the first moment. `max_by` would keep the last.
         healthy
             .reduce(|worst, next| if next.utilization > worst.utilization { next } else { worst })
     }
@@ -52,8 +51,8 @@ impl Scenario {
         self.faults.iter().filter(ends_outage).map(grace).collect()
     }
 
-    /// Returns whether the servers shed load: their queue is so short that even its last call is
-    /// answered within half of the time that the client waits.
+    /// Returns whether the servers shed load: their queue is so short that, at the mean service
+    /// time, even its last call is answered within half of the time that the client waits.
     pub(crate) fn sheds_load(&self) -> bool {
         let time = self.timeout.min(self.patience.unwrap_or(Duration::MAX));
         self.queue.is_some_and(|queue| {

@@ -48,7 +48,7 @@ pub(crate) struct Machine {
     pub(crate) bulkhead: Option<Bulkhead>,
     /// The calls that have a worker or wait for one.
     pub(crate) calls: AtomicUsize,
-    /// Ends all calls in flight.
+    /// Resets the open streams, and the calls that hold or wait for one of the `workers`.
     pub(crate) reset: Notify,
     /// 0 after the server has left the cluster.
     weight: AtomicU32,

@@ -200,7 +200,7 @@ impl Chart<'_> {
 
         for (class, Period { start, end }) in neighbor.into_iter().chain(faults) {
             let x = self.x_of(start);
-            // A `Reset` fault can have no duration, so a minimum width keeps it visible.
+            // A `Reset` fault may last zero seconds, so a minimum width keeps it visible.
             let width = (self.x_of(end) - x).max(2.0);
             writeln!(
                 f,

@@ -1,7 +1,7 @@
 //! The optional parts of a scenario.
 //!
-//! Each ingredient has its own random stream. So a seed keeps its faults and its traffic, whichever
-//! ingredients it has.
+//! Each ingredient has its own random stream, so adding one does not shift the random numbers from
+//! which the rest of the scenario is drawn.
 
 use std::fmt;
 use std::str::FromStr;

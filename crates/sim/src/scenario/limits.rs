@@ -23,8 +23,8 @@ pub(crate) const RATE: RangeInclusive<f64> = 0.001..=100_000.0;
 pub(crate) const UTILIZATION: RangeInclusive<f64> = 0.01..=1.0;
 pub(crate) const FACTOR: RangeInclusive<f64> = 1.0..=1_000.0;
 pub(crate) const SHARE: RangeInclusive<f64> = 0.001..=1.0;
-/// The minimum is 50 ms, because generated service times go down to a fiftieth of the timeout, and
-/// must not be shorter than the timer's resolution of 1 ms.
+/// The minimum is 50 ms, because a generated service time can be a fiftieth of such a short
+/// timeout, and must not be below the timer's resolution of 1 ms.
 pub(crate) const TIMEOUT: RangeInclusive<Duration> = Duration::from_millis(50)..=TEN_MINUTES;
 pub(crate) const SHORT_TIME: RangeInclusive<Duration> = TICK..=TEN_MINUTES;
 pub(crate) const TIME: RangeInclusive<Duration> =
