@@ -24,8 +24,8 @@ pub(super) struct Blocks {
     end: u64,
 }
 
-/// How long a block should last, as in Meituan's Leaf. This is long enough to restart the database
-/// behind the source without running out of numbers.
+/// How long a block should last, as in Meituan's Leaf. This is usually long enough to restart the
+/// database behind the source without running out of numbers.
 const TARGET: Duration = Duration::from_secs(15 * 60);
 
 /// The next action of a caller that needs a number.

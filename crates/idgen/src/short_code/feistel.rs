@@ -13,9 +13,9 @@ const ROUNDS: usize = 8;
 /// ```
 ///
 /// A Feistel network permutes all numbers of `2 × half` bits. Luby and Rackoff (1988) need 4 ideal
-/// rounds for a pseudorandom permutation; this one has 8 simple rounds. A result that is not below
-/// the capacity is permuted again until it is (Black and Rogaway, 2002). For 7 characters, this
-/// takes 1.25 passes on average.
+/// rounds for a strong pseudorandom permutation; this one has 8 simple rounds. A result that is not
+/// below the capacity is permuted again until it is (Black and Rogaway, 2002). For 7 characters,
+/// this takes 1.25 passes on average.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Feistel {
     keys: [u64; ROUNDS],
