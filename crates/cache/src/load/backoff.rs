@@ -22,8 +22,8 @@ pub(crate) struct ErrorBackoff<K> {
     pub(crate) key: K,
     pub(crate) failure: Failure,
     pub(crate) end: Nanos,
-    /// The time of the key's next regular reload: when the new value would have expired if the load
-    /// had succeeded. This is never before `end`.
+    /// The time of the key's next regular reload, which is one lifetime of its stale value after
+    /// the last regular reload failed, but never before `end`.
     pub(crate) due: Nanos,
 }
 
