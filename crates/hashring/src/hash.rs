@@ -6,7 +6,7 @@ pub(crate) use xxhash_rust::xxh3::xxh3_64 as hash;
 /// Returns the random numbers that place a node with this label: the outputs of `SplitMix64`,
 /// seeded with the label's hash.
 ///
-/// Hashing the label with a counter appended would make nodes collide, because "node1" followed by
+/// Hashing the label with a counter appended could make nodes collide, because "node1" followed by
 /// "1" is the same string as "node" followed by "11" (buraksezer/consistent#17).
 pub(crate) fn sequence(label: &str) -> impl Iterator<Item = u64> + use<> {
     let seed = hash(label.as_bytes());

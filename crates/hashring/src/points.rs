@@ -14,8 +14,8 @@ use std::fmt;
 /// the owner with the smaller id comes first. There are at least as many buckets as nodes, so that
 /// every index fits.
 ///
-/// A lookup reads the start of a bucket and compares the one or two words in it, regardless of the
-/// number of points.
+/// A lookup reads the start of a bucket and compares the words in it. That is one or two words on
+/// average, however large the ring is.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Points {
     /// The words, followed by [`PADDING`] copies of the first word. Empty if there are no points.

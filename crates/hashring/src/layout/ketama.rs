@@ -34,7 +34,7 @@ pub(super) fn for_each_point(
 /// node in total, and each node gets a share in proportion to its weight, rounded down.
 ///
 /// The calculation uses `f32` and the same order of operations as libmemcached. The result is
-/// therefore often one digest too low, and a light node can get none at all.
+/// therefore sometimes one digest too low, and a light node can get none at all.
 #[expect(clippy::cast_sign_loss, reason = "no factor is negative")]
 fn digest_count(nodes: &NodeTable, node: &Node, vnodes: u32) -> u32 {
     let share = node.weight() as f32 / nodes.total_weight() as f32;

@@ -12,7 +12,8 @@ struct Preference {
     next: u32,
     skip: u32,
     weight: u64,
-    /// The sum of the node's weight over all rounds, minus `turn_cost` for each slot it has taken.
+    /// What the node has saved toward its next slot. Each round adds `weight`, and taking a slot
+    /// costs the highest weight of all nodes.
     credit: u64,
 }
 

@@ -48,12 +48,13 @@ const FRACTION_BITS: u32 = 56;
 /// The number of leading bits of the score that select a table entry.
 const INDEX_BITS: u32 = 10;
 
-/// `log2(1 + i / 1024)` with [`FRACTION_BITS`] digits, rounded down. Interpolation is at most
-/// `log2(e) / 8 / 1024^2` = 1.7e-7 below the exact value. For scores near 2^64, which the best of
-/// many nodes have, the relative error is below 1 in 2,000.
+/// `log2(1 + i / 1024)` with [`FRACTION_BITS`] fractional bits, rounded down. Interpolation is at
+/// most `log2(e) / 8 / 1024^2` = 1.7e-7 below the exact value. For scores near 2^64, which the best
+/// of many nodes have, the relative error is below 1 in 2,000.
 static LOG2: [u64; (1 << INDEX_BITS) + 1] = log2_table();
 
-/// Returns `64 - log2(score)` with [`FRACTION_BITS`] digits. A score of 0 counts as 1.
+/// Returns `64 - log2(score)` with [`FRACTION_BITS`] fractional bits. The score's lowest bit is set
+/// first, because 0 has no logarithm.
 #[inline]
 fn negative_log2(score: u64) -> u64 {
     let score = score | 1;
