@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::connection::call::Call;
 use crate::connection::endpoint::ConnectError;
 
-/// A server that has missed a timeout. It is down until it has caught up, or until there is a new
-/// connection.
+/// A server that has missed a timeout, or to which a connection attempt has failed. It is down
+/// until it has caught up, or until there is a new connection.
 pub(super) struct Down {
     pub(super) error: ConnectError,
     /// The timeout that the server has missed. Calls with a longer timeout do not fail fast,
