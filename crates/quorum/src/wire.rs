@@ -1,7 +1,8 @@
 //! The binary format that clocks and sibling sets share.
 //!
 //! A message is a byte for its kind, the content, and a checksum of 4 bytes. Every value has
-//! exactly one encoding: integers are LEB128 varints of minimal length.
+//! exactly one encoding: actor ids take 8 bytes, and the other integers in the content are LEB128
+//! varints of minimal length.
 
 use thiserror::Error;
 

@@ -74,9 +74,9 @@ impl<N: Ord + Clone, T> TombstoneSweep<N, T> {
             return None;
         }
 
-        // After the `Ask` round, a tombstone stays in the sweep unless some node objects, so its
-        // flag starts as `true`. After a `Remove` round, it stays if some node still had it, so its
-        // flag starts as `false`.
+        // In the `Ask` round, each tombstone's flag starts as `true`, and any node that objects to
+        // the removal clears it. In a `Remove` round, the flag starts as `false`, and any node that
+        // still had the tombstone sets it.
         let is_asking = self.phase == Phase::Asking;
         self.continues = vec![is_asking; self.tombstones.len()];
         self.silent.clone_from(&self.nodes);
