@@ -109,7 +109,8 @@ impl Fold {
     }
 }
 
-/// Separates a key from the displayed form where they differ. Folded keys do not contain it.
+/// Separates a key from the displayed form where they differ. Every fold except `Fold::NONE`
+/// removes this character from keys.
 pub(crate) const SEPARATOR: char = '\0';
 
 mod folder;

@@ -5,7 +5,7 @@
 //! syllable, at its end, and alone, and one letter for some pairs of keys.
 
 /// The standalone forms of the initial consonants (from U+1100), the vowels (from U+1161), and the
-/// final consonants (from U+11A8), in code point order. Unicode normalization never composes these
+/// final consonants (from U+11A8), in code point order. NFC normalization never composes these
 /// forms into syllables.
 const INITIALS: &str = "ㄱㄲㄴㄷㄸㄹㅁㅂㅃㅅㅆㅇㅈㅉㅊㅋㅌㅍㅎ";
 const VOWELS: &str = "ㅏㅐㅑㅒㅓㅔㅕㅖㅗㅘㅙㅚㅛㅜㅝㅞㅟㅠㅡㅢㅣ";
@@ -26,8 +26,7 @@ pub(crate) fn keys(c: char) -> Option<&'static str> {
 }
 
 /// Returns the keystrokes for a letter that is typed with two keys. The archaic letters U+111A and
-/// U+1121 are listed because they are the compatibility forms of ㅀ and ㅄ, which the width rule can
-/// produce.
+/// U+1121 are listed because the width rule produces them from the halfwidth forms of ㅀ and ㅄ.
 fn pair(c: char) -> Option<&'static str> {
     Some(match c {
         'ㄳ' => "ㄱㅅ",

@@ -3,8 +3,8 @@
 //! The keys and words of an index depend on the data of the compiler and of several crates.
 //! Comparing their versions would make each upgrade invalidate all indexes, although a new version
 //! of Unicode changes little but unassigned characters. So an index stores its *alphabet*, the
-//! characters that it contains, and a fingerprint of how the writer treated them. The reader
-//! computes it again.
+//! non-ASCII characters that it contains, and a fingerprint of how the writer treated them. The
+//! reader computes it again.
 
 use std::collections::BTreeSet;
 

@@ -34,7 +34,8 @@ struct Journal<W> {
     compacts: Option<u64>,
 }
 
-/// No user code runs while `changes` is locked, so a user's panic cannot leave it half updated.
+/// No user code runs while `changes` is being modified, so a user's panic cannot leave it half
+/// updated.
 impl<W> RefUnwindSafe for Journal<W> {}
 
 impl<W: Weight> Checkpoint<W> {
