@@ -31,6 +31,10 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
         Self { base: Arc::new(Base { index, shadow }), overlay, len, epoch: 0 }
     }
 
+    pub(super) fn has_terms(&self) -> bool {
+        self.base.index.terms().is_some()
+    }
+
     /// Returns the value of the string with this stored form.
     pub(super) fn get(&self, key: &[u8]) -> Option<Value<W>> {
         let (_, entry) = self.overlay.root.find(key);
