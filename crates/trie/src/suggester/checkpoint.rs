@@ -102,21 +102,24 @@ impl<W: Weight> Journals<W> {
         });
     }
 
-    /// Checks that the index built for `checkpoint` may be swapped in. Unless it is a compaction,
-    /// this starts a new generation, which makes all compactions in progress stale.
-    pub(super) fn admit(&mut self, checkpoint: &Checkpoint<W>) -> Result<(), SwapError> {
+    /// Checks that the index built for `checkpoint` may be swapped in.
+    pub(super) fn check(&self, checkpoint: &Checkpoint<W>) -> Result<(), SwapError> {
         let journal = &checkpoint.journal;
         if !self.open.iter().any(|open| open.as_ptr() == Arc::as_ptr(journal)) {
             return Err(SwapError::ForeignCheckpoint);
         }
 
-        match journal.compacts {
-            Some(generation) if generation != self.generation => {
-                return Err(SwapError::StaleCompaction);
-            }
-            Some(_) => {}
-            None => self.generation += 1,
+        if journal.compacts.is_some_and(|generation| generation != self.generation) {
+            return Err(SwapError::StaleCompaction);
         }
         Ok(())
+    }
+
+    /// Records that the index built for `checkpoint` is swapped in. Unless it is a compaction, this
+    /// starts a new generation, which makes all compactions in progress stale.
+    pub(super) fn record_swap(&mut self, checkpoint: &Checkpoint<W>) {
+        if checkpoint.journal.compacts.is_none() {
+            self.generation += 1;
+        }
     }
 }

@@ -74,6 +74,8 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
     /// # Errors
     ///
     /// * [`SwapError::FoldMismatch`] if the new index has a different [`Fold`](crate::Fold).
+    /// * [`SwapError::MissingTerms`] if the current index has
+    ///   [`terms`](crate::IndexBuilder::terms), and the new index does not.
     /// * [`SwapError::ForeignCheckpoint`] if the checkpoint came from another suggester.
     /// * [`SwapError::StaleCompaction`] if the index came from `compact`, and you have swapped in
     ///   an index of your own since that compaction began.
@@ -89,7 +91,13 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         let mut state = State::new(index);
 
         let mut journals = self.shared.journals.lock();
-        journals.admit(&checkpoint)?;
+        journals.check(&checkpoint)?;
+        // Unlike the fold, terms can be added by another swap, so compare them under the lock.
+        if self.shared.state.load().has_terms() && !state.has_terms() {
+            return Err(SwapError::MissingTerms);
+        }
+
+        journals.record_swap(&checkpoint);
         checkpoint.replay(|key, change| {
             state.apply(key, change);
         });

@@ -12,6 +12,12 @@ fn one(text: &str) -> Index {
     Index::build([(text, 1)]).unwrap()
 }
 
+fn one_with_terms(text: &str) -> Index {
+    let mut builder = Index::builder().terms(true);
+    builder.add(text, 1).unwrap();
+    builder.build().unwrap()
+}
+
 #[test]
 fn an_index_that_folds_differently_is_rejected() {
     let suggest = Suggester::new(one("a"));
@@ -19,6 +25,38 @@ fn an_index_that_folds_differently_is_rejected() {
     let refused = Err(SwapError::FoldMismatch { expected: Fold::NONE, found: Fold::ALL });
     assert_eq!(suggest.swap(other, suggest.checkpoint()), refused);
     assert_eq!(keys(&suggest.reader()), ["a"]);
+}
+
+#[test]
+fn an_index_that_would_end_word_search_is_rejected() {
+    let suggest = Suggester::new(one_with_terms("desk lamp"));
+
+    let swapped = suggest.swap(one("floor lamp"), suggest.checkpoint());
+
+    assert_eq!(swapped, Err(SwapError::MissingTerms));
+    assert_eq!(suggest.reader().search("desk").count(), 1);
+}
+
+#[test]
+fn a_rejected_index_does_not_make_a_compaction_stale() {
+    let suggest = Suggester::new(one_with_terms("a"));
+    let (compacted, checkpoint) = suggest.compact().unwrap();
+    suggest.swap(one("z"), suggest.checkpoint()).unwrap_err();
+
+    assert_eq!(suggest.swap(compacted, checkpoint), Ok(()));
+}
+
+#[test]
+fn terms_survive_when_an_empty_index_is_compacted_saved_and_opened() {
+    let suggest = Suggester::new(one_with_terms("a"));
+    suggest.remove("a").unwrap();
+
+    let (compacted, checkpoint) = suggest.compact().unwrap();
+    let opened = Index::from_bytes(compacted.as_bytes().to_vec()).unwrap();
+    suggest.swap(opened, checkpoint).unwrap();
+
+    suggest.upsert("desk lamp", 1).unwrap();
+    assert_eq!(suggest.reader().search("lamp").count(), 1);
 }
 
 #[test]
