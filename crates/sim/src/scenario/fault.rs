@@ -51,7 +51,7 @@ impl Fault {
 #[cfg_attr(feature = "serde", serde(rename_all = "snake_case", deny_unknown_fields))]
 #[non_exhaustive]
 pub enum FaultKind {
-    /// The server resets the connections of all calls in flight, and refuses new connections.
+    /// The server resets the calls that it is working on, and refuses new connections.
     Down,
     /// The server accepts calls and never answers them.
     Hang,
@@ -83,7 +83,7 @@ pub enum FaultKind {
     /// The response headers arrive, but the body is cut off. With gRPC, the trailers carry the
     /// status `INTERNAL`.
     BrokenBody,
-    /// The server resets the connections of all calls in flight once, at the start of the fault.
+    /// The server resets the calls that it is working on once, at the start of the fault.
     /// The fault's time range may therefore be empty.
     Reset,
     /// All servers share a rate limit, and answer the excess with status 429 and `Retry-After: 1`.
