@@ -84,7 +84,7 @@ pub(super) fn limited_request(inputs: &Inputs) -> Timed {
     many_clients("limited request by address, with headers", inputs, address)
 }
 
-/// Each client has a network of its own, because our layer counts a /64 as one client.
+/// Each client has a network of its own, because our layer counts a whole network as one client.
 fn limited_ipv6_request(inputs: &Inputs) -> Timed {
     let address = |bits| Ipv6Addr::from_bits(0x2a02 << 112 | u128::from(bits) << 48 | 1).into();
     many_clients("limited request by IPv6 address, with headers", inputs, address)

@@ -8,10 +8,10 @@ use crate::page::Table;
 
 const LINE_HEIGHT: f64 = 15.0;
 const TOP: f64 = 40.0;
-const END_OF_LABELS: f64 = 340.0;
+const END_OF_LABELS: f64 = 364.0;
 /// The position of the ratio 1, and the width of a factor of 2.
-const CENTER: f64 = 490.0;
-const OCTAVE: f64 = 36.0;
+const CENTER: f64 = 494.0;
+const OCTAVE: f64 = 31.0;
 /// Longer bars are cut off.
 const MAX_OCTAVES: f64 = 3.0;
 
@@ -35,7 +35,8 @@ pub(crate) fn draw(tables: &[Table<'_>]) -> String {
     let mut y = TOP;
     for table in tables {
         y += LINE_HEIGHT;
-        picture.raw(&format!("<text y=\"{y}\" font-weight=\"bold\">{}</text>", table.title));
+        picture
+            .raw(&format!("<text x=\"4\" y=\"{y}\" font-weight=\"bold\">{}</text>", table.title));
         picture.raw("<g font-size=\"11\">");
         for (label, ratio) in ratios(table) {
             y += LINE_HEIGHT;
