@@ -79,6 +79,12 @@ pub(crate) async fn run(
 pub(crate) async fn reload(state: extract::State<Arc<State>>) -> Result<Json<Value>, Problem> {
     static TURN: Semaphore = Semaphore::const_new(1);
 
+    // During a restart, an open connection can still reach the old process, where a reload would
+    // seem to succeed without affecting the new process.
+    if state.shutdown.connections.is_closed() {
+        return Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "this process is stopping"));
+    }
+
     // A reload reads files and can take long, so it must not occupy the threads that serve clients.
     let turn = TURN.acquire().await;
     let reloaded = spawn_blocking(move || {

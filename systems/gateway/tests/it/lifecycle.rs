@@ -108,10 +108,13 @@ async fn new_connections_are_served_during_the_shutdown_delay() {
 
 #[tokio::test]
 async fn stopping_waits_for_a_request_that_is_still_on_its_way() {
-    for address_of in [Gateway::address, Gateway::console_address] {
+    for (is_console, line, status) in
+        [(false, "GET /", 200), (true, "POST /upstreams/a/drain", 200), (true, "POST /reload", 503)]
+    {
         let server = Upstream::named("a").await;
         let gateway = gateway("", &[server.address]).await;
-        let address = address_of(&gateway);
+        let address = if is_console { gateway.console_address() } else { gateway.address() };
+        let token = gateway.console_token().to_owned();
 
         // Connections are accepted in order, so the response proves that `early` is accepted too.
         let mut early = TcpStream::connect(address).await.unwrap();
@@ -122,11 +125,14 @@ async fn stopping_waits_for_a_request_that_is_still_on_its_way() {
         tokio::time::sleep(Duration::from_millis(20)).await;
         assert!(!stopping.is_finished(), "the process would have ended");
 
-        let request = b"GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
-        early.write_all(request).await.unwrap();
+        let headers =
+            format!("host: localhost\r\nauthorization: Bearer {token}\r\nconnection: close");
+        let request = format!("{line} HTTP/1.1\r\n{headers}\r\n\r\n");
+        early.write_all(request.as_bytes()).await.unwrap();
+
         let mut response = String::new();
         early.read_to_string(&mut response).await.unwrap();
-        assert!(response.starts_with("HTTP/1.1 200"), "{response:?}");
+        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {response:?}");
     }
 }
 
