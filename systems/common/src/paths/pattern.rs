@@ -251,7 +251,7 @@ const LAST_SLASH: &str = "/* at the end to include all paths below, or no slash 
 const DOTS: &str = "a path without . and .. segments";
 const STAR: &str = "* as the whole last segment, or {name} for a segment in the middle";
 const BRACE: &str = "{name} as a whole segment";
-const NAME: &str = "letters, digits, and _ between the braces";
+const NAME: &str = "letters, digits, and _ between the braces, or * for several segments";
 const REPEATED: &str = "each name once";
 const QUERY: &str = "a path without ? and #";
 
