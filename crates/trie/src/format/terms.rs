@@ -116,7 +116,8 @@ impl<'a> Terms<'a> {
         })
     }
 
-    /// Returns the strings that contain a word, by their position in the order of results.
+    /// Returns the positions of the strings that contain `word`, in ascending order. Position 0 is
+    /// the best-ranked string.
     pub(crate) fn strings_with(&self, word: u32) -> List<'a> {
         List::new(self.postings, self.words.payloads.get(word))
     }
