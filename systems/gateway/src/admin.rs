@@ -41,8 +41,8 @@ pub(crate) fn app(state: Arc<State>) -> Routes {
         .with_state(state)
 }
 
-/// Middleware that rejects unknown host names, cross-site commands, and commands without their
-/// token.
+/// Middleware that rejects unknown host names, cross-site commands, and requests that lack a
+/// required bearer token.
 async fn authorize(
     state: extract::State<Arc<State>>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,

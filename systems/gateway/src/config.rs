@@ -242,7 +242,7 @@ pub struct Upstream {
 }
 
 impl Upstream {
-    /// Returns the host and the port.
+    /// Returns the URL's host, with its port if the URL has one.
     pub(crate) fn host(&self) -> &str {
         self.url.authority().map_or("", Authority::as_str)
     }

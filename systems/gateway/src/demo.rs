@@ -44,7 +44,7 @@ impl Demo {
         Ok(Self { servers, traffic: watch::Sender::new(traffic) })
     }
 
-    /// Replaces the upstreams, routes, and keys of a configuration by those in `demo.toml`.
+    /// Replaces a configuration with `demo.toml`, except for `listen`, `console`, and `redis`.
     pub(crate) fn configure(&self, config: &mut Config) {
         let mut text = include_str!("demo/demo.toml").to_owned();
         for Server { id, address, .. } in &self.servers {

@@ -40,7 +40,7 @@ pub(crate) async fn upstreams(state: extract::State<Arc<State>>) -> Json<Vec<Ups
     Json(state.statuses())
 }
 
-/// Returns the recent requests with an id.
+/// Returns the recent requests with this id.
 pub(crate) async fn requests(
     state: extract::State<Arc<State>>,
     Path(id): Path<String>,

@@ -242,7 +242,8 @@ pub(crate) struct SpoolReader {
 type Polled = Poll<Option<Result<Frame<Bytes>, BoxError>>>;
 
 impl SpoolReader {
-    /// Returns the error that follows the unread data.
+    /// Returns the error with which the writer ended the body, unless a read has already returned
+    /// it.
     pub(crate) fn take_error(self) -> Option<BoxError> {
         match mem::take(&mut self.shared.state.lock().end) {
             End::Error(error) => Some(error),

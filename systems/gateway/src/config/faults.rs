@@ -9,9 +9,9 @@ use voussoir::{ConfigError, duration};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Faults {
-    /// The share of attempts that fail.
+    /// The share of requests that fail.
     pub(crate) error_rate: f64,
-    /// The share of attempts that are delayed by a random time from `min_delay` to `max_delay`.
+    /// The share of requests that are delayed by a random time from `min_delay` to `max_delay`.
     pub(crate) delay_rate: f64,
     #[serde(with = "duration")]
     pub(crate) min_delay: Duration,

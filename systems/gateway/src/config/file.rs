@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 
 use crate::config::{Config, defaults};
 
-/// The options that need a restart.
+/// The options that only a restart can change, not a reload.
 const FIXED: &str = "listen tls.listen console.listen console.token console.hosts \
     timeouts.request_head timeouts.send timeouts.shutdown timeouts.shutdown_delay";
 

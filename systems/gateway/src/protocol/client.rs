@@ -67,7 +67,8 @@ impl ClientAddresses {
         self.source.address(Some(peer.address), headers).unwrap_or(peer.address)
     }
 
-    /// Returns the key for the limit of an address.
+    /// Returns the key under which an address is limited. IPv6 addresses with the same prefix share
+    /// one.
     pub(crate) fn key(&self, address: IpAddr) -> ClientKey {
         ClientKey::Address(self.source.network(address))
     }

@@ -83,7 +83,8 @@ impl Snapshot {
         })
     }
 
-    /// Returns the first route that matches a request.
+    /// Returns the first route that matches a request. Fails if there is none, or if the router
+    /// rejects the request as ambiguous.
     pub(crate) fn route(&self, request: &Request<impl Body>) -> Result<&Arc<Route>, Problem> {
         self.router.find(request).map(|index| &self.routes[index])
     }

@@ -24,7 +24,7 @@ pub(crate) fn inherit() {
     INHERITED.lock().extend(listeners);
 }
 
-/// Closes the listeners whose addresses are not in the configuration.
+/// Closes the inherited listeners that `listen` has not taken.
 pub(crate) fn close_unused() {
     INHERITED.lock().clear();
 }

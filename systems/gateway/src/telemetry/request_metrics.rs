@@ -165,7 +165,7 @@ impl RequestMetrics {
     }
 }
 
-/// Forgets the upstreams and routes that are gone.
+/// Drops the metrics that nothing else refers to, such as those of a removed upstream or route.
 fn forget_unused(members: &mut BTreeMap<String, Arc<RequestMetrics>>) {
     members.retain(|_, metrics| Arc::strong_count(metrics) > 1);
 }

@@ -55,7 +55,8 @@ pub(super) enum Part {
 }
 
 impl Part {
-    /// Returns whether this part of a message is a body that is not JSON.
+    /// Returns whether this part of a message is a `google.api.HttpBody`, which is passed on as raw
+    /// bytes.
     pub(super) fn is_raw(&self, message: &MessageDescriptor) -> bool {
         match self {
             Self::Whole => raw_body::is_raw(message),

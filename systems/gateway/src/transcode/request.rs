@@ -35,7 +35,8 @@ impl Input {
         self.query.len() + self.body.len()
     }
 
-    /// Checks the bounds of the JSON, and returns the memory that `into_message` may need.
+    /// Checks the JSON's depth and number of values, and estimates the bytes of memory that
+    /// `into_message` may need.
     pub(super) fn memory(
         &self,
         binding: &Binding,

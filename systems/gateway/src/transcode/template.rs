@@ -167,7 +167,8 @@ fn literal(text: &str) -> Result<&str, String> {
     Ok(text)
 }
 
-/// Keeps `%2F`, so that a server can tell it from the slashes between segments.
+/// Percent-decodes everything except `%2F`, so that a server can tell it from the slashes between
+/// segments.
 fn decode_except_slashes(text: &str) -> Vec<u8> {
     percent_decode_str(&text.replace("%2F", "%252F").replace("%2f", "%252f")).collect()
 }

@@ -18,7 +18,7 @@ impl Affinity {
         }
     }
 
-    /// Returns the id of the upstream that a request asks for.
+    /// Returns the id of the upstream that the request's cookie names.
     pub(crate) fn upstream<'a>(&self, request: &'a HeaderMap) -> Option<&'a str> {
         // Split the line as bytes, so that invalid UTF-8 in another cookie does not hide ours.
         let lines = request.get_all(COOKIE).iter().map(HeaderValue::as_bytes);

@@ -14,13 +14,13 @@ use crate::config::{Config, Upstream};
 /// The number of servers that can register in one cluster.
 const MAX_SERVERS: usize = 256;
 
-/// The lease of a cluster that does not set one.
+/// How long a registration lasts without a renewal, unless its cluster sets `lease`.
 const DEFAULT_LEASE: Duration = Duration::from_secs(15);
 
 /// The time that all servers get to renew their leases after renewals have begun to arrive again.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// The registered servers of all clusters.
+/// The servers that have registered themselves, in all clusters.
 #[derive(Debug, Default)]
 pub(crate) struct Leases(Vec<Lease>);
 
@@ -185,7 +185,7 @@ impl Leases {
 }
 
 impl Lease {
-    /// Returns `None` if the lease is too long to ever expire.
+    /// Returns when the lease expires, or `None` if it is too long to ever expire.
     fn end(&self, config: &Config) -> Option<Instant> {
         let time = config.clusters.get(&self.server.cluster).and_then(|cluster| cluster.lease);
         self.renewed.checked_add(time.unwrap_or(DEFAULT_LEASE))

@@ -36,7 +36,8 @@ pub(crate) fn check_request(headers: &HeaderMap) -> Result<(), Problem> {
     if gateways > MAX_HOPS { Err(Problem::Loop) } else { Ok(()) }
 }
 
-/// Returns whether connections to an upstream would reach one of these listeners.
+/// Returns whether connections to an upstream would reach one of these listeners. Returns `false`
+/// for DNS names other than `localhost`.
 pub(crate) fn is_one_of(upstream: &Upstream, listeners: &[SocketAddr]) -> bool {
     let url = &upstream.url;
     let default_port = if url.scheme() == Some(&Scheme::HTTPS) { 443 } else { 80 };
@@ -57,7 +58,7 @@ pub(crate) fn is_one_of(upstream: &Upstream, listeners: &[SocketAddr]) -> bool {
 
 fn accepts(listener: IpAddr, target: IpAddr) -> bool {
     if listener.is_unspecified() {
-        // `[::]` also accepts IPv4.
+        // Assume that a listener on `[::]` also accepts IPv4, as it does by default on Linux.
         (listener.is_ipv6() || target.is_ipv4()) && is_local(target)
     } else {
         listener.to_canonical() == target
