@@ -42,7 +42,7 @@ pub(super) fn follow_body(
     report
 }
 
-/// The permit of an attempt whose body is running.
+/// The circuit breaker's permit for an attempt whose response body has not ended yet.
 struct BodyPermit {
     permit: Permit,
     can_stall: bool,

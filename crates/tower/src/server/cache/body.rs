@@ -26,7 +26,7 @@ pin_project! {
     pub struct CachedBody<B: Body> {
         // The data that comes first: all of a stored body, or the part that was read ahead.
         data: Bytes,
-        // The service's body, unless it was read ahead.
+        // The service's body. `None` for a stored body, or if reading ahead moved it to `rest`.
         #[pin]
         inner: Option<B>,
         rest: Option<Box<Rest<B>>>,

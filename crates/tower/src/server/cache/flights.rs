@@ -20,7 +20,7 @@ use super::store::Key;
 /// limit. The limit bounds how long the cache takes to notice that the service has recovered.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
-/// The flights of all keys that have requests in progress.
+/// The current `Flight` of each cache key that has one.
 #[derive(Default)]
 pub(super) struct Flights {
     by_key: Mutex<HashMap<Key, Flight>>,
@@ -37,7 +37,8 @@ struct Flight {
     waiters: BTreeMap<Rank, Arc<Notify>>,
     /// When the flight began to wait for the service. Each completed fetch resets this time.
     since: Nanos,
-    /// The number of fetches that have started in the current wait.
+    /// The number of fetches started so far, which sets the backoff before the next one. Each
+    /// completed fetch restarts the count.
     attempts: u32,
     /// The number of waiters that may fetch immediately, because another fetch has failed.
     spare_turns: usize,
@@ -143,7 +144,7 @@ impl Member {
         self.as_leader(|flight| flight.complete(sent));
     }
 
-    /// Ends the fetch without an answer. An outage allows the waiters to use a stale response.
+    /// Ends this request's fetch as failed. With `is_outage`, the waiters may use a stale response.
     pub(super) fn fail(&self, is_outage: bool) {
         self.as_leader(|flight| flight.fail(self.rank.1, is_outage));
     }

@@ -41,7 +41,7 @@ pub(super) struct Miss {
     pub(super) deadline: Option<Nanos>,
     /// The time after which a fetch counts as hanging.
     pub(super) soft_timeout: Duration,
-    /// How long the service took for the last response, or zero.
+    /// How long the service took for this URL's last cached response, or zero if unknown.
     pub(super) latency: Duration,
     arrived: Nanos,
     /// When this request arrived, or when earlier requests began to wait for the same response.
@@ -80,7 +80,7 @@ impl Miss {
         }
     }
 
-    /// Returns the response for the client.
+    /// Answers the request from another request's fetch, from `service`, or with a stale response.
     pub(super) async fn answer<S, A, B>(
         mut self,
         service: S,
@@ -265,8 +265,8 @@ impl Miss {
         self.lookup.find(&self.client).is_some_and(|old| old.is_usable(now, old.grace.if_error))
     }
 
-    /// Returns the stored response in place of a failure, unless it was invalidated while the
-    /// request waited.
+    /// Returns the stored response in place of a failure, unless it is too old, or was invalidated
+    /// while the request waited.
     fn stale_response(&self) -> Option<Response<Bytes>> {
         let old = self.lookup.find(&self.client)?;
         let now = self.layer.clock.now();

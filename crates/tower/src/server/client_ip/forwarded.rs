@@ -6,7 +6,7 @@
 
 use super::hop::Hop;
 
-/// Returns the hops of a line, last one first.
+/// Returns the hops in one line of the `Forwarded` header, last one first.
 pub(super) fn hops(line: &[u8]) -> impl Iterator<Item = Hop> {
     rsplit_outside_quotes(line, b',').map(|element| hop(element).unwrap_or(Hop::Unknown))
 }

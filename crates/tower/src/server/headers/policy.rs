@@ -16,7 +16,7 @@ use super::join;
 const MAX_KEPT: usize = 16;
 
 thread_local! {
-    /// The latest value comes first.
+    /// The cached header values, the most recently built first.
     static KEPT: RefCell<VecDeque<Kept>> = const { RefCell::new(VecDeque::new()) };
 }
 

@@ -23,7 +23,7 @@ pub(super) fn max_size(fingerprint: &str, limit: usize) -> usize {
     fingerprint.len().saturating_add(limit.max(UNKNOWN.len()))
 }
 
-/// Creates a record, which contains the response if that takes at most `limit` bytes.
+/// Creates a record, which contains the response if that is known to take at most `limit` bytes.
 pub(super) async fn of_response<B: Body<Data = Bytes, Error: Into<BoxError>>>(
     fingerprint: &str,
     response: &mut Response<BufferedBody<B>>,
