@@ -58,7 +58,7 @@ struct State {
     next_id: u64,
 }
 
-/// The end of a sleep, and a number that distinguishes sleeps with the same end.
+/// The time when a sleep ends, and a number that distinguishes sleeps with the same end.
 type SleepKey = (Nanos, u64);
 
 impl ManualClock {

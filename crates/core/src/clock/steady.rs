@@ -16,7 +16,7 @@ struct State {
 }
 
 impl SteadyTime {
-    /// Advances by the step since the last reading, and returns the time.
+    /// Adds how far the clock has moved forward since the last reading, and returns the new time.
     pub(super) fn advance(&self, read_clock: impl FnOnce() -> Nanos) -> Nanos {
         // Read the clock under the lock. Otherwise, another thread could store a later reading
         // first, and ours would look as if the clock had been set back.

@@ -62,8 +62,8 @@ impl Unit {
         }
     }
 
-    /// Returns `whole` and `fraction` (in units of 10^-18) of this unit as a [`Duration`], or
-    /// `None` if it does not fit.
+    /// Returns `whole + fraction / 10^18` times this unit as a [`Duration`], or `None` if it does
+    /// not fit.
     pub(super) fn times(self, whole: u64, fraction: u64) -> Option<Duration> {
         const SECOND: u128 = Unit::Second.nanos() as u128;
         let unit = u128::from(self.nanos());
