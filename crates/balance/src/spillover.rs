@@ -31,7 +31,7 @@ pub(crate) struct ZoneSpillover {
 
 #[derive(Default)]
 struct State {
-    /// 0 keeps the calls in the zone, and 1 spreads them over all zones.
+    /// At 0, failures move no calls out of the zone. At 1, calls are spread over all zones.
     level: f64,
     /// The time up to which the level has faded.
     faded_until: Nanos,
@@ -52,7 +52,7 @@ impl ZoneSpillover {
         self.is_active.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the level for a pick at `now`.
+    /// Lets the spillover level fade for one pick at `now`, and returns it.
     pub(crate) fn level_for_pick(&self, now: Nanos) -> f64 {
         if !self.is_active.load(Ordering::Relaxed) {
             return 0.0;
