@@ -54,7 +54,8 @@ impl Denial {
 }
 
 impl Denials {
-    /// Returns the decision if Redis would still deny this request.
+    /// Returns the cached denial of `key`, if it has not expired and is for the same limits and
+    /// cost.
     pub(crate) fn get(
         &mut self,
         key: Digest,

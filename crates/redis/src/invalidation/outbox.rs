@@ -116,7 +116,7 @@ impl Outbox {
         batch.clone()
     }
 
-    /// Notes that Redis has the batch.
+    /// Discards the batch in `sending`, because Redis has stored it.
     pub(super) fn confirm(&mut self) {
         self.sending = Batch::default();
     }
