@@ -20,7 +20,7 @@ use node::Node;
 /// Cloning takes constant time, and changes to one clone never affect the other: read from one
 /// while you write to the other. The first changes after a clone copy about 3 kB each.
 ///
-/// All operations on one string take O(length + log strings).
+/// Finding or changing a string takes O(log strings) key comparisons.
 #[derive(Clone, Debug)]
 pub(crate) struct Overlay {
     pub(crate) root: Node,
@@ -38,7 +38,7 @@ impl Overlay {
         self.root.count() as usize
     }
 
-    /// Returns whether there are no strings.
+    /// Returns whether the overlay records no changes, not even deletions.
     pub(crate) fn is_empty(&self) -> bool {
         self.len() == 0
     }

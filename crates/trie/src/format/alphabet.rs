@@ -23,7 +23,7 @@ pub(crate) fn of(text: &str) -> String {
     characters.into_iter().collect()
 }
 
-/// Returns a hash of all that folding and word splitting know about the characters of `alphabet`.
+/// Returns a hash of how folding and word splitting treat each character of `alphabet`.
 pub(crate) fn fingerprint(fold: Fold, alphabet: &str) -> u64 {
     let mut hasher = Xxh3Default::new();
     let mut folded = String::new();

@@ -20,7 +20,7 @@ pub(crate) fn stored(fold: Fold, text: &str) -> Result<Cow<'_, [u8]>, BuildError
     Ok(stored.into())
 }
 
-/// Appends the stored form of `text`. `folded` is a buffer.
+/// Appends the stored form of `text`. `folded` is a scratch buffer.
 pub(crate) fn append(
     fold: Fold,
     text: &str,

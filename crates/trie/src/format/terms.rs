@@ -117,12 +117,12 @@ impl<'a> Terms<'a> {
     }
 
     /// Returns the positions of the strings that contain `word`, in ascending order. Position 0 is
-    /// the best-ranked string.
+    /// the string with the highest weight.
     pub(crate) fn strings_with(&self, word: u32) -> List<'a> {
         List::new(self.postings, self.words.payloads.get(word))
     }
 
-    /// Returns the words of the string at a position in the order of results.
+    /// Returns the words of the string at `position` in `ranking`, as their ranks in `words`.
     #[inline]
     pub(crate) fn words_of(&self, position: u64) -> List<'a> {
         let offset = u32_at(self.offsets, (position as usize).saturating_mul(4));

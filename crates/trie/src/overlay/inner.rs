@@ -22,7 +22,7 @@ pub(crate) struct Inner<N> {
 #[derive(Clone, Debug)]
 pub(crate) struct Child<N> {
     pub(crate) node: N,
-    /// The number of entries below.
+    /// The number of entries in this subtree, including deleted ones.
     pub(crate) count: u32,
     /// Where the separator key before this child ends in the parent's `bytes`. A `u16` is enough,
     /// because a node's seven separators have at most 57,351 bytes.
@@ -76,7 +76,7 @@ impl<N: Clone> Inner<N> {
         low - 1
     }
 
-    /// Returns the child that a key belongs to.
+    /// Returns the index of the child that a key belongs to.
     pub(crate) fn find(&self, key: &[u8]) -> usize {
         self.partition(|border| border <= key)
     }
@@ -94,7 +94,8 @@ impl<N: Clone> Inner<N> {
         }
     }
 
-    /// Splits off the children from `middle`, and returns them with the border before them.
+    /// Splits off the children from index `middle` onward, and returns them with the separator key
+    /// before them.
     pub(crate) fn split(&mut self, middle: usize) -> (Border, Self) {
         let border = Border::from_slice(self.border(middle));
         let start = self.start(middle);

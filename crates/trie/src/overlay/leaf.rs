@@ -116,7 +116,7 @@ impl Leaf {
         }
     }
 
-    /// Splits off the entries from `middle`.
+    /// Splits off the entries from index `middle` onward.
     pub(crate) fn split(&mut self, middle: usize) -> Self {
         let start = self.start(middle);
         let mut upper = Self {

@@ -18,7 +18,7 @@ const RANKS: u32 = 64 * WORDS as u32;
 #[repr(align(64))]
 struct Page {
     bits: [AtomicU64; WORDS],
-    /// The epoch of the last change.
+    /// The epoch of the last change that set a bit in this page.
     last: AtomicU64,
 }
 

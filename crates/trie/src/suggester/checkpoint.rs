@@ -84,7 +84,8 @@ impl<W: Weight> Journals<W> {
         Checkpoint { journal }
     }
 
-    /// Records a change in all open journals. `result` is the string's value after the change.
+    /// Records a change for each checkpoint that still exists. `result` is the string's value after
+    /// the change.
     pub(super) fn record(&mut self, key: &[u8], change: Change<W>, result: Option<Value<W>>) {
         self.open.retain(|journal| {
             let Some(journal) = journal.upgrade() else { return false };

@@ -11,7 +11,7 @@ use crate::weight::Weight;
 pub(super) struct State<B, W> {
     pub(super) base: Arc<Base<B, W>>,
     pub(super) overlay: Overlay,
-    /// The number of strings.
+    /// The number of strings after the overlay's additions and removals.
     pub(super) len: usize,
     /// The number of changes since the index was put in place.
     pub(super) epoch: u64,
