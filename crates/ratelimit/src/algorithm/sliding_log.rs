@@ -56,7 +56,7 @@ impl SlidingWindowLog {
         Self { rate: Rate::new(limit, period) }
     }
 
-    /// Returns the log without the requests that no longer count.
+    /// Removes expired requests from the key's log, and returns the log.
     fn current<'a>(&self, state: &'a mut State, now: u64) -> &'a mut Log {
         let State::Log(log) = state else {
             *state = State::Log(Box::default());
