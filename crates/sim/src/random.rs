@@ -32,7 +32,7 @@ pub enum Distribution {
 }
 
 impl Distribution {
-    /// Returns a factor whose mean is 1.
+    /// Draws a factor for the service time. The factors have a mean of 1.
     pub(crate) fn sample(self, random: &mut Random) -> f64 {
         match self {
             Self::Uniform => 0.8 + 0.4 * random.fraction(),
@@ -73,7 +73,7 @@ fn sigma(ratio: f64) -> f64 {
     ratio.ln() / NORMAL_P99
 }
 
-/// Returns a factor whose mean is 1.
+/// Draws a number from a log-normal distribution whose mean is 1.
 fn log_normal(sigma: f64, random: &mut Random) -> f64 {
     // The Box-Muller transform.
     let normal = (2.0 * random.exponential()).sqrt() * (TAU * random.fraction()).cos();

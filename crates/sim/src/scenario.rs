@@ -498,7 +498,7 @@ impl Scenario {
         self.trouble().end + Duration::from_secs(12) + 3 * self.timeout
     }
 
-    /// Returns the time at which calls stop.
+    /// Returns the time at which new calls stop arriving.
     pub(crate) fn end(&self) -> Duration {
         self.recovered_at() + self.observe_for
     }
@@ -527,7 +527,7 @@ impl Scenario {
         self.rate * self.service_time.as_secs_f64() / (self.workers as f64 * weight)
     }
 
-    /// Returns the noisy neighbor if its calls occupy workers.
+    /// Returns the noisy neighbor if its calls are `Heavy`. No other neighbor occupies workers.
     pub(crate) fn heavy_neighbor(&self) -> Option<Neighbor> {
         self.neighbor.filter(|neighbor| neighbor.kind == CallKind::Heavy)
     }

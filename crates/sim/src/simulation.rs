@@ -338,8 +338,8 @@ impl Simulation {
         self.latency.map(Latency::mean).or(self.service_time)
     }
 
-    /// Applies the options that the user has set, overriding what the generator, an ingredient, or
-    /// shrinking has chosen.
+    /// Applies the user's options, overriding what the generator, an ingredient, or shrinking has
+    /// chosen. Some options, such as `rate`, are applied by the generator instead.
     pub(crate) fn impose_on(&self, scenario: &mut Scenario) {
         let distribution = self.latency.map(Latency::distribution).or(self.distribution);
         scenario.distribution = distribution.unwrap_or(scenario.distribution);
@@ -363,7 +363,7 @@ impl Simulation {
         }
     }
 
-    /// Checks the options that the generator computes with. The scenario checks the others.
+    /// Checks the options that the generator needs. `Scenario::validate` checks the others.
     fn validate(&self) -> Result<(), ConfigError> {
         const VALID: Result<(), ConfigError> = Ok(());
 

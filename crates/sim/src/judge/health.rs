@@ -23,7 +23,8 @@ pub(crate) struct Healthy {
 }
 
 impl Scenario {
-    /// Returns the healthy servers at the worst moment of any fault, when their capacity is lowest.
+    /// Returns the healthy servers at the moment when their capacity is lowest. Only the start of
+    /// each fault and the membership changes during it are considered.
     pub(crate) fn fewest_healthy(&self) -> Option<Healthy> {
         let moments = self.faults.iter().flat_map(|fault| self.turning_points(fault));
         let healthy = moments.map(|at| self.healthy_at(at));
@@ -32,7 +33,8 @@ impl Scenario {
             .reduce(|worst, next| if next.utilization > worst.utilization { next } else { worst })
     }
 
-    /// Returns whether all servers are unhealthy for the whole duration of `fault`.
+    /// Returns whether no server is healthy when `fault` starts, nor at any membership change
+    /// during it.
     pub(crate) fn is_total(&self, fault: &Fault) -> bool {
         self.turning_points(fault).all(|at| self.healthy_at(at).members.is_empty())
     }
@@ -61,8 +63,8 @@ impl Scenario {
         })
     }
 
-    /// Returns the time after which each process has sent this many calls to each server, by round
-    /// robin.
+    /// Estimates how long each process needs to send this many calls to every server in the
+    /// weighted round robin.
     pub(crate) fn time_for_calls_per_server(&self, calls: f64, at: Duration) -> Duration {
         let members = preferred(&self.members_at(at));
         let smallest = members.iter().map(|member| member.weight).min().unwrap_or(1);
@@ -98,7 +100,7 @@ impl Scenario {
         Healthy { are_all: members == usual, utilization: self.utilization(capacity), members }
     }
 
-    /// Returns the start of a fault, and the changes of the membership during it.
+    /// Returns the start time of `fault`, and the times of the membership changes during it.
     fn turning_points(&self, fault: &Fault) -> impl Iterator<Item = Duration> {
         let time = fault.time;
         let changes = self.changes.iter().map(|change| change.at);

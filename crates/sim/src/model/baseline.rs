@@ -11,7 +11,8 @@ use crate::scenario::Scenario;
 use crate::time::nearest_tick;
 
 /// Plays the scenario with the baseline client, which makes one attempt with a timeout. It picks
-/// servers by weighted round robin, follows membership changes, and uses all zones, but no standby.
+/// servers by weighted round robin, follows membership changes, and uses all zones. It uses
+/// standbys only if all primary servers have left.
 ///
 /// If the user's client chooses among servers, the baseline is also played with random picks, and
 /// the worse run counts. Random picks cause longer queues than round robin, and the client's

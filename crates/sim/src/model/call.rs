@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The number of accounts that good callers have.
+/// The number of accounts over which calls are spread, not counting the noisy neighbor's account.
 const GOOD_ACCOUNTS: usize = 20;
 
 /// A call that your client has to deliver.

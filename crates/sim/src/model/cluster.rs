@@ -137,7 +137,7 @@ impl Cluster {
         self.server(member)
     }
 
-    /// Maps a random number to a server. Each server's chance is proportional to its weight.
+    /// Maps a random number to a server in the rotation, with chances proportional to the weights.
     pub(crate) fn server_for(&self, number: u64) -> Server {
         let member = self.0.rotation.lock().by_weight(number);
         self.server(member)

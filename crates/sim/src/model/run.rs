@@ -143,7 +143,7 @@ impl Run {
         self.records.iter().filter(|record| record.result == result).count()
     }
 
-    /// Returns the calls of good callers.
+    /// Returns all calls except those of the noisy neighbor.
     pub(crate) fn good(&self) -> impl Iterator<Item = &Record> {
         self.records.iter().filter(|record| record.call.kind.is_good())
     }

@@ -125,7 +125,7 @@ fn schedule_resets(world: &Arc<World>) {
     }
 }
 
-/// Starts the tasks that change and announce the servers. Both end with the scenario.
+/// Starts the tasks that change and announce the servers. Both finish by the end of the scenario.
 fn schedule_changes(world: &Arc<World>, cluster: &Cluster) -> [JoinHandle<()>; 2] {
     let change = async |world: Arc<World>, cluster: Cluster| {
         for change in &world.scenario.changes {
@@ -168,7 +168,7 @@ struct Callers {
     waiting: Cell<usize>,
     /// The free workers, if the scenario sends its calls from a worker pool.
     pool: Option<Semaphore>,
-    /// For each arrival: when the client got the call.
+    /// For each arrival: when the call started, after any wait for a worker of the `pool`.
     starts: Vec<Cell<Duration>>,
     last_start: Cell<Duration>,
 }

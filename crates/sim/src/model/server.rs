@@ -244,7 +244,8 @@ impl Server {
         Ok(None)
     }
 
-    /// Waits for a worker, and occupies it for `time`.
+    /// Waits for a worker, and occupies it for `time` once any pause is over. A reset ends the work
+    /// early.
     async fn work(
         self,
         time: Duration,
@@ -308,7 +309,7 @@ impl fmt::Debug for Server {
     }
 }
 
-/// Answers with an error, which takes a moment.
+/// Returns an error with this HTTP status, after one `TICK`.
 async fn status(code: u16, retry_after: bool) -> ServerError {
     sleep(TICK).await;
     ServerError::Status { code, retry_after: retry_after.then_some(RETRY_AFTER) }

@@ -55,7 +55,7 @@ pub(crate) struct Machine {
 }
 
 impl World {
-    /// Creates the world whose scenario starts now.
+    /// Creates the state for a run that starts now.
     pub(crate) fn new(scenario: &Scenario, calls: usize) -> Arc<Self> {
         let machine = |id| {
             let member = scenario.member(id);
@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// Gives a server the capacity of this weight.
+    /// Changes a server's weight, and scales its workers and its bulkhead's limit to match.
     pub(crate) fn resize(&self, server: usize, weight: u32) {
         let machine = &self.machines[server];
         let before = machine.weight.swap(weight, Relaxed);

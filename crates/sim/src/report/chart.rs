@@ -15,7 +15,7 @@ const PLOT_HEIGHT: f64 = 130.0;
 /// The height of a plot, including its heading and the labels of its time axis.
 const PANEL_HEIGHT: f64 = PLOT_HEIGHT + 60.0;
 const LINE_HEIGHT: f64 = 18.0;
-/// The characters that fit into a line of text.
+/// The number of characters at which a caption wraps.
 const LINE_LENGTH: usize = 110;
 const POINTS: usize = 80;
 /// The height of the overview's bars, including the text above and below them.
@@ -40,7 +40,7 @@ svg{font:13px system-ui,sans-serif}\
 /// Two runs of one scenario over time.
 pub(crate) struct Chart<'a> {
     pub(crate) title: &'static str,
-    /// The text alternative.
+    /// The SVG's `<desc>` text, for screen readers.
     pub(crate) description: String,
     pub(crate) overview: Option<Overview>,
     pub(crate) scenario: &'a Scenario,
@@ -57,7 +57,7 @@ pub(crate) struct Overview {
     pub(crate) totals: [Totals; 2],
 }
 
-/// One plot of a value.
+/// A metric to plot, with its labels.
 struct Panel {
     heading: &'static str,
     unit: &'static str,

@@ -214,7 +214,7 @@ pub(crate) fn write_table(
     Ok(())
 }
 
-/// Compares the failed calls. They are equal if chance can explain the difference.
+/// Compares the numbers of failed calls. Returns `Equal` if chance can explain the difference.
 pub(crate) fn compare_failures(one: Totals, other: Totals) -> Ordering {
     let fewer = one.failed.min(other.failed) as f64;
     let more = one.failed.max(other.failed) as f64;

@@ -111,7 +111,7 @@ impl FaultKind {
         matches!(self, Self::Down | Self::Hang | Self::Crash)
     }
 
-    /// Returns whether a client needs its timeout to notice the fault.
+    /// Returns whether the fault makes calls slow or hang, rather than fail with an error.
     pub(crate) fn delays_calls(self) -> bool {
         matches!(self, Self::Hang | Self::PartialHang { .. } | Self::Pause | Self::Slow { .. })
     }

@@ -245,8 +245,8 @@ fn keeping_utilization(
     scenario.service_time = stretched.min(longest).max(scenario.service_time);
 }
 
-/// Rescales the workers and the queue after the local zone's total weight has changed from
-/// `weight_before`, so that the zone has at least as many workers and queue slots as before.
+/// Rescales the workers and the queue after `local_weight` has changed from `weight_before`, so
+/// that the local primary servers together have at least as many workers and queue slots as before.
 fn spread_workers(scenario: &mut Scenario, weight_before: f64) {
     let weight = scenario.local_weight();
     let workers_before = scenario.workers as f64;
@@ -425,7 +425,8 @@ fn shorten_calls(scenario: &mut Scenario, longest: Duration) {
     scenario.service_time = scenario.service_time.min(longest);
 }
 
-/// Draws the time of a change: usually during the trouble, and sometimes before it.
+/// Draws when a server joins, leaves, or changes its weight: usually during the `trouble` period,
+/// and sometimes before it.
 fn draw_time(scenario: &Scenario, random: &mut Random) -> Duration {
     let trouble = scenario.trouble.unwrap_or_default();
     if random.one_in(4) {

@@ -30,7 +30,7 @@ pub(crate) const SHORT_TIME: RangeInclusive<Duration> = TICK..=TEN_MINUTES;
 pub(crate) const TIME: RangeInclusive<Duration> =
     Duration::ZERO..=Duration::from_secs(24 * 60 * 60);
 
-/// The most calls and announcements in one run.
+/// The limit on a run's expected number of calls, and separately on its server announcements.
 pub(crate) const EVENTS: usize = 1_000_000;
 
 pub(crate) fn within<T: Debug + PartialOrd + Copy>(
