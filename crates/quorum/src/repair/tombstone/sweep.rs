@@ -55,7 +55,7 @@ impl SweepRound {
 enum Phase {
     New,
     Asking,
-    /// Sending the removal. The number counts the attempts, from 1.
+    /// A `Remove` round is in progress. The number counts these rounds, from 1.
     Removing(u8),
     Done,
 }
