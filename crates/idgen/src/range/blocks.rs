@@ -20,7 +20,7 @@ pub(super) struct Blocks {
     is_requesting: bool,
     /// Whether the last request failed, so that the next one repeats it.
     has_failed: bool,
-    /// The end of the last block.
+    /// The end of the last accepted block. A new block must not start before it.
     end: u64,
 }
 
@@ -82,7 +82,7 @@ impl Blocks {
         Some(number)
     }
 
-    /// Ends a request with a block.
+    /// Ends a request by storing its block. An empty or overlapping block counts as a failure.
     pub(super) fn add<E>(&mut self, block: Range<u64>) -> Result<(), RangeError<E>> {
         self.fail();
         let Range { start, end } = block;
