@@ -45,7 +45,7 @@ impl Eq for Cost {}
 /// The number of fractional bits in the fixed-point logarithms.
 const FRACTION_BITS: u32 = 56;
 
-/// The number of leading bits of the score that select a table entry.
+/// How many bits after the score's highest set bit select an entry of `LOG2`.
 const INDEX_BITS: u32 = 10;
 
 /// `log2(1 + i / 1024)` with [`FRACTION_BITS`] fractional bits, rounded down. Interpolation is at
