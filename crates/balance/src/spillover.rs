@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use voussoir_core::Nanos;
 
 /// A local failure raises the spillover level (0 to 1) by this factor times the square of the
-/// backend's previous outlier score. Rare errors thus hardly matter, while the five failures in a
-/// row that eject a backend by default raise the level to 1.
+/// amount by which the backend's outlier score exceeds 1. Rare errors thus hardly matter, while a
+/// burst of five failures, which ejects a backend by default, can raise the level to 1.
 const STEP: f64 = 0.04;
 
 /// The time that the spillover level takes to fall from 1 to 0, which brings the calls back to the

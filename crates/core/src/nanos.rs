@@ -51,8 +51,7 @@ impl Nanos {
     /// Creates a time from its distance to the origin, saturating at [`Nanos::MAX`].
     #[inline]
     pub const fn from_duration(since_origin: Duration) -> Self {
-        // Avoid `Duration::as_nanos`: its 128-bit arithmetic takes as long as a rate limiter's
-        // whole decision.
+        // Avoid `Duration::as_nanos`, to keep 128-bit arithmetic out of a rate limiter's hot path.
         let whole = since_origin.as_secs().saturating_mul(1_000_000_000);
         Self(whole.saturating_add(since_origin.subsec_nanos() as u64))
     }

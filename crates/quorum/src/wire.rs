@@ -16,7 +16,7 @@ pub enum DecodeError {
     /// The input ends too early.
     #[error("truncated after {len} bytes")]
     Truncated {
-        /// The length of the input in bytes.
+        /// The length of the input in bytes, not counting a valid checksum at its end.
         len: usize,
     },
     /// The input encodes a different type, or was written by a later version of this crate.
@@ -41,7 +41,8 @@ pub enum DecodeError {
     /// The string is not base64url without padding.
     #[error("invalid base64url at character {at}")]
     Base64 {
-        /// The offset of the invalid character.
+        /// The offset of the invalid character, or the end of the text if its length or padding is
+        /// wrong.
         at: usize,
     },
 }

@@ -12,9 +12,9 @@ use voussoir_ratelimit::{Decision, Denied, Plan};
 
 use crate::stored_plan::StoredPlan;
 
-/// How often all cached denials are discarded. A denial can become wrong without this process
-/// noticing, if another process refunds tokens or Redis restarts. Discarding also bounds memory
-/// use.
+/// A lookup discards all denials in its shard if that was last done at least this long ago. A
+/// denial can become wrong without this process noticing, if another process refunds tokens or
+/// Redis restarts. Discarding also bounds memory use.
 pub(crate) const LIFETIME: Duration = Duration::from_secs(1);
 
 /// The denials of a limiter, in shards, so that threads with different keys rarely wait for each

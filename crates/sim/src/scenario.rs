@@ -109,8 +109,8 @@ pub struct Scenario {
 
     pub(crate) faults: Vec<Fault>,
     pub(crate) neighbor: Option<Neighbor>,
-    /// A period that counts as part of the outage even if no fault is active. It keeps the
-    /// scenario's length the same when faults are removed, as in shrinking.
+    /// A period that counts as part of the outage even if no fault is active. It keeps the scenario
+    /// about as long when faults are removed, as in shrinking.
     pub(crate) trouble: Option<Period>,
     #[cfg_attr(feature = "serde", serde(with = "voussoir_core::duration"))]
     pub(crate) observe_for: Duration,
@@ -477,8 +477,8 @@ impl Scenario {
 }
 
 impl Scenario {
-    /// Returns the period that covers all faults and the noisy neighbor, extended until all servers
-    /// have warmed up.
+    /// Returns the period that covers all faults, the noisy neighbor, and the `trouble` field,
+    /// extended until all servers have warmed up.
     pub(crate) fn trouble(&self) -> Period {
         let faults = self.faults.iter().map(|fault| fault.time);
         let neighbor = self.neighbor.map(|neighbor| neighbor.time);

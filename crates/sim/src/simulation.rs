@@ -393,8 +393,9 @@ impl Simulation {
         limits::check_distribution(latency.distribution())
     }
 
-    /// Checks that a healthy server can answer in time. If it could not, the baseline would fail
-    /// even without a fault, and a client that fails every call would pass the comparison.
+    /// Checks that the user's typical service time is below the time limits that the user has set.
+    /// Otherwise, the baseline would fail many calls even without a fault, and comparing a client
+    /// with it would say little.
     fn validate_time_to_answer(&self) -> Result<(), ConfigError> {
         let (option, time) = match (self.latency, self.service_time) {
             (Some(latency), _) => ("latency", latency.p50),

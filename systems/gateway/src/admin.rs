@@ -30,8 +30,8 @@ pub(crate) fn app(state: Arc<State>) -> Routes {
         .route("/healthz", get(async || "ok"))
         .route("/requests/{id}", get(commands::requests))
         .route("/reload", post(commands::reload))
-        // Registrations have no rate limit, because each server renews its lease every second, and
-        // many servers can share one IP address.
+        // Registrations have no rate limit, because a server typically renews its lease every
+        // second, and many servers can share one IP address.
         .route("/services/{cluster}/{id}", put(registration::register).unlimited())
         .route("/services/{cluster}/{id}", delete(registration::leave))
         .route("/upstreams", get(commands::upstreams))

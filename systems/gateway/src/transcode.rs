@@ -60,8 +60,8 @@ use crate::protocol::headers;
 use crate::protocol::problem::Problem;
 use crate::upstream::context::RequestContext;
 
-/// A message's buffer is charged to the client at this multiple of its size. These buffers move
-/// between threads, and each thread's allocator holds on to freed buffers for a while.
+/// A request message's buffer is charged to the client at this multiple of its size. These buffers
+/// move between threads, and each thread's allocator holds on to freed buffers for a while.
 const BUFFER_COST: usize = 3;
 
 /// The extra bytes that are charged for each request message. They cover the send buffers, and the
@@ -272,7 +272,7 @@ impl Call {
     }
 }
 
-/// Turns the head of a REST request into that of a gRPC call. Its other headers are the call's
+/// Turns the head of a REST request into that of a gRPC call. Most of its headers become the call's
 /// metadata.
 fn into_call(head: &mut Parts, binding: &Binding) {
     let method = std::mem::replace(&mut head.method, Method::POST);
@@ -285,7 +285,7 @@ fn into_call(head: &mut Parts, binding: &Binding) {
     headers::remove_if(&mut head.headers, |name| {
         name.starts_with("grpc-") && name != grpc::TIMEOUT
     });
-    // Remove headers whose names are valid in HTTP but not in gRPC, because servers would fail the
+    // Remove headers whose names are valid in HTTP but not in gRPC, because servers may fail the
     // call.
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     headers::remove_if(&mut head.headers, |name| !name.bytes().all(is_allowed));

@@ -27,8 +27,8 @@ impl From<RetryFile> for Retry {
 }
 
 fn reject_idempotent<'de, D: Deserializer<'de>>(deserializer: D) -> Result<(), D::Error> {
-    // A binary format such as postcard has no keys, and asks for every field in turn. Getting here
-    // then does not mean that the user set the option, so read nothing and succeed.
+    // Some binary formats, such as postcard, have no keys, and ask for every field in turn. Getting
+    // here then does not mean that the user set the option, so read nothing and succeed.
     if !deserializer.is_human_readable() {
         return Ok(());
     }

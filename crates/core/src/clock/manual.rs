@@ -11,9 +11,9 @@ use parking_lot::Mutex;
 
 use crate::Nanos;
 
-/// How many times sleeping tasks yield before an auto-advancing clock jumps ahead, so that all
-/// other tasks can run first. One yield is not enough, because tokio may poll other tasks 61 times
-/// before it polls a test's main future again.
+/// How many times sleeping tasks yield before an auto-advancing clock jumps ahead, so that other
+/// tasks get a chance to run first. One yield is not enough, because tokio may poll other tasks 61
+/// times before it polls a test's main future again.
 const YIELDS_PER_STEP: u32 = 128;
 
 /// A mock clock that you advance manually, for tests and simulations.

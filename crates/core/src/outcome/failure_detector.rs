@@ -19,7 +19,8 @@ const MIN_OUTAGE: f64 = 1.0;
 /// successes.
 ///
 /// That rarely happens by chance. The usual gap gives long gaps more weight, so with random
-/// arrivals it is twice the mean gap, and only one gap in 160,000 reaches twelve times the mean.
+/// arrivals it is about twice the mean gap, and only one gap in 160,000 reaches twelve times the
+/// mean.
 const OVERDUE_GAPS: f64 = 6.0;
 
 /// The upper limit for the usual gap between successes, in seconds. Without it, a quiet night would
@@ -135,7 +136,7 @@ impl FailureDetector {
             return usual + (gap - usual) / gaps;
         }
 
-        // Cap the gap, so that one outage cannot raise the average enough to hide the next outage.
+        // Cap the gap. Otherwise, one long outage could raise the average enough to hide the next.
         let gap = gap.min(self.overdue_after());
         // Give longer gaps more weight. Otherwise, the many tiny gaps in a burst of successes would
         // pull the average down, and the next normal pause would look like an outage.

@@ -50,7 +50,7 @@ const INDEX_BITS: u32 = 10;
 
 /// `log2(1 + i / 1024)` with [`FRACTION_BITS`] fractional bits, rounded down. Interpolation is at
 /// most `log2(e) / 8 / 1024^2` = 1.7e-7 below the exact value. For scores near 2^64, which the best
-/// of many nodes have, the relative error is below 1 in 2,000.
+/// of many nodes have, the relative error is below 1 in 2,000, apart from rounding in the last bit.
 static LOG2: [u64; (1 << INDEX_BITS) + 1] = log2_table();
 
 /// Returns `64 - log2(score)` with [`FRACTION_BITS`] fractional bits. The score's lowest bit is set

@@ -11,7 +11,7 @@ use super::RangeError;
 pub(super) struct Blocks {
     current: Range<u64>,
     next: Range<u64>,
-    /// A new block is requested as soon as the current one has this many numbers left.
+    /// If `next` is empty, a request is due once `current` has at most this many numbers left.
     low_water: u64,
     /// How many numbers to request, within `limits`.
     size: u64,
@@ -119,7 +119,7 @@ impl Blocks {
     }
 
     /// Doubles the size if the last block lasted less than the target, and halves it if it lasted
-    /// more than twice the target.
+    /// more than twice the target. The size stays within `limits`.
     fn adapt_size(&mut self, now: Nanos) {
         let Some(requested_at) = self.requested_at.replace(now) else { return };
 

@@ -52,7 +52,8 @@ impl<S: Version> Newest<S> {
         version >= self.version.as_ref()
     }
 
-    /// Returns the members of `replicas` that lack the newest version.
+    /// Returns the members of `replicas` that are not known to have the newest version, if any
+    /// version was found.
     pub(super) fn behind(&self, replicas: ReplicaSet) -> ReplicaSet {
         if self.version.is_none() { ReplicaSet::EMPTY } else { replicas - self.holders }
     }

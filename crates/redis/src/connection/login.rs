@@ -10,8 +10,8 @@ use super::endpoint::Cause;
 use super::topology::Topology;
 use crate::error::RedisError;
 
-/// Sends the current password to each server. Fails if one of them refuses it, or if connecting
-/// reveals a setup error. A server that is down is not an error.
+/// Sends the current password to each server in use, except sentinels. Fails if one of them refuses
+/// it, or if connecting reveals a setup error. A server that is down is not an error.
 pub(super) async fn renew(topology: &Topology, deployment: &Deployment) -> Result<(), RedisError> {
     match send_to_all(topology, deployment).await {
         // A connection attempt was rejected, but it may have begun before the password changed. Try

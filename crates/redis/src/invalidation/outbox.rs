@@ -93,8 +93,7 @@ impl Outbox {
         true
     }
 
-    /// Returns the batch to send, which may be empty. It stays the same until
-    /// [`confirm`](Self::confirm).
+    /// Returns the batch to send. Unless it is empty, it stays the same until `confirm`.
     pub(super) fn batch(&mut self) -> Batch {
         if self.sending.len > 0 {
             return self.sending.clone();

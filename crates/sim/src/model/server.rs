@@ -315,7 +315,7 @@ async fn status(code: u16, retry_after: bool) -> ServerError {
     ServerError::Status { code, retry_after: retry_after.then_some(RETRY_AFTER) }
 }
 
-/// A guard that counts a call while it is queued or running on a server.
+/// A guard that counts a call while it holds or waits for one of a server's workers.
 struct Place<'a>(&'a AtomicUsize);
 
 impl<'a> Place<'a> {

@@ -370,8 +370,8 @@ fn add_heavy_neighbor(scenario: &mut Scenario, facts: &Simulation, random: &mut 
 
     let Some(mut neighbor) = scenario.neighbor else { return };
 
-    // A bulkhead cannot interrupt a running call, so keep heavy calls short enough that the other
-    // callers have time to wait for one.
+    // A bulkhead cannot interrupt a running call, so try to keep heavy calls short enough that the
+    // other callers have time to wait for one.
     let longest_call = scenario.patience.unwrap_or(scenario.timeout) / 10;
     if facts.mean_service_time().is_none() {
         shorten_calls(scenario, (longest_call / 2).max(TICK));
@@ -417,7 +417,7 @@ fn add_partial_hang(scenario: &mut Scenario, random: &mut Random) {
     }
 }
 
-/// Limits the service time, and removes workers so that the servers are about as busy as before.
+/// Limits the service time, and removes workers in proportion, but keeps at least one.
 fn shorten_calls(scenario: &mut Scenario, longest: Duration) {
     let share = longest.div_duration_f64(scenario.service_time).min(1.0);
 

@@ -88,7 +88,7 @@ impl Scenario {
     }
 
     /// Returns the total weight of the local primary servers at the start of the scenario. These
-    /// servers carry the traffic while all is well.
+    /// servers are meant to carry the traffic while all is well.
     pub(crate) fn local_weight(&self) -> f64 {
         total_weight(self.first_members().iter().filter(|it| !it.is_remote && !it.is_standby))
     }

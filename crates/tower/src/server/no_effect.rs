@@ -41,8 +41,8 @@ use http::{Request, Response};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NoEffect;
 
-/// Marks a request that holds an idempotency key, so that a layer that rejects this request adds
-/// `NoEffect` to its response.
+/// Marks a request that holds an idempotency key, so that a rate limit or bulkhead layer that
+/// rejects this request adds `NoEffect` to its response.
 ///
 /// A `Refusal` in the response would not prove that the handler did not run. The handler may have
 /// done its work, called another service, and returned that service's refusal.

@@ -28,7 +28,8 @@ impl<W: Weight> Change<W> {
         }
     }
 
-    /// Returns one change that has the effect of this one followed by `next`.
+    /// Returns one change that has the effect of this one followed by `next`, except that decayed
+    /// weights may round differently.
     pub(super) fn then(self, next: Self) -> Self {
         match (self, next) {
             (Self::Replace(value), _) => Self::Replace(next.apply(value)),

@@ -17,7 +17,7 @@ pub(super) struct State<B, W> {
     pub(super) epoch: u64,
 }
 
-/// The part of the state that stays the same until the index is replaced.
+/// The part that all states share until the index is replaced.
 pub(super) struct Base<B, W> {
     pub(super) index: Index<B, W>,
     pub(super) shadow: Shadow,
@@ -64,8 +64,7 @@ impl<B: AsRef<[u8]>, W: Weight> State<B, W> {
             None => Entry::deleted(rank),
         };
         self.overlay.root.put(&path, key, changed, entry);
-        // Saturate, because a damaged index may contain more strings than its header says, so
-        // removals could take `len` below zero.
+        // Saturate as a precaution, because `old` may come from a damaged index.
         self.len = (self.len + usize::from(new.is_some())).saturating_sub(old.is_some().into());
         [old, new]
     }

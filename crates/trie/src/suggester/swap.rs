@@ -104,8 +104,8 @@ impl<B: AsRef<[u8]>, W: Weight> Suggester<B, W> {
         let old = self.shared.state.swap(Arc::new(state));
         drop(journals);
 
-        // Free the old state and the checkpoint after unlocking, so that writers need not wait for
-        // that.
+        // Drop the old state and the checkpoint after unlocking, so that writers need not wait if
+        // this frees their memory.
         drop((old, checkpoint));
         Ok(())
     }

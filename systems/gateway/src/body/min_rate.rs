@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep, sleep};
 
-/// Enforces a minimum transfer rate with a time allowance. Waiting for the sender uses the
-/// allowance up, and each byte that arrives adds `per_byte` to it, up to `longest_pause`.
+/// Enforces a minimum transfer rate with a time allowance. Waiting for the client uses the
+/// allowance up, and each transferred byte adds `per_byte` to it, up to `longest_pause`.
 #[derive(Debug)]
 pub(crate) struct MinRate {
     longest_pause: Duration,
     per_byte: Duration,
     left: Duration,
-    /// Fires when the time is used up. It is `None` unless the gateway is waiting for the sender.
+    /// Fires when the time is used up. `is_late` starts it, and `note_bytes` removes it.
     timer: Option<Pin<Box<Sleep>>>,
 }
 

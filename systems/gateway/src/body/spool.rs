@@ -113,7 +113,7 @@ impl SpoolWriter {
         self.change(|state| {
             let newest = &mut state.newest;
             if count > newest.capacity() - newest.len() {
-                // Doubles the capacity, but not beyond a block.
+                // Make room for at least twice the current length, but not beyond a block.
                 newest.reserve_exact(newest.len().clamp(count, BLOCK - newest.len()));
             }
             newest.extend_from_slice(&data[..count]);

@@ -20,7 +20,7 @@ use crate::body::budget::{Account, Charge, Resource};
 /// threads, which DNS lookups and logging need too.
 static THREADS: Semaphore = Semaphore::const_new(16);
 
-/// The time after which a disk counts as hung.
+/// The time limit for creating, reading, or writing a file, including the wait for a thread.
 const DISK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A file whose length is charged to a client. Clones share it.

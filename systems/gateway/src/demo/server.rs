@@ -64,11 +64,12 @@ impl Server {
     }
 }
 
-/// Returns an app that answers every path with a greeting. The `flaky` server fails most requests
-/// for 7 seconds out of every 30, but never fails `/hello`, which the README uses.
+/// Returns an app that answers every path except `/healthz` with a greeting. The `flaky` server
+/// fails most requests for 7 seconds out of every 30, but never fails `/hello`, which the README
+/// uses.
 fn app(id: &'static str, delay: u64) -> Router {
     let started = Instant::now();
-    // The unused `Bytes` argument makes axum read the body. hyper would close the connection if the
+    // The unused `Bytes` argument makes axum read the body. hyper might close the connection if the
     // body stayed unread.
     let greet = async move |uri: Uri, _: Bytes| {
         sleep(Duration::from_millis(rand::random_range(delay..3 * delay))).await;

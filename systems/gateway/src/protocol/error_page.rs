@@ -6,13 +6,13 @@ use http::{HeaderMap, HeaderValue, Response};
 
 use super::problem::Problem;
 
-/// Returns whether the client names HTML first, as browsers do when they navigate. Scripts and
-/// programs get JSON.
+/// Returns whether the client names HTML first, as browsers do when they navigate.
 pub(crate) fn is_wanted(request: &HeaderMap) -> bool {
     request.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
 }
 
-/// Replaces the JSON of a problem with a page. The status and the other headers stay.
+/// Replaces the JSON of a problem with a page. Keeps the status, and all headers except
+/// `Content-Type` and `Content-Length`.
 pub(crate) fn show<B: From<Bytes>>(response: &mut Response<B>, problem: Problem) {
     let title = response.status().canonical_reason().unwrap_or("Error");
     let detail = problem.to_string().replace('&', "&amp;").replace('<', "&lt;");

@@ -139,8 +139,8 @@ impl Problem {
         if let Self::Guessing { seconds } = self {
             response.headers_mut().insert(RETRY_AFTER, seconds.into());
         }
-        // Suggest a retry after one second, except for `RateLimited`: there, the rate limiter sets
-        // `Retry-After` to the exact wait.
+        // By default, suggest a retry after one second. For `RateLimited`, the rate limiter sets
+        // `Retry-After` itself.
         if matches!(status.as_u16(), 429 | 503) && self != Self::RateLimited {
             response.headers_mut().entry(RETRY_AFTER).or_insert(1.into());
         }

@@ -83,7 +83,7 @@ impl RequestNumber<'_> {
     }
 }
 
-/// Returns whether an id has 1 to 128 characters that need no quotes in any log format.
+/// Returns whether an id has 1 to 128 characters, all of which are safe to log.
 fn is_plain(id: &[u8]) -> bool {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.:+/=@~".contains(byte);
     (1..=128).contains(&id.len()) && id.iter().all(is_plain)

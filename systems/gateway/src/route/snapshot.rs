@@ -89,7 +89,7 @@ impl Snapshot {
         self.router.find(request).map(|index| &self.routes[index])
     }
 
-    /// Returns the number of clients that the limiters track.
+    /// Returns the sum of the client counts of the local limiters.
     pub(crate) fn clients(&self) -> usize {
         let own = self.routes.iter().filter(|route| route.config.limit.is_some());
         self.limits.clients() + own.map(|route| route.limits.clients()).sum::<usize>()

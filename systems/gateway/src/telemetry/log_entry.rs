@@ -34,14 +34,14 @@ pub(crate) struct LogEntry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grpc_status: Option<u8>,
     /// The name of the problem, if the gateway answered with an error of its own, the response is
-    /// incomplete, or a gRPC call failed.
+    /// incomplete, or a gRPC status after status 200 reports a failure of the server.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
     /// Whether the gateway has rejected the request because of its client.
     #[serde(skip)]
     pub(crate) is_refused: bool,
     pub(crate) end: End,
-    /// The number of bytes in the body of the response.
+    /// The number of bytes of the response body that were passed on for sending.
     pub(crate) bytes: u64,
     /// The milliseconds until the response headers.
     pub(crate) head_ms: Option<f64>,
@@ -64,7 +64,8 @@ pub(crate) struct Attempt {
     pub(crate) is_stale: bool,
 }
 
-/// Whether a response is complete, or else the side that ended it.
+/// Whether a response is complete, or else the side that ended it. `Client` also covers a failure
+/// to read the gateway's temporary file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum End {

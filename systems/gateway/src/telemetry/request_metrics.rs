@@ -143,7 +143,7 @@ impl RequestMetrics {
         self.total_micros.fetch_add(latency.as_micros().try_into().unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// Counts a response that failed after a good status.
+    /// Counts a failure that the HTTP status does not show, such as a broken body or a gRPC error.
     pub(crate) fn count_late_failure(&self, cause: String) {
         self.unanswered.inc();
         *self.last_failure.lock() = cause;

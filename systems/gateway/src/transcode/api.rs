@@ -22,7 +22,7 @@ use crate::config::error::InvalidOption;
 
 const ANNOTATION: &str = "google.api.http";
 
-/// The bindings of all methods, the most specific one first.
+/// The bindings of the selected services, the most specific one first.
 #[derive(Debug)]
 pub(super) struct Api {
     pub(super) types: DescriptorPool,
@@ -35,7 +35,7 @@ pub(super) struct Binding {
     pub(super) rpc: MethodDescriptor,
     /// The path of the gRPC call.
     pub(super) target: Uri,
-    /// `None` for all methods.
+    /// `None` for all HTTP methods.
     pub(super) method: Option<Method>,
     template: Template,
     /// The fields of the template's variables.

@@ -97,7 +97,7 @@ impl FieldPath {
 }
 
 /// Converts a string from a URL to JSON. The protobuf JSON mapping accepts strings for numbers,
-/// bytes, timestamps, and durations, but not for the types that are handled here.
+/// bytes, timestamps, and durations. Booleans, enum numbers, and field masks need converting.
 fn to_json(kind: &Kind, text: &str) -> serde_json::Value {
     let is = |name| kind.as_message().is_some_and(|message| message.full_name() == name);
 

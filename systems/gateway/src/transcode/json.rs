@@ -18,15 +18,15 @@ use serde_path_to_error::Track;
 
 use crate::config::Transcode;
 
-/// The deepest nesting in a request. Servers reject more than 100 nested messages, often with a
-/// status that reports a server error, and one level of a `Struct` takes three messages.
+/// The deepest nesting in a request. Many servers reject more than 100 nested messages, often with
+/// a status that reports a server error, and one level of a `Struct` takes three messages.
 pub(super) const MAX_DEPTH: usize = 30;
 
-/// The deepest nesting in a response.
+/// The deepest nesting of objects in a response.
 const MAX_RESPONSE_DEPTH: usize = 100;
 
-/// The deepest nesting of `Any` in a response. The limit is low because decoding each level copies
-/// all the levels inside it.
+/// The most levels of `Any` that may enclose an object in a response. The limit is low because
+/// decoding each level copies all the levels inside it.
 const MAX_ANY_DEPTH: usize = 4;
 
 /// The JSON of one response message may be at most this many times as long as `max_message`.
@@ -47,8 +47,8 @@ impl InvalidField {
     }
 }
 
-/// Counts the values in JSON without parsing it. Returns an error if there are too many, or if they
-/// are nested too deeply.
+/// Estimates the number of values in JSON without parsing it. Returns an error if there are too
+/// many, or if they are nested too deeply.
 ///
 /// With `has_masks`, any string may be a `FieldMask`, which is parsed into a list of
 /// comma-separated paths. Commas in strings then count too, each as a fraction of a value.
@@ -230,7 +230,7 @@ impl Write for Output {
 /// starts counting from zero inside each `Any`, so nested `Any`s could overflow the stack.
 #[derive(Default)]
 struct Nesting {
-    /// For each open object, whether it is an `Any`.
+    /// For each open object, whether it looks like an `Any`: its first key is `@type`.
     objects: Vec<bool>,
     is_at_first_key: bool,
 }

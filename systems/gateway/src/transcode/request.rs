@@ -68,7 +68,7 @@ impl Input {
         }
 
         // Apply the path's variables last, so that the body and the query cannot override them. The
-        // route has authorized the client only for the resource in the path.
+        // route may have authorized the client only for the resource in the path.
         for (field, value) in binding.variables.iter().zip(&self.values) {
             let text = str::from_utf8(value);
             let text = text.map_err(|_| InvalidField::new(&field.name(), "expected UTF-8"))?;

@@ -82,7 +82,7 @@ impl Status {
         Err(Self { code, message, details, problem: None, retry_after })
     }
 
-    /// Replaces the status and the body of a response. Its other headers stay.
+    /// Replaces the status, the content type, and the body of a response. Its other headers stay.
     pub(crate) fn write<B: From<Bytes>>(self, response: &mut Response<B>) {
         let status = self.problem.map_or_else(|| http_status(self.code), Problem::status);
         *response.status_mut() = status;

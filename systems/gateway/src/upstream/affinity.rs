@@ -8,8 +8,8 @@ use http::{HeaderMap, HeaderValue};
 pub(crate) struct Affinity(String);
 
 impl Affinity {
-    /// Adds the cluster to the name. Otherwise, the clusters of one site would overwrite each
-    /// other's cookie.
+    /// Adds the cluster to the name, unless it is `default`. With a single name, the clusters of
+    /// one site would overwrite each other's cookie.
     pub(crate) fn new(name: &str, cluster: &str) -> Self {
         let is_special = |c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c);
         match cluster {

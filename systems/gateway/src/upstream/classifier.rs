@@ -24,7 +24,7 @@ impl Classify for Classifier {
     fn response(&self, status: StatusCode, headers: &HeaderMap) -> Option<ErrorClass> {
         let failed = match self {
             // Status 200 can carry a gRPC error. Do not count `RESOURCE_EXHAUSTED` against the
-            // upstream: like status 429, it concerns only one client's quota.
+            // upstream: like status 429, it usually concerns only one client's quota.
             Self::Balancer if status == StatusCode::OK => {
                 let class = DefaultClassifier.response(status, headers);
                 return class.filter(|_| grpc::status(headers) != Some(code::RESOURCE_EXHAUSTED));

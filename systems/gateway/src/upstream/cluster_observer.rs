@@ -38,7 +38,7 @@ impl ClusterObserver {
     }
 }
 
-/// Logs an event, with the reason why an upstream gets no more requests.
+/// Logs an event, with the reason if an upstream has become unhealthy or was ejected.
 fn log(event: &BalancerEvent, members: &Members) {
     let reason = match event {
         BalancerEvent::HealthChanged { id, health: Health::Unhealthy, .. } => {

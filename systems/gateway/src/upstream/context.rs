@@ -23,7 +23,7 @@ pub(crate) struct RequestContext {
     pub(crate) account: Account,
     /// The plan of the client, which selects its rate limit.
     pub(crate) plan: Option<Arc<str>>,
-    /// The attempts that have ended.
+    /// The attempts that have ended, until the request's log entry takes them.
     pub(crate) attempts: Mutex<Vec<Attempt>>,
 }
 
@@ -38,7 +38,7 @@ impl RequestContext {
         self.attempts.lock().iter().rfind(|attempt| *attempt.upstream == *id).cloned()
     }
 
-    /// Returns whether an attempt of the request has already timed out at this upstream.
+    /// Returns whether an attempt has already timed out waiting for this upstream's response.
     pub(crate) fn has_timed_out_at(&self, id: &str) -> bool {
         let attempts = self.attempts.lock();
         attempts

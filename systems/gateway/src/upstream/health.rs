@@ -54,8 +54,8 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
     let mut is_stale = false;
     let mut answer = timeout(config.timeout, ask(upstream, config, true, &mut is_stale)).await;
     if is_stale {
-        // The pooled connection may have been dead. Check again on a new connection before blaming
-        // the server.
+        // The pooled connection may have been dead. Check again on another connection before
+        // blaming the server.
         answer = timeout(config.timeout, ask(upstream, config, false, &mut false)).await;
     }
 
@@ -78,8 +78,8 @@ async fn check(upstream: &Upstream, config: &Health) -> Outcome {
 
 /// Sends one health check, and describes the answer. Returns an error if the check fails.
 ///
-/// Any HTTP status below 500 passes, and so does gRPC's `UNIMPLEMENTED`: such a server may not know
-/// the check, but it is evidently running.
+/// An HTTP check passes with any status below 500, and a gRPC check even with `UNIMPLEMENTED`: such
+/// a server may not know the check, but it is evidently running.
 async fn ask(
     upstream: &Upstream,
     config: &Health,

@@ -32,8 +32,9 @@ struct Lease {
     unbroken_since: Instant,
     /// Whether the lease has expired, but the server stays.
     is_overdue: bool,
-    /// Whether the server has been unhealthy since its last renewal. If so, passing checks later
-    /// does not keep it beyond its lease, because another program may have taken over its address.
+    /// Whether `expire` has found the server not healthy, `GRACE` or more after its last renewal.
+    /// If so, passing checks later does not keep it beyond its lease, because another program may
+    /// have taken over its address.
     has_failed: bool,
 }
 
@@ -73,8 +74,8 @@ impl Leases {
         true
     }
 
-    /// Adds a server. It replaces one with the same id, and an earlier process at the same address.
-    /// Returns the servers that it has replaced.
+    /// Adds a server. In its cluster, it replaces one with the same id, and an earlier process at
+    /// the same address. Returns the servers that it has replaced.
     pub(crate) fn insert(
         &mut self,
         server: &Upstream,
@@ -107,8 +108,8 @@ impl Leases {
         self.take(|known| known.id == id).pop()
     }
 
-    /// Removes the servers whose leases have expired, unless they are the last healthy ones.
-    /// Returns those that it has removed.
+    /// Removes the servers whose leases have expired, and returns them. One that has stayed healthy
+    /// is kept until another server can take over.
     pub(crate) fn expire(
         &mut self,
         config: &Config,

@@ -65,8 +65,8 @@ fn accepts(listener: IpAddr, target: IpAddr) -> bool {
     }
 }
 
-/// Returns whether an address belongs to this machine. If it does, a UDP socket that connects to
-/// the address gets that same address as its source. Connecting sends no packet.
+/// Returns whether an address is known to belong to this machine. A UDP socket that connects to a
+/// local address usually gets that same address as its source. Connecting sends no packet.
 fn is_local(ip: IpAddr) -> bool {
     let any: IpAddr =
         if ip.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

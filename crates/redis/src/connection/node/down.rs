@@ -9,8 +9,9 @@ use crate::connection::endpoint::ConnectError;
 /// until it has caught up, or until there is a new connection.
 pub(super) struct Down {
     pub(super) error: ConnectError,
-    /// The timeout that the server has missed. Calls with a longer timeout do not fail fast,
-    /// because a server that is too slow for rate limit checks may still be fast enough for locks.
+    /// The timeout that the server has missed or, if connecting failed, how long it will have been
+    /// silent by the next attempt. Calls with a longer timeout do not fail fast, because a server
+    /// that is too slow for rate limit checks may still be fast enough for locks.
     pub(super) missed_timeout: Duration,
     /// How many more replies the server must send to catch up. This starts as the number of calls
     /// that were in flight when the timeout was last missed.

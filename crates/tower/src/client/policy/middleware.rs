@@ -61,8 +61,8 @@ struct Chain<'a> {
     template: Request,
     is_stream: bool,
     next: Next<'a>,
-    /// Hedged attempts run concurrently, so each attempt works on a copy, which it stores here at
-    /// its end.
+    /// Hedged attempts run concurrently, so each attempt works on a copy, which it stores here if
+    /// it runs to completion.
     extensions: Mutex<&'a mut Extensions>,
 }
 

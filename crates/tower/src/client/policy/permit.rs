@@ -49,8 +49,9 @@ struct BodyPermit {
 }
 
 impl Recipient for BodyPermit {
-    // Once a body has stalled, further bodies must deliver data to count as a success. Otherwise,
-    // each would count as a success before it times out, and the breaker would never open.
+    // From a stalled body until the next success, a body with a timeout must deliver data or end to
+    // count as a success. Otherwise, each could count as a success before it times out, and keep
+    // the breaker closed.
     fn trusts_silent_body(&self) -> bool {
         !(self.can_stall && self.permit.has_stalled())
     }

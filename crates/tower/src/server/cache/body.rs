@@ -39,7 +39,7 @@ struct Rest<B: Body> {
     /// The error or the trailers that have ended the reading.
     last: Option<Result<Frame<Bytes>, B::Error>>,
     has_ended: bool,
-    /// Counts the data that was read ahead toward the memory limit, until the client has read it.
+    /// Counts the data that was read ahead toward the memory limit, until it has been passed on.
     budget: Option<Budget>,
     body: Pin<Box<CachedBody<B>>>,
 }
@@ -168,8 +168,8 @@ impl<B: Body<Data = Bytes>> Body for CachedBody<B> {
         }
 
         if let Some(rest) = this.rest {
-            // Free the read-ahead buffer before giving its budget back. `data` is empty by now, but
-            // even an empty `Bytes` can keep its buffer alive.
+            // Let go of the read-ahead buffer before giving its budget back. `data` is empty by
+            // now, but even an empty `Bytes` can keep its buffer alive.
             *this.data = Bytes::new();
             rest.budget = None;
             return match rest.last.take() {

@@ -17,7 +17,7 @@ use voussoir_core::{Backoff, Nanos};
 use super::store::Key;
 
 /// While the fetches for a response hang, further fetches start at intervals that double up to this
-/// limit. The limit bounds how long the cache takes to notice that the service has recovered.
+/// limit, so that the cache soon notices a recovery. A longer soft timeout replaces the limit.
 const LONGEST_GAP: Duration = Duration::from_secs(4);
 
 /// The current `Flight` of each cache key that has one.
@@ -29,7 +29,7 @@ pub(super) struct Flights {
 
 /// The concurrent requests for one missing response. Some fetch it, and the others wait.
 struct Flight {
-    /// The requests that call the service, with the time at which they began.
+    /// The running fetches that requests can wait for, with the time at which each began.
     fetches: BTreeMap<u64, Nanos>,
     /// The waiting requests. The last one, which has the most time left, is the next to fetch. If
     /// the oldest went first after an outage, it could time out before the service answers, and so

@@ -246,8 +246,8 @@ impl Miss {
         }
     }
 
-    /// Returns the stored response if it was fresh when the request arrived, or is newer than the
-    /// request.
+    /// Returns the stored response if it had not yet expired when the request arrived, and request
+    /// collapsing is on for it.
     fn fresh_response(&self) -> Option<Response<Bytes>> {
         let stored = self.lookup.find(&self.client)?;
         let now = self.layer.clock.now();

@@ -11,8 +11,8 @@ pub(super) fn hops(line: &[u8]) -> impl Iterator<Item = Hop> {
     rsplit_outside_quotes(line, b',').map(|element| hop(element).unwrap_or(Hop::Unknown))
 }
 
-/// Reads an element such as `for=192.0.2.1;proto=https`. Returns `None` if any part of it is
-/// malformed.
+/// Reads an element such as `for=192.0.2.1;proto=https`. Returns `None` unless it is a list of
+/// `name=value` pairs with exactly one `for`.
 fn hop(element: &[u8]) -> Option<Hop> {
     let mut node = None;
     // The grammar forbids whitespace around the semicolon, but it is common.

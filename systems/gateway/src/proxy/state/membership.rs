@@ -222,8 +222,8 @@ impl State {
 impl Sources {
     fn tell_successor(&self, change: Change) {
         if let Some(successor) = &self.successor {
-            // Ignore a closed or full channel. It means that the new process has failed or is not
-            // reading, so it will not replace this one.
+            // Drop the change if the channel is closed or full. The new process has then failed or
+            // is far behind, and must not hold up this one.
             let _ = successor.try_send(change);
         }
     }
