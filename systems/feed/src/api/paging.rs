@@ -74,7 +74,7 @@ impl<const DEFAULT_LIMIT: u16> Paging<DEFAULT_LIMIT> {
         let links = cursors.iter().min().zip(cursors.iter().max()).map(|(&oldest, &newest)| {
             let next = self.link("max_id", oldest);
             let previous = self.link("min_id", newest);
-            [(LINK, format!(r#"<{next}>; rel="next", <{previous}>; rel="prev""#))]
+            [(LINK, format!(r#"<{next}>; rel="next", <{previous}>; rel="prev""#).into_bytes())]
         });
         (links, Json(list)).into_response()
     }

@@ -29,8 +29,8 @@ pub(super) fn unwrap(message: &DynamicMessage) -> Option<(HeaderValue, Bytes)> {
     }
 
     let content_type = message.get_field_by_name("content_type")?;
-    let content_type =
-        content_type.as_str().filter(|it| !it.is_empty()).and_then(|it| it.parse().ok());
+    let content_type = content_type.as_str().filter(|it| !it.is_empty());
+    let content_type = content_type.and_then(|it| HeaderValue::from_bytes(it.as_bytes()).ok());
     let content_type = content_type.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     Some((content_type, message.get_field_by_name("data")?.as_bytes()?.clone()))
 }

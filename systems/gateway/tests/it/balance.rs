@@ -160,7 +160,8 @@ async fn a_browser_stays_at_one_upstream_of_each_cluster() {
     let mut servers = BTreeMap::new();
     for path in ["/", "/api"].repeat(4) {
         let cookies = jar.values().fold("name=Zoë".to_owned(), |all, it| format!("{all}; {it}"));
-        let request = request(path).header("cookie", cookies).header("x-forwarded-proto", "https");
+        let request =
+            request(path).header("cookie", cookies.as_bytes()).header("x-forwarded-proto", "https");
         let answer = read(send(&gateway, request.body(full("")).unwrap()).await).await;
         if let Some(cookie) = answer.header("set-cookie") {
             assert!(cookie.ends_with("; Secure"), "{cookie}");

@@ -47,7 +47,8 @@ impl Node {
 
     /// Prepares the check of a proxy for a `POST` of the client `10.0.0.CLIENT`.
     pub(crate) fn question(&self, client: u8, path: &str) -> reqwest::RequestBuilder {
-        let question = self.http.get(self.program.url("/check")).header("x-forwarded-uri", path);
+        let question =
+            self.http.get(self.program.url("/check")).header("x-forwarded-uri", path.as_bytes());
         question
             .header("x-forwarded-method", "POST")
             .header("x-forwarded-for", format!("10.0.0.{client}"))

@@ -262,7 +262,7 @@ pub(super) async fn send_http2(
     for (name, value) in &message.headers {
         request = match name.as_str() {
             "host" => request.uri(format!("http://{value}{}", message.target)),
-            _ => request.header(name, value),
+            _ => request.header(name, value.as_bytes()),
         };
     }
     let request = request.body(()).map_err(io::Error::other)?;
