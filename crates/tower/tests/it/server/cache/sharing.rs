@@ -8,15 +8,23 @@ use voussoir_tower::CacheLayer;
 use super::origin::{Origin, Reply, reply};
 
 #[tokio::test(start_paused = true)]
-async fn http1_and_http2_clients_share_responses() {
+async fn each_way_to_name_a_host_has_its_own_response() {
     let origin = Origin::new(|_, _| async { Ok(reply(200, "cache-control: max-age=60", "")) });
-    // HTTP/2 servers find the host in the URL.
-    origin.get_url("/users", "host: API.example").await;
-    origin.get_url("http://api.example/users", "").await;
-    origin.get_url("/users", "host: api.example").await;
-    assert_eq!(origin.calls(), 1);
-    origin.get_url("/users", "host: another.example").await;
-    assert_eq!(origin.calls(), 2);
+    let requests = [
+        ("/", "host: api.example"),
+        ("/", "host: API.example"),
+        ("http://api.example/", ""),
+        ("http://API.example/", ""),
+        ("http://api.example/", "host: api.example"),
+    ];
+
+    for round in 1..=2 {
+        for (url, host) in requests.repeat(2) {
+            origin.get_url(url, host).await;
+        }
+        assert_eq!(origin.calls(), round * requests.len());
+        origin.layer.invalidate("api.example/");
+    }
 }
 
 #[tokio::test(start_paused = true)]
