@@ -83,3 +83,15 @@ async fn variants_are_bounded_by_the_cache() {
     let hits = 5000 - (origin.calls() - calls);
     assert!(hits < 1024, "{hits} responses of 1000 bytes were found in 1 MiB");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_response_with_an_invalid_vary_is_not_shared() {
+    for (vary, calls) in [("accept x-user", 2), ("accept; x-user", 2), ("accept,, accept", 1)] {
+        let origin = Origin::new(move |_, _| async move {
+            Ok(reply(200, &format!("cache-control: max-age=60 | vary: {vary}"), ""))
+        });
+        origin.get("x-user: eve").await;
+        origin.get("x-user: ada").await;
+        assert_eq!(origin.calls(), calls, "{vary}");
+    }
+}
