@@ -274,7 +274,7 @@ async fn websockets_carry_bytes_in_both_directions() {
     stream.read_to_string(&mut received).await.unwrap();
     assert_eq!(received, "HELLO");
 
-    drop(stream);
+    // The server has closed its side, which ends the request although `stream` is still open.
     until(&gateway, "a", "in_flight", 0).await;
     let expected =
         serde_json::json!({ "status": 101, "upstream": "a", "bytes": 5, "end": "complete" });
