@@ -1,5 +1,6 @@
 //! Tests of the client layers, mostly against a server that fails on request.
 
+mod at_most_once;
 mod balanced;
 mod bodies;
 mod breaker;
