@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use futures_util::{StreamExt, stream};
 use http::{Method, Request, Response};
+use http_body::Body as _;
 use http_body_util::BodyExt;
 use proptest::prelude::*;
 use tokio::time::timeout;
@@ -126,6 +127,31 @@ async fn both_attempts_can_send_a_body_that_was_not_read() {
         let request = request(Method::PUT, "/", "state");
         let response = client.oneshot(request).await.unwrap();
         assert_eq!(response.into_body().into_inner(), 3 - failing);
+    }
+}
+
+/// An HTTP/1 client sends no data if the size is zero, and no trailers if the size is known.
+#[tokio::test(start_paused = true)]
+async fn an_overtaken_attempt_announces_the_original_size() {
+    for limit in [4, 5] {
+        let stream = Body::from_stream(stream::iter([Ok::<_, BoxError>("query")]));
+
+        for (body, size) in [(Body::from("query"), Some(5)), (stream, None)] {
+            let started = Arc::new(AtomicUsize::new(0));
+            let service = service_fn(move |request: Request<ReplayBody<Body>>| {
+                let connect = [100, 0][started.fetch_add(1, Ordering::Relaxed)];
+                async move {
+                    tokio::time::sleep(Duration::from_millis(connect)).await;
+                    assert_eq!(request.body().size_hint().exact(), size);
+                    request.into_body().collect().await?;
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    Ok::<_, BoxError>(Response::new(()))
+                }
+            });
+
+            let client = layer().replay_up_to(limit).layer(service);
+            client.oneshot(Request::new(body)).await.unwrap();
+        }
     }
 }
 
