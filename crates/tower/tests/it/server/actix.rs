@@ -76,6 +76,22 @@ async fn functions_see_the_path_that_the_router_matches() {
     }
 }
 
+#[tokio::test]
+async fn odd_targets_do_not_hide_the_path() {
+    let limiter = RateLimiter::new(TokenBucket::per_day(0));
+    let limits = RateLimitLayer::by_key(limiter, |_| Some("all".into()))
+        .cost(|request| request.uri.path().starts_with("/login").into());
+    let app = App::new().wrap(limits).default_service(web::to(async || "welcome"));
+    let app = init_service(app).await;
+
+    // Decoding replaces each invalid byte with three bytes, which makes this too long for a URI.
+    let long = format!("/login/{}", "%FF".repeat(8_000));
+    for (target, status) in [("http://%6Cogin@host/%6Cogin", 429), (long.as_str(), 400)] {
+        let request = TestRequest::with_uri(target).to_request();
+        assert_eq!(call_service(&app, request).await.status(), status, "{target:.30}");
+    }
+}
+
 fn layer((requests, style): (u32, HeaderStyle)) -> RateLimitLayer {
     let limiter =
         RateLimiter::builder(TokenBucket::per_minute(requests)).clock(&ManualClock::new());
