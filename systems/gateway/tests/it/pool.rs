@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use gateway::Gateway;
-use http::Response;
+use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::server::conn;
 use hyper::service::service_fn;
@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
+use crate::busy_shutdowns;
 use crate::fairness::{http2, target};
 use crate::observe::{Process, why};
 use crate::support::{ask, full, gateway, get, read, request, send, send_from, until};
@@ -182,6 +183,53 @@ async fn a_post_is_sent_again_only_if_the_server_has_not_processed_it() {
             assert_eq!(answer.body, "an order");
         }
     }
+}
+
+/// The server's `GOAWAY` excludes the request, but hyper can report the same error for a request
+/// that the server has accepted.
+#[tokio::test]
+async fn only_an_idempotent_request_is_sent_again_after_a_go_away_before_its_upload() {
+    const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
+    const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+    // The type, the flags, and the stream of a `HEADERS` frame for a request without a body.
+    const FIRST_REQUEST: &[u8] = &[1, 5, 0, 0, 0, 1];
+
+    for (method, status) in [("GET", 200), ("DELETE", 200), ("POST", 502), ("PATCH", 502)] {
+        let server = server(|number, mut stream| async move {
+            if number > 0 {
+                return echo(&mut stream).await;
+            }
+            stream.write_all(SETTINGS).await.unwrap();
+            let mut received = Vec::new();
+            while !received.ends_with(FIRST_REQUEST) {
+                received.push(stream.read_u8().await.unwrap());
+            }
+            stream.write_all(GOAWAY).await.unwrap();
+            let _ = stream.read_to_end(&mut received).await;
+        });
+
+        let gateway = in_front_of(server.await, "").await;
+        let response = send(&gateway, request("/").method(method).body(full("")).unwrap()).await;
+        assert_eq!(response.status(), status, "{method}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_post_runs_twice_while_a_busy_server_shuts_its_connections_down() {
+    if !testing::is_long() {
+        return testing::skip("the race needs VOUSSOIR_LONG=1");
+    }
+    let server = busy_shutdowns::Server::start().await;
+    let gateway = in_front_of(server.address, "").await;
+    let client = http2(gateway.address()).await;
+
+    let repeats = server.count_repeats(move |path, body| {
+        let post = Request::post(format!("http://gateway{path}")).body(full(body)).unwrap();
+        let call = client.clone().send_request(post);
+        async { drop(call.await) }
+    });
+
+    assert_eq!(repeats.await, 0);
 }
 
 #[cfg(target_os = "linux")]
