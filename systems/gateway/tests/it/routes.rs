@@ -126,6 +126,24 @@ async fn a_canary_without_healthy_upstreams_gets_no_requests() {
 }
 
 #[tokio::test]
+async fn a_cluster_whose_only_reachable_upstream_is_draining_gets_no_requests() {
+    let stable = Upstream::named("stable").await;
+    let drained = Upstream::named("drained").await;
+    let options = "[[route]]\nname = \"all\"\nto = { stable = 5, canary = 95 }\n";
+    let clusters =
+        [("stable", stable.address), ("canary", drained.address), ("canary", closed_port())];
+    let gateway = gateway(options, &clusters).await;
+    command(&gateway, "/upstreams/1/drain").await;
+
+    // The first request for the canary shows that its other upstream is unreachable.
+    while get(&gateway, "/").await.body == "stable" {}
+
+    for _ in 0..20 {
+        assert_eq!(get(&gateway, "/").await.body, "stable");
+    }
+}
+
+#[tokio::test]
 async fn a_mirror_gets_copies_and_cannot_disturb() {
     let real = Upstream::named("real").await;
     let mirror = Upstream::start(|_| async { std::future::pending().await }).await;
