@@ -1,15 +1,10 @@
-use std::io::ErrorKind;
-
 use voussoir::breaker::ErrorClass;
 
 /// Returns the class of an error of one statement, or of one whole transaction, in PostgreSQL or SQLite.
 pub(crate) fn classify(error: &sqlx::Error) -> ErrorClass {
     match error {
         sqlx::Error::PoolTimedOut => ErrorClass::Unsent,
-        sqlx::Error::Io(error) if error.kind() == ErrorKind::ConnectionRefused => {
-            ErrorClass::Unsent
-        }
-        // The commit may have arrived before the connection broke.
+        // The commit may have arrived before the connection broke, even with `ConnectionRefused`.
         sqlx::Error::Io(_) | sqlx::Error::Protocol(_) | sqlx::Error::WorkerCrashed => {
             ErrorClass::Transient
         }
