@@ -20,7 +20,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .breaker(CircuitBreaker::builder())
         .attempt_timeout(Duration::from_secs(1))
         .build()?;
-    let client = ClientBuilder::new(reqwest::Client::new()).with(PolicyLayer::new(policy)).build();
+    // reqwest's own retries can run a `POST` twice, so turn them off.
+    let http = reqwest::Client::builder().retry(reqwest::retry::never()).build()?;
+    let client = ClientBuilder::new(http).with(PolicyLayer::new(policy)).build();
 
     let server = start_unreliable_server().await?;
     for user in 1..=3 {
