@@ -1,6 +1,5 @@
 //! Tests of the client layers, mostly against a server that fails on request.
 
-mod at_most_once;
 mod balanced;
 mod bodies;
 mod breaker;
@@ -17,7 +16,9 @@ mod proof;
 mod rate_limit;
 mod replay;
 mod retry;
+mod search;
 mod server;
+mod shutdowns;
 mod stalls;
 mod upload_pauses;
 mod waits;

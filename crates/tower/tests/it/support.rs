@@ -13,6 +13,20 @@ use tokio::net::TcpListener;
 use tower::util::ServiceFn;
 use tower::{Layer, Service, ServiceExt, service_fn};
 
+/// Returns the seeds for a search: `count` of them, or 2,000 in the long run. To repeat a failure,
+/// set `VOUSSOIR_SEED` to its seed, which then comes first.
+#[allow(dead_code, reason = "the searches need features")]
+pub(crate) fn seeds(count: usize) -> impl Iterator<Item = u64> {
+    let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
+    (test_support::seed()..).take(if is_long { 2_000 } else { count })
+}
+
+/// Returns one of the options at random.
+#[allow(dead_code, reason = "the searches need features")]
+pub(crate) fn one_of<T, const N: usize>(random: &mut fastrand::Rng, options: [T; N]) -> T {
+    random.choice(options).unwrap()
+}
+
 /// Serves `app` on a free port until the test ends.
 pub(crate) async fn serve(app: Router) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
