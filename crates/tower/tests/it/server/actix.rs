@@ -1,5 +1,5 @@
-//! `RateLimitLayer` as middleware for actix-web. `examples/frameworks` also runs it in a real
-//! server.
+//! `RateLimitLayer` as middleware for actix-web. `search` and `examples/frameworks` also run it in
+//! a real server.
 
 use actix_web::middleware::Logger;
 use actix_web::test::{TestRequest, call_service, init_service};

@@ -1,0 +1,6 @@
+//! A seeded search for requests with which a stranger can mislead the server layers. It writes raw
+//! bytes to real servers, so the servers' own parsers decide what each request means.
+
+mod cache;
+mod raw_request;
+mod route_limits;

@@ -1,0 +1,120 @@
+//! With `CacheLayer`, each client gets the same response as without it, whatever others have sent.
+
+use std::fmt::Write;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
+
+use axum::Router;
+use axum::extract::{OriginalUri, Request};
+use axum::response::IntoResponse;
+use fastrand::Rng;
+use http::Method;
+use http::header::{CACHE_CONTROL, VARY};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use voussoir_tower::CacheLayer;
+
+use super::raw_request::{RawRequest, Version};
+use crate::support::{one_of, seeds};
+
+const SEEDS: usize = 150;
+const STRANGERS: usize = 8;
+
+/// The headers, apart from `Host`, on which the service's response depends.
+const HEADERS: [(&str, [&str; 3]); 4] = [
+    ("x-forwarded-host", ["shop.example", "SHOP.example", ""]),
+    ("x-forwarded-proto", ["http", "https", "HTTP"]),
+    ("forwarded", ["host=shop.example", "host=SHOP.example", "proto=https"]),
+    ("accept-language", ["en", "EN", ""]),
+];
+
+/// Answers with everything by which a service can choose the site and the page.
+async fn echo(OriginalUri(original): OriginalUri, request: Request) -> impl IntoResponse {
+    let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
+    let mut seen = method.to_string();
+    for uri in [&original, request.uri()] {
+        let parts = (uri.scheme_str(), uri.authority(), uri.path(), uri.query());
+        write!(seen, " {parts:?}").unwrap();
+    }
+    for name in ["host"].into_iter().chain(HEADERS.map(|(name, _)| name)) {
+        let lines: Vec<_> = request.headers().get_all(name).iter().collect();
+        write!(seen, " {name}: {lines:?}").unwrap();
+    }
+
+    // A hash stands in for the end of a long text, so that the response stays small.
+    let mut hasher = DefaultHasher::new();
+    seen.hash(&mut hasher);
+    let body = format!("{seen:.400} {:x}", hasher.finish());
+    ([(CACHE_CONTROL, "max-age=3600"), (VARY, "accept-language")], body)
+}
+
+/// Serves a site whose nested router shares `cache` with the other routes.
+async fn serve(cache: Option<&CacheLayer>, tasks: &mut JoinSet<()>) -> SocketAddr {
+    let mut pages = Router::new().fallback(echo);
+    if let Some(cache) = cache {
+        pages = pages.layer(cache.clone());
+    }
+    let app = pages.clone().nest_service("/api", pages);
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tasks.spawn(async move { axum::serve(listener, app).await.unwrap() });
+    address
+}
+
+fn add_header(request: &mut RawRequest, random: &mut Rng) {
+    let (name, values) = one_of(random, HEADERS);
+    request.headers.push((name, one_of(random, values).to_owned()));
+}
+
+fn visitor(random: &mut Rng) -> RawRequest {
+    let version = one_of(random, [Version::Http11, Version::Http2]);
+    let host = one_of(random, ["shop.example", "shop.example:8080"]);
+    let long = format!("/find?q={}", "a".repeat(9_000));
+    let paths = ["/", "/prices", "/api", "/api/prices", "/caf%C3%A9", "/find?q=a", &long];
+    let path = one_of(random, paths);
+
+    let mut request = RawRequest::honest(version, host, path);
+    if random.u8(..3) == 0 {
+        add_header(&mut request, random);
+    }
+    request
+}
+
+fn stranger(visitor: &RawRequest, random: &mut Rng) -> RawRequest {
+    let mut request = visitor.clone();
+    match random.u8(..12) {
+        0 => add_header(&mut request, random),
+        1 => request.headers.clear(),
+        2 => request.method = one_of(random, ["HEAD", "POST", "OPTIONS", "get"]),
+        _ => request = visitor.disguised(random),
+    }
+    request
+}
+
+#[tokio::test]
+async fn no_stranger_changes_the_response_that_a_visitor_gets() {
+    let mut control_server = JoinSet::new();
+    let without_cache = serve(None, &mut control_server).await;
+
+    for seed in seeds(SEEDS) {
+        let mut random = Rng::with_seed(seed);
+        let cache = CacheLayer::new(16 << 20);
+        let mut server = JoinSet::new();
+        let with_cache = serve(Some(&cache), &mut server).await;
+
+        // The strangers come first, so that the cache stores their responses. We compare these
+        // too, because a stranger who gets another's response shows the same defect.
+        let visitor = visitor(&mut random);
+        let mut requests: Vec<_> =
+            (0..STRANGERS).map(|_| stranger(&visitor, &mut random)).collect();
+        requests.extend([visitor.clone(), visitor]);
+
+        for (index, request) in requests.iter().enumerate() {
+            let expected = request.send(without_cache).await;
+            let response = request.send(with_cache).await;
+            assert_eq!(response, expected, "seed {seed}: {:#?}", &requests[..=index]);
+        }
+        assert!(cache.stats().hits > 0, "seed {seed}: the visitor's second request was no hit");
+    }
+}
