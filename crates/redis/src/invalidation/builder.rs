@@ -52,7 +52,8 @@ impl CacheInvalidatorBuilder {
     /// serving a value that another node has removed. The default is 100 ms.
     ///
     /// Each poll is one call to Redis. This node's own removals are sent immediately, without
-    /// waiting for the next poll. With hundreds of nodes, the polls [add up](crate#large-fleets).
+    /// waiting for the next poll. With hundreds of nodes, the polls [add
+    /// up](crate::operations#large-fleets).
     pub fn poll_interval(self, interval: Duration) -> Self {
         Self { poll_interval: interval, ..self }
     }

@@ -12,14 +12,14 @@ pub(crate) const DURABLE: &[&str] = &["--appendonly", "yes", "--appendfsync", "a
 /// The user and the password of [`documented_acl`].
 pub(crate) const LOGIN: &str = "app:secret@";
 
-/// Returns the command of the crate page that creates a user.
+/// Returns the command of the `operations` page that creates a user.
 pub(crate) fn documented_acl() -> &'static str {
     let mut lines =
-        include_str!("../../src/lib.rs").lines().map(|line| line.trim_start_matches("//! "));
+        include_str!("../../src/operations.rs").lines().map(|line| line.trim_start_matches("//! "));
     lines.find(|line| line.starts_with("ACL SETUSER")).unwrap()
 }
 
-/// Starts a server that has the user of the crate page, even after a restart.
+/// Starts a server that has the user of the `operations` page, even after a restart.
 pub(crate) fn server(options: &[String]) -> Option<Server> {
     let user = documented_acl().split_whitespace().skip(2);
     let mut all = vec!["--repl-diskless-sync-delay", "0", "--user"];

@@ -154,7 +154,7 @@ impl Fault {
     }
 }
 
-/// The servers of one scene. Clients log in as the user of the crate page.
+/// The servers of one scene. Clients log in as the user of the `operations` page.
 pub(super) struct Site {
     pub(super) url: String,
     pub(super) servers: Vec<Server>,
