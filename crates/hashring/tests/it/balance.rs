@@ -1,5 +1,7 @@
 //! The numbers for balance and memory in the documentation.
 
+use std::collections::HashSet;
+
 use allocation_counter::measure;
 use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 
@@ -64,4 +66,17 @@ fn memory_is_as_documented() {
     assert!((4300..4600).contains(&(of_ring.bytes_current / 1000)), "{of_ring:?}");
     let of_table = measure(|| table = Maglev::new(nodes.clone()).ok());
     assert_eq!(of_table.bytes_current.try_into(), Ok(655_373 * 4 + 1000 * size_of::<Node>()));
+}
+
+#[test]
+fn a_prefix_makes_the_second_level_independent_of_the_first() {
+    let hosts = Jump::new(["a", "b", "c", "d"]).expect("valid");
+    let disks = Jump::new(["sda", "sdb", "sdc", "sdd"]).expect("valid");
+    let disks_in_use = |prefix: &str| {
+        let place = |key: String| (hosts.get(&key), disks.get(&format!("{prefix}{key}")));
+        (0..1_000).map(|n| place(format!("user:{n}"))).collect::<HashSet<_>>().len()
+    };
+
+    assert_eq!(disks_in_use(""), 4);
+    assert_eq!(disks_in_use("disk:"), 16);
 }
