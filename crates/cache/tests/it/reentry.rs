@@ -1,11 +1,12 @@
 //! Loaders, observers, and destructors may call the cache that called them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak, mpsc};
+use std::thread;
 
 use voussoir_cache::Cache;
 
-use crate::support::{POLICIES, removals};
+use crate::support::{POLICIES, SEC, YieldTimes, removals, run_all, started};
 
 /// Calls every operation.
 fn do_everything(cache: &Cache<u32, Arc<u32>>, key: u32) {
@@ -114,5 +115,43 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
             cache.insert(key, value());
         }
         cache.clear();
+    }
+}
+
+#[test]
+fn what_a_retain_closure_owns_may_call_the_cache_however_a_running_load_ends() {
+    struct Owned {
+        cache: Cache<u32, u32>,
+        report: mpsc::Sender<()>,
+    }
+
+    impl Drop for Owned {
+        fn drop(&mut self) {
+            self.cache.clear();
+            self.report.send(()).unwrap();
+        }
+    }
+
+    for ending in ["stored", "failed", "canceled", "removed", "cleared", "overtaken"] {
+        let (report, dropped) = mpsc::channel();
+        thread::spawn(move || {
+            let cache = Cache::new(10);
+            let load = started(cache.get_or_load_async(&1, move |_| async move {
+                YieldTimes(2).await;
+                if ending == "failed" { Err(()) } else { Ok(1) }
+            }));
+            let owned = Owned { cache: cache.clone(), report };
+            cache.retain(move |_, _| size_of_val(&owned) > 0);
+
+            match ending {
+                "canceled" => return,
+                "removed" => _ = cache.remove(&1),
+                "cleared" => cache.clear(),
+                "overtaken" => _ = cache.get_or_insert_with(&1, |_| 2),
+                _ => {}
+            }
+            run_all(vec![load]);
+        });
+        dropped.recv_timeout(30 * SEC).expect(ending);
     }
 }
