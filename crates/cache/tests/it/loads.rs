@@ -394,3 +394,21 @@ async fn only_a_load_with_many_callers_runs_in_a_task_of_its_own() {
         assert_eq!(cache.contains_key(&1), has_task, "{count} callers that are not polled");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_key_is_cached_only_if_the_timeout_of_its_callers_leaves_time_for_a_load() {
+    for (limit, is_cached) in [(SEC, false), (4 * SEC, true)] {
+        let cache = Numbers::new(10);
+        let load = async |key| {
+            sleep(3 * SEC).await;
+            Ok::<_, ()>(key)
+        };
+
+        let call = async |caller| {
+            sleep(SEC / 10 * caller).await;
+            timeout(limit, cache.get_or_load_async(&1, load)).await
+        };
+        join_all((0..100).map(call)).await;
+        assert_eq!(cache.contains_key(&1), is_cached, "with a timeout of {limit:?}");
+    }
+}
