@@ -416,3 +416,43 @@ fn time_without_a_poll_does_not_count_as_waiting() {
     clock.advance(Duration::from_millis(1));
     assert!(matches!(poll(), Poll::Ready(Ok(_))));
 }
+
+#[tokio::test]
+async fn the_waits_of_a_call_add_up_to_at_most_the_limit() {
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
+    let slept = Arc::new(Mutex::new(Duration::ZERO));
+    let total = Arc::clone(&slept);
+    let ids = Snowflake::builder(tiny())
+        .resume_from(clock.now().saturating_add(Duration::from_millis(99)))
+        .clock(with_sleep(&clock, move |_, time| *total.lock().unwrap() += time))
+        .build()
+        .unwrap();
+
+    assert!(ids.next_async().await.is_err());
+    assert_eq!(*slept.lock().unwrap(), Duration::from_millis(99));
+}
+
+#[test]
+fn a_long_wait_for_the_clock_does_not_use_up_the_wait_for_free_ids() {
+    let clock = ManualClock::new();
+    clock.set(Nanos::from_secs(1));
+    let ids = Snowflake::builder(tiny())
+        .when_clock_behind(ClockStrategy::Wait { at_most: Duration::from_secs(5) })
+        .resume_from(Nanos::from_secs(2))
+        .clock(&clock)
+        .build()
+        .unwrap();
+
+    let mut next = pin!(ids.next_async());
+    let mut poll = || next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    assert!(poll().is_pending());
+
+    // Other callers that have waited take the ids of the first millisecond.
+    clock.advance(Duration::from_secs(1));
+    assert!((0..4).all(|_| ids.next().is_ok()));
+    assert!(poll().is_pending());
+
+    clock.advance(Duration::from_millis(1));
+    assert!(matches!(poll(), Poll::Ready(Ok(_))));
+}
