@@ -1,6 +1,7 @@
-//! The promise of the store: a read returns the last acknowledged write, or a later one.
+//! The promises of the store: a read returns the last acknowledged write or a later one, and never
+//! a write that was reported as having no effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::store::Key;
@@ -10,13 +11,14 @@ use crate::store::Key;
 pub(crate) struct Check {
     /// The highest number among each key's acknowledged writes.
     acknowledged: BTreeMap<Key, u64>,
+    /// The numbers of the writes that had no effect. No two writes have the same number.
+    failed: BTreeSet<u64>,
 }
 
 #[derive(Debug)]
-pub(crate) struct MissedWrite {
-    key: Key,
-    acknowledged: u64,
-    read: Option<u64>,
+pub(crate) enum Violation {
+    MissedWrite { key: Key, acknowledged: u64, read: Option<u64> },
+    VisibleFailedWrite { key: Key, read: u64 },
 }
 
 impl Check {
@@ -25,19 +27,34 @@ impl Check {
         *highest = number.max(*highest);
     }
 
-    pub(crate) fn on_read(&self, key: Key, read: Option<u64>) -> Result<(), MissedWrite> {
+    pub(crate) fn on_failed(&mut self, number: u64) {
+        self.failed.insert(number);
+    }
+
+    pub(crate) fn on_read(&self, key: Key, read: Option<u64>) -> Result<(), Violation> {
+        if let Some(read) = read.filter(|number| self.failed.contains(number)) {
+            return Err(Violation::VisibleFailedWrite { key, read });
+        }
+
         match self.acknowledged.get(&key) {
             Some(&acknowledged) if read < Some(acknowledged) => {
-                Err(MissedWrite { key, acknowledged, read })
+                Err(Violation::MissedWrite { key, acknowledged, read })
             }
             _ => Ok(()),
         }
     }
 }
 
-impl fmt::Display for MissedWrite {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { key, acknowledged, read } = self;
-        write!(f, "write {acknowledged} of key {key} was acknowledged, but a read found {read:?}")
+        match self {
+            Self::MissedWrite { key, acknowledged, read } => write!(
+                f,
+                "write {acknowledged} of key {key} was acknowledged, but a read found {read:?}"
+            ),
+            Self::VisibleFailedWrite { key, read } => {
+                write!(f, "write {read} of key {key} was not stored, but a read found it")
+            }
+        }
     }
 }

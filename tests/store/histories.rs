@@ -1,7 +1,8 @@
-//! The store keeps its promise in random histories, and breaks it if it leaves out a step or rule.
+//! The store keeps its promises in random histories, and breaks one if it leaves out a rule.
 
 use voussoir::hashring::RingLayout;
 
+use crate::check::Violation;
 use crate::mistake::Mistake;
 use crate::seeds;
 use crate::switch::Step;
@@ -9,20 +10,20 @@ use crate::troubles::OldRequests::{self, AreAwaited, AreRejected};
 use crate::troubles::{Counts, Setup, play};
 
 #[test]
-fn no_write_is_missed_if_each_step_waits_for_the_requests_in_progress() {
-    assert_no_write_is_missed(AreAwaited, RingLayout::Absolute, 100);
+fn reads_are_correct_if_each_step_waits_for_the_requests_in_progress() {
+    assert_promises_are_kept(AreAwaited, RingLayout::Absolute, 100);
 }
 
 #[test]
-fn no_write_is_missed_if_servers_reject_old_ring_versions() {
-    assert_no_write_is_missed(AreRejected, RingLayout::Absolute, 100);
+fn reads_are_correct_if_servers_reject_old_ring_versions() {
+    assert_promises_are_kept(AreRejected, RingLayout::Absolute, 100);
 }
 
 /// With this layout, keys also move between nodes that have not changed.
 #[test]
 #[cfg(feature = "ketama")]
-fn no_write_is_missed_with_ketama() {
-    assert_no_write_is_missed(AreRejected, RingLayout::Ketama, 10);
+fn reads_are_correct_with_ketama() {
+    assert_promises_are_kept(AreRejected, RingLayout::Ketama, 10);
 }
 
 #[test]
@@ -65,30 +66,52 @@ fn each_mistake_after_a_failure_misses_writes() {
     }
 }
 
-fn assert_no_write_is_missed(old_requests: OldRequests, layout: RingLayout, histories: usize) {
+#[test]
+fn a_failed_write_becomes_visible_through_its_hints() {
+    let violation = first_violation(AreAwaited, Mistake::KeepsHintsForAFailedWrite);
+    assert!(matches!(violation, Violation::VisibleFailedWrite { .. }), "{violation}");
+}
+
+#[test]
+fn a_failed_write_becomes_visible_if_only_its_last_attempt_decides_the_outcome() {
+    let violation = first_violation(AreRejected, Mistake::ForgetsEarlierAttempts);
+    assert!(matches!(violation, Violation::VisibleFailedWrite { .. }), "{violation}");
+}
+
+fn assert_promises_are_kept(old_requests: OldRequests, layout: RingLayout, histories: usize) {
     let setup = Setup { old_requests, layout, mistake: None };
     let seeds = seeds(histories);
     let histories = seeds.len();
 
     let mut counts = Counts::default();
     for seed in seeds {
-        if let Err(missed) = play(setup, seed, &mut counts) {
-            panic!("seed {seed}: {missed}");
+        if let Err(violation) = play(setup, seed, &mut counts) {
+            panic!("seed {seed}: {violation}");
         }
     }
 
     println!("{histories} histories: {counts:?}");
     assert!(counts.reads >= 500 * histories);
     assert!(counts.acknowledged_writes >= 40 * histories);
+    assert!(counts.failed_writes >= histories);
     assert!(counts.finished_switches >= histories);
     assert!(counts.canceled_switches >= histories);
     assert!(counts.lost_disks >= histories);
 }
 
 fn assert_a_write_is_missed(old_requests: OldRequests, mistake: Mistake) {
+    let violation = first_violation(old_requests, mistake);
+    assert!(matches!(violation, Violation::MissedWrite { .. }), "{mistake:?}: {violation}");
+}
+
+fn first_violation(old_requests: OldRequests, mistake: Mistake) -> Violation {
     let setup = Setup { old_requests, layout: RingLayout::Absolute, mistake: Some(mistake) };
 
-    let first = seeds(500).position(|seed| play(setup, seed, &mut Counts::default()).is_err());
-    let first = first.unwrap_or_else(|| panic!("no history shows the harm of {mistake:?}"));
-    println!("{mistake:?} misses a write in history {first}");
+    for (history, seed) in seeds(500).enumerate() {
+        if let Err(violation) = play(setup, seed, &mut Counts::default()) {
+            println!("{mistake:?} in history {history}: {violation}");
+            return violation;
+        }
+    }
+    panic!("no history shows the harm of {mistake:?}");
 }

@@ -1,4 +1,5 @@
-//! A replicated store that follows our pages, and the proof that it loses no acknowledged write.
+//! A replicated store that follows our pages, and the proof that it loses no acknowledged write,
+//! and never shows a write that it has reported as failed.
 //!
 //! The store uses only the public API. To learn how to build your own, read these three files:
 //!

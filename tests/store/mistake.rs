@@ -23,6 +23,7 @@ pub(crate) enum Mistake {
     AcceptsOldRingVersions,
     RepeatsOnlyTheRejectedRequest,
     RestartForgetsTheRingVersion,
+    IgnoresReceivedRingVersions,
 
     // The failures of that chapter.
     RemovesALostNodeAtOnce,
@@ -30,6 +31,10 @@ pub(crate) enum Mistake {
     AnswersAfterLosingData,
     CancelKeepsTheCopies,
     RetryTrustsEarlierCopies,
+
+    // The pages of `WriteOp` and `WriteOutcome`.
+    KeepsHintsForAFailedWrite,
+    ForgetsEarlierAttempts,
 
     // The pages of `DvvSet`, `Hlc`, `HintStore`, and `TombstoneGc`.
     TrustsTheClientsContext,

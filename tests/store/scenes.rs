@@ -3,6 +3,7 @@
 mod anti_entropy;
 mod clocks;
 mod deletions;
+mod ring_versions;
 mod siblings;
 mod zones;
 

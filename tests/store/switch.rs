@@ -87,7 +87,7 @@ impl Switch {
         store.server(id).rings = store.rings.clone();
 
         match self.step().expect("the switch is not over") {
-            Step::Clear => self.delete(store, id, self.moves.transfers_to(id).map(Transfer::range)),
+            Step::Clear => self.clear(store, id),
             Step::Copy => self.copy_ranges(store, id)?,
             Step::Release => self.delete(store, id, self.moves.released_by(id)),
             // For these steps, it is enough to load the rings.
@@ -95,6 +95,11 @@ impl Switch {
         }
         self.finished.insert(id.to_owned());
         Ok(())
+    }
+
+    /// Takes step 2 on one node.
+    pub(crate) fn clear(&self, store: &mut Store<impl Entry>, id: &str) {
+        self.delete(store, id, self.moves.transfers_to(id).map(Transfer::range));
     }
 
     /// Begins the next step. Call this once the current step is finished everywhere.
@@ -183,7 +188,7 @@ impl Switch {
         transfer: &Transfer,
         source: &str,
     ) -> Result<(), Unavailable> {
-        if !store.is_up(source) {
+        if !store.answers(source, store.rings.version) {
             return Err(Unavailable);
         }
         let rows = store.servers[source].disk.iter();

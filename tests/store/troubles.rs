@@ -10,7 +10,7 @@ use fastrand::Rng;
 use voussoir::hashring::{Node, Ring, RingLayout};
 use voussoir::quorum::Quorum;
 
-use crate::check::{Check, MissedWrite};
+use crate::check::{Check, Violation};
 use crate::mistake::Mistake;
 use crate::store::{Key, Rings, Store, Write};
 use crate::switch::{Step, Switch};
@@ -39,13 +39,14 @@ pub(crate) struct Setup {
 pub(crate) struct Counts {
     pub(crate) reads: usize,
     pub(crate) acknowledged_writes: usize,
+    pub(crate) failed_writes: usize,
     pub(crate) finished_switches: usize,
     pub(crate) canceled_switches: usize,
     pub(crate) lost_disks: usize,
 }
 
-/// Plays one history, and stops at the first read that misses an acknowledged write.
-pub(crate) fn play(setup: Setup, seed: u64, counts: &mut Counts) -> Result<(), MissedWrite> {
+/// Plays one history, and stops at the first read that breaks a promise of the store.
+pub(crate) fn play(setup: Setup, seed: u64, counts: &mut Counts) -> Result<(), Violation> {
     let mut history = History::new(setup, seed, counts);
     for key in 0..KEYS {
         history.begin_write(key);
@@ -107,7 +108,7 @@ impl<'a> History<'a> {
         }
     }
 
-    fn play_event(&mut self) -> Result<(), MissedWrite> {
+    fn play_event(&mut self) -> Result<(), Violation> {
         let key = self.random.u8(..KEYS);
         let id = self.random.choice(self.store.servers.keys()).unwrap().clone();
 
@@ -126,7 +127,7 @@ impl<'a> History<'a> {
         Ok(())
     }
 
-    fn read(&mut self, key: Key) -> Result<(), MissedWrite> {
+    fn read(&mut self, key: Key) -> Result<(), Violation> {
         let rings = self.rings_of_any_process();
         let Ok(number) = self.store.read(&rings, key, stalest_first) else { return Ok(()) };
 
@@ -153,7 +154,7 @@ impl<'a> History<'a> {
         }
         let mut write = self.writes.swap_remove(self.random.usize(..self.writes.len()));
         let nodes: Vec<_> = write.in_flight.iter().collect();
-        let Some(node) = self.random.choice(nodes) else { return };
+        let Some(node) = self.random.choice(nodes) else { return self.give_up(&write) };
 
         if self.random.u8(..10) == 0 {
             write.on_fail(node);
@@ -167,6 +168,17 @@ impl<'a> History<'a> {
             self.check.on_acknowledged(write.key, write.entry);
         } else {
             self.writes.push(write);
+        }
+    }
+
+    /// Ends a write that is not committed, although all its nodes have responded or failed.
+    fn give_up(&mut self, write: &Write<u64>) {
+        let coordinator = self.random.choice(self.store.servers.keys()).unwrap().clone();
+        self.store.keep_hints(&coordinator, write);
+
+        if write.had_no_effect() {
+            self.counts.failed_writes += 1;
+            self.check.on_failed(write.entry);
         }
     }
 
@@ -233,7 +245,7 @@ impl<'a> History<'a> {
     }
 
     /// Ends the outages, after which every read has to succeed.
-    fn recover_and_read_all_keys(&mut self) -> Result<(), MissedWrite> {
+    fn recover_and_read_all_keys(&mut self) -> Result<(), Violation> {
         for server in self.store.servers.values_mut() {
             server.is_up = true;
         }
