@@ -1,5 +1,5 @@
-//! After Redis's clock was an hour ahead, the steps on the page of `LeasedSnowflake` bring ids back,
-//! and repeat none.
+//! After Redis's clock was an hour ahead, the steps on the page of `LeasedSnowflake` bring ids
+//! back, and repeat none.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
