@@ -2,7 +2,7 @@
 
 use voussoir_trie::{
     BuildError, Checkpoint, Completions, Decay, Duplicates, Fold, Fuzzy, Hit, Index, IndexBuilder,
-    OpenError, Suggester, SuggesterReader, SwapError,
+    OpenError, SearchBox, Suggester, SuggesterReader, SwapError,
 };
 
 fn is_shared<T: Send + Sync + std::panic::UnwindSafe>() {}
@@ -14,6 +14,7 @@ fn everything_can_be_shared_between_threads() {
     is_shared::<Index>();
     is_shared::<Index<&'static [u8]>>();
     is_shared::<IndexBuilder>();
+    is_shared::<SearchBox>();
     is_shared::<Suggester>();
     is_shared::<SuggesterReader>();
     is_shared::<Checkpoint>();
@@ -23,6 +24,7 @@ fn everything_can_be_shared_between_threads() {
     is_shared::<OpenError>();
     is_shared::<SwapError>();
     is_shared_value(Index::build([("a", 1)]).unwrap().search("a"));
+    is_shared_value(SearchBox::default().suggest("a"));
 }
 
 #[test]

@@ -13,5 +13,6 @@ mod order;
 mod overlay;
 mod peers;
 mod scripts;
+mod search_box;
 mod stress;
 mod swap;

@@ -1,0 +1,174 @@
+//! A search over the rows of a table, which chains several queries of one index.
+//!
+//! Each row is stored as its key, its name, and its id, with a separator between them. The id makes
+//! the string unique, so rows that share a name keep their own weights. Queries stop at the first
+//! separator, so they never match an id.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::{fmt, iter};
+
+use crate::error::{BuildError, MAX_LEN};
+use crate::fold::{Fold, SEPARATOR};
+use crate::hit::{Hit, Query};
+use crate::index::Index;
+use crate::query::best::Best;
+use crate::query::fuzzy::Fuzzy;
+use crate::query::fuzzy_words::FuzzyWords;
+
+/// How many bytes of a name or a query are used. This bounds the time to fold and highlight them.
+const LONGEST_NAME: usize = 512;
+
+/// A ready-made autocomplete for the rows of a table, such as products, people, or places.
+///
+/// A search box finds a row by any words of its name, in any order. It ignores case and accents,
+/// and each word can be shortened or misspelled:
+///
+/// ```
+/// # mod voussoir { pub use voussoir_trie as trie; }
+/// use voussoir::trie::SearchBox;
+///
+/// // Each row has an id, a name, and a weight.
+/// let people = SearchBox::build([(7, "Matthew Stone", 40), (8, "Zoë Saldaña", 90)])?;
+///
+/// let ids: Vec<_> = people.suggest("sladana").take(10).map(|hit| hit.payload()).collect();
+/// assert_eq!(ids, [8]);
+///
+/// let hit = people.suggest("matt sto").next().unwrap();
+/// assert_eq!(hit.display(), "Matthew Stone");
+/// assert_eq!(hit.spans(), [0..4, 8..11]); // the parts to highlight
+/// # Ok::<(), voussoir::trie::BuildError>(())
+/// ```
+///
+/// Among 30,000 names, a query takes about a millisecond if it has to look for typos. Clones share
+/// their rows, so you can hand a clone to each thread or task.
+///
+/// A search box does not look inside [words](crate::words()), so `book` does not find `MacBook`.
+/// Text without spaces, as in Chinese, Japanese, or Thai, is therefore found only by its beginning.
+///
+/// A search box has no options and cannot change, so build a new one when your rows change. To
+/// choose how strings match, or to save them to a file, use an [`Index`] instead. To change single
+/// strings while users are searching, use a [`Suggester`](crate::Suggester).
+#[derive(Clone, Default)]
+#[doc(alias = "autocomplete", alias = "typeahead", alias = "search_as_you_type")]
+pub struct SearchBox {
+    index: Arc<Index>,
+}
+
+impl SearchBox {
+    /// Builds a search box from rows, each with an id, a name, and a weight, such as its sales.
+    ///
+    /// Rows can share a name. To give a row a second name, such as an airport's code, repeat its
+    /// id. If your ids are not numbers, use each row's position in your own list.
+    ///
+    /// Names are trimmed, and cut off after 512 bytes, so no name can make the build fail.
+    ///
+    /// # Errors
+    ///
+    /// Returns [`BuildError::TooLarge`] if the rows exceed the [size of an index](crate#limits).
+    pub fn build<T: AsRef<str>>(
+        rows: impl IntoIterator<Item = (u64, T, u64)>,
+    ) -> Result<Self, BuildError> {
+        let mut builder = Index::builder().fold(Fold::ALL).terms(true);
+        for (id, name, weight) in rows {
+            let name = cut(name.as_ref().trim_start(), LONGEST_NAME).trim_end();
+            let stored = format!("{}{SEPARATOR}{name}{SEPARATOR}{id}", key_of(name));
+            builder.add_stored(stored.as_bytes(), weight, id);
+        }
+
+        Ok(Self { index: Arc::new(builder.build()?) })
+    }
+
+    /// Returns the rows that match what a user has typed, best first. Each row appears once, and
+    /// its id is the hit's [`payload`](Hit::payload).
+    ///
+    /// The iterator is lazy, so use `take(10)` to get the top ten. To hide some rows, such as
+    /// products that are sold out, call `filter` before `take`. Each hidden row takes time, so if
+    /// each customer may see only their own rows, build a search box for each customer.
+    ///
+    /// # Order
+    ///
+    /// Closer matches come first, and the weight decides between matches that are equally close:
+    ///
+    /// | Order | The name | `new york` finds |
+    /// |---|---|---|
+    /// | 1 | is the query; the same case and accents come first | `New York` |
+    /// | 2 | begins with the query | `New York Mills` |
+    /// | 3 | has the query's words, as in [`Index::search`] | `West New York` |
+    /// | 4 | has words that begin like the query's; fewer typos come first, then more whole words | `Newton, Yorkshire`, then `Upper New Fork` |
+    /// | 5 | begins with the query except for typos, such as a wrong space | `Newyork Pizza` |
+    ///
+    /// A whole word can have one typo if at least 3 characters were typed, and two if at least 6
+    /// were. An unfinished word needs 4 and 8, as with [`Fuzzy::auto`]. An extra word is not
+    /// ignored, so `new york hotels` does not find `New York`. But step 5 allows typos anywhere, so
+    /// `vitamin d` also finds `Vitamin C`. A blank query finds all rows, sorted by weight.
+    ///
+    /// Later versions may find more rows, and may change the order after step 1.
+    ///
+    /// # Limits
+    ///
+    /// To bound the cost of a hostile query, only its first 512 bytes count. Step 4 uses only the
+    /// first eight words, and checks only the best 50,000 or so rows that match the rarest of them.
+    /// Its time still grows with the number of distinct words that resemble the query's. Among
+    /// 200,000 names with similar product codes, a hostile query can take a quarter of a second.
+    pub fn suggest<'a>(&'a self, query: &'a str) -> impl Iterator<Item = Hit<'a>> {
+        // A space at the end stays in `query`, so that `san ` prefers San Diego to Santiago.
+        let query = cut(query, LONGEST_NAME).trim_start();
+        let name = query.trim_end();
+        let key = key_of(name);
+
+        let same_name = self.stored_with(&format!("{key}{SEPARATOR}{name}{SEPARATOR}"), name);
+        let same_key = self.stored_with(&format!("{key}{SEPARATOR}"), name);
+        // Without this check, rows with a blank name would come first before the user has typed.
+        let exact = (!key.is_empty()).then(|| same_name.chain(same_key)).into_iter().flatten();
+
+        let hits = exact
+            .chain(self.index.complete(query))
+            .chain(iter::once_with(|| self.index.search(query)).flatten())
+            .chain(iter::once_with(move || self.fuzzy_words(&key, name)).flatten())
+            .chain(self.index.complete(name).fuzzy(Fuzzy::auto()));
+
+        let mut seen = BTreeSet::new();
+        hits.filter(move |hit| seen.insert(hit.payload())).map(Hit::into_row)
+    }
+
+    /// Returns the rows whose stored form begins with `prefix`.
+    fn stored_with<'a>(
+        &'a self,
+        prefix: &str,
+        query: &'a str,
+    ) -> impl Iterator<Item = Hit<'a>> + use<'a> {
+        let tree = self.index.tree();
+        let place = tree.locate(prefix.as_bytes());
+        let best = place.map_or_else(|| Best::empty(tree), |place| Best::below(tree, place));
+        best.map(|(_, rank)| Hit { query: Query::Prefix(query), ..self.index.hit(rank) })
+    }
+
+    /// Returns the rows that have the words of `key`, each possibly shortened or misspelled.
+    fn fuzzy_words<'a>(
+        &'a self,
+        key: &str,
+        query: &'a str,
+    ) -> impl Iterator<Item = Hit<'a>> + use<'a> {
+        let query = Query::FuzzyWords(query);
+        let found = self.index.terms().and_then(|terms| FuzzyWords::new(terms, key));
+        let hit = move |(rank, distance)| Hit { distance, query, ..self.index.hit(rank) };
+        found.into_iter().flatten().map(hit)
+    }
+}
+
+impl fmt::Debug for SearchBox {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SearchBox").field("names", &self.index.len()).finish_non_exhaustive()
+    }
+}
+
+/// Folds a name. Folding can make it eleven times as long, so the key is cut, too.
+fn key_of(name: &str) -> String {
+    cut(&Fold::ALL.fold(name), MAX_LEN).to_owned()
+}
+
+/// Returns the longest prefix of `text` that has at most `len` bytes.
+fn cut(text: &str, len: usize) -> &str {
+    (0..=len.min(text.len())).rev().find_map(|end| text.get(..end)).unwrap_or_default()
+}
