@@ -1,20 +1,22 @@
 //! A search over the rows of a table, which chains several queries of one index.
 //!
-//! Each row is stored as its key, its name, and its id, with a separator between them. The id makes
+//! Each row is stored as its key, its name, and its id, with separators between them. The id makes
 //! the string unique, so rows that share a name keep their own weights. Queries stop at the first
 //! separator, so they never match an id.
 
+mod passes;
+
 use std::collections::BTreeSet;
+use std::fmt;
 use std::sync::Arc;
-use std::{fmt, iter};
 
 use crate::error::{BuildError, MAX_LEN};
 use crate::fold::{Fold, SEPARATOR};
+use crate::format::stored::END_OF_NAME;
 use crate::hit::{Hit, Query};
 use crate::index::Index;
 use crate::query::best::Best;
-use crate::query::fuzzy::Fuzzy;
-use crate::query::fuzzy_words::FuzzyWords;
+use crate::search_box::passes::Passes;
 
 /// How many bytes of a name or a query are used. This bounds the time to fold and highlight them.
 const LONGEST_NAME: usize = 512;
@@ -72,8 +74,9 @@ impl SearchBox {
         let mut builder = Index::builder().fold(Fold::ALL).terms(true);
         for (id, name, weight) in rows {
             let name = cut(name.as_ref().trim_start(), LONGEST_NAME).trim_end();
-            let stored = format!("{}{SEPARATOR}{name}{SEPARATOR}{id}", key_of(name));
-            builder.add_stored(stored.as_bytes(), weight, id);
+            let mut stored = stored_without_id(&key_of(name), name);
+            stored.extend(id.to_string().bytes());
+            builder.add_stored(&stored, weight, id);
         }
 
         Ok(Self { index: Arc::new(builder.build()?) })
@@ -113,20 +116,17 @@ impl SearchBox {
     /// 200,000 names with similar product codes, a hostile query can take a quarter of a second.
     pub fn suggest<'a>(&'a self, query: &'a str) -> impl Iterator<Item = Hit<'a>> {
         // A space at the end stays in `query`, so that `san ` prefers San Diego to Santiago.
-        let query = cut(query, LONGEST_NAME).trim_start();
+        let query = cut(query.trim_start(), LONGEST_NAME);
         let name = query.trim_end();
         let key = key_of(name);
 
-        let same_name = self.stored_with(&format!("{key}{SEPARATOR}{name}{SEPARATOR}"), name);
-        let same_key = self.stored_with(&format!("{key}{SEPARATOR}"), name);
+        let same_name = self.stored_with(&stored_without_id(&key, name), name);
+        let same_key = self.stored_with(format!("{key}{SEPARATOR}").as_bytes(), name);
         // Without this check, rows with a blank name would come first before the user has typed.
-        let exact = (!key.is_empty()).then(|| same_name.chain(same_key)).into_iter().flatten();
+        let exact = (!name.is_empty()).then(|| same_name.chain(same_key)).into_iter().flatten();
 
-        let hits = exact
-            .chain(self.index.complete(query))
-            .chain(iter::once_with(|| self.index.search(query)).flatten())
-            .chain(iter::once_with(move || self.fuzzy_words(&key, name)).flatten())
-            .chain(self.index.complete(name).fuzzy(Fuzzy::auto()));
+        let passes = Passes::new(&self.index, query, key_of(query));
+        let hits = exact.chain(self.index.complete(query)).chain(passes);
 
         let mut seen = BTreeSet::new();
         hits.filter(move |hit| seen.insert(hit.payload())).map(Hit::into_row)
@@ -135,25 +135,13 @@ impl SearchBox {
     /// Returns the rows whose stored form begins with `prefix`.
     fn stored_with<'a>(
         &'a self,
-        prefix: &str,
+        prefix: &[u8],
         query: &'a str,
     ) -> impl Iterator<Item = Hit<'a>> + use<'a> {
         let tree = self.index.tree();
-        let place = tree.locate(prefix.as_bytes());
+        let place = tree.locate(prefix);
         let best = place.map_or_else(|| Best::empty(tree), |place| Best::below(tree, place));
         best.map(|(_, rank)| Hit { query: Query::Prefix(query), ..self.index.hit(rank) })
-    }
-
-    /// Returns the rows that have the words of `key`, each possibly shortened or misspelled.
-    fn fuzzy_words<'a>(
-        &'a self,
-        key: &str,
-        query: &'a str,
-    ) -> impl Iterator<Item = Hit<'a>> + use<'a> {
-        let query = Query::FuzzyWords(query);
-        let found = self.index.terms().and_then(|terms| FuzzyWords::new(terms, key));
-        let hit = move |(rank, distance)| Hit { distance, query, ..self.index.hit(rank) };
-        found.into_iter().flatten().map(hit)
     }
 }
 
@@ -161,6 +149,13 @@ impl fmt::Debug for SearchBox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SearchBox").field("names", &self.index.len()).finish_non_exhaustive()
     }
+}
+
+/// Returns the beginning of the stored form that all rows with `name` share.
+fn stored_without_id(key: &str, name: &str) -> Vec<u8> {
+    let mut stored = format!("{key}{SEPARATOR}{name}").into_bytes();
+    stored.push(END_OF_NAME);
+    stored
 }
 
 /// Folds a name. Folding can make it eleven times as long, so the key is cut, too.

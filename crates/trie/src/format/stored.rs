@@ -9,6 +9,10 @@ use crate::fold::{Fold, SEPARATOR};
 /// The maximum length of a stored form: a key, a separator, and a displayed form.
 pub(crate) const LONGEST: usize = 2 * MAX_LEN + 1;
 
+/// Separates the name in a row of a `SearchBox` from the row's id. No name can imitate this byte,
+/// because it does not occur in UTF-8.
+pub(crate) const END_OF_NAME: u8 = 0xff;
+
 /// Returns the stored form of `text`.
 pub(crate) fn stored(fold: Fold, text: &str) -> Result<Cow<'_, [u8]>, BuildError> {
     if fold == Fold::NONE {

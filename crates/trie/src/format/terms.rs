@@ -13,6 +13,7 @@ use crate::error::BuildError;
 use crate::fold::Fold;
 use crate::format::bytes::{Packed, bit_width, put_varint, take_varint, u32_at};
 use crate::format::header::{Header, Section, Sections};
+use crate::format::strings::Ranks;
 use crate::format::tree::Tree;
 use crate::format::{stored, write};
 use crate::words::words;
@@ -120,6 +121,17 @@ impl<'a> Terms<'a> {
     /// the string with the highest weight.
     pub(crate) fn strings_with(&self, word: u32) -> List<'a> {
         List::new(self.postings, self.words.payloads.get(word))
+    }
+
+    /// Returns how many bytes the posting lists of `words` take, as an estimate of how common the
+    /// words are. This takes constant time, because the lists are stored in the order of the words.
+    pub(crate) fn postings_len(&self, words: Ranks) -> u64 {
+        let end = if words.end < self.words.strings.count {
+            self.words.payloads.get(words.end)
+        } else {
+            self.postings.len() as u64
+        };
+        end.saturating_sub(self.words.payloads.get(words.first))
     }
 
     /// Returns the words of the string at `position` in `ranking`, as their ranks in `words`.

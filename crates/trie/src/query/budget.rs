@@ -1,0 +1,32 @@
+//! The limit on the work of one query.
+//!
+//! A search with typos can be slow in several ways: the trie can have many branches that almost
+//! match, a typed word can resemble many words, and those words can occur in many long strings.
+//! Limiting only one of these leaves the others open, so they all spend from the same budget.
+
+/// The budget of one query of a `SearchBox`. A step is about the work of comparing one character
+/// with the query.
+const STEPS_PER_QUERY: usize = 600_000;
+
+/// How many steps it costs to find something in an index: a node, a word, or a posting list.
+pub(crate) const LOOKUP: usize = 8;
+
+/// The number of steps that a query may still take.
+pub(crate) struct Budget {
+    left: usize,
+}
+
+impl Budget {
+    pub(crate) fn for_one_query() -> Self {
+        Self { left: STEPS_PER_QUERY }
+    }
+
+    /// Subtracts work that has been done.
+    pub(crate) fn spend(&mut self, steps: usize) {
+        self.left = self.left.saturating_sub(steps);
+    }
+
+    pub(crate) fn is_spent(&self) -> bool {
+        self.left == 0
+    }
+}

@@ -1,0 +1,153 @@
+//! Compares one word of a query with the words of an index. A word that matches has a *cost*, which
+//! is 0 if it was typed exactly, and grows if it was shortened or misspelled.
+
+use crate::format::stored;
+use crate::format::strings::Ranks;
+use crate::format::tree::{Place, Tree};
+use crate::query::budget::{Budget, LOOKUP};
+use crate::query::fuzzy::Fuzzy;
+use crate::query::osa::Osa;
+use crate::query::roots;
+use crate::words::QueryWords;
+
+/// Whole words match by chance less often than prefixes do, so they tolerate more typos than
+/// `Fuzzy::auto`, which would miss common misspellings such as `adn` and `morroco`.
+const WHOLE_WORDS: Fuzzy = Fuzzy::from_lengths(3, 6);
+
+/// The extra cost if a typed character does not occur in the word at all. There are dozens of wrong
+/// characters to choose from, but only a few ways to omit, double, or swap one, so `thng` is more
+/// likely to mean `thing` than `tang`.
+const FOREIGN_CHARACTER: u32 = 1;
+
+/// The cost of matching only the beginning of a word that the user is still typing.
+pub(crate) const UNFINISHED: u32 = 2;
+
+/// The cost of matching only the beginning of any other word.
+const SHORTENED: u32 = 3;
+
+/// The cost of a typo, which is greater than all other costs of the longest query together.
+const TYPO: u32 = 1 << 16;
+
+/// Returns the number of typos in a cost, or in a sum of costs.
+pub(crate) fn typos_in(cost: u32) -> u8 {
+    u8::try_from(cost / TYPO).unwrap_or(u8::MAX)
+}
+
+/// A word of a query.
+pub(crate) struct TypedWord<'a> {
+    pub(crate) text: &'a str,
+    /// How many typos are tolerated in a whole word.
+    pub(crate) edits: u8,
+    /// How many typos are tolerated in the beginning of a word.
+    prefix_edits: u8,
+    /// The cost of matching only the beginning of a word.
+    prefix_cost: u32,
+    /// Counts the typos, unless none are tolerated.
+    osa: Option<Osa>,
+}
+
+/// Adjacent words of the index that have the same cost.
+pub(crate) struct Run {
+    /// The words. The first of them can also be in the previous run, which then has its true cost.
+    pub(crate) place: Place,
+    pub(crate) cost: u32,
+}
+
+impl<'a> TypedWord<'a> {
+    /// Splits a folded query into words, each of which tolerates at most `max_edits` typos.
+    pub(crate) fn split(key: &'a str, max_edits: u8) -> Vec<Self> {
+        let Some(QueryWords { complete, last }) = QueryWords::new(key, key) else {
+            return Vec::new();
+        };
+
+        let complete = complete.into_iter().map(|text| Self::new(text, max_edits, SHORTENED));
+        complete.chain(last.map(|text| Self::new(text, max_edits, UNFINISHED))).collect()
+    }
+
+    fn new(text: &'a str, max_edits: u8, prefix_cost: u32) -> Self {
+        let len = text.chars().count();
+        let edits = WHOLE_WORDS.edits_for(len).min(max_edits);
+        let prefix_edits = Fuzzy::auto().edits_for(len).min(max_edits);
+        let osa = if edits > 0 { Osa::new(text, edits, 0) } else { None };
+        Self { text, edits, prefix_edits, prefix_cost, osa }
+    }
+
+    /// Returns the cost of matching `word` or its beginning, or `None` if there are too many typos.
+    pub(crate) fn cost(&self, word: &str) -> Option<u32> {
+        self.compare(word).0
+    }
+
+    /// Returns the matches among `words`, sorted by rank, or `None` if the budget runs out.
+    pub(crate) fn matches(&self, words: Tree<'_>, budget: &mut Budget) -> Option<Vec<Run>> {
+        let mut matches = Vec::new();
+        for ranks in self.similar_words(words, budget)? {
+            let mut rank = ranks.first;
+            while rank < ranks.end {
+                let word = stored::text(words.strings.get(rank));
+                let (cost, beginning) = self.compare(&word);
+
+                // A million product codes can share a beginning, so read only the first of them.
+                let alike = beginning.and_then(|text| words.locate(text.as_bytes()));
+                let alone = Place { ranks: Ranks { first: rank, end: rank + 1 }, node: None };
+                let place = alike.unwrap_or(alone);
+                matches.extend(cost.map(|cost| Run { place, cost }));
+                rank = place.ranks.end;
+
+                budget.spend(2 * LOOKUP + word.len());
+                if budget.is_spent() {
+                    return None;
+                }
+            }
+        }
+        Some(matches)
+    }
+
+    /// Returns the words whose beginning has at most `edits` typos. They include all matches.
+    fn similar_words(&self, words: Tree<'_>, budget: &mut Budget) -> Option<Vec<Ranks>> {
+        let Some(osa) = &self.osa else {
+            let place = words.locate(self.text.as_bytes());
+            return Some(place.iter().map(|place| place.ranks).collect());
+        };
+
+        let roots = roots::find_within(words, osa, self.edits, false, budget)?;
+        Some(roots::ranks_within(&roots, self.edits))
+    }
+
+    /// Returns the cost of `word`. If all longer words with some beginning of `word` have the same
+    /// cost, returns that beginning, too.
+    fn compare<'w>(&self, word: &'w str) -> (Option<u32>, Option<&'w str>) {
+        let Some(osa) = &self.osa else {
+            return match word.strip_prefix(self.text) {
+                None => (None, None),
+                Some("") => (Some(0), None),
+                Some(_) => (Some(self.prefix_cost), Some(&word[..self.text.len()])),
+            };
+        };
+
+        let mut state = osa.start();
+        let mut fewest = self.edits;
+        let mut cost = None;
+        let mut occurring = 0;
+
+        for (at, c) in word.char_indices() {
+            if !osa.can_reach_below(&state, fewest + 1) {
+                return (cost, Some(&word[..at]));
+            }
+
+            state = osa.step(&state, c);
+            occurring |= osa.places(c);
+            let typos = osa.distance(&state).filter(|&typos| typos <= fewest);
+            let Some(typos) = typos else { continue };
+
+            let foreign = if osa.is_whole_query(occurring) { 0 } else { FOREIGN_CHARACTER };
+            let misspelling = u32::from(typos) * TYPO + foreign;
+            if at + c.len_utf8() == word.len() {
+                cost = Some(misspelling);
+            } else if typos <= self.prefix_edits {
+                cost = Some(misspelling + self.prefix_cost);
+                fewest = typos;
+            }
+        }
+        (cost, None)
+    }
+}
