@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::hint::black_box;
+use std::ops::Range;
 
 use fastrand::Rng;
 use serde_json::Value;
@@ -122,6 +123,29 @@ fn a_later_word_with_a_typo_finds_its_name() {
 }
 
 #[test]
+fn a_shortened_first_word_and_a_later_word_find_their_name() {
+    let seed = test_support::seed();
+    let mut random = Rng::with_seed(seed);
+
+    for standard in STANDARDS {
+        let Some(names) = names_in(standard) else { return };
+        for table in tables(&names, &mut random) {
+            let later_words = rare_later_words(&table);
+            let mut queries = Vec::new();
+            for _ in 0..200 {
+                let &(id, later) = random.choice(&later_words).unwrap();
+                let first = words(&names[id as usize]).next().unwrap();
+                let shortened: String = first.chars().take(random.usize(1..=4)).collect();
+                queries.push((id, format!("{shortened} {later}")));
+            }
+
+            let found = share_found(&queries, top_ten(&table));
+            assert!(found > 0.95, "ISO {standard}, seed {seed}: {found}");
+        }
+    }
+}
+
+#[test]
 fn the_exact_name_of_each_region_comes_first() {
     let Some(names) = names_in("3166-2") else { return };
     let seed = test_support::seed();
@@ -142,6 +166,18 @@ fn an_exact_name_comes_first_without_its_case_and_accents() {
     let suggest = top_ten(&[(1, "Paraná", u64::MAX), (2, "Pará", 0)]);
 
     assert_eq!(suggest("para"), [2, 1]);
+}
+
+#[test]
+fn an_exact_name_comes_first_however_odd_it_is() {
+    let indented = format!("{}a b", " ".repeat(600));
+    let names = ["a", "a\0", "a\0\0", "™", "\u{200b}", "", &indented];
+    let table: Vec<_> = (0..).zip(names).map(|(id, name)| (id, name, id)).collect();
+    let suggest = top_ten(&table);
+
+    for (id, name, _) in table {
+        assert!(name.is_empty() || suggest(name)[0] == id, "{name:?}");
+    }
 }
 
 #[test]
@@ -178,11 +214,41 @@ fn closer_matches_come_first_as_documented() {
         "Newton, Yorkshire",
         "Upper New Fork",
         "Newyork Pizza",
+        "New Yarmouth",
     ];
     let table: Vec<_> = (0..).zip(names).map(|(id, name)| (id, name, id)).collect();
 
-    assert_eq!(top_ten(&table)("new york"), [0, 1, 2, 3, 4, 5, 6]);
-    assert!(top_ten(&table)("new york hotels").is_empty());
+    assert_eq!(top_ten(&table)("new york"), [0, 1, 2, 3, 4, 5, 6, 7]);
+}
+
+#[test]
+fn an_extra_word_is_not_ignored() {
+    let suggest = top_ten(&[(1, "New York", 1), (2, "a b c d e f g h i", 1)]);
+
+    assert!(suggest("new york hotels").is_empty());
+    assert!(suggest("i h g f e d c b a z").is_empty());
+    assert_eq!(suggest("i h g f e d c b a"), [2]);
+}
+
+#[test]
+fn only_the_first_words_of_a_name_can_be_joined() {
+    let suggest = top_ten(&[(1, "Wi-Fi router", 1), (2, "Fast Wi-Fi router", 1)]);
+
+    assert_eq!(suggest("wifi"), [1]);
+}
+
+#[test]
+fn a_word_with_all_typed_characters_comes_first() {
+    assert_eq!(top_ten(&[(1, "tang", 9), (2, "thing", 1)])("thng"), [2, 1]);
+}
+
+#[test]
+fn a_word_that_is_too_long_for_typos_matches_exactly() {
+    let hash = "0123456789abcdef".repeat(4);
+    let search_box = SearchBox::build([(1, format!("sha {hash}0"), 1)]).unwrap();
+
+    assert_eq!(search_box.suggest(&format!("{hash} s")).next().unwrap().spans(), [0..1, 4..68]);
+    assert_eq!(search_box.suggest(&hash.replacen('7', "x", 1)).count(), 0);
 }
 
 #[test]
@@ -252,61 +318,153 @@ fn a_long_name_is_cut_and_can_still_be_found() {
 }
 
 #[test]
-fn a_query_of_common_words_checks_only_the_best_rows() {
-    let search_box = SearchBox::build((0..51_000).map(|id| (id, "ab cd", id))).unwrap();
+fn a_word_can_stand_for_any_number_of_words_that_begin_alike() {
+    let rows = (0..100_000).map(|id| (id, format!("chair item{id:07}"), id));
+    let search_box = SearchBox::build(rows).unwrap();
 
-    assert_eq!(search_box.suggest("c a").next().unwrap().payload(), 50_999);
-    assert!((50_000..50_010).contains(&search_box.suggest("c a").count()));
-    assert_eq!(search_box.suggest("cd a").count(), 51_000);
+    for typed in ["ite", "itme", "chiar item"] {
+        assert_eq!(search_box.suggest(typed).next().unwrap().payload(), 99_999, "{typed}");
+    }
+    assert_eq!(search_box.suggest("itme0000007").next().unwrap().payload(), 7);
+}
+
+/// Checks that many decoys make a query give up before it reaches a light row named `target`.
+///
+/// Each caller makes a different part of the search expensive. If that part did not count toward
+/// the limit, the query would go on and find the target, as it does among a few decoys.
+fn assert_gives_up(query: &str, target: &str, count: u64, mut decoy: impl FnMut(u64) -> String) {
+    let seed = test_support::seed();
+    let mut rows = vec![(0, target.to_owned(), 0)];
+    rows.extend((1..=count).map(|id| (id, decoy(id), 1)));
+
+    let few = SearchBox::build(rows[..20].to_vec()).unwrap();
+    assert!(few.suggest(query).any(|hit| hit.payload() == 0), "seed {seed}");
+
+    let many = SearchBox::build(rows).unwrap();
+    assert!(many.suggest(query).all(|hit| hit.payload() != 0), "seed {seed}");
+    assert_eq!(many.suggest(target).next().unwrap().payload(), 0, "seed {seed}");
+}
+
+/// Replaces `count` characters of `text`, at different places, with random ones from `others`.
+fn replace_some(text: &str, count: usize, others: Range<char>, random: &mut Rng) -> String {
+    let mut characters: Vec<_> = text.chars().collect();
+    for at in random.choose_multiple(0..characters.len(), count) {
+        characters[at] = random.char(others.clone());
+    }
+    characters.into_iter().collect()
 }
 
 #[test]
-fn only_the_best_rows_are_checked_even_if_each_has_its_own_word() {
-    let search_box =
-        SearchBox::build((0..51_000).map(|id| (id, format!("a item{id}"), id))).unwrap();
-    let allocations = allocation_counter::measure(|| {
-        assert_eq!(search_box.suggest("itme").next().unwrap().payload(), 50_999);
+fn the_limit_counts_the_words_of_each_row() {
+    let filler = "0 1 2 3 4 5 6 7 8 9 c d e f g h i j k l m n o p q r s t u v w x y z";
+
+    assert_gives_up("b a", "a b", 40_000, |id| format!("{filler} {}", ["a", "b"][id as usize % 2]));
+}
+
+#[test]
+fn the_limit_counts_the_words_that_a_typed_word_stands_for() {
+    assert_gives_up("b a", "a b", 1_200, |id| {
+        let letter = ["a", "b"][id as usize % 2];
+        let words: Vec<_> = (0..50).map(|word| format!("{letter}{id}x{word}")).collect();
+        words.join(" ")
     });
-
-    // Reading a word allocates.
-    assert!(allocations.count_total < 1_000, "{allocations:?}");
-    assert_eq!(search_box.suggest("itme").count(), 50_000);
 }
 
-/// Returns the typos with which `typed` matches the beginning of `text` under `Fuzzy::auto`.
-fn prefix_typos(typed: &str, text: &str) -> Option<usize> {
-    let typos = brute::prefix_distance(typed, text, 0);
-    (typos <= (typed.chars().count() / 4).min(2)).then_some(typos)
+#[test]
+fn the_limit_counts_similar_words_even_if_their_rows_are_not_read() {
+    let mut random = Rng::with_seed(test_support::seed());
+
+    assert_gives_up("abcd z", "z abcx", 800, |_| {
+        let word = |_| replace_some("abcd", 1, '\u{4e00}'..'\u{9f00}', &mut random);
+        (0..60).map(word).collect::<Vec<_>>().join(" ")
+    });
 }
 
-/// Returns the typos with which `typed` matches `word`, and 1 if it matches only the beginning.
-fn word_cost(typed: &str, word: &str) -> Option<(usize, usize)> {
-    let letters: Vec<_> = typed.chars().collect();
-    let typos = brute::osa(&letters, &word.chars().collect::<Vec<_>>());
-    let whole = (typos <= (letters.len() / 3).min(2)).then_some((typos, 0));
-    whole.into_iter().chain(prefix_typos(typed, word).map(|typos| (typos, 1))).min()
+#[test]
+fn the_limit_counts_words_that_almost_match() {
+    let mut random = Rng::with_seed(test_support::seed());
+    let query = "a".repeat(60);
+    let target = format!("the other bb{}", "a".repeat(58));
+
+    assert_gives_up(&query, &target, 40_000, |_| {
+        format!("some {}", replace_some(&query, 3, 'b'..'z', &mut random))
+    });
 }
 
-/// Returns the documented step at which `query` finds `name`, its typos, and its shortened words.
-fn closeness(query: &str, name: &str) -> Option<(u8, usize, usize)> {
+#[test]
+fn the_limit_counts_names_that_almost_begin_with_the_query() {
+    let mut random = Rng::with_seed(test_support::seed());
+    let query = "=".repeat(60);
+    let target = format!("++{}", "=".repeat(58));
+
+    assert_gives_up(&query, &target, 40_000, |_| replace_some(&query, 3, '!'..'0', &mut random));
+}
+
+#[test]
+fn a_query_that_gives_up_returns_what_it_has_found() {
+    // Because one row has the whole word `c`, any unread row could be closer than those found.
+    let name = |id| if id == 0 { "c" } else { "0 1 2 3 4 5 6 7 8 9 red chair" };
+    let search_box = SearchBox::build((0..40_000).map(|id| (id, name(id), id))).unwrap();
+
+    assert_eq!(search_box.suggest("c red").next().unwrap().payload(), 39_999);
+    assert!(search_box.suggest("c red").count() < 39_999);
+    assert_eq!(search_box.suggest(name(1)).count(), 39_999);
+}
+
+/// Returns the typos with which `typed` matches `word`, and a penalty that breaks ties.
+fn word_cost(typed: &str, is_last: bool, word: &str, edits: usize) -> Option<(usize, usize)> {
+    let typed: Vec<_> = typed.chars().collect();
+    let word: Vec<_> = word.chars().collect();
+
+    let cost_of_beginning = |len: usize| {
+        let (letters_per_typo, shortened) = match (len == word.len(), is_last) {
+            (true, _) => (3, 0),
+            (false, true) => (4, 2),
+            (false, false) => (4, 3),
+        };
+        let typos = brute::osa(&typed, &word[..len]);
+        let has_foreign = typed.iter().any(|letter| !word[..len].contains(letter));
+        let is_tolerated = typos <= edits.min(typed.len() / letters_per_typo);
+        is_tolerated.then_some((typos, shortened + usize::from(has_foreign)))
+    };
+    (1..=word.len()).filter_map(cost_of_beginning).min()
+}
+
+/// Returns the sums of the costs with which the words of the folded `query` match those of `key`.
+fn words_cost(query: &str, key: &str, edits: usize) -> Option<(usize, usize)> {
+    let (finished, last) = query.rsplit_once(' ').unwrap_or(("", query));
+    let mut typed: HashSet<_> = words(finished).map(|word| (word, false)).collect();
+    typed.extend(words(last).map(|word| (word, true)));
+
+    typed.into_iter().try_fold((0, 0), |(typos, penalty), (typed, is_last)| {
+        let cost = words(key).filter_map(|word| word_cost(typed, is_last, word, edits)).min()?;
+        Some((typos + cost.0, penalty + cost.1))
+    })
+}
+
+/// Returns the step at which `query` finds `name`, its typos, and a penalty that breaks ties.
+fn closeness(query: &str, name: &str) -> Option<(usize, usize, usize)> {
     let key = Fold::ALL.fold(name);
-    let typed = Fold::ALL.fold(query.trim());
+    let folded = Fold::ALL.fold(query.trim_start());
+    let trimmed = folded.trim_end();
 
-    if !key.is_empty() && key == typed {
-        return Some((u8::from(name != query.trim()), 0, 0));
+    if !key.is_empty() && key == trimmed {
+        return Some((usize::from(name != query.trim()), 0, 0));
     }
-    if key.starts_with(&Fold::ALL.fold(query.trim_start())) {
+    if key.starts_with(&folded) {
         return Some((2, 0, 0));
     }
-    if brute::has_words(Fold::ALL, query, &key) {
-        return Some((3, 0, 0));
-    }
 
-    let by_words = words(&typed).try_fold((4, 0, 0), |(step, typos, shortened), typed| {
-        let cost = words(&key).filter_map(|word| word_cost(typed, word)).min()?;
-        Some((step, typos + cost.0, shortened + cost.1))
-    });
-    by_words.or_else(|| Some((5, prefix_typos(&typed, &key)?, 0)))
+    let prefix_typos = brute::prefix_distance(trimmed, &key, 0);
+    (0..=2).find_map(|edits| match words_cost(&folded, &key, edits) {
+        // Without typos, an unfinished last word alone is as good as a whole one.
+        Some((0, penalty)) => Some((3, 0, penalty.max(2))),
+        Some((typos, penalty)) => Some((3 + 2 * edits, typos, penalty)),
+        None => {
+            let is_tolerated = prefix_typos == edits && edits <= trimmed.chars().count() / 4;
+            is_tolerated.then_some((4 + 2 * edits, edits, 0))
+        }
+    })
 }
 
 fn random_text(random: &mut Rng, max_len: usize) -> String {
@@ -342,6 +500,14 @@ fn all_hits_and_their_order_match_a_naive_model() {
             let hits = search_box.suggest(&query);
             let found = hits.map(|hit| (hit.payload(), hit.display(), usize::from(hit.distance())));
             assert!(found.eq(expected), "{query:?}, seed {seed}");
+
+            for hit in search_box.suggest(&query) {
+                let spans = hit.spans();
+                let name = hit.display();
+                assert_eq!(spans.is_empty(), query.trim().is_empty(), "{query:?}, seed {seed}");
+                assert!(spans.is_sorted_by(|a, b| a.end < b.start), "{query:?}, seed {seed}");
+                assert!(spans.into_iter().all(|span| name.get(span).is_some()), "seed {seed}");
+            }
         }
     }
 }
