@@ -42,15 +42,20 @@ const LONGEST_NAME: usize = 512;
 /// # Ok::<(), voussoir::trie::BuildError>(())
 /// ```
 ///
-/// Among 30,000 names, a query takes about a millisecond if it has to look for typos. Clones share
-/// their rows, so you can hand a clone to each thread or task.
+/// Among 30,000 names, a query takes about a millisecond if it has to look for typos, and the work
+/// of a hostile query [is limited](Self::suggest#limits). Clones share their rows, so you can hand
+/// a clone to each thread or task.
 ///
-/// A search box does not look inside [words](crate::words()), so `book` does not find `MacBook`.
-/// Text without spaces, as in Chinese, Japanese, or Thai, is therefore found only by its beginning.
+/// # What it does not do
 ///
-/// A search box has no options and cannot change, so build a new one when your rows change. To
-/// choose how strings match, or to save them to a file, use an [`Index`] instead. To change single
-/// strings while users are searching, use a [`Suggester`](crate::Suggester).
+/// * **Ignore extra words.** `new york hotels` does not find `New York`.
+/// * **Look inside [words](crate::words()).** `book` does not find `MacBook`. Text without spaces,
+///   as in Chinese, Japanese, or Thai, is therefore found only by its beginning.
+/// * **Join or split later words.** `wifi` finds `Wi-Fi router`, but misses `Fast Wi-Fi router`. If
+///   users type both spellings, give the row a [second name](Self::build).
+/// * **Change, save, or configure.** Build a new search box when your rows change. To choose how
+///   strings match, or to save them to a file, use an [`Index`] instead. To change single strings
+///   while users are searching, use a [`Suggester`](crate::Suggester).
 #[derive(Clone, Default)]
 #[doc(alias = "autocomplete", alias = "typeahead", alias = "search_as_you_type")]
 pub struct SearchBox {
@@ -97,23 +102,32 @@ impl SearchBox {
     /// |---|---|---|
     /// | 1 | is the query; the same case and accents come first | `New York` |
     /// | 2 | begins with the query | `New York Mills` |
-    /// | 3 | has the query's words, as in [`Index::search`] | `West New York` |
-    /// | 4 | has words that begin like the query's; fewer typos come first, then more whole words | `Newton, Yorkshire`, then `Upper New Fork` |
-    /// | 5 | begins with the query except for typos, such as a wrong space | `Newyork Pizza` |
+    /// | 3 | has the query's words, or words that begin with them; whole words come first | `West New York`, then `Newton, Yorkshire` |
+    /// | 4 | has such words, with up to one typo in each | `Upper New Fork` |
+    /// | 5 | begins with the query except for one typo, such as a wrong space | `Newyork Pizza` |
+    /// | 6 | matches as in step 4 or 5, but with two typos | `New Yarmouth` |
     ///
     /// A whole word can have one typo if at least 3 characters were typed, and two if at least 6
-    /// were. An unfinished word needs 4 and 8, as with [`Fuzzy::auto`]. An extra word is not
-    /// ignored, so `new york hotels` does not find `New York`. But step 5 allows typos anywhere, so
-    /// `vitamin d` also finds `Vitamin C`. A blank query finds all rows, sorted by weight.
+    /// were. The beginning of a word or a name needs 4 and 8, as with [`Fuzzy::auto`]. Step 5
+    /// allows a typo even in a short word, so `vitamin d` also finds `Vitamin C`. If two words are
+    /// equally many typos away, one that has all the typed characters comes first, so `thng`
+    /// prefers `thing` to `tang`. A blank query finds all rows, sorted by weight.
     ///
     /// Later versions may find more rows, and may change the order after step 1.
     ///
     /// # Limits
     ///
-    /// To bound the cost of a hostile query, only its first 512 bytes count. Step 4 uses only the
-    /// first eight words, and checks only the best 50,000 or so rows that match the rarest of them.
-    /// Its time still grows with the number of distinct words that resemble the query's. Among
-    /// 200,000 names with similar product codes, a hostile query can take a quarter of a second.
+    /// You can pass a stranger's query as it is. Only its first 512 bytes count, and steps 3 to 6
+    /// share a fixed amount of work, which takes 10 to 20 ms on a slow server. When that is used
+    /// up, the iterator ends early, so the least close matches and the lowest weights go missing.
+    /// That can happen if each word of the query is in about 100,000 rows (fewer if names are
+    /// long), or if tens of thousands of words resemble the query's.
+    ///
+    /// The limit never hides a row whose name is the query, or begins with it. Skipping the other
+    /// names of a row that was already returned takes extra time, so do not let strangers give one
+    /// row thousands of names.
+    ///
+    /// [`Fuzzy::auto`]: crate::Fuzzy::auto
     pub fn suggest<'a>(&'a self, query: &'a str) -> impl Iterator<Item = Hit<'a>> {
         // A space at the end stays in `query`, so that `san ` prefers San Diego to Santiago.
         let query = cut(query.trim_start(), LONGEST_NAME);

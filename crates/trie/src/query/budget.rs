@@ -5,7 +5,7 @@
 //! Limiting only one of these leaves the others open, so they all spend from the same budget.
 
 /// The budget of one query of a `SearchBox`. A step is about the work of comparing one character
-/// with the query.
+/// with the query. The limits on the page of `SearchBox::suggest` follow from this number.
 const STEPS_PER_QUERY: usize = 600_000;
 
 /// How many steps it costs to find something in an index: a node, a word, or a posting list.
