@@ -118,14 +118,15 @@ impl SearchBox {
     /// # Limits
     ///
     /// You can pass a stranger's query as it is. Only its first 512 bytes count, and steps 3 to 6
-    /// share a fixed amount of work, which takes 10 to 20 ms on a slow server. When that is used
-    /// up, the iterator ends early, so the least close matches and the lowest weights go missing.
-    /// That can happen if each word of the query is in about 100,000 rows (fewer if names are
-    /// long), or if tens of thousands of words resemble the query's.
+    /// share a fixed amount of work, which takes about 10 ms on a slow server. When that is used up,
+    /// the iterator ends early, so the least close matches and the lowest weights go missing. That
+    /// can happen if each word of the query is in tens of thousands of rows, or if thousands of
+    /// words resemble one of the query's. The limit never hides a row whose name is the query, or
+    /// begins with it.
     ///
-    /// The limit never hides a row whose name is the query, or begins with it. Skipping the other
-    /// names of a row that was already returned takes extra time, so do not let strangers give one
-    /// row thousands of names.
+    /// Two costs come on top. [`Hit::spans`] can take a few milliseconds for a hostile name. And
+    /// the iterator has to skip the other names of each row that it has returned, so do not let
+    /// strangers give one row thousands of names.
     ///
     /// [`Fuzzy::auto`]: crate::Fuzzy::auto
     pub fn suggest<'a>(&'a self, query: &'a str) -> impl Iterator<Item = Hit<'a>> {

@@ -6,7 +6,7 @@
 
 /// The budget of one query of a `SearchBox`. A step is about the work of comparing one character
 /// with the query. The limits on the page of `SearchBox::suggest` follow from this number.
-const STEPS_PER_QUERY: usize = 600_000;
+const STEPS_PER_QUERY: usize = 400_000;
 
 /// How many steps it costs to find something in an index: a node, a word, or a posting list.
 pub(crate) const LOOKUP: usize = 8;

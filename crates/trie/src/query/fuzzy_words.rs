@@ -95,12 +95,12 @@ impl<'a> FuzzyWords<'a> {
     fn read(&mut self, budget: &mut Budget) -> Option<Candidate> {
         loop {
             let (least, postings) = self.unread.front_mut()?;
-            let opened = postings.opened();
+            let before = postings.lookups();
             let position = postings.next(&self.terms);
 
-            // Merging uses a heap of the open lists, so it slows down with their logarithm.
-            let merging = 1 + (opened + 1).ilog2() as usize;
-            budget.spend(merging + 2 * LOOKUP * (postings.opened() - opened));
+            // Merging uses heaps, which slow down with the logarithm of their size.
+            let merging = 1 + (before + 1).ilog2() as usize;
+            budget.spend(merging + LOOKUP * (postings.lookups() - before));
 
             if let Some(position) = position {
                 return Some(Candidate { cost: *least, position });

@@ -36,9 +36,9 @@ impl<'a> MergedPostings<'a> {
         Some(position)
     }
 
-    /// Returns how many posting lists have been opened.
-    pub(crate) fn opened(&self) -> usize {
-        self.lists.len()
+    /// Returns how many posting lists have been opened, plus the nodes visited to find their words.
+    pub(crate) fn lookups(&self) -> usize {
+        self.lists.len() + self.words.visited()
     }
 
     /// Takes the next word if its best string could come first.

@@ -358,12 +358,12 @@ fn replace_some(text: &str, count: usize, others: Range<char>, random: &mut Rng)
 fn the_limit_counts_the_words_of_each_row() {
     let filler = "0 1 2 3 4 5 6 7 8 9 c d e f g h i j k l m n o p q r s t u v w x y z";
 
-    assert_gives_up("b a", "a b", 40_000, |id| format!("{filler} {}", ["a", "b"][id as usize % 2]));
+    assert_gives_up("b a", "a b", 30_000, |id| format!("{filler} {}", ["a", "b"][id as usize % 2]));
 }
 
 #[test]
 fn the_limit_counts_the_words_that_a_typed_word_stands_for() {
-    assert_gives_up("b a", "a b", 1_200, |id| {
+    assert_gives_up("b a", "a b", 1_000, |id| {
         let letter = ["a", "b"][id as usize % 2];
         let words: Vec<_> = (0..50).map(|word| format!("{letter}{id}x{word}")).collect();
         words.join(" ")
@@ -371,10 +371,26 @@ fn the_limit_counts_the_words_that_a_typed_word_stands_for() {
 }
 
 #[test]
+fn the_limit_counts_the_way_to_words_that_lie_deep_in_the_trie() {
+    // In each group of words, the longest is the heaviest, and the others branch off on its way.
+    let row = |id: u64| {
+        let depth = id % 100;
+        (id, format!("x a{}{}b", id / 100, "a".repeat(depth as usize)), depth)
+    };
+    let count_hits = |groups: u64| {
+        let search_box = SearchBox::build((0..100 * groups).map(row)).unwrap();
+        search_box.suggest("a").count()
+    };
+
+    assert_eq!(count_hits(10), 1_000);
+    assert!(count_hits(800) < 800);
+}
+
+#[test]
 fn the_limit_counts_similar_words_even_if_their_rows_are_not_read() {
     let mut random = Rng::with_seed(test_support::seed());
 
-    assert_gives_up("abcd z", "z abcx", 800, |_| {
+    assert_gives_up("abcd z", "z abcx", 500, |_| {
         let word = |_| replace_some("abcd", 1, '\u{4e00}'..'\u{9f00}', &mut random);
         (0..60).map(word).collect::<Vec<_>>().join(" ")
     });
@@ -386,7 +402,7 @@ fn the_limit_counts_words_that_almost_match() {
     let query = "a".repeat(60);
     let target = format!("the other bb{}", "a".repeat(58));
 
-    assert_gives_up(&query, &target, 40_000, |_| {
+    assert_gives_up(&query, &target, 25_000, |_| {
         format!("some {}", replace_some(&query, 3, 'b'..'z', &mut random))
     });
 }
@@ -397,7 +413,7 @@ fn the_limit_counts_names_that_almost_begin_with_the_query() {
     let query = "=".repeat(60);
     let target = format!("++{}", "=".repeat(58));
 
-    assert_gives_up(&query, &target, 40_000, |_| replace_some(&query, 3, '!'..'0', &mut random));
+    assert_gives_up(&query, &target, 25_000, |_| replace_some(&query, 3, '!'..'0', &mut random));
 }
 
 #[test]
