@@ -118,11 +118,11 @@ impl SearchBox {
     /// # Limits
     ///
     /// You can pass a stranger's query as it is. Only its first 512 bytes count, and steps 3 to 6
-    /// share a fixed amount of work, which takes about 10 ms on a slow server. When that is used up,
-    /// the iterator ends early, so the least close matches and the lowest weights go missing. That
-    /// can happen if each word of the query is in tens of thousands of rows, or if thousands of
-    /// words resemble one of the query's. The limit never hides a row whose name is the query, or
-    /// begins with it.
+    /// share a fixed amount of work, which takes 5 to 20 ms on a slow server. When that is used
+    /// up, the iterator ends early, so the least close matches and the lowest weights go missing.
+    /// That can happen if each word of the query is in tens of thousands of rows, or if thousands
+    /// of words resemble one of the query's. The limit never hides a row whose name is the query,
+    /// or begins with it.
     ///
     /// Two costs come on top. [`Hit::spans`] can take a few milliseconds for a hostile name. And
     /// the iterator has to skip the other names of each row that it has returned, so do not let
