@@ -43,7 +43,7 @@ const LONGEST_NAME: usize = 512;
 /// ```
 ///
 /// Among 30,000 names, a query takes about a millisecond if it has to look for typos, and the work
-/// of a hostile query [is limited](Self::suggest#limits). Clones share their rows, so you can hand
+/// of a hostile query [is limited](Self::suggest). Clones share their rows, so you can hand
 /// a clone to each thread or task.
 ///
 /// # What it does not do
