@@ -1,0 +1,529 @@
+//! `SearchBox`, against a naive model, and on the lists of names in Debian's `iso-codes` package.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+use std::fs;
+use std::hint::black_box;
+use std::ops::Range;
+
+use fastrand::Rng;
+use serde_json::Value;
+use voussoir_trie::{Duplicates, Fold, Fuzzy, Index, MAX_LEN, SearchBox, words};
+
+use crate::brute;
+
+/// The ISO standards for countries, regions, languages, and currencies.
+const STANDARDS: [&str; 4] = ["3166-1", "3166-2", "639-3", "4217"];
+
+/// An id, a name, and a weight.
+type Row<'a> = (u64, &'a str, u64);
+
+fn top_ten(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
+    let search_box = SearchBox::build(table.iter().copied()).unwrap();
+    move |typed| search_box.suggest(typed).take(10).map(|hit| hit.payload()).collect()
+}
+
+/// The control, which only chains the two kinds of query that an index has.
+fn plain_queries(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
+    let mut builder = Index::builder().fold(Fold::ALL).terms(true).duplicates(Duplicates::Max);
+    for &(id, name, weight) in table {
+        builder.add_with_payload(name, weight, id).unwrap();
+    }
+    let index = builder.build().unwrap();
+
+    move |typed| {
+        let hits = index.search(typed).chain(index.complete(typed).fuzzy(Fuzzy::auto()));
+        hits.take(10).map(|hit| hit.payload()).collect()
+    }
+}
+
+/// Returns the names in a standard. If they are missing, reports a skipped test, or fails in CI.
+fn names_in(standard: &str) -> Option<Vec<String>> {
+    let Ok(json) = fs::read(format!("/usr/share/iso-codes/json/iso_{standard}.json")) else {
+        brute::skip("the package iso-codes");
+        return None;
+    };
+
+    let file: Value = serde_json::from_slice(&json).unwrap();
+    let entries = file[standard].as_array().unwrap();
+    Some(entries.iter().map(|entry| entry["name"].as_str().unwrap().to_owned()).collect())
+}
+
+/// Returns a table with equal weights, and one with very uneven weights. An id is a position.
+fn tables<'a>(names: &'a [String], random: &mut Rng) -> [Vec<Row<'a>>; 2] {
+    [0, 60].map(|max_exponent| {
+        let rows = (0..).zip(names);
+        rows.map(|(id, name)| (id, name.as_str(), 1 << random.u32(..=max_exponent))).collect()
+    })
+}
+
+/// Returns the later words that have five or more letters and occur in at most five names, each
+/// with the id of its row.
+fn rare_later_words<'a>(table: &[Row<'a>]) -> Vec<(u64, &'a str)> {
+    let mut ids_by_word = HashMap::<_, HashSet<_>>::new();
+    let mut later_words = Vec::new();
+    for &(id, name, _) in table {
+        for word in words(name) {
+            ids_by_word.entry(Fold::ALL.fold(word)).or_default().insert(id);
+        }
+        later_words.extend(words(name).skip(1).map(|word| (id, word)));
+    }
+
+    later_words.retain(|(_, word)| word.chars().filter(|c| c.is_alphabetic()).count() >= 5);
+    later_words.retain(|(_, word)| ids_by_word[&Fold::ALL.fold(word)].len() <= 5);
+    later_words
+}
+
+/// Inserts, deletes, replaces, or swaps a letter after the first.
+fn misspell(word: &str, random: &mut Rng) -> String {
+    let original: Vec<_> = word.chars().collect();
+    let mut letters = original.clone();
+
+    // Swapping two equal letters, or replacing a letter with itself, is no typo.
+    while letters == original {
+        let at = random.usize(1..letters.len());
+        match random.u8(..4) {
+            0 => letters.insert(at, random.lowercase()),
+            1 => _ = letters.remove(at),
+            2 => letters[at] = random.lowercase(),
+            _ => letters.swap(at, (at + 1).min(original.len() - 1)),
+        }
+    }
+    letters.into_iter().collect()
+}
+
+/// Returns the share of the queries whose row is among the suggestions.
+fn share_found(queries: &[(u64, String)], suggest: impl Fn(&str) -> Vec<u64>) -> f64 {
+    let found = queries.iter().filter(|(id, typed)| suggest(typed).contains(id));
+    found.count() as f64 / queries.len() as f64
+}
+
+#[test]
+fn a_later_word_with_a_typo_finds_its_name() {
+    let seed = test_support::seed();
+    let mut random = Rng::with_seed(seed);
+
+    for standard in STANDARDS {
+        let Some(names) = names_in(standard) else { return };
+        for table in tables(&names, &mut random) {
+            let words = rare_later_words(&table);
+            let mut queries = Vec::new();
+            for _ in 0..500 {
+                let &(id, word) = random.choice(&words).unwrap();
+                queries.push((id, misspell(word, &mut random)));
+            }
+
+            let found = share_found(&queries, top_ten(&table));
+            assert!(found > 0.95, "ISO {standard}, seed {seed}: {found}");
+
+            let control = share_found(&queries, plain_queries(&table));
+            assert!(control < 0.2, "ISO {standard}, seed {seed}: {control}");
+        }
+    }
+}
+
+#[test]
+fn a_shortened_first_word_and_a_later_word_find_their_name() {
+    let seed = test_support::seed();
+    let mut random = Rng::with_seed(seed);
+
+    for standard in STANDARDS {
+        let Some(names) = names_in(standard) else { return };
+        for table in tables(&names, &mut random) {
+            let later_words = rare_later_words(&table);
+            let mut queries = Vec::new();
+            for _ in 0..200 {
+                let &(id, later) = random.choice(&later_words).unwrap();
+                let first = words(&names[id as usize]).next().unwrap();
+                let shortened: String = first.chars().take(random.usize(1..=4)).collect();
+                queries.push((id, format!("{shortened} {later}")));
+            }
+
+            let found = share_found(&queries, top_ten(&table));
+            assert!(found > 0.95, "ISO {standard}, seed {seed}: {found}");
+        }
+    }
+}
+
+#[test]
+fn the_exact_name_of_each_region_comes_first() {
+    let Some(names) = names_in("3166-2") else { return };
+    let seed = test_support::seed();
+    let [_, uneven] = tables(&names, &mut Rng::with_seed(seed));
+
+    let suggest = top_ten(&uneven);
+    for name in &names {
+        let first = suggest(name)[0];
+        assert_eq!(names[first as usize], *name, "seed {seed}");
+    }
+
+    let control = plain_queries(&uneven);
+    assert!(names.iter().any(|name| names[control(name)[0] as usize] != *name));
+}
+
+#[test]
+fn an_exact_name_comes_first_without_its_case_and_accents() {
+    let suggest = top_ten(&[(1, "Paraná", u64::MAX), (2, "Pará", 0)]);
+
+    assert_eq!(suggest("para"), [2, 1]);
+}
+
+#[test]
+fn an_exact_name_comes_first_however_odd_it_is() {
+    let indented = format!("{}a b", " ".repeat(600));
+    let names = ["a", "a\0", "a\0\0", "™", "\u{200b}", "", &indented];
+    let table: Vec<_> = (0..).zip(names).map(|(id, name)| (id, name, id)).collect();
+    let suggest = top_ten(&table);
+
+    for (id, name, _) in table {
+        assert!(name.is_empty() || suggest(name)[0] == id, "{name:?}");
+    }
+}
+
+#[test]
+fn rows_that_share_a_name_are_sorted_by_weight() {
+    let table: Vec<_> = (1..=12).map(|id| (id, "San Jose", 100 * id)).collect();
+    let suggest = top_ten(&table);
+
+    for typed in ["San Jose", "san", "jsoe"] {
+        assert_eq!(suggest(typed), [12, 11, 10, 9, 8, 7, 6, 5, 4, 3], "{typed}");
+    }
+}
+
+#[test]
+fn a_row_does_not_borrow_the_weight_of_its_namesake() {
+    let suggest = top_ten(&[(1, "San Jose", 900), (2, "San Jose", 1), (3, "San Diego", 800)]);
+
+    assert_eq!(suggest("san"), [1, 3, 2]);
+}
+
+#[test]
+fn a_shortened_word_matches_even_if_another_row_has_it_whole() {
+    let suggest = top_ten(&[(1, "Matthew Stone", 1), (2, "Matt Miller", 9)]);
+
+    assert_eq!(suggest("matt stone"), [1]);
+}
+
+#[test]
+fn closer_matches_come_first_as_documented() {
+    let names = [
+        "new york",
+        "New York",
+        "New York Mills",
+        "West New York",
+        "Newton, Yorkshire",
+        "Upper New Fork",
+        "Newyork Pizza",
+        "New Yarmouth",
+    ];
+    let table: Vec<_> = (0..).zip(names).map(|(id, name)| (id, name, id)).collect();
+
+    assert_eq!(top_ten(&table)("new york"), [0, 1, 2, 3, 4, 5, 6, 7]);
+}
+
+#[test]
+fn an_extra_word_is_not_ignored() {
+    let suggest = top_ten(&[(1, "New York", 1), (2, "a b c d e f g h i", 1)]);
+
+    assert!(suggest("new york hotels").is_empty());
+    assert!(suggest("i h g f e d c b a z").is_empty());
+    assert_eq!(suggest("i h g f e d c b a"), [2]);
+}
+
+#[test]
+fn only_the_first_words_of_a_name_can_be_joined() {
+    let suggest = top_ten(&[(1, "Wi-Fi router", 1), (2, "Fast Wi-Fi router", 1)]);
+
+    assert_eq!(suggest("wifi"), [1]);
+}
+
+#[test]
+fn a_word_with_all_typed_characters_comes_first() {
+    assert_eq!(top_ten(&[(1, "tang", 9), (2, "thing", 1)])("thng"), [2, 1]);
+}
+
+#[test]
+fn a_word_that_is_too_long_for_typos_matches_exactly() {
+    let hash = "0123456789abcdef".repeat(4);
+    let search_box = SearchBox::build([(1, format!("sha {hash}0"), 1)]).unwrap();
+
+    assert_eq!(search_box.suggest(&format!("{hash} s")).next().unwrap().spans(), [0..1, 4..68]);
+    assert_eq!(search_box.suggest(&hash.replacen('7', "x", 1)).count(), 0);
+}
+
+#[test]
+fn a_rare_word_follows_heavier_ones_only_while_they_are_equally_close() {
+    let mut table: Vec<_> = (1..=20).map(|id| (id, "Station North", 9)).collect();
+    table.push((0, "Rio Grande do Norte", 1));
+    let search_box = SearchBox::build(table).unwrap();
+    let place = |typed| search_box.suggest(typed).position(|hit| hit.payload() == 0);
+
+    assert_eq!(["nort", "nortw"].map(place), [Some(20); 2]);
+    assert_eq!(["norte", "notre", "nortw r"].map(place), [Some(0); 3]);
+}
+
+#[test]
+fn a_short_word_can_be_a_typo_but_the_middle_of_a_word_does_not_match() {
+    let suggest = top_ten(&[(1, "Vitamin C", 1), (2, "MacBook", 1), (3, "アメリカ合衆国", 1)]);
+
+    assert_eq!(suggest("vitamin d"), [1]);
+    assert_eq!(suggest("アメリカ"), [3]);
+    assert!(suggest("book").is_empty());
+    assert!(suggest("合衆国").is_empty());
+}
+
+#[test]
+fn a_clone_does_not_copy_the_rows() {
+    let search_box = SearchBox::build([(1, "San Jose", 1)]).unwrap();
+    let allocations = allocation_counter::measure(|| drop(black_box(search_box.clone())));
+
+    assert_eq!(allocations.count_total, 0);
+}
+
+#[test]
+fn an_id_is_neither_shown_nor_matched() {
+    let search_box = SearchBox::build([(12_345, " Zü\0rich ", 7)]).unwrap();
+    let hit = search_box.suggest("zur").next().unwrap();
+
+    assert_eq!((hit.key(), hit.display()), ("zurich".into(), "Zü\0rich".into()));
+    assert_eq!(search_box.suggest("12345").count(), 0);
+}
+
+#[test]
+fn spans_cover_what_was_typed_correctly() {
+    let name = "São Paulo Guarulhos";
+    let search_box = SearchBox::build([(1, name, 1)]).unwrap();
+    let marked = |typed| {
+        let spans = search_box.suggest(typed).next().unwrap().spans();
+        spans.into_iter().map(|span| &name[span]).collect::<Vec<_>>()
+    };
+
+    assert_eq!(marked(" sao p"), ["São P"]);
+    assert_eq!(marked("guar sa"), ["Sã", "Guar"]);
+    assert_eq!(marked("guarulos"), ["Guarul", "os"]);
+    assert_eq!(marked("saopaulo"), ["São", "Paulo"]);
+}
+
+#[test]
+fn a_long_name_is_cut_and_can_still_be_found() {
+    assert!(Fold::ALL.fold(&"\u{fdfa}".repeat(125)).len() > MAX_LEN);
+
+    for name in ["\u{fdfa}".repeat(125), "\u{fdfa}".repeat(9_000), "한 a".repeat(100_000)] {
+        let search_box = SearchBox::build([(1, "San Jose", 9), (2, &name, 1)]).unwrap();
+        let hit = search_box.suggest(&name).next().unwrap();
+
+        assert_eq!(hit.payload(), 2);
+        assert!(hit.display().len() <= 512 && name.starts_with(&hit.display()));
+    }
+}
+
+#[test]
+fn a_word_can_stand_for_any_number_of_words_that_begin_alike() {
+    let rows = (0..100_000).map(|id| (id, format!("chair item{id:07}"), id));
+    let search_box = SearchBox::build(rows).unwrap();
+
+    for typed in ["ite", "itme", "chiar item"] {
+        assert_eq!(search_box.suggest(typed).next().unwrap().payload(), 99_999, "{typed}");
+    }
+    assert_eq!(search_box.suggest("itme0000007").next().unwrap().payload(), 7);
+}
+
+/// Checks that many decoys make a query give up before it reaches a light row named `target`.
+///
+/// Each caller makes a different part of the search expensive. If that part did not count toward
+/// the limit, the query would go on and find the target, as it does among a few decoys.
+fn assert_gives_up(query: &str, target: &str, count: u64, mut decoy: impl FnMut(u64) -> String) {
+    let seed = test_support::seed();
+    let mut rows = vec![(0, target.to_owned(), 0)];
+    rows.extend((1..=count).map(|id| (id, decoy(id), 1)));
+
+    let few = SearchBox::build(rows[..20].to_vec()).unwrap();
+    assert!(few.suggest(query).any(|hit| hit.payload() == 0), "seed {seed}");
+
+    let many = SearchBox::build(rows).unwrap();
+    assert!(many.suggest(query).all(|hit| hit.payload() != 0), "seed {seed}");
+    assert_eq!(many.suggest(target).next().unwrap().payload(), 0, "seed {seed}");
+}
+
+/// Replaces `count` characters of `text`, at different places, with random ones from `others`.
+fn replace_some(text: &str, count: usize, others: Range<char>, random: &mut Rng) -> String {
+    let mut characters: Vec<_> = text.chars().collect();
+    for at in random.choose_multiple(0..characters.len(), count) {
+        characters[at] = random.char(others.clone());
+    }
+    characters.into_iter().collect()
+}
+
+#[test]
+fn the_limit_counts_the_words_of_each_row() {
+    let filler = "0 1 2 3 4 5 6 7 8 9 c d e f g h i j k l m n o p q r s t u v w x y z";
+
+    assert_gives_up("b a", "a b", 30_000, |id| format!("{filler} {}", ["a", "b"][id as usize % 2]));
+}
+
+#[test]
+fn the_limit_counts_the_words_that_a_typed_word_stands_for() {
+    assert_gives_up("b a", "a b", 1_000, |id| {
+        let letter = ["a", "b"][id as usize % 2];
+        let words: Vec<_> = (0..50).map(|word| format!("{letter}{id}x{word}")).collect();
+        words.join(" ")
+    });
+}
+
+#[test]
+fn the_limit_counts_the_way_to_words_that_lie_deep_in_the_trie() {
+    // In each group of words, the longest is the heaviest, and the others branch off on its way.
+    let row = |id: u64| {
+        let depth = id % 100;
+        (id, format!("x a{}{}b", id / 100, "a".repeat(depth as usize)), depth)
+    };
+    let count_hits = |groups: u64| {
+        let search_box = SearchBox::build((0..100 * groups).map(row)).unwrap();
+        search_box.suggest("a").count()
+    };
+
+    assert_eq!(count_hits(10), 1_000);
+    assert!(count_hits(800) < 800);
+}
+
+#[test]
+fn the_limit_counts_similar_words_even_if_their_rows_are_not_read() {
+    let mut random = Rng::with_seed(test_support::seed());
+
+    assert_gives_up("abcd z", "z abcx", 500, |_| {
+        let word = |_| replace_some("abcd", 1, '\u{4e00}'..'\u{9f00}', &mut random);
+        (0..60).map(word).collect::<Vec<_>>().join(" ")
+    });
+}
+
+#[test]
+fn the_limit_counts_words_that_almost_match() {
+    let mut random = Rng::with_seed(test_support::seed());
+    let query = "a".repeat(60);
+    let target = format!("the other bb{}", "a".repeat(58));
+
+    assert_gives_up(&query, &target, 25_000, |_| {
+        format!("some {}", replace_some(&query, 3, 'b'..'z', &mut random))
+    });
+}
+
+#[test]
+fn the_limit_counts_names_that_almost_begin_with_the_query() {
+    let mut random = Rng::with_seed(test_support::seed());
+    let query = "=".repeat(60);
+    let target = format!("++{}", "=".repeat(58));
+
+    assert_gives_up(&query, &target, 25_000, |_| replace_some(&query, 3, '!'..'0', &mut random));
+}
+
+#[test]
+fn a_query_that_gives_up_returns_what_it_has_found() {
+    // Because one row has the whole word `c`, any unread row could be closer than those found.
+    let name = |id| if id == 0 { "c" } else { "0 1 2 3 4 5 6 7 8 9 red chair" };
+    let search_box = SearchBox::build((0..40_000).map(|id| (id, name(id), id))).unwrap();
+
+    assert_eq!(search_box.suggest("c red").next().unwrap().payload(), 39_999);
+    assert!(search_box.suggest("c red").count() < 39_999);
+    assert_eq!(search_box.suggest(name(1)).count(), 39_999);
+}
+
+/// Returns the typos with which `typed` matches `word`, and a penalty that breaks ties.
+fn word_cost(typed: &str, is_last: bool, word: &str, edits: usize) -> Option<(usize, usize)> {
+    let typed: Vec<_> = typed.chars().collect();
+    let word: Vec<_> = word.chars().collect();
+
+    let cost_of_beginning = |len: usize| {
+        let (letters_per_typo, shortened) = match (len == word.len(), is_last) {
+            (true, _) => (3, 0),
+            (false, true) => (4, 2),
+            (false, false) => (4, 3),
+        };
+        let typos = brute::osa(&typed, &word[..len]);
+        let has_foreign = typed.iter().any(|letter| !word[..len].contains(letter));
+        let is_tolerated = typos <= edits.min(typed.len() / letters_per_typo);
+        is_tolerated.then_some((typos, shortened + usize::from(has_foreign)))
+    };
+    (1..=word.len()).filter_map(cost_of_beginning).min()
+}
+
+/// Returns the sums of the costs with which the words of the folded `query` match those of `key`.
+fn words_cost(query: &str, key: &str, edits: usize) -> Option<(usize, usize)> {
+    let (finished, last) = query.rsplit_once(' ').unwrap_or(("", query));
+    let mut typed: HashSet<_> = words(finished).map(|word| (word, false)).collect();
+    typed.extend(words(last).map(|word| (word, true)));
+
+    typed.into_iter().try_fold((0, 0), |(typos, penalty), (typed, is_last)| {
+        let cost = words(key).filter_map(|word| word_cost(typed, is_last, word, edits)).min()?;
+        Some((typos + cost.0, penalty + cost.1))
+    })
+}
+
+/// Returns the step at which `query` finds `name`, its typos, and a penalty that breaks ties.
+fn closeness(query: &str, name: &str) -> Option<(usize, usize, usize)> {
+    let key = Fold::ALL.fold(name);
+    let folded = Fold::ALL.fold(query.trim_start());
+    let trimmed = folded.trim_end();
+
+    if !key.is_empty() && key == trimmed {
+        return Some((usize::from(name != query.trim()), 0, 0));
+    }
+    if key.starts_with(&folded) {
+        return Some((2, 0, 0));
+    }
+
+    let prefix_typos = brute::prefix_distance(trimmed, &key, 0);
+    (0..=2).find_map(|edits| match words_cost(&folded, &key, edits) {
+        // Without typos, an unfinished last word alone is as good as a whole one.
+        Some((0, penalty)) => Some((3, 0, penalty.max(2))),
+        Some((typos, penalty)) => Some((3 + 2 * edits, typos, penalty)),
+        None => {
+            let is_tolerated = prefix_typos == edits && edits <= trimmed.chars().count() / 4;
+            is_tolerated.then_some((4 + 2 * edits, edits, 0))
+        }
+    })
+}
+
+fn random_text(random: &mut Rng, max_len: usize) -> String {
+    let len = random.usize(..=max_len);
+    (0..len).map(|_| random.choice(['a', 'Á', 'b', 'b', 'ж', ' ']).unwrap()).collect()
+}
+
+#[test]
+fn all_hits_and_their_order_match_a_naive_model() {
+    let seed = test_support::seed();
+    let mut random = Rng::with_seed(seed);
+
+    for _ in 0..if brute::is_long() { 300 } else { 20 } {
+        // Ids and names repeat, but weights do not, so only one order is right.
+        let count = random.u64(..150);
+        let row = |weight| (random.u64(..100), random_text(&mut random, 16), weight);
+        let rows: Vec<_> = (0..count).map(row).collect();
+        let search_box = SearchBox::build(rows.clone()).unwrap();
+
+        for _ in 0..20 {
+            let query = random_text(&mut random, 12);
+            let mut expected = Vec::new();
+            for (id, name, weight) in &rows {
+                let Some(closeness) = closeness(&query, name.trim()) else { continue };
+                expected.push((closeness, Reverse(weight), *id, name.trim().to_owned()));
+            }
+            expected.sort();
+            let mut ids = HashSet::new();
+            expected.retain(|&(_, _, id, _)| ids.insert(id));
+
+            let expected =
+                expected.into_iter().map(|((_, typos, _), _, id, name)| (id, name, typos));
+            let hits = search_box.suggest(&query);
+            let found = hits.map(|hit| (hit.payload(), hit.display(), usize::from(hit.distance())));
+            assert!(found.eq(expected), "{query:?}, seed {seed}");
+
+            for hit in search_box.suggest(&query) {
+                let spans = hit.spans();
+                let name = hit.display();
+                assert_eq!(spans.is_empty(), query.trim().is_empty(), "{query:?}, seed {seed}");
+                assert!(spans.is_sorted_by(|a, b| a.end < b.start), "{query:?}, seed {seed}");
+                assert!(spans.into_iter().all(|span| name.get(span).is_some()), "seed {seed}");
+            }
+        }
+    }
+}
