@@ -5,6 +5,7 @@
 
 use alloc::sync::Arc;
 use core::cell::Cell;
+use core::convert::Infallible;
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::path::Path;
@@ -14,7 +15,7 @@ use metrics::Counter;
 use voussoir::cache::{Cache, Eviction, observe};
 
 use super::Area;
-use crate::harness::case::{Case, Computed, Contestant, Figure, Timed};
+use crate::harness::case::{Case, Computed, Contestant, Figure, Span, Timed};
 use crate::harness::recorder;
 use crate::harness::row::Unit;
 use crate::hit_ratio::{KINDS, Trace};
@@ -56,6 +57,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases.extend([hit_with_ttl(feed), read_through_misses(feed)]);
     cases.push(with_metrics("hit, with metrics", feed, Work::Hit).into());
     cases.extend([replace(feed), weighted_churn(feed)]);
+    cases.extend(blocking_loads(feed));
+    cases.extend(async_loads(feed));
     cases.extend(small_churn(&Feed::new(inputs.small)));
     cases.extend(
         [Eviction::S3Fifo, Eviction::TinyLfu].map(|policy| memory(policy, inputs.large * 10)),
@@ -116,6 +119,68 @@ fn replace(feed: &Feed) -> Case {
         feed.shared("moka", Work::Replace, moka::sync::Cache::new(capacity as u64)),
     ];
     Timed::new("replace", ours, peers).single().into()
+}
+
+/// Each call misses in a full cache, and runs a loader that takes no time. The rows therefore show
+/// what single flight and the insertion add to a query. Each peer has a row of its own.
+fn blocking_loads(feed: &Feed) -> [Case; 2] {
+    fn missing(name: &str, load: impl Fn(u64) -> bool + Send + Sync + 'static) -> Contestant {
+        Contestant::each(name, move |_| load(new_key()))
+    }
+
+    let ours = || {
+        let cache = feed.filled(Cache::new(feed.capacity as u64));
+        missing("voussoir", move |key| cache.get_or_load(&key, query).is_ok())
+    };
+    let quick = feed.filled(Quick::new(feed.capacity));
+    let moka = feed.filled(moka::sync::Cache::new(feed.capacity as u64));
+
+    let peers = [
+        missing("quick_cache", move |key| quick.get_or_insert_with(&key, || query(key)).is_ok()),
+        missing("moka", move |key| moka.try_get_with(key, || query(key)).is_ok()),
+    ];
+    peers.map(|peer| against("blocking load", ours(), peer))
+}
+
+/// Like [`blocking_loads`], but on tokio. The times include one turn of the runtime.
+fn async_loads(feed: &Feed) -> [Case; 2] {
+    let ours = || {
+        let cache = feed.filled(Cache::new(feed.capacity as u64));
+        Contestant::calling("voussoir", async move || {
+            cache.get_or_load_async(&new_key(), async_query).await.is_ok()
+        })
+    };
+
+    let quick = feed.filled(Quick::new(feed.capacity));
+    let quick = Contestant::calling("quick_cache", async move || {
+        let key = new_key();
+        quick.get_or_insert_async(&key, async_query(key)).await.is_ok()
+    });
+
+    let moka = moka::future::Cache::new(feed.capacity as u64);
+    let moka = Contestant::calling("moka", async move || {
+        let key = new_key();
+        moka.try_get_with(key, async_query(key)).await.is_ok()
+    });
+    // This cache has only async methods, so its own loads fill it.
+    moka.run(Span { first: 0, count: feed.capacity });
+
+    [quick, moka].map(|peer| against("async load", ours(), peer))
+}
+
+fn against(task: &str, ours: Contestant, peer: Contestant) -> Case {
+    Timed::new(format!("{task}, against {}", peer.name()), ours, vec![peer]).single().into()
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "the caches take loaders that can fail")]
+fn query(key: u64) -> Result<u64, Infallible> {
+    Ok(key)
+}
+
+/// Makes its caller wait once, like a real query.
+async fn async_query(key: u64) -> Result<u64, Infallible> {
+    tokio::task::yield_now().await;
+    query(key)
 }
 
 /// Our shards share one counter of their weight, which each weighted insertion writes.
@@ -234,6 +299,14 @@ impl Feed {
             Work::ReadThrough => self.through[LENGTH / 2..].to_vec(),
             Work::Churn => (0..self.capacity).map(|_| new_key()).collect(),
         }
+    }
+
+    /// Fills a cache with keys that are never requested again.
+    fn filled<T: Shared>(&self, cache: T) -> T {
+        for key in self.first_keys(Work::Churn) {
+            cache.put(key);
+        }
+        cache
     }
 
     fn shared<T: Shared>(&self, name: &str, work: Work, cache: T) -> Contestant {

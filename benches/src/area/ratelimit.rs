@@ -69,9 +69,11 @@ enum Rule {
     /// A burst of 2^32 − 1 requests, then one per second: no key becomes idle, so no limiter may drop its
     /// state.
     Plenty,
-    /// The same burst, but a token returns within a microsecond. A bucket is full again by its next
-    /// request, like that of a client far below its limit. We evict such keys as we go, while
-    /// governor keeps them until its user cleans up, which is not measured.
+    /// The same burst, but a token returns within a millisecond. A bucket is nearly always full
+    /// again by its next request, like that of a client far below its limit. We evict such keys as
+    /// we go, while governor keeps them until its user cleans up, which is not measured.
+    ///
+    /// A much shorter time would flatter us, because hardly any key would stay in our tables.
     Refilled,
     /// One request per hour, which has been made.
     UsedUp,
@@ -85,7 +87,7 @@ impl Rule {
     fn period(self) -> Duration {
         match self {
             Self::Plenty => Duration::from_secs(1),
-            Self::Refilled => Duration::from_micros(1),
+            Self::Refilled => Duration::from_millis(1),
             Self::UsedUp => Duration::from_secs(3600),
         }
     }
