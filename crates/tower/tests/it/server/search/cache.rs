@@ -9,7 +9,7 @@ use axum::extract::{OriginalUri, Request};
 use axum::response::IntoResponse;
 use fastrand::Rng;
 use http::Method;
-use http::header::{CACHE_CONTROL, VARY};
+use http::header::{CACHE_CONTROL, CONNECTION, VARY};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use voussoir_tower::CacheLayer;
@@ -29,7 +29,13 @@ const HEADERS: [(&str, [&str; 3]); 4] = [
 ];
 
 /// Answers with everything by which a service can choose the site and the page.
-async fn echo(OriginalUri(original): OriginalUri, request: Request) -> impl IntoResponse {
+async fn echo(OriginalUri(original): OriginalUri, mut request: Request) -> impl IntoResponse {
+    // Like a proxy, remove the headers that `Connection` names.
+    let named: Vec<_> = request.headers().get_all(CONNECTION).iter().cloned().collect();
+    for name in named {
+        request.headers_mut().remove(name.to_str().unwrap());
+    }
+
     let method = if request.method() == Method::HEAD { &Method::GET } else { request.method() };
     let mut seen = method.to_string();
     for uri in [&original, request.uri()] {
@@ -87,6 +93,10 @@ fn stranger(visitor: &RawRequest, random: &mut Rng) -> RawRequest {
         0 => add_header(&mut request, random),
         1 => request.headers.clear(),
         2 => request.method = one_of(random, ["HEAD", "POST", "OPTIONS", "get"]),
+        3 => {
+            let name = visitor.headers.first().map_or("host", |(name, _)| name);
+            request.headers.push(("connection", name.to_owned()));
+        }
         _ => request = visitor.disguised(random),
     }
     request
