@@ -7,7 +7,7 @@
 //!
 //! 1. A request that is not idempotent runs at most once.
 //! 2. Each request that arrives complete has exactly the caller's body and trailers.
-//! 3. The caller gets the complete response to its own request, or an error.
+//! 3. The caller gets the complete response to its own request, or an error, and never hangs.
 //! 4. If only connecting is slow, every call succeeds.
 //! 5. After the faults have ended, all permits are free, and a new call succeeds.
 
@@ -27,7 +27,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use self::calls::Call;
 use self::client::{Client, Library, Outcome};
@@ -136,7 +136,9 @@ async fn play(library: Library, is_http2: bool, seed: u64, coverage: &mut Covera
     // We keep the outcomes until the end, so that permits must be freed by reading a response, and
     // not only by dropping it.
     let (last_call, calls) = scene.calls.split_last().unwrap();
+    let start = Instant::now();
     let outcomes = join_all(calls.iter().map(|call| client.send(call))).await;
+    let has_hung = start.elapsed() >= layers::TIMEOUT;
     for (call, outcome) in calls.iter().zip(&outcomes) {
         judge(&scene, call, outcome, scene.has_faults());
     }
@@ -161,6 +163,7 @@ async fn play(library: Library, is_http2: bool, seed: u64, coverage: &mut Covera
     let context = format!("seed {seed}, {library:?}, HTTP/2: {is_http2}, {layers:?}");
     let violations = scene.violations.lock().join("\n");
     assert!(violations.is_empty(), "{context}\n{violations}");
+    assert!(!has_hung, "a call ended only at the policy's timeout: {context}\n{outcomes:#?}");
     assert_eq!(permits_in_use, 0, "{context}");
 }
 

@@ -11,7 +11,7 @@ use super::{CALLS, Scene};
 use crate::support::one_of;
 
 /// Longer than any call takes, unless it hangs.
-const TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Layers {
     pub(super) layer: PolicyLayer,
