@@ -105,7 +105,10 @@ async fn the_service_ends_a_stream_of_keep_alive_events_only_with_the_clients_ti
             .key(|request| request.extensions.get::<Tenant>().cloned())
             .hold_through_body()
             .body_timeout(Duration::from_secs(60));
-        let http = reqwest::Client::builder().timeout(Duration::from_secs(600)).build()?;
+        let http = reqwest::Client::builder()
+            .timeout(Duration::from_secs(600))
+            .retry(reqwest::retry::never())
+            .build()?;
         let client = ClientBuilder::new(http).with(layer).build();
     }
 
