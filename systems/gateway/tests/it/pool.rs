@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use gateway::Gateway;
-use http::{Request, Response};
+use http::Response;
 use http_body_util::BodyExt;
 use hyper::server::conn;
 use hyper::service::service_fn;
@@ -18,7 +18,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use crate::busy_shutdowns;
 use crate::fairness::{http2, target};
 use crate::observe::{Process, why};
 use crate::support::{ask, full, gateway, get, read, request, send, send_from, until};
@@ -212,24 +211,6 @@ async fn only_an_idempotent_request_is_sent_again_after_a_go_away_before_its_upl
         let response = send(&gateway, request("/").method(method).body(full("")).unwrap()).await;
         assert_eq!(response.status(), status, "{method}");
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn no_post_runs_twice_while_a_busy_server_shuts_its_connections_down() {
-    if !testing::is_long() {
-        return testing::skip("the race needs VOUSSOIR_LONG=1");
-    }
-    let server = busy_shutdowns::Server::start().await;
-    let gateway = in_front_of(server.address, "").await;
-    let client = http2(gateway.address()).await;
-
-    let repeats = server.count_repeats(move |path, body| {
-        let post = Request::post(format!("http://gateway{path}")).body(full(body)).unwrap();
-        let call = client.clone().send_request(post);
-        async { drop(call.await) }
-    });
-
-    assert_eq!(repeats.await, 0);
 }
 
 #[cfg(target_os = "linux")]

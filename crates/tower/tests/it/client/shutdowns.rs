@@ -1,5 +1,7 @@
 //! No `POST` runs twice while a server shuts its HTTP/2 connections down.
 
+mod race;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
@@ -14,8 +16,8 @@ use tokio::net::TcpListener;
 use tower::{Layer, ServiceExt};
 use voussoir_tower::{PolicyLayer, ReqwestService};
 
+use self::race::Server;
 use super::clients::{HttpClient, boxed, request, retry};
-use crate::busy_shutdowns::Server;
 
 fn layer() -> PolicyLayer {
     PolicyLayer::new(retry(3).build().unwrap())
@@ -30,7 +32,7 @@ fn with_layer(client: reqwest::ClientBuilder) -> ClientWithMiddleware {
 }
 
 /// Starts a server that answers each request with a `GOAWAY` that excludes it. That is what a
-/// client sees in the race of `busy_shutdowns`, although the request then runs. Returns the number
+/// client sees in the `race`, although the request then runs. Returns the number
 /// of requests, too.
 async fn going_away() -> (SocketAddr, Arc<AtomicU32>) {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];

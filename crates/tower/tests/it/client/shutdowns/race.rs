@@ -1,5 +1,5 @@
 //! A race between busy callers on several threads and a server that keeps shutting its HTTP/2
-//! connections down. The tests of the gateway use it, too.
+//! connections down.
 //!
 //! hyper can give a request the `GOAWAY` of its connection although the request was sent. That
 //! needs another thread to receive the frame between two of hyper's steps, so the race shows only
@@ -25,15 +25,15 @@ use tokio::task::JoinSet;
 const CALLERS: u32 = 16;
 const SHUTDOWNS: u32 = 1_500;
 
-pub(crate) struct Server {
-    pub(crate) address: SocketAddr,
+pub(super) struct Server {
+    pub(super) address: SocketAddr,
     paths: Mutex<BTreeSet<String>>,
     repeats: AtomicU32,
     shutdowns: AtomicU32,
 }
 
 impl Server {
-    pub(crate) async fn start() -> Arc<Self> {
+    pub(super) async fn start() -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Arc::new(Self {
             address: listener.local_addr().unwrap(),
@@ -79,7 +79,7 @@ impl Server {
 
     /// Calls `post` with new paths and bodies until the server has shut down often enough. Returns
     /// how many requests have run twice.
-    pub(crate) async fn count_repeats<F: Future<Output = ()> + Send>(
+    pub(super) async fn count_repeats<F: Future<Output = ()> + Send>(
         self: Arc<Self>,
         post: impl Fn(String, &'static str) -> F + Clone + Send + 'static,
     ) -> u32 {
