@@ -135,9 +135,8 @@ async fn a_cluster_whose_only_reachable_upstream_is_draining_gets_no_requests() 
     let gateway = gateway(options, &clusters).await;
     command(&gateway, "/upstreams/1/drain").await;
 
-    // The first request for the canary shows that its other upstream is unreachable.
-    while get(&gateway, "/").await.body == "stable" {}
-
+    // The first attempt shows that the canary's other upstream is unreachable, so even its retry
+    // goes to the stable cluster.
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.body, "stable");
     }
