@@ -139,8 +139,12 @@ async fn play(library: Library, is_http2: bool, seed: u64, coverage: &mut Covera
     let start = Instant::now();
     let outcomes = join_all(calls.iter().map(|call| client.send(call))).await;
     let has_hung = start.elapsed() >= layers::TIMEOUT;
+
+    // A hedge that wins cancels the other attempt. With hyper-util and HTTP/2, that can fail other
+    // calls in the same way as a caller that gives up.
+    let cancels_connecting = layers.hedges && is_http2 && library != Library::Tonic;
     for (call, outcome) in calls.iter().zip(&outcomes) {
-        judge(&scene, call, outcome, scene.has_faults());
+        judge(&scene, call, outcome, scene.has_faults() || cancels_connecting);
     }
 
     scene.has_faults.store(false, Relaxed);

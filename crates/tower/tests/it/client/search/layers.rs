@@ -15,13 +15,14 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Layers {
     pub(super) layer: PolicyLayer,
+    pub(super) hedges: bool,
     policy: Policy,
     description: String,
 }
 
 impl Layers {
     pub(super) fn generate(scene: &Scene, random: &mut Rng) -> Self {
-        let options = policy_options(scene, random);
+        let (options, hedges) = policy_options(scene, random);
         let policy = options.clone().build().unwrap();
         let holds_through_body = random.bool();
         let hedges_writes = random.u8(..3) > 0;
@@ -49,7 +50,7 @@ impl Layers {
              hedges_writes: {hedges_writes}, {options:?}",
             scene.replay_up_to
         );
-        Self { layer, policy, description }
+        Self { layer, hedges, policy, description }
     }
 
     pub(super) fn permits_in_use(&self) -> u64 {
@@ -65,12 +66,14 @@ impl std::fmt::Debug for Layers {
     }
 }
 
-fn policy_options(scene: &Scene, random: &mut Rng) -> PolicyBuilder {
+/// Returns the options of a policy, and whether it hedges.
+fn policy_options(scene: &Scene, random: &mut Rng) -> (PolicyBuilder, bool) {
     let delay = Duration::from_millis(one_of(random, [1, 1, 10]));
     let retry = Retry::new(delay).max_attempts(random.u32(2..5)).budget(f64::INFINITY);
     let mut options = Policy::builder().timeout(TIMEOUT).retry(retry);
 
-    if random.u8(..3) > 0 {
+    let hedges = random.u8(..3) > 0;
+    if hedges {
         let delay = Duration::from_millis(one_of(random, [2, 4, 12]));
         options = options.hedge(Hedge::new(delay).budget(1.0));
     }
@@ -87,5 +90,5 @@ fn policy_options(scene: &Scene, random: &mut Rng) -> PolicyBuilder {
     if scene.has_faults() && random.bool() {
         options = options.attempt_timeout(Duration::from_millis(90));
     }
-    options
+    (options, hedges)
 }
