@@ -8,7 +8,8 @@
 //! 1. A request that is not idempotent runs at most once.
 //! 2. Each request that arrives complete has exactly the caller's body and trailers.
 //! 3. The caller gets the complete response to its own request, or an error, and never hangs.
-//! 4. If only connecting is slow, every call succeeds.
+//! 4. If only connecting is slow, every call succeeds, unless its own body fails. We do not check
+//!    this for hedges with hyper-util over HTTP/2, where a canceled attempt can fail other calls.
 //! 5. After the faults have ended, all permits are free, and a new call succeeds.
 
 mod body;

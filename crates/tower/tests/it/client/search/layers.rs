@@ -29,7 +29,7 @@ impl Layers {
 
         let mut layer = PolicyLayer::new(policy.clone()).replay_up_to(scene.replay_up_to);
         if scene.library == Library::Tonic {
-            // All gRPC calls are `POST` requests, so the path says which method a call stands for.
+            // All gRPC calls are `POST` requests, so we put each call's method into its path.
             layer = layer
                 .idempotent(|request| !request.uri.path().starts_with("/POST"))
                 .hedge_if(|request| request.uri.path().starts_with("/GET"));

@@ -95,7 +95,7 @@ pub(super) async fn relay(
                     last_stream = last_stream.max(stream);
                 }
                 pass_on(&chunk, cut(&chunk), &mut to_server).await?;
-                // Let the server start a request before it gets a reset that follows at once.
+                // Let the server start a request before it gets a reset that follows directly.
                 yield_now().await;
             }
             chunk = responses.next() => {

@@ -101,7 +101,7 @@ async fn serve(socket: DuplexStream, scene: Arc<Scene>) {
     }
 }
 
-/// Counts the request at once, because hyper never polls the future of a stream that was reset.
+/// Counts the request before it returns the future, which may never run if the stream is reset.
 fn answer(
     scene: Arc<Scene>,
     request: Request<Incoming>,

@@ -145,7 +145,7 @@ impl RawRequest {
     /// empty if the server closes the connection or resets the stream instead.
     pub(super) async fn send(&self, server: SocketAddr) -> String {
         let mut socket = TcpStream::connect(server).await.unwrap();
-        // Resetting the connection at the end frees its port at once.
+        // Resetting the connection at the end frees its port immediately.
         socket.set_zero_linger().unwrap();
 
         let exchange = async {
