@@ -1,6 +1,6 @@
 // Uses the shortener as an office does: under a name, on plain HTTP. The node allows two new links per hour.
 import assert from "node:assert/strict";
-import { named, pictures, site } from "./site.mjs";
+import { checkNonAsciiKeysAreRefused, named, pictures, site } from "./site.mjs";
 
 const [url, key] = process.argv.slice(2);
 const own = named(url, "links.test");
@@ -28,6 +28,7 @@ await press("Shorten");
 await page.getByText(/too many links. Try again in \d+ s/).waitFor();
 
 await page.getByRole("link", { name: "team page" }).click();
+await checkNonAsciiKeysAreRefused(page);
 await page.fill("#key", "wrong");
 await press("Sign in");
 await lists("The key is wrong.");

@@ -1,4 +1,5 @@
 // Websites with names of their own on plain HTTP, to which browsers send no `Sec-Fetch-Site`.
+import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
@@ -13,6 +14,19 @@ export async function site(html) {
   const own = `127.0.0.1:${server.address().port}`;
   const names = `MAP shop.test ${own}, MAP evil.test ${own}, MAP *.test 127.0.0.1`;
   return open("about:blank", [`--host-resolver-rules=${names}`, "--no-proxy-server", "--user-agent=Mozilla/5.0 Chrome/140"]);
+}
+
+// Checks that a sign-in form refuses keys that are not ASCII, such as those typed with the wrong
+// keyboard layout. Browsers cannot send most of them in a header, so a page that stored such a key
+// would look signed in, and would report each failed request as an outage.
+export async function checkNonAsciiKeysAreRefused(page) {
+  for (const key of ["ключ", "clé", "key🔑"]) {
+    await page.fill("#key", key);
+    await page.press("#key", "Enter");
+    assert.equal(await page.evaluate(() => sessionStorage.secret), undefined, key);
+    assert.notEqual(await page.locator("#key").evaluate(field => field.validationMessage), "");
+    assert.ok(await page.getByRole("button", { name: "Sign out" }).isHidden());
+  }
 }
 
 // Saves screenshots of a page for a desktop and for a phone in dark mode, if `PICTURES` names a directory.

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { once } from "node:events";
-import { pictures, site } from "./site.mjs";
+import { checkNonAsciiKeysAreRefused, pictures, site } from "./site.mjs";
 
 const [url, key] = process.argv.slice(2);
 // Through this proxy, each request comes from another address, like those of a phone on a journey.
@@ -50,6 +50,7 @@ await search("quokka blood test");
 const user = await page.textContent("#user");
 await page.goto(`${own}/moderation`);
 page.on("dialog", dialog => dialog.accept());
+await checkNonAsciiKeysAreRefused(page);
 for (const attempt of ["wrong", key]) {
   await page.fill("#key", attempt);
   await page.press("#key", "Enter");
