@@ -11,14 +11,23 @@ use voussoir::cache::write_behind::{self, BatchError, Write, WriteBehind};
 use crate::db;
 use crate::ids::VideoId;
 
+/// The maximum number of videos in the queue.
+const CAPACITY: u32 = 65_536;
+
 /// The videos whose sum of likes is stale.
 pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
 /// Creates the queue, with the videos that were in it when a node stopped.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
     // Counts still look live, and the row of a popular video is written once per second.
-    let counts = WriteBehind::builder().interval(Duration::from_secs(1)).build(Sums(db.clone()))?;
-    for video in db::likes::uncounted(db).await? {
+    let counts = WriteBehind::builder()
+        .interval(Duration::from_secs(1))
+        .capacity(CAPACITY as usize)
+        .build(Sums(db.clone()))?;
+
+    // Load no more videos than the queue can hold, because an error from `put` would prevent the
+    // node from starting.
+    for video in db::likes::uncounted(db, CAPACITY).await? {
         counts.put(video, ())?;
     }
     Ok(counts)

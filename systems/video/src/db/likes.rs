@@ -27,9 +27,10 @@ pub(crate) async fn exists(db: &Db, video: &VideoId, user: &UserName) -> Result<
     .await
 }
 
-/// Returns some videos with likes that are not counted yet.
-pub(crate) async fn uncounted(db: &Db) -> Result<Vec<VideoId>> {
-    db.all(sql!("select distinct video from likes where liked <> counted limit 1000")).await
+/// Returns up to `limit` videos with likes that are not counted yet.
+pub(crate) async fn uncounted(db: &Db, limit: u32) -> Result<Vec<VideoId>> {
+    db.all(sql!("select distinct video from likes where liked <> counted limit :limit", limit))
+        .await
 }
 
 /// Adds the new likes of a video to its sum. It is idempotent.

@@ -70,6 +70,29 @@ async fn a_like_counts_once_and_immediately_on_all_nodes() {
 }
 
 #[tokio::test]
+async fn a_restart_counts_the_pending_likes_of_more_than_a_thousand_videos() {
+    let data = new_data();
+    drop(start(&data, &NO_WORKER));
+
+    // Store one uncounted like for each of 1,200 videos, as a crash would leave them.
+    let db = open_db(&data).await.with_timeout(Duration::from_secs(60));
+    let add_videos = sql!(
+        "with recursive copies(n) as (select 2 union all select n + 1 from copies where n < 1200)
+         insert into videos(id, owner, title, state, size, attempt, media, number, changed)
+         select 'v' || n, owner, title, state, size, attempt, media, n, n from copies, videos"
+    );
+    db.execute(add_videos).await.unwrap();
+    db.execute(sql!("insert into likes select id, 'bob', 1, 0 from videos")).await.unwrap();
+
+    let _node = start(&data, &NO_WORKER);
+    eventually("each video shows its like", async || {
+        let counted = db.one::<i64>(sql!("select count(*) from videos where likes = 1"));
+        counted.await.unwrap() == 1200
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
     let node = start(&new_data(), &["--workers", "0", "--limit", "60/h"]);
     let ada = User::new(&node, "ada").await;
