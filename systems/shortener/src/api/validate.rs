@@ -14,8 +14,8 @@ const MAX_TEXT: usize = 512;
 /// Validates a target. `bases` are the prefixes of the short URLs of all domains.
 pub(super) fn target(url: &str, mut bases: impl Iterator<Item = Url>) -> Result<String> {
     at_most(MAX_URL, url.len(), "bytes in the URL")?;
-    let url = Url::parse(url).map_err(|error| {
-        invalid(format!("Invalid URL `{url}`: {error}. Expected one like https://example.com/."))
+    let url = Url::parse(url).map_err(|_| {
+        invalid(format!("Invalid URL `{url}`: expected one like https://example.com/."))
     })?;
 
     let scheme = url.scheme();
