@@ -79,7 +79,10 @@ $("code").onclick = () => send("code", { code: random(100000, 1000000) }, 5);
 const { on, from, to } = $("quiet").elements, { quiet } = await call("GET", `/people/${name}`);
 const zone = $("zone").textContent = quiet?.zone ?? Intl.DateTimeFormat().resolvedOptions().timeZone;
 if (quiet) [on.checked, from.value, to.value] = [true, quiet.from.slice(0, 5), quiet.to.slice(0, 5)];
-$("quiet").onchange = () => change("PUT", `/people/${name}/quiet`, on.checked ? { zone, from: from.value, to: to.value } : null);
+$("quiet").onchange = () => {
+  if (on.checked && !$("quiet").reportValidity()) return;
+  change("PUT", `/people/${name}/quiet`, on.checked ? { zone, from: from.value, to: to.value } : null);
+};
 
 function listen(since) {
   const stream = new EventSource(`/${name}/sse?since=${since}`);
