@@ -56,9 +56,9 @@ function showPhone(name, token, openId) {
       // Anybody can choose the title of a group, so a group must never look like a user.
       const row = element("button", { onclick: () => open(id) },
         element("span", { className: title ? "avatar group" : "avatar", ariaHidden: "true" }, title ? copyOf("group-icon") : titleOf(conversation)[0]),
-        element("strong", {}, titleOf(conversation)),
+        element("strong", {}, element("bdi", {}, titleOf(conversation))),
         element("b", {}, time(last) && Math.max(offset, conversation.last, read) - read || ""),
-        element("small", {}, title ? "Group · " : "", title && last ? `${last.user}: ` : "", text));
+        element("small", {}, title ? "Group · " : "", title && last ? `${last.user}: ` : "", element("bdi", {}, text)));
       return withKey(id, row);
     }));
   }
@@ -120,7 +120,7 @@ function showPhone(name, token, openId) {
       bubbles.set(message, element("li", { className: isOwn ? "own" : "" },
         title && !isOwn ? element("b", {}, info.user) : "",
         data.attachment?.url ? media(data.attachment) : "",
-        element("span", {}, data.text ?? "Attachment"),
+        element("span", { dir: "auto" }, data.text ?? "Attachment"),
         element("small", {}, time, isOwn ? element("i") : "")));
     }
     bubbles.get(message).classList.toggle("blocked", !!title && client.blocked.has(info?.user));

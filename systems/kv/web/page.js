@@ -116,7 +116,7 @@ async function show(news) {
     }));
   });
   $("warnings").replaceChildren(...nodes.flatMap(warnings));
-  $("port").textContent = port(nodes[0].clients);
+  $("port").textContent = port((nodes.find(node => node.runs && node.clients) ?? nodes[0]).clients);
   draw();
 }
 
