@@ -156,7 +156,7 @@ class Client {
       this.conversations = new Map(all.map(listed =>
         [listed.id, Object.assign(this.conversations.get(listed.id) ?? { messages: [], receipts: {} }, listed)]));
       // A socket has at most 512 channels. The groups of a stranger must not displace other conversations.
-      const rank = ({ id, title, owner, preview, read, socket }) => [
+      const rank = ({ id, title, owner, read, socket }) => [
         id === this.openId,
         !title || owner === this.name,
         !this.blocked.has(owner) && read > 0,
