@@ -12,7 +12,11 @@ libfuzzer_sys::fuzz_target!(|written: &[u8]| {
     let source = ClientSource::new(TrustedProxies::Hops(2));
     for (source, header, appended) in [
         (source.clone(), "x-forwarded-for", ", 203.0.113.7, 10.0.0.2"),
-        (source.header(http::header::FORWARDED), "forwarded", ", for=\"203.0.113.7:80\";by=\"a,\\\"b\", for=10.0.0.2"),
+        (
+            source.header(http::header::FORWARDED),
+            "forwarded",
+            ", for=\"203.0.113.7:80\";by=\"a,\\\"b\", for=10.0.0.2",
+        ),
     ] {
         let line = [written, appended.as_bytes()].concat();
         let Ok(line) = HeaderValue::try_from(line) else { return };

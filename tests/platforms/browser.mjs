@@ -20,16 +20,22 @@ const server = createServer(async (request, response) => {
     requests.push(performance.now());
     if (failuresLeft-- > 0) return response.writeHead(503).end();
   }
-  const headers = { "content-type": types[extname(path)] ?? "text/plain", "cache-control": "no-store" };
+  const headers = {
+    "content-type": types[extname(path)] ?? "text/plain",
+    "cache-control": "no-store",
+  };
   response.writeHead(200, headers).end(await readFile(join(site, path)));
 }).listen(0, "127.0.0.1");
 await once(server, "listening");
 
-const browser = await chromium.launch({ executablePath, args: ["--disable-background-networking"] });
+const browser = await chromium.launch({
+  executablePath,
+  args: ["--disable-background-networking"],
+});
 const page = await browser.newPage({ viewport: { width: 640, height: 320 } });
 const errors = [];
-page.on("pageerror", error => errors.push(error.message));
-page.on("console", message => message.type() === "error" && errors.push(message.text()));
+page.on("pageerror", (error) => errors.push(error.message));
+page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
 
 // Loads the page again, so that its cache is empty and its rate limit is unused.
 async function search(text, failures = 0) {
@@ -70,7 +76,10 @@ try {
   await choose("Iron", /Could not load Iron/);
   assert.equal(requests.length, 3);
   // Chromium itself logs each response with status 503.
-  assert.deepEqual(errors.filter(error => !error.includes("status of 503")), []);
+  assert.deepEqual(
+    errors.filter((error) => !error.includes("status of 503")),
+    [],
+  );
 } catch (failure) {
   console.error("errors in the console:", errors);
   throw failure;

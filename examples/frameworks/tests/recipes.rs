@@ -21,9 +21,7 @@ async fn actix_web() {
     static HANDLED: AtomicU32 = AtomicU32::new(0);
     let limits = limits();
     let server = HttpServer::new(move || {
-        App::new()
-            .wrap(limits.clone())
-            .route("/{page}", web::get().to(async || handle(&HANDLED)))
+        App::new().wrap(limits.clone()).route("/{page}", web::get().to(async || handle(&HANDLED)))
     });
     let server = server.workers(2).disable_signals().bind("127.0.0.1:0").unwrap();
     let address = server.addrs()[0];

@@ -5,17 +5,26 @@ const lost = { temporary: true, message: "There is no connection." };
 // Repeats an action until it succeeds or fails permanently.
 async function persist(action) {
   for (;;) {
-    try { return await action(); } catch (error) { if (!error.temporary) throw error; }
+    try {
+      return await action();
+    } catch (error) {
+      if (!error.temporary) throw error;
+    }
     await pause(500);
   }
 }
 
 async function request(path, { token, headers, ...options } = {}) {
   if (token) headers = { ...headers, authorization: `Bearer ${token}` };
-  const response = await fetch(path, { ...options, headers }).catch(() => { throw lost; });
+  const response = await fetch(path, { ...options, headers }).catch(() => {
+    throw lost;
+  });
   if (response.ok) return response;
   const { detail = response.statusText } = await response.json().catch(() => ({}));
-  throw { message: detail, temporary: response.status === 429 || (response.status >= 500 && response.status !== 507) };
+  throw {
+    message: detail,
+    temporary: response.status === 429 || (response.status >= 500 && response.status !== 507),
+  };
 }
 
 class Client {
@@ -32,7 +41,7 @@ class Client {
     Object.assign(this, { name, token, changed, failed });
     // Unsent messages survive a reload of the page.
     this.outbox = JSON.parse(sessionStorage.getItem(`outbox ${name}`)) ?? [];
-    this.outbox.forEach(draft => this.#publish(draft));
+    this.outbox.forEach((draft) => this.#publish(draft));
     this.#connect();
   }
 
@@ -50,7 +59,10 @@ class Client {
     if (!this.#lines.length) Promise.resolve().then(() => this.#flush());
     this.#lines.push(JSON.stringify({ id: ++this.#lastId, [method]: parameters }));
     return new Promise((resolve, reject) =>
-      this.#calls.set(this.#lastId, reply => reply.error ? reject(reply.error) : resolve(reply[method])));
+      this.#calls.set(this.#lastId, (reply) =>
+        reply.error ? reject(reply.error) : resolve(reply[method]),
+      ),
+    );
   }
 
   send(id, content) {
@@ -67,7 +79,12 @@ class Client {
 
   async loadEarlier(conversation) {
     const since = { offset: conversation.first, epoch: conversation.epoch };
-    const { publications } = await this.call("history", { channel: `chat:${conversation.id}`, since, limit: 50, reverse: true });
+    const { publications } = await this.call("history", {
+      channel: `chat:${conversation.id}`,
+      since,
+      limit: 50,
+      reverse: true,
+    });
     if (since.offset !== conversation.first) return;
     conversation.messages.unshift(...publications.reverse());
     conversation.first -= publications.length;
@@ -81,24 +98,28 @@ class Client {
   // Sends one message at a time, so that none overtakes another. The server recognizes repeats.
   #publish(draft) {
     const sent = this.#sending.then(() => persist(() => this.call("publish", draft)));
-    this.#sending = sent.catch(this.failed).then(() => this.#setOutbox(this.outbox.filter(other => other !== draft)));
+    this.#sending = sent
+      .catch(this.failed)
+      .then(() => this.#setOutbox(this.outbox.filter((other) => other !== draft)));
     return sent;
   }
 
   #setOutbox(drafts) {
-    sessionStorage.setItem(`outbox ${this.name}`, JSON.stringify(this.outbox = drafts));
+    sessionStorage.setItem(`outbox ${this.name}`, JSON.stringify((this.outbox = drafts)));
     this.changed();
   }
 
   #connect() {
-    const socket = this.socket = new WebSocket(`${location.origin.replace("http", "ws")}/connection/websocket`);
+    const socket = (this.socket = new WebSocket(
+      `${location.origin.replace("http", "ws")}/connection/websocket`,
+    ));
     let silence;
     const end = ({ code, reason } = {}) => {
       clearTimeout(silence);
       socket.onclose = socket.onmessage = null;
       socket.close();
       this.online = false;
-      this.#calls.forEach(answer => answer({ error: lost }));
+      this.#calls.forEach((answer) => answer({ error: lost }));
       this.#calls.clear();
       this.#lines = [];
       this.changed();
@@ -110,12 +131,15 @@ class Client {
       // The server pings every 25 s, so a silent connection is dead.
       clearTimeout(silence);
       silence = setTimeout(end, 35_000);
-      data.split("\n").forEach(line => this.#receive(JSON.parse(line)));
+      data.split("\n").forEach((line) => this.#receive(JSON.parse(line)));
     };
-    socket.onopen = () => this.call("connect", { token: this.token }).then(() => {
-      this.online = true;
-      this.#list();
-    }).catch(() => socket.close());
+    socket.onopen = () =>
+      this.call("connect", { token: this.token })
+        .then(() => {
+          this.online = true;
+          this.#list();
+        })
+        .catch(() => socket.close());
   }
 
   #receive({ id, push, ...reply }) {
@@ -140,34 +164,53 @@ class Client {
   // Subscribes to the conversations that this socket lacks, and forgets those that are gone.
   #list() {
     if (this.nextList) return this.nextList;
-    this.nextList = this.#listing.then(() => persist(async () => {
-      this.nextList = null;
-      if (!this.online) return;
+    this.nextList = this.#listing
+      .then(() =>
+        persist(async () => {
+          this.nextList = null;
+          if (!this.online) return;
 
-      const { socket } = this;
-      if (this.inboxSocket !== socket) await this.call("subscribe", { channel: `chat:@${this.name}` });
-      this.inboxSocket = socket;
+          const { socket } = this;
+          if (this.inboxSocket !== socket)
+            await this.call("subscribe", { channel: `chat:@${this.name}` });
+          this.inboxSocket = socket;
 
-      // Each request is repeated by itself. Starting again at the first page could hit the rate limit forever.
-      const load = path => persist(() => this.json(path));
-      this.blocked = new Set(await load("/blocks"));
-      const all = await load("/conversations");
-      for (let page = all; page.length === 100; all.push(...page)) page = await load(`/conversations?after=${all.at(-1).id}`);
-      this.conversations = new Map(all.map(listed =>
-        [listed.id, Object.assign(this.conversations.get(listed.id) ?? { messages: [], receipts: {} }, listed)]));
-      // A socket has at most 512 channels. The groups of a stranger must not displace other conversations.
-      const rank = ({ id, title, owner, read, socket }) => [
-        id === this.openId,
-        !title || owner === this.name,
-        !this.blocked.has(owner) && read > 0,
-        !this.blocked.has(owner) && socket,
-        !this.blocked.has(owner),
-        true,
-      ].findIndex(Boolean);
-      const ranked = [...this.conversations.values()].sort((a, b) => rank(a) - rank(b));
-      await Promise.all(ranked.slice(200).map(conversation => this.#unsubscribe(conversation)));
-      await Promise.all(ranked.slice(0, 200).map(conversation => this.#subscribe(conversation)));
-    })).catch(this.failed).then(this.changed);
+          // Each request is repeated by itself. Starting again at the first page could hit the rate limit forever.
+          const load = (path) => persist(() => this.json(path));
+          this.blocked = new Set(await load("/blocks"));
+          const all = await load("/conversations");
+          for (let page = all; page.length === 100; all.push(...page))
+            page = await load(`/conversations?after=${all.at(-1).id}`);
+          this.conversations = new Map(
+            all.map((listed) => [
+              listed.id,
+              Object.assign(
+                this.conversations.get(listed.id) ?? { messages: [], receipts: {} },
+                listed,
+              ),
+            ]),
+          );
+          // A socket has at most 512 channels. The groups of a stranger must not displace other conversations.
+          const rank = ({ id, title, owner, read, socket }) =>
+            [
+              id === this.openId,
+              !title || owner === this.name,
+              !this.blocked.has(owner) && read > 0,
+              !this.blocked.has(owner) && socket,
+              !this.blocked.has(owner),
+              true,
+            ].findIndex(Boolean);
+          const ranked = [...this.conversations.values()].sort((a, b) => rank(a) - rank(b));
+          await Promise.all(
+            ranked.slice(200).map((conversation) => this.#unsubscribe(conversation)),
+          );
+          await Promise.all(
+            ranked.slice(0, 200).map((conversation) => this.#subscribe(conversation)),
+          );
+        }),
+      )
+      .catch(this.failed)
+      .then(this.changed);
     // Each invitation causes a new list. Without a pause, a stranger could use up this user's requests.
     this.#listing = this.nextList.then(() => pause(this.conversations.size));
     return this.nextList;
@@ -176,7 +219,8 @@ class Client {
   async #unsubscribe(conversation) {
     if (conversation.socket !== this.socket) return;
     conversation.socket = null;
-    for (const kind of ["chat", "receipts"]) await this.call("unsubscribe", { channel: `${kind}:${conversation.id}` });
+    for (const kind of ["chat", "receipts"])
+      await this.call("unsubscribe", { channel: `${kind}:${conversation.id}` });
   }
 
   async #subscribe(conversation) {
@@ -184,9 +228,20 @@ class Client {
     const { socket } = this;
     if (conversation.socket === socket) return;
 
-    const messages = this.call("subscribe", { channel: `chat:${id}`, recover: !!epoch, offset, epoch }).then(start => {
+    const messages = this.call("subscribe", {
+      channel: `chat:${id}`,
+      recover: !!epoch,
+      offset,
+      epoch,
+    }).then((start) => {
       // The app is new, or the database has lost messages in a restore or a failover.
-      if (!start.recovered) Object.assign(conversation, { messages: [], offset: start.offset, first: start.offset + 1, epoch: start.epoch });
+      if (!start.recovered)
+        Object.assign(conversation, {
+          messages: [],
+          offset: start.offset,
+          first: start.offset + 1,
+          epoch: start.epoch,
+        });
     });
     try {
       await Promise.all([messages, this.call("subscribe", { channel: `receipts:${id}` })]);

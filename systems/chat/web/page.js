@@ -2,7 +2,7 @@
 
 const { name, role } = await signedIn;
 const post = (path, body) => fetchJson(path, { method: "POST", body: JSON.stringify(body) });
-const bob = role === "operator" && name !== "bob" && await post("/demo/bob").catch(() => null);
+const bob = role === "operator" && name !== "bob" && (await post("/demo/bob").catch(() => null));
 if (bob) {
   const { id } = await post("/conversations", { members: ["bob"] });
   showPhone(name, undefined, id);

@@ -16,12 +16,16 @@ async function ask(method, path, show) {
 ask("GET", "/oauth/question", ({ app, scopes, rights, target }) => {
   const actions = new Intl.ListFormat("en").format(rights) || "act";
   const next = target ? `The access goes to ${target}. ` : "";
-  say(`Allow “${app}” to use your account?`, `It can ${actions} as ${name}. Its scopes are: ${scopes}. ${next}To refuse, close this page.`);
+  say(
+    `Allow “${app}” to use your account?`,
+    `It can ${actions} as ${name}. Its scopes are: ${scopes}. ${next}To refuse, close this page.`,
+  );
   $("allow").hidden = false;
 });
 
-$("allow").onclick = () => ask("POST", "/oauth/authorize", ({ code, redirect }) => {
-  if (redirect) return location.assign(redirect);
-  say("Paste this code into the app", "It works once, within 10 minutes.");
-  Object.assign($("code"), { textContent: code, hidden: false });
-});
+$("allow").onclick = () =>
+  ask("POST", "/oauth/authorize", ({ code, redirect }) => {
+    if (redirect) return location.assign(redirect);
+    say("Paste this code into the app", "It works once, within 10 minutes.");
+    Object.assign($("code"), { textContent: code, hidden: false });
+  });

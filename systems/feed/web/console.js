@@ -3,18 +3,24 @@ const DOTS = 120;
 const LINES = [0, 10, 15, 20, 30, 50, 100, 200, 500, 1000, 2000, 5000, 10_000, 20_000, 50_000];
 
 function drawDots(total, classOf) {
-  $("dots").replaceChildren(...Array.from({ length: total }, (_, dot) => element("i", { className: classOf(dot) })));
+  $("dots").replaceChildren(
+    ...Array.from({ length: total }, (_, dot) => element("i", { className: classOf(dot) })),
+  );
 }
 
 let watched;
 async function watch(post) {
   const start = performance.now();
   for (watched = post; ; await pause(100)) {
-    const { delivery, followers, timelines } = await (await request("GET", `/reach/${post.id}`)).json();
+    const { delivery, followers, timelines } = await (
+      await request("GET", `/reach/${post.id}`)
+    ).json();
     if (watched !== post) return;
     const dots = Math.min(DOTS, followers);
     const isPulled = delivery === "pulled";
-    drawDots(dots, dot => isPulled ? "pulled" : dot < dots * timelines / followers ? "pushed" : "");
+    drawDots(dots, (dot) =>
+      isPulled ? "pulled" : dot < (dots * timelines) / followers ? "pushed" : "",
+    );
     $("reach").textContent = isPulled ? "Into no timeline" : `Into ${count(timelines, "timeline")}`;
     $("reach-details").textContent = isPulled
       ? `Stored once. ${count(followers, "follower")} will pull it from ${post.account.acct} when they read.`
@@ -25,20 +31,28 @@ async function watch(post) {
 
 // Each follow costs either a row when the author writes, or a list when the follower reads.
 function drawCosts(audiences, line) {
-  const sum = term => audiences.reduce((total, [followers, users]) => total + users * term(followers), 0);
+  const sum = (term) =>
+    audiences.reduce((total, [followers, users]) => total + users * term(followers), 0);
   const users = sum(() => 1);
-  const follows = sum(followers => followers);
-  const pushed = sum(followers => followers < line ? followers : 0);
+  const follows = sum((followers) => followers);
+  const pushed = sum((followers) => (followers < line ? followers : 0));
   const largest = audiences.findLast(([followers]) => followers < line)?.[0] ?? 0;
   const bar = (id, text, part) => {
     $(id).textContent = text;
-    $(id).parentNode.style.setProperty("--share", `${100 * (users + part) / (users + follows)}%`);
+    $(id).parentNode.style.setProperty("--share", `${(100 * (users + part)) / (users + follows)}%`);
   };
-  bar("writing", `${count(1 + pushed / users, "row")} per post, at most ${number(1 + largest)}`, pushed);
+  bar(
+    "writing",
+    `${count(1 + pushed / users, "row")} per post, at most ${number(1 + largest)}`,
+    pushed,
+  );
   bar("reading", `${count(1 + (follows - pushed) / users, "list")} per feed`, follows - pushed);
   $("users").textContent = ` · ${count(users, "user")}`;
   $("line-text").textContent = $("line").ariaValueText = `Pull from ${count(line, "follower")}`;
-  $("pulled").textContent = `On average, if readers pull from ${count(sum(followers => followers >= line), "author")}.`;
+  $("pulled").textContent = `On average, if readers pull from ${count(
+    sum((followers) => followers >= line),
+    "author",
+  )}.`;
 }
 
 if (role === "operator") {
@@ -49,10 +63,10 @@ if (role === "operator") {
   $("line").onchange = () => request("PATCH", "/settings", { pull_from: lines[$("line").value] });
   drawCosts(audiences, pull_from);
   drawDots(DOTS, () => "");
-  addEventListener("posted", event => watch(event.detail));
+  addEventListener("posted", (event) => watch(event.detail));
 
   press($("ranking"), ranking);
-  choose($("ranking"), async ranking => {
+  choose($("ranking"), async (ranking) => {
     await request("PATCH", "/settings", { ranking });
     press($("ranking"), ranking);
     go("top");
@@ -62,9 +76,12 @@ if (role === "operator") {
   // Only the celebrity of the demo has this id. A real user may have her name.
   const [stella] = await api("GET", "accounts/search?q=stella");
   if (stella?.id === "3" && me.id !== "3") {
-    [me, stella].forEach(({ acct, followers_count }, index) =>
-      $("authors").children[index].textContent = `${acct} · ${count(followers_count, "follower")}`);
-    choose($("authors"), author => press($("authors"), author));
+    [me, stella].forEach(
+      ({ acct, followers_count }, index) =>
+        ($("authors").children[index].textContent =
+          `${acct} · ${count(followers_count, "follower")}`),
+    );
+    choose($("authors"), (author) => press($("authors"), author));
     $("authors").hidden = false;
   }
 }

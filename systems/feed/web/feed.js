@@ -1,23 +1,32 @@
 // A small Mastodon client. This file calls the API and draws its entities.
-const number = value => value.toLocaleString("en", { maximumFractionDigits: 1 });
+const number = (value) => value.toLocaleString("en", { maximumFractionDigits: 1 });
 const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
-const press = (group, value) => [...group.children].forEach(button => button.ariaPressed = button.value === value);
-const choose = (group, action) => [...group.children].forEach(button => button.onclick = () => action(button.value));
+const press = (group, value) =>
+  [...group.children].forEach((button) => (button.ariaPressed = button.value === value));
+const choose = (group, action) =>
+  [...group.children].forEach((button) => (button.onclick = () => action(button.value)));
 
-addEventListener("unhandledrejection", event => {
+addEventListener("unhandledrejection", (event) => {
   event.preventDefault();
   Object.assign($("error"), { textContent: event.reason.message, hidden: false });
 });
-addEventListener("click", () => $("error").hidden = true);
+addEventListener("click", () => ($("error").hidden = true));
 
 async function request(method, path, body, headers) {
-  const response = await fetch(path, { method, headers, body: body instanceof FormData ? body : JSON.stringify(body) });
+  const response = await fetch(path, {
+    method,
+    headers,
+    body: body instanceof FormData ? body : JSON.stringify(body),
+  });
   if (response.ok) return response;
 
-  const { error, detail } = await response.json().catch(() => ({ error: "The service does not answer. Try again." }));
+  const { error, detail } = await response
+    .json()
+    .catch(() => ({ error: "The service does not answer. Try again." }));
   throw new Error(error ?? detail);
 }
-const api = async (method, path, ...rest) => (await request(method, `/api/v1/${path}`, ...rest)).json();
+const api = async (method, path, ...rest) =>
+  (await request(method, `/api/v1/${path}`, ...rest)).json();
 
 function age(time) {
   const minutes = Math.floor((Date.now() - new Date(time)) / 60_000);
@@ -26,10 +35,13 @@ function age(time) {
 }
 
 // Returns a function that sets the properties of a part of `root`.
-const setter = root => (selector, properties) => Object.assign(root.querySelector(selector), properties);
+const setter = (root) => (selector, properties) =>
+  Object.assign(root.querySelector(selector), properties);
 
 function drawName(set, { acct, id }) {
-  const hue = ["deny", "pass", "slow", "drain"][[...acct].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 4];
+  const hue = ["deny", "pass", "slow", "drain"][
+    [...acct].reduce((sum, letter) => sum + letter.charCodeAt(0), 0) % 4
+  ];
   set(".avatar", { textContent: acct[0].toUpperCase(), className: `avatar ${hue}` });
   set(".name", { textContent: acct, href: `#user=${id}` });
 }
@@ -38,7 +50,9 @@ function drawUser(user) {
   const article = copyOf("user");
   const set = setter(article);
   drawName(set, user);
-  set(".when", { textContent: `${count(user.statuses_count, "post")} · ${count(user.followers_count, "follower")}` });
+  set(".when", {
+    textContent: `${count(user.statuses_count, "post")} · ${count(user.followers_count, "follower")}`,
+  });
   return article;
 }
 
@@ -47,17 +61,33 @@ function drawPost(entry) {
   const article = copyOf("post");
   const set = setter(article);
 
-  const note = entry.reblog ? ` · boosted by ${entry.account.acct}` : post.in_reply_to_id ? " · reply" : "";
+  const note = entry.reblog
+    ? ` · boosted by ${entry.account.acct}`
+    : post.in_reply_to_id
+      ? " · reply"
+      : "";
   drawName(set, post.account);
   set(".when", { textContent: age(post.created_at) + note });
-  set(".tag", { textContent: entry.pulled ? "pulled" : "pushed" }).classList.add(entry.pulled ? "drain" : "pass");
+  set(".tag", { textContent: entry.pulled ? "pulled" : "pushed" }).classList.add(
+    entry.pulled ? "drain" : "pass",
+  );
 
   set("details", { open: !post.sensitive });
-  set("summary", { textContent: post.spoiler_text || "Sensitive content", hidden: !post.sensitive });
+  set("summary", {
+    textContent: post.spoiler_text || "Sensitive content",
+    hidden: !post.sensitive,
+  });
   // The server has escaped the text, as it must for all clients.
   set(".text", { innerHTML: post.content });
-  set(".media").append(...post.media_attachments.map(({ type, url, description }) =>
-    element(type === "video" ? "video" : "img", { src: new URL(url).pathname, alt: description, controls: true })));
+  set(".media").append(
+    ...post.media_attachments.map(({ type, url, description }) =>
+      element(type === "video" ? "video" : "img", {
+        src: new URL(url).pathname,
+        alt: description,
+        controls: true,
+      }),
+    ),
+  );
 
   const toggle = (label, total, isOn, action) => ({
     textContent: `${label} ${total || ""}`,
@@ -87,7 +117,12 @@ function drawPost(entry) {
 }
 
 function drawNotification({ type, account, status, created_at }) {
-  const verb = { mention: "mentioned you", favourite: "liked your post", reblog: "boosted your post", follow: "followed you" }[type];
+  const verb = {
+    mention: "mentioned you",
+    favourite: "liked your post",
+    reblog: "boosted your post",
+    follow: "followed you",
+  }[type];
   const sender = element("a", { textContent: account.acct, href: `#user=${account.id}` });
   const article = status ? drawPost(status) : drawUser(account);
   article.prepend(element("p", { className: "cause" }, sender, ` ${verb} · ${age(created_at)}`));
@@ -96,12 +131,21 @@ function drawNotification({ type, account, status, created_at }) {
 
 function drawProfile(user, relationship) {
   const set = setter($("profile"));
-  const joined = new Date(user.created_at).toLocaleDateString("en", { month: "long", year: "numeric" });
+  const joined = new Date(user.created_at).toLocaleDateString("en", {
+    month: "long",
+    year: "numeric",
+  });
   drawName(set, user);
-  set(".when", { textContent: `Joined in ${joined}${relationship.followed_by ? " · follows you" : ""}` });
+  set(".when", {
+    textContent: `Joined in ${joined}${relationship.followed_by ? " · follows you" : ""}`,
+  });
 
   const link = (selector, textContent, view) =>
-    set(selector, { textContent, href: `#${view}=${user.id}`, ariaCurrent: view === currentView().name });
+    set(selector, {
+      textContent,
+      href: `#${view}=${user.id}`,
+      ariaCurrent: view === currentView().name,
+    });
   link(".posts", count(user.statuses_count, "post"), "user");
   link(".followers", count(user.followers_count, "follower"), "followers");
   link(".following", `${number(user.following_count)} following`, "following");
@@ -110,9 +154,11 @@ function drawProfile(user, relationship) {
     hidden: user.id === me.id,
     textContent: relationship.following ? "Unfollow" : "Follow",
     async onclick() {
-      const changed = await api("POST", `accounts/${user.id}/${relationship.following ? "un" : ""}follow`);
+      const changed = await api(
+        "POST",
+        `accounts/${user.id}/${relationship.following ? "un" : ""}follow`,
+      );
       drawProfile(await api("GET", `accounts/${user.id}`), changed);
     },
   });
 }
-

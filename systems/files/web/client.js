@@ -1,6 +1,6 @@
 // Requests to the server.
 
-const encode = path => path.split("/").map(encodeURIComponent).join("/");
+const encode = (path) => path.split("/").map(encodeURIComponent).join("/");
 
 // Returns an error with the `status` and the `type` of a problem. A failure of the network is a `TypeError` instead.
 function failure(status, body) {
@@ -10,7 +10,8 @@ function failure(status, body) {
   } catch {
     // WebDAV describes a lock in XML, and a proxy may send anything.
   }
-  const fallback = status === 423 ? "A WebDAV client has locked this." : `The server has answered with ${status}.`;
+  const fallback =
+    status === 423 ? "A WebDAV client has locked this." : `The server has answered with ${status}.`;
   return Object.assign(new Error(problem.detail ?? fallback), { status, type: problem.type });
 }
 
@@ -25,9 +26,9 @@ const json = async (...parts) => (await request(...parts)).json();
 // Lets at most `count` calls run, and the others wait in their order.
 function concurrencyLimit(count) {
   const waiting = [];
-  return async work => {
+  return async (work) => {
     if (count > 0) count--;
-    else await new Promise(resolve => waiting.push(resolve));
+    else await new Promise((resolve) => waiting.push(resolve));
     try {
       return await work();
     } finally {
@@ -41,15 +42,17 @@ function concurrencyLimit(count) {
 const withConnection = concurrencyLimit(3);
 
 // Uploads a body, and reports the bytes that have left. `fetch` cannot do that.
-const send = (url, body, onProgress, headers = {}) => new Promise((resolve, reject) => {
-  const upload = new XMLHttpRequest();
-  upload.open("PUT", url);
-  for (const header of Object.entries(headers)) upload.setRequestHeader(...header);
-  upload.upload.onprogress = ({ loaded }) => onProgress(loaded);
-  upload.onload = () => upload.status < 300 ? resolve() : reject(failure(upload.status, upload.responseText));
-  upload.onerror = () => reject(new TypeError("The connection has failed."));
-  upload.send(body);
-});
+const send = (url, body, onProgress, headers = {}) =>
+  new Promise((resolve, reject) => {
+    const upload = new XMLHttpRequest();
+    upload.open("PUT", url);
+    for (const header of Object.entries(headers)) upload.setRequestHeader(...header);
+    upload.upload.onprogress = ({ loaded }) => onProgress(loaded);
+    upload.onload = () =>
+      upload.status < 300 ? resolve() : reject(failure(upload.status, upload.responseText));
+    upload.onerror = () => reject(new TypeError("The connection has failed."));
+    upload.send(body);
+  });
 
 // Repeats `work` while the network or the server is down.
 async function persist(work, onWait) {
@@ -57,7 +60,8 @@ async function persist(work, onWait) {
     try {
       return await work();
     } catch (error) {
-      const isTransient = error instanceof TypeError || [408, 429, 502, 503, 504].includes(error.status);
+      const isTransient =
+        error instanceof TypeError || [408, 429, 502, 503, 504].includes(error.status);
       if (!isTransient && !error.type?.endsWith("missing-chunks")) throw error;
       onWait(error);
       await pause(wait);
@@ -69,8 +73,14 @@ async function persist(work, onWait) {
 async function inParallel(items, work) {
   const rest = [...items];
   const worker = async () => {
-    while (rest.length) await work(rest.shift()).catch(error => { rest.length = 0; throw error; });
+    while (rest.length)
+      await work(rest.shift()).catch((error) => {
+        rest.length = 0;
+        throw error;
+      });
   };
-  const failed = (await Promise.allSettled([1, 2, 3, 4].map(worker))).find(result => result.status === "rejected");
+  const failed = (await Promise.allSettled([1, 2, 3, 4].map(worker))).find(
+    (result) => result.status === "rejected",
+  );
   if (failed) throw failed.reason;
 }

@@ -8,8 +8,13 @@ function show({ short_url, url }) {
 
 $("form").onsubmit = reporting("error", async () => {
   const { url, alias, expires_in, permanent } = Object.fromEntries(new FormData($("form")));
-  const link = { url: withScheme(url), alias: alias || null, expires_in: Number(expires_in) || null, permanent: !!permanent };
-  const made = { ...await call("POST", "shorten", link), url: link.url };
+  const link = {
+    url: withScheme(url),
+    alias: alias || null,
+    expires_in: Number(expires_in) || null,
+    permanent: !!permanent,
+  };
+  const made = { ...(await call("POST", "shorten", link)), url: link.url };
   localStorage.setItem("links", JSON.stringify([...saved(), made].slice(-20)));
   show(made);
   $("form").reset();

@@ -1,11 +1,11 @@
-const withoutScheme = url => url.replace(/^https?:\/\//, "");
+const withoutScheme = (url) => url.replace(/^https?:\/\//, "");
 // Users often leave out the scheme.
-const withScheme = url => /^\s*[a-z]+:(?!\d)/i.test(url) ? url : `https://${url.trim()}`;
+const withScheme = (url) => (/^\s*[a-z]+:(?!\d)/i.test(url) ? url : `https://${url.trim()}`);
 
 // Sends a request with the key of the team, if there is one. Errors have a message for the user.
 function call(method, path, body) {
   const headers = { "content-type": "application/json", "x-api-key": sessionStorage.secret ?? "" };
-  return fetchJson(path, { method, headers, body: JSON.stringify(body) }).catch(error => {
+  return fetchJson(path, { method, headers, body: JSON.stringify(body) }).catch((error) => {
     const wait = error.status === 429 && error.headers.get("retry-after");
     if (wait) error.message = `You have created too many links. Try again in ${wait} s.`;
     throw error;
@@ -13,9 +13,14 @@ function call(method, path, body) {
 }
 
 // Returns an event handler that shows the error of an action in an element.
-const reporting = (id, action) => event => {
+const reporting = (id, action) => (event) => {
   event?.preventDefault();
-  action().then(() => "", error => error.message).then(message => $(id).textContent = message);
+  action()
+    .then(
+      () => "",
+      (error) => error.message,
+    )
+    .then((message) => ($(id).textContent = message));
 };
 
 // Creates the card of a link from the template of the page.

@@ -1,6 +1,7 @@
 const LINKS = "rest/v3/short-urls";
 const count = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
-const localTime = date => new Date(date - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
+const localTime = (date) =>
+  new Date(date - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 19);
 let page = 1;
 let requests = 0;
 
@@ -8,7 +9,11 @@ async function list(number = 1) {
   const request = ++requests;
   try {
     if (!sessionStorage.secret) return $("links").replaceChildren();
-    const query = new URLSearchParams({ page: number, itemsPerPage: 20, searchTerm: $("search").value });
+    const query = new URLSearchParams({
+      page: number,
+      itemsPerPage: 20,
+      searchTerm: $("search").value,
+    });
     const { data, pagination } = (await call("GET", `${LINKS}?${query}`)).shortUrls;
     // A late answer must not replace a newer one.
     if (request !== requests) return;
@@ -33,10 +38,17 @@ function show(link) {
   clicks.textContent = count(link.visitsSummary.total, "click");
   if (link.domain) clicks.href = `${link.shortUrl}+`;
   item.querySelector(".edit").onclick = () => edit(link);
-  item.querySelector(".tags").append(...link.tags.map(tag => element("button", {
-    textContent: tag,
-    onclick: reporting("error", () => { $("search").value = tag; return list(); }),
-  })));
+  item.querySelector(".tags").append(
+    ...link.tags.map((tag) =>
+      element("button", {
+        textContent: tag,
+        onclick: reporting("error", () => {
+          $("search").value = tag;
+          return list();
+        }),
+      }),
+    ),
+  );
   return withKey(link.shortUrl, item);
 }
 
@@ -55,7 +67,7 @@ function edit(link) {
     const path = link ? `${LINKS}/${link.shortCode}?domain=${link.domain ?? ""}` : LINKS;
     // A double click must not create two links.
     $("save").disabled = true;
-    await call(method, path, body).finally(() => $("save").disabled = false);
+    await call(method, path, body).finally(() => ($("save").disabled = false));
     $("dialog").close();
     if (!link) $("search").value = "";
     reporting("error", () => list(link && page))();
@@ -71,13 +83,25 @@ function edit(link) {
   const before = fields();
   const isChanged = ([name, value]) => String(value) !== String(before[name]);
   const changes = () => Object.fromEntries(Object.entries(fields()).filter(isChanged));
-  $("form").onsubmit = reporting("refused", () => link ? send("PATCH", changes()) : send("POST", fields()));
-  $("delete").onclick = reporting("refused", async () => confirm(`Delete ${link.shortUrl} and its clicks?`) && send("DELETE"));
+  $("form").onsubmit = reporting("refused", () =>
+    link ? send("PATCH", changes()) : send("POST", fields()),
+  );
+  $("delete").onclick = reporting(
+    "refused",
+    async () => confirm(`Delete ${link.shortUrl} and its clicks?`) && send("DELETE"),
+  );
   $("dialog").showModal();
 }
 
-$("in").onsubmit = reporting("error", () => { sessionStorage.secret = $("key").value; $("in").reset(); return list(); });
-$("out").onclick = () => { delete sessionStorage.secret; list(); };
+$("in").onsubmit = reporting("error", () => {
+  sessionStorage.secret = $("key").value;
+  $("in").reset();
+  return list();
+});
+$("out").onclick = () => {
+  delete sessionStorage.secret;
+  list();
+};
 $("search").oninput = reporting("error", list);
 $("newer").onclick = reporting("error", () => list(page - 1));
 $("older").onclick = reporting("error", () => list(page + 1));

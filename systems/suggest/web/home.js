@@ -5,4 +5,7 @@ if (searched) {
 }
 $("user").textContent = document.cookie.match(/(?:^|; )suggest=(\w+)/)?.[1] ?? "";
 $("own").hidden = !$("user").textContent;
-$("clear").onclick = () => { delete localStorage.suggest; $("clear").textContent = "Cleared"; };
+$("clear").onclick = () => {
+  delete localStorage.suggest;
+  $("clear").textContent = "Cleared";
+};

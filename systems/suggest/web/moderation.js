@@ -18,18 +18,22 @@ function call(path, body) {
 
 async function list() {
   const filter = $("filter").value;
-  const answer = sessionStorage.secret && await call("phrases", filter);
+  const answer = sessionStorage.secret && (await call("phrases", filter));
   $("tools").hidden = $("out").hidden = !sessionStorage.secret;
   $("in").hidden = !!sessionStorage.secret;
   if (!answer || filter !== $("filter").value) return;
   $("blocks").textContent = answer.blocks;
-  replaceRows($("phrases"), answer.phrases.map(([text, searches]) => {
-    const row = copyOf("phrase");
-    row.cells[0].textContent = text;
-    row.cells[1].textContent = `${searches.toLocaleString("en")} ×`;
-    for (const button of row.querySelectorAll("button")) button.onclick = () => run(button.value, text);
-    return row;
-  }));
+  replaceRows(
+    $("phrases"),
+    answer.phrases.map(([text, searches]) => {
+      const row = copyOf("phrase");
+      row.cells[0].textContent = text;
+      row.cells[1].textContent = `${searches.toLocaleString("en")} ×`;
+      for (const button of row.querySelectorAll("button"))
+        button.onclick = () => run(button.value, text);
+      return row;
+    }),
+  );
 }
 
 async function run(command, text) {
@@ -40,8 +44,20 @@ async function run(command, text) {
   if (answer) say(MESSAGES[command][answer.changed ? 0 : 1]);
 }
 
-$("tools").onsubmit = event => { event.preventDefault(); run(event.submitter.value, event.target[0].value); };
-$("in").onsubmit = event => { event.preventDefault(); sessionStorage.secret = $("key").value; $("in").reset(); say(""); list(); };
-$("out").onclick = () => { delete sessionStorage.secret; location.reload(); };
+$("tools").onsubmit = (event) => {
+  event.preventDefault();
+  run(event.submitter.value, event.target[0].value);
+};
+$("in").onsubmit = (event) => {
+  event.preventDefault();
+  sessionStorage.secret = $("key").value;
+  $("in").reset();
+  say("");
+  list();
+};
+$("out").onclick = () => {
+  delete sessionStorage.secret;
+  location.reload();
+};
 $("filter").oninput = list;
 list();

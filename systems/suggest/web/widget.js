@@ -1,10 +1,17 @@
 // Adds suggestions to each `<input data-suggest>` of a page.
 (() => {
   const server = document.currentScript?.src ?? location.href;
-  const post = (path, body, options) => fetch(new URL(path, server), { method: "POST", body: JSON.stringify(body), ...options });
+  const post = (path, body, options) =>
+    fetch(new URL(path, server), { method: "POST", body: JSON.stringify(body), ...options });
   const cookie = () => document.cookie.match(/(?:^|; )suggest=(\w+)/)?.[1];
   // Earlier searches stay in this browser, which sends them along with each request.
-  const recent = () => { try { return JSON.parse(localStorage.suggest); } catch { return []; } };
+  const recent = () => {
+    try {
+      return JSON.parse(localStorage.suggest);
+    } catch {
+      return [];
+    }
+  };
 
   // A layer gives way to all styles of the website.
   const style = new CSSStyleSheet();
@@ -23,50 +30,80 @@
     document.cookie = `suggest=${cookie() ?? random}; path=/; max-age=31536000; samesite=lax`;
     // The cookie is read again, so that a browser that refuses cookies is not a new user each time.
     post("search", { q, picked, user: cookie() }, { keepalive: true }).catch(() => {});
-    try { localStorage.suggest = JSON.stringify([...new Set([q, ...recent()])].slice(0, 20)); } catch {}
+    try {
+      localStorage.suggest = JSON.stringify([...new Set([q, ...recent()])].slice(0, 20));
+    } catch {}
   }
 
   function attach(input, number) {
-    const list = Object.assign(document.createElement("ul"), { id: `suggestions-${number}`, className: "suggestions", role: "listbox", ariaLabel: "Suggestions" });
-    Object.assign(input, { role: "combobox", ariaAutoComplete: "list", ariaExpanded: false, autocomplete: "off" });
+    const list = Object.assign(document.createElement("ul"), {
+      id: `suggestions-${number}`,
+      className: "suggestions",
+      role: "listbox",
+      ariaLabel: "Suggestions",
+    });
+    Object.assign(input, {
+      role: "combobox",
+      ariaAutoComplete: "list",
+      ariaExpanded: false,
+      autocomplete: "off",
+    });
     input.setAttribute("aria-controls", list.id);
     input.after(list);
-    let typed, picked, running;
+    let typed;
+    let picked;
+    let running;
     let selected = -1;
 
     async function complete() {
       typed = input.value;
       // A late answer must not replace a newer one.
       running?.abort();
-      const { signal } = running = new AbortController();
-      const answer = await post("complete", { q: typed, recent: recent() }, { signal }).then(response => response.json()).catch(() => null);
+      const { signal } = (running = new AbortController());
+      const answer = await post("complete", { q: typed, recent: recent() }, { signal })
+        .then((response) => response.json())
+        .catch(() => null);
       if (!signal.aborted) show(answer?.suggestions ?? []);
     }
 
     function show(suggestions) {
       running?.abort();
       list.replaceChildren(...suggestions.map(option));
-      Object.assign(list.style, { left: `${input.offsetLeft}px`, top: `${input.offsetTop + input.offsetHeight}px`, minWidth: `${input.offsetWidth}px` });
+      Object.assign(list.style, {
+        left: `${input.offsetLeft}px`,
+        top: `${input.offsetTop + input.offsetHeight}px`,
+        minWidth: `${input.offsetWidth}px`,
+      });
       input.ariaExpanded = suggestions.length > 0;
       input.removeAttribute("aria-activedescendant");
       selected = -1;
     }
 
     function option({ text, spans }, index) {
-      const item = Object.assign(document.createElement("li"), { id: `${list.id}-${index}`, role: "option", dir: "auto" });
+      const item = Object.assign(document.createElement("li"), {
+        id: `${list.id}-${index}`,
+        role: "option",
+        dir: "auto",
+      });
       let end = 0;
       for (const [from, to] of spans) {
-        item.append(text.slice(end, from), Object.assign(document.createElement("b"), { textContent: text.slice(from, to) }));
+        item.append(
+          text.slice(end, from),
+          Object.assign(document.createElement("b"), { textContent: text.slice(from, to) }),
+        );
         end = to;
       }
       item.append(text.slice(end));
-      item.onclick = () => { select(index); input.form ? input.form.requestSubmit() : submit(); };
+      item.onclick = () => {
+        select(index);
+        input.form ? input.form.requestSubmit() : submit();
+      };
       return item;
     }
 
     function select(index) {
       selected = index;
-      [...list.children].forEach((item, at) => item.ariaSelected = at === index);
+      [...list.children].forEach((item, at) => (item.ariaSelected = at === index));
       picked = list.children[index]?.textContent;
       input.value = picked ?? typed;
       input.setAttribute("aria-activedescendant", list.children[index]?.id ?? "");
@@ -77,22 +114,26 @@
       show([]);
     }
 
-    input.addEventListener("keydown", event => {
+    input.addEventListener("keydown", (event) => {
       if (event.isComposing) return;
       const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
       // One more than the suggestions, for the typed text.
       const count = list.children.length + 1;
       if (step && count === 1) complete();
-      else if (step) { event.preventDefault(); select((selected + 1 + step + count) % count - 1); }
-      else if (event.key === "Escape" && count > 1) { select(-1); show([]); }
-      else if (event.key === "Enter" && !input.form) submit();
+      else if (step) {
+        event.preventDefault();
+        select(((selected + 1 + step + count) % count) - 1);
+      } else if (event.key === "Escape" && count > 1) {
+        select(-1);
+        show([]);
+      } else if (event.key === "Enter" && !input.form) submit();
     });
     input.addEventListener("input", complete);
     input.addEventListener("focus", complete);
     input.addEventListener("blur", () => show([]));
     input.form?.addEventListener("submit", submit);
     // Otherwise, the box loses the focus and closes the list before the click.
-    list.onmousedown = event => event.preventDefault();
+    list.onmousedown = (event) => event.preventDefault();
     if (document.activeElement === input) complete();
   }
 

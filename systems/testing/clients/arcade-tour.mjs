@@ -5,31 +5,35 @@ import { open } from "./browser.mjs";
 const [url, token] = process.argv.slice(2);
 const { browser, page: desktop } = await open(url);
 const phone = await browser.newPage({
-  viewport: { width: 390, height: 844 }, isMobile: true, hasTouch: true, colorScheme: "dark", reducedMotion: "reduce",
+  viewport: { width: 390, height: 844 },
+  isMobile: true,
+  hasTouch: true,
+  colorScheme: "dark",
+  reducedMotion: "reduce",
 });
 
 // What a user does in each system. All but the first four need a session.
 const uses = {
-  shortener: async page => {
+  shortener: async (page) => {
     await page.fill("#url", "https://example.com/a/long/address");
     await page.click("form button");
     await page.locator("a.short").waitFor();
   },
-  suggest: async page => {
+  suggest: async (page) => {
     await page.fill("input[name=q]", "symp");
     await page.getByRole("option", { name: "symphony" }).first().waitFor();
   },
-  limiter: async page => {
+  limiter: async (page) => {
     await page.click("#click");
     await page.getByLabel("1 of 1 clicks pass").first().waitFor();
   },
-  kv: async page => {
+  kv: async (page) => {
     await page.locator("#nodes .state").getByText("up").nth(4).waitFor();
     await page.fill("#key", "greeting");
     await page.click("#find button");
     await page.locator("#holders p").first().waitFor();
   },
-  notify: async page => {
+  notify: async (page) => {
     await page.locator("header").getByText("live").waitFor();
     await page.click("#shipped");
     await page.locator("#app").getByText("is on its way").first().waitFor();
@@ -37,7 +41,11 @@ const uses = {
   chat: async (page, text) => {
     await page.locator(".phone").first().getByPlaceholder("Message").fill(text);
     await page.keyboard.press("Enter");
-    await page.locator("li", { hasText: text }).locator("[data-state]:not([data-state=waiting])").first().waitFor();
+    await page
+      .locator("li", { hasText: text })
+      .locator("[data-state]:not([data-state=waiting])")
+      .first()
+      .waitFor();
   },
   feed: async (page, text) => {
     await page.locator("article").first().waitFor();
@@ -45,22 +53,34 @@ const uses = {
     await page.click("#send");
     await page.locator("article").getByText(text).waitFor();
   },
-  video: async page => {
+  video: async (page) => {
     await page.getByRole("link", { name: "Test picture" }).first().click();
     await page.getByRole("button", { name: /^Like/ }).click();
     await page.getByRole("button", { name: page === desktop ? "Like · 1" : "Like · 0" }).waitFor();
   },
   files: async (page, text) => {
     await page.getByText("in sync").waitFor();
-    await page.setInputFiles("#picker", { name: `${text}.txt`, mimeType: "text/plain", buffer: Buffer.from(text) });
-    await page.getByRole("link", { name: `${text}.txt` }).first().waitFor();
+    await page.setInputFiles("#picker", {
+      name: `${text}.txt`,
+      mimeType: "text/plain",
+      buffer: Buffer.from(text),
+    });
+    await page
+      .getByRole("link", { name: `${text}.txt` })
+      .first()
+      .waitFor();
   },
-  gateway: async page => {
+  gateway: async (page) => {
     await page.locator("#upstreams").getByText("chat").first().waitFor();
-    await page.waitForFunction(() => ["flow", "rates"].every(id => {
-      const canvas = document.getElementById(id);
-      return canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean);
-    }));
+    await page.waitForFunction(() =>
+      ["flow", "rates"].every((id) => {
+        const canvas = document.getElementById(id);
+        return canvas
+          .getContext("2d")
+          .getImageData(0, 0, canvas.width, canvas.height)
+          .data.some(Boolean);
+      }),
+    );
   },
 };
 
@@ -70,12 +90,16 @@ async function checkContrast(page, name) {
 
   await page.evaluate((await import("axe-core")).default.source);
   const { violations } = await page.evaluate(() => axe.run({ runOnly: ["color-contrast"] }));
-  const texts = violations.flatMap(({ nodes }) => nodes.map(node => `${name}: ${node.html}: ${node.failureSummary}`));
+  const texts = violations.flatMap(({ nodes }) =>
+    nodes.map((node) => `${name}: ${node.html}: ${node.failureSummary}`),
+  );
   assert.deepEqual(texts, []);
 }
 
 for (const [device, page] of Object.entries({ desktop, phone })) {
-  const shoot = name => process.env.SCREENSHOTS && page.screenshot({ path: `${process.env.SCREENSHOTS}/${device}-${name}.png` });
+  const shoot = (name) =>
+    process.env.SCREENSHOTS &&
+    page.screenshot({ path: `${process.env.SCREENSHOTS}/${device}-${name}.png` });
   page.setDefaultTimeout(90_000);
 
   await page.goto(`${url}#token=${token}`);
@@ -92,8 +116,15 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
     await use(page, `Hello from the ${device}`);
 
     assert.doesNotMatch(page.url(), /ticket/, "the ticket stays in the history");
-    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), page.viewportSize().width, name);
-    assert(await page.locator("#tour").evaluate(header => header.scrollWidth <= header.clientWidth), `the header of ${name} is cut off`);
+    assert.equal(
+      await page.evaluate(() => document.documentElement.scrollWidth),
+      page.viewportSize().width,
+      name,
+    );
+    assert(
+      await page.locator("#tour").evaluate((header) => header.scrollWidth <= header.clientWidth),
+      `the header of ${name} is cut off`,
+    );
     await page.evaluate(() => scrollTo(0, 0));
     await shoot(name);
     await checkContrast(page, name);
@@ -101,14 +132,17 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
     await page.getByRole("link", { name: "voussoir arcade" }).click();
     await page.waitForURL(url);
     await page.getByRole("button", { name: "Sign out" }).waitFor();
-    assert(!await page.getByLabel("send traffic").isChecked(), "the traffic has started again");
+    assert(!(await page.getByLabel("send traffic").isChecked()), "the traffic has started again");
   }
 
   // The next sample includes the last requests.
   await page.waitForTimeout(1500);
   await page.locator("article").nth(9).waitFor();
   await shoot("end");
-  assert.deepEqual(await page.locator("article:not([data-id=gateway]) .budget").allTextContents(), Array(9).fill("100%"));
+  assert.deepEqual(
+    await page.locator("article:not([data-id=gateway]) .budget").allTextContents(),
+    Array(9).fill("100%"),
+  );
   await page.close();
 }
 

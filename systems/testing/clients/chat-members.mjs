@@ -4,22 +4,27 @@ import { open } from "./browser.mjs";
 
 const [url, pictures] = process.argv.slice(2);
 async function post(authorization, path, body) {
-  const response = await fetch(url + path, { method: "POST", headers: { authorization }, body: JSON.stringify(body) });
-  return { status: response.status, ...await response.json() };
+  const response = await fetch(url + path, {
+    method: "POST",
+    headers: { authorization },
+    body: JSON.stringify(body),
+  });
+  return { status: response.status, ...(await response.json()) };
 }
 const operator = `Basic ${btoa("ada:secret")}`;
 const eve = `Bearer ${(await post(operator, "/accounts", { name: "eve" })).token}`;
 await post(eve, "/conversations", { title: "ada", members: ["bob"] });
 
 const { browser, page } = await open(url);
-page.on("dialog", dialog => dialog.accept());
+page.on("dialog", (dialog) => dialog.accept());
 await page.getByLabel("Name").fill("ada");
 await page.getByLabel("Password").fill("secret");
 await page.getByRole("button", { name: "Sign in" }).click();
-const [ada, bob] = [0, 1].map(index => page.locator(".phone").nth(index));
-const press = (phone, name) => phone.getByRole("button", { name, exact: typeof name === "string" }).click();
+const [ada, bob] = [0, 1].map((index) => page.locator(".phone").nth(index));
+const press = (phone, name) =>
+  phone.getByRole("button", { name, exact: typeof name === "string" }).click();
 const rows = () => bob.locator("nav button small").allTextContents();
-const picture = name => pictures && page.screenshot({ path: `${pictures}/${name}.png` });
+const picture = (name) => pictures && page.screenshot({ path: `${pictures}/${name}.png` });
 async function say(phone, text) {
   await phone.getByPlaceholder("Message").fill(text);
   await page.keyboard.press("Enter");
@@ -30,7 +35,7 @@ await press(bob, "All conversations");
 await ada.getByPlaceholder("Message").fill("Are you on the train yet?");
 // A row keeps the keyboard focus when a message arrives.
 await bob.locator("nav button", { hasNotText: "Group" }).focus();
-await ada.locator(".write").evaluate(form => form.requestSubmit());
+await ada.locator(".write").evaluate((form) => form.requestSubmit());
 await bob.locator("nav :focus").getByText("Are you on the train yet?").waitFor();
 assert.deepEqual(await rows(), ["Are you on the train yet?", "Group · No messages yet"]);
 await picture("list");
@@ -56,7 +61,9 @@ await press(bob, "Back");
 await bob.getByText("You have blocked this user.").waitFor();
 // Ada leaves before her message is refused. Its text returns to its own conversation.
 await ada.getByPlaceholder("Message").fill("Hello?");
-await ada.evaluate(phone => [".send", ".back"].forEach(button => phone.querySelector(button).click()));
+await ada.evaluate((phone) =>
+  [".send", ".back"].forEach((button) => phone.querySelector(button).click()),
+);
 await ada.getByText("one of you has blocked the other").waitFor();
 assert.equal(await ada.getByPlaceholder("Message").inputValue(), "");
 await press(ada, /Are you on the train/);
@@ -74,7 +81,9 @@ await say(ada, "Hello again");
 await bob.locator("nav").getByText("Hello again").waitFor();
 
 // Ada deletes an upload.
-await ada.locator("[type=file]").setInputFiles({ name: "a.png", mimeType: "image/png", buffer: await page.screenshot() });
+await ada
+  .locator("[type=file]")
+  .setInputFiles({ name: "a.png", mimeType: "image/png", buffer: await page.screenshot() });
 await ada.locator("img[src]").waitFor();
 await press(ada, "All conversations");
 await press(ada, "Settings");

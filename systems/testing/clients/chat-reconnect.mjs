@@ -4,17 +4,22 @@ import { Centrifuge } from "centrifuge";
 import { WebSocket } from "ws";
 
 const [url, adaToken, bobToken] = process.argv.slice(2);
-const pause = milliseconds => new Promise(resolve => setTimeout(resolve, milliseconds));
+const pause = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 async function within10s(what, condition) {
   const start = Date.now();
-  for (; !condition(); await pause(10)) assert.ok(Date.now() - start < 10_000, `${what} took more than 10 s`);
+  for (; !condition(); await pause(10))
+    assert.ok(Date.now() - start < 10_000, `${what} took more than 10 s`);
   return Date.now() - start;
 }
 
 const ids = [];
 const body = JSON.stringify({ title: "Group", members: ["p1"] });
 while (ids.length < 200) {
-  const response = await fetch(`${url}/conversations`, { method: "POST", headers: { authorization: `Bearer ${adaToken}` }, body });
+  const response = await fetch(`${url}/conversations`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${adaToken}` },
+    body,
+  });
   assert.equal(response.status, 200);
   ids.push((await response.json()).id);
 }
@@ -31,18 +36,20 @@ const ada = new Centrifuge(address, { token: adaToken, websocket: WebSocket, tim
 const bob = new Centrifuge(address, { token: bobToken, websocket: RecordedSocket });
 
 const received = [];
-const subscriptions = ids.flatMap(id => [`chat:${id}`, `receipts:${id}`]).map(channel => bob.newSubscription(channel));
+const subscriptions = ids
+  .flatMap((id) => [`chat:${id}`, `receipts:${id}`])
+  .map((channel) => bob.newSubscription(channel));
 for (const subscription of subscriptions) {
   subscription.on("publication", ({ data }) => data.text && received.push(data.text)).subscribe();
 }
 const isSubscribed = () => subscriptions.every(({ state }) => state === "subscribed");
-[ada, bob].forEach(client => client.connect());
+[ada, bob].forEach((client) => client.connect());
 await within10s("subscribing", isSubscribed);
 
 const times = [];
 const sent = [];
 for (let round = 0; round < 12; round++) {
-  const noticed = new Promise(resolve => bob.once("connecting", resolve));
+  const noticed = new Promise((resolve) => bob.once("connecting", resolve));
   sockets.at(-1).terminate();
   await noticed;
 
@@ -64,9 +71,11 @@ assert.equal(sockets.length, 13);
 // A client that speaks Protobuf learns why it cannot connect, and does not try again.
 const { Centrifuge: Protobuf } = await import("centrifuge/build/protobuf");
 const other = new Protobuf(address, { token: bobToken, websocket: WebSocket });
-const { code, reason } = await new Promise(resolve => other.once("disconnected", resolve).connect());
+const { code, reason } = await new Promise((resolve) =>
+  other.once("disconnected", resolve).connect(),
+);
 assert.ok(code === 3501 && reason.includes("Protobuf"), reason);
 
-[ada, bob].forEach(client => client.disconnect());
+[ada, bob].forEach((client) => client.disconnect());
 console.log(`milliseconds until all 400 channels were back: ${times}`);
 console.log("passed");

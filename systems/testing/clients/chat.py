@@ -1,4 +1,5 @@
 """Uses the chat with the client of Centrifugo. Ada loses her connection while Bob writes to another node."""
+
 import asyncio
 import sys
 from urllib.request import Request, urlopen
@@ -43,19 +44,26 @@ async def main():
     ada, chat = await connect(url, ada_token, channel)
     await until(lambda: {"delivered": 1, "read": 0} in receipts.received)
 
-    urlopen(Request(f"{url}/demo/cut", method="POST", headers={"Authorization": f"Bearer {ada_token}"}))
+    urlopen(
+        Request(f"{url}/demo/cut", method="POST", headers={"Authorization": f"Bearer {ada_token}"})
+    )
     await until(lambda: ada.state == ClientState.CONNECTING)
     for text in "abbc":
         await say(bob, text)
     await say(ada, "back")
     await until(lambda: len(chat.received) >= 5)
-    assert [data["text"] for data in chat.received] == ["early", "a", "b", "c", "back"], chat.received
+    assert [data["text"] for data in chat.received] == ["early", "a", "b", "c", "back"], (
+        chat.received
+    )
     assert chat.recovered == [False, True], chat.recovered
 
     await ada.rpc("read", {"channel": channel, "offset": 4})
     await until(lambda: receipts.received[-1]["read"] == 4)
     history = await ada.history(channel, limit=2, reverse=True)
-    assert [(message.offset, message.info.user) for message in history.publications] == [(5, "ada"), (4, "p0")]
+    assert [(message.offset, message.info.user) for message in history.publications] == [
+        (5, "ada"),
+        (4, "p0"),
+    ]
     assert (await ada.presence(channel)).clients["ada"].user == "ada"
     await asyncio.gather(ada.disconnect(), bob.disconnect())
     print("passed")

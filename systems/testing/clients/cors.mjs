@@ -4,10 +4,14 @@ import { open } from "./browser.mjs";
 
 const [gateway, site, stranger] = process.argv.slice(2);
 const { browser, page } = await open(`${site}/text/html`);
-const call = key => page.evaluate(async ([url, key]) => {
-  const response = await fetch(url, { method: "PUT", headers: { "X-Api-Key": key } });
-  return [response.status, response.headers.get("content-encoding"), await response.text()];
-}, [`${gateway}/text/plain`, key]);
+const call = (key) =>
+  page.evaluate(
+    async ([url, key]) => {
+      const response = await fetch(url, { method: "PUT", headers: { "X-Api-Key": key } });
+      return [response.status, response.headers.get("content-encoding"), await response.text()];
+    },
+    [`${gateway}/text/plain`, key],
+  );
 
 assert.deepEqual(await call("ada-key"), [200, "gzip", "hello".repeat(1000)]);
 assert.equal((await call("wrong"))[0], 401);

@@ -7,11 +7,14 @@ import megalodon from "megalodon";
 const url = process.argv[2];
 const IMAGE = "../../feed/web/avatar.png";
 const OUT_OF_BAND = "urn:ietf:wg:oauth:2.0:oob";
-const ids = entities => entities.map(({ id }) => id);
+const ids = (entities) => entities.map(({ id }) => id);
 
 // Does what the button "Allow" does.
 async function consent(link, name) {
-  const response = await fetch(link, { method: "POST", headers: { authorization: `Basic ${btoa(`${name}:secret`)}` } });
+  const response = await fetch(link, {
+    method: "POST",
+    headers: { authorization: `Basic ${btoa(`${name}:secret`)}` },
+  });
   return (await response.json()).code;
 }
 
@@ -21,13 +24,19 @@ assert.equal(kind, "mastodon");
 const guest = megalodon.default(kind, url);
 assert.equal((await guest.getInstance()).data.stats.user_count, 200);
 const app = await guest.registerApp("megalodon", { scopes: ["read", "write", "follow"] });
-const token = await guest.fetchAccessToken(app.client_id, app.client_secret, await consent(app.url, "bob"));
+const token = await guest.fetchAccessToken(
+  app.client_id,
+  app.client_secret,
+  await consent(app.url, "bob"),
+);
 const bob = megalodon.default(kind, url, token.access_token);
 assert.equal((await bob.verifyAppCredentials()).data.name, "megalodon");
 assert.equal((await bob.verifyAccountCredentials()).data.acct, "bob");
 
 const upload = (await bob.uploadMedia(createReadStream(IMAGE), { description: "a face" })).data;
-const post = (await bob.postStatus("Hello, @ada #cats", { media_ids: [upload.id], visibility: "public" })).data;
+const post = (
+  await bob.postStatus("Hello, @ada #cats", { media_ids: [upload.id], visibility: "public" })
+).data;
 assert.equal(post.media_attachments[0].description, "a face");
 assert.equal((await bob.getHomeTimeline({ limit: 1 })).data[0].id, post.id);
 assert.deepEqual(ids((await guest.getTagTimeline("cats")).data), [post.id]);
@@ -37,8 +46,19 @@ assert.equal((await bob.search("stella", { type: "accounts" })).data.accounts[0]
 // masto.js reads the instance, and logs in with a password.
 const anonymous = createRestAPIClient({ url });
 assert.match((await anonymous.v2.instance.fetch()).version, /^4\.2\.0/);
-const { clientId, clientSecret } = await anonymous.v1.apps.create({ clientName: "masto", redirectUris: OUT_OF_BAND, scopes: "read write" });
-const grant = { grantType: "password", clientId, clientSecret, username: "ada", password: "secret", scope: "read write" };
+const { clientId, clientSecret } = await anonymous.v1.apps.create({
+  clientName: "masto",
+  redirectUris: OUT_OF_BAND,
+  scopes: "read write",
+});
+const grant = {
+  grantType: "password",
+  clientId,
+  clientSecret,
+  username: "ada",
+  password: "secret",
+  scope: "read write",
+};
 const { accessToken } = await createOAuthAPIClient({ url }).token.create(grant);
 const ada = createRestAPIClient({ url, accessToken });
 
@@ -50,15 +70,31 @@ for await (const page of ada.v1.timelines.home.list({ limit: 3 })) {
 }
 assert.deepEqual(ids(pages.flat()), ids(await ada.v1.timelines.home.list({ limit: 6 })));
 
-const image = await ada.v2.media.create({ file: new Blob([readFileSync(IMAGE)]), description: "another face" });
-const reply = await ada.v1.statuses.create({ status: "Hello", inReplyToId: post.id, mediaIds: [image.id] });
+const image = await ada.v2.media.create({
+  file: new Blob([readFileSync(IMAGE)]),
+  description: "another face",
+});
+const reply = await ada.v1.statuses.create({
+  status: "Hello",
+  inReplyToId: post.id,
+  mediaIds: [image.id],
+});
 assert.equal((await ada.v1.statuses.$select(post.id).favourite()).favouritesCount, 1);
 assert.equal((await ada.v1.statuses.$select(post.id).reblog()).reblog.id, post.id);
-assert.equal((await ada.v1.accounts.$select(post.account.id).follow({ reblogs: false })).showingReblogs, false);
-await assert.rejects(ada.v1.statuses.create({ status: "secret", visibility: "direct" }), /visibility/);
+assert.equal(
+  (await ada.v1.accounts.$select(post.account.id).follow({ reblogs: false })).showingReblogs,
+  false,
+);
+await assert.rejects(
+  ada.v1.statuses.create({ status: "secret", visibility: "direct" }),
+  /visibility/,
+);
 
 // Each sees what the other has done.
-assert.deepEqual((await bob.getNotifications()).data.map(({ type }) => type), ["reblog", "favourite", "mention"]);
+assert.deepEqual(
+  (await bob.getNotifications()).data.map(({ type }) => type),
+  ["reblog", "favourite", "mention"],
+);
 assert.deepEqual(ids((await bob.getStatusContext(post.id)).data.descendants), [reply.id]);
 assert.equal((await bob.favouriteStatus(reply.id)).data.favourited, true);
 await ada.v1.statuses.$select(reply.id).remove();

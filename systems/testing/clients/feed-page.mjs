@@ -6,15 +6,19 @@ const [url, screenshots] = process.argv.slice(2);
 const { browser, page } = await open(url);
 page.setDefaultTimeout(120_000);
 let confirms = false;
-page.on("dialog", dialog => {
+page.on("dialog", (dialog) => {
   assert.equal(dialog.type(), "confirm", "a foreign script runs");
   return confirms ? dialog.accept() : dialog.dismiss();
 });
-const shoot = name => screenshots && page.screenshot({ path: `${screenshots}/${name}.png`, animations: "disabled" });
-const asBob = (path, data) => fetch(`${url}/api/v1/${path}`, {
-  method: "POST", body: JSON.stringify(data), headers: { authorization: `Basic ${btoa("bob:secret")}` },
-}).then(response => response.json());
-const see = text => page.getByText(text).first().waitFor();
+const shoot = (name) =>
+  screenshots && page.screenshot({ path: `${screenshots}/${name}.png`, animations: "disabled" });
+const asBob = (path, data) =>
+  fetch(`${url}/api/v1/${path}`, {
+    method: "POST",
+    body: JSON.stringify(data),
+    headers: { authorization: `Basic ${btoa("bob:secret")}` },
+  }).then((response) => response.json());
+const see = (text) => page.getByText(text).first().waitFor();
 const first = page.locator("article").first();
 async function post(text) {
   await page.fill("#text", text);
@@ -22,10 +26,12 @@ async function post(text) {
   await page.locator("article").getByText(text).waitFor();
 }
 
-const get = path => fetch(`${url}/api/v1/${path}`).then(response => response.json());
+const get = (path) => fetch(`${url}/api/v1/${path}`).then((response) => response.json());
 const users = (await get("instance")).stats.user_count.toLocaleString("en");
 const { followers_count } = await get("accounts/lookup?acct=stella");
-const [fans, fewerFans] = [followers_count, followers_count - 1].map(count => count.toLocaleString("en"));
+const [fans, fewerFans] = [followers_count, followers_count - 1].map((count) =>
+  count.toLocaleString("en"),
+);
 
 await page.fill("[name=name]", "ada");
 await page.fill("[name=password]", "secret");
@@ -41,7 +47,8 @@ await first.locator(".like").click();
 await first.getByText("Like 1").waitFor();
 await shoot("feed");
 
-const costs = () => Promise.all(["#writing", "#reading"].map(async id => parseFloat(await page.textContent(id))));
+const costs = () =>
+  Promise.all(["#writing", "#reading"].map(async (id) => parseFloat(await page.textContent(id))));
 const before = await costs();
 await Promise.all([page.waitForResponse("**/settings"), page.press("#line", "End")]);
 const after = await costs();
@@ -58,14 +65,23 @@ assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 37
 
 // On a phone, the first post is visible without scrolling, and the cards for operators come last.
 await page.evaluate(() => scrollTo(0, 0));
-const [topPost, cards] = await Promise.all([first.boundingBox(), page.locator("aside").boundingBox()]);
-assert.ok(topPost.y + topPost.height < 667 && topPost.y < cards.y, `the first post is at ${topPost.y}`);
+const [topPost, cards] = await Promise.all([
+  first.boundingBox(),
+  page.locator("aside").boundingBox(),
+]);
+assert.ok(
+  topPost.y + topPost.height < 667 && topPost.y < cards.y,
+  `the first post is at ${topPost.y}`,
+);
 await shoot("phone");
 
 await page.getByText("ada · 120 followers").click();
 await page.setInputFiles("#files", "../../feed/web/avatar.png");
 await post("An image");
-assert.equal(await first.locator("img").evaluate(image => image.decode().then(() => image.naturalWidth)), 96);
+assert.equal(
+  await first.locator("img").evaluate((image) => image.decode().then(() => image.naturalWidth)),
+  96,
+);
 await page.click("#more");
 await page.locator("article").nth(39).waitFor();
 
@@ -83,11 +99,14 @@ assert.equal(await page.locator("article").last().locator("img").count(), 0);
 const reply = page.locator("article").last();
 await reply.locator(".delete").click();
 confirms = true;
-await Promise.all([page.waitForResponse(response => response.request().method() === "DELETE"), reply.locator(".delete").click()]);
+await Promise.all([
+  page.waitForResponse((response) => response.request().method() === "DELETE"),
+  reply.locator(".delete").click(),
+]);
 await page.locator("article").nth(1).waitFor({ state: "detached" });
 
 // A missing post leaves no other post to reply to.
-await page.evaluate(() => location.hash = "post=7");
+await page.evaluate(() => (location.hash = "post=7"));
 await page.locator("#posts[data-empty*='does not exist']:empty").waitFor();
 assert.ok(await page.locator("#compose").isHidden());
 
@@ -124,8 +143,12 @@ await page.locator("#title").getByText("#arches").waitFor();
 
 const attack = `"><img src=x onerror=alert(1)><script>alert(1)</script> http://a/"onfocus="alert(1)"autofocus="`;
 const file = { name: "a.html", mimeType: "text/html", buffer: Buffer.from(`GIF89a${attack}`) };
-const upload = await (await page.request.post(`${url}/api/v1/media`, { multipart: { file, description: attack } })).json();
-await page.request.post(`${url}/api/v1/statuses`, { data: { status: attack, spoiler_text: attack, media_ids: [upload.id] } });
+const upload = await (
+  await page.request.post(`${url}/api/v1/media`, { multipart: { file, description: attack } })
+).json();
+await page.request.post(`${url}/api/v1/statuses`, {
+  data: { status: attack, spoiler_text: attack, media_ids: [upload.id] },
+});
 await page.getByRole("button", { name: "Latest" }).click();
 await first.locator("summary").getByText(attack).click();
 assert.equal(await first.locator(".text").textContent(), attack);
@@ -136,13 +159,20 @@ assert.equal(await page.locator("script, [onerror]").count(), 0);
 // A web client on another site can use a token and read `Link`, but cannot use the cookie.
 const { token } = await (await page.request.post(`${url}/account/tokens`)).json();
 await page.goto(`${url.replace("127.0.0.1", "localhost")}/healthz`);
-const call = (path, options) => page.evaluate(async ([target, options]) => {
-  const response = await fetch(target, options);
-  return [response.status, response.headers.has("link")];
-}, [`${url}/api/v1/${path}`, options]);
+const call = (path, options) =>
+  page.evaluate(
+    async ([target, options]) => {
+      const response = await fetch(target, options);
+      return [response.status, response.headers.has("link")];
+    },
+    [`${url}/api/v1/${path}`, options],
+  );
 const headers = { authorization: `Bearer ${token}` };
 assert.deepEqual(await call("timelines/home", { headers }), [200, true]);
-assert.deepEqual(await call(`statuses/${mention.id}/favourite`, { method: "POST", headers }), [200, false]);
+assert.deepEqual(await call(`statuses/${mention.id}/favourite`, { method: "POST", headers }), [
+  200,
+  false,
+]);
 await assert.rejects(call("timelines/home", { credentials: "include" }), /Failed to fetch/);
 await browser.close();
 console.log("passed");

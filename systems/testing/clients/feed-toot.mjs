@@ -15,10 +15,12 @@ const toot = (...words) => execFileSync("toot", words, options);
 
 const login = spawn("toot", ["login", "--instance", host, "--disable-https"], options);
 let output = "";
-const link = await new Promise(resolve => login.stdout.on("data", text => {
-  const found = (output += text).match(/(http\S+authorize\S+)\n/);
-  if (found) resolve(found[1]);
-}));
+const link = await new Promise((resolve) =>
+  login.stdout.on("data", (text) => {
+    const found = (output += text).match(/(http\S+authorize\S+)\n/);
+    if (found) resolve(found[1]);
+  }),
+);
 const { browser, page } = await open(link);
 await page.fill("[name=name]", "bob");
 await page.fill("[name=password]", "secret");
@@ -29,11 +31,17 @@ login.stdin.end(`n\n${await page.locator("#code:visible").textContent()}\n`);
 assert.equal((await once(login, "exit"))[0], 0, output);
 await browser.close();
 
-const [id] = toot("post", "Hello from toot", "--media", "../../feed/web/avatar.png").match(/(?<=#post=)\d+/);
+const [id] = toot("post", "Hello from toot", "--media", "../../feed/web/avatar.png").match(
+  /(?<=#post=)\d+/,
+);
 assert.match(toot("timeline", "--count", "1"), /@bob[^]*Hello from toot[^]*\/media\//);
 
 const password = { ...options, input: "secret" };
-execFileSync("toot", ["login_cli", "--instance", host, "--disable-https", "--email", "ada"], password);
+execFileSync(
+  "toot",
+  ["login_cli", "--instance", host, "--disable-https", "--email", "ada"],
+  password,
+);
 toot("favourite", id);
 
 // Each start of toot takes about a second, and the tests of the other clients also cover these routes.
@@ -54,7 +62,7 @@ if (process.env.VOUSSOIR_LONG) {
 
   // toot offers further pages only in a terminal.
   const inTerminal = "import pty; pty.spawn(['toot', 'timeline', '--count', '3', '--no-color'])";
-  const ids = text => text.match(/(?<=ID )\d+/g);
+  const ids = (text) => text.match(/(?<=ID )\d+/g);
   const paged = ids(execFileSync("python3", ["-c", inTerminal], { ...options, input: "y\nn\n" }));
   assert.equal(paged.length, 6);
   assert.deepEqual(paged, ids(toot("timeline", "--count", "6")));

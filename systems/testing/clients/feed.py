@@ -1,4 +1,5 @@
 """Uses the news feed with Mastodon.py."""
+
 import sys
 
 import requests

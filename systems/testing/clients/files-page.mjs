@@ -6,7 +6,10 @@ import { createServer } from "node:http";
 import { open } from "./browser.mjs";
 
 const [url, folder, pictures] = process.argv.slice(2);
-const { browser, page } = await open(url, ["--host-resolver-rules=MAP files.test 127.0.0.1", "--no-proxy-server"]);
+const { browser, page } = await open(url, [
+  "--host-resolver-rules=MAP files.test 127.0.0.1",
+  "--no-proxy-server",
+]);
 page.setDefaultTimeout(120_000);
 async function signIn(page) {
   await page.getByLabel("Name").fill("ada");
@@ -16,27 +19,39 @@ async function signIn(page) {
 }
 await signIn(page);
 const devtools = await page.context().newCDPSession(page);
-const entry = name => page.locator("#folder .entries li", { has: page.getByRole("link", { name, exact: true }) });
+const entry = (name) =>
+  page.locator("#folder .entries li", { has: page.getByRole("link", { name, exact: true }) });
 const authorization = `Basic ${btoa("ada:secret")}`;
-const otherDevice = (path, options) => fetch(url + path, { headers: { authorization, connection: "close" }, ...options });
-const downloaded = async link => {
+const otherDevice = (path, options) =>
+  fetch(url + path, { headers: { authorization, connection: "close" }, ...options });
+const downloaded = async (link) => {
   const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
   return readFileSync(await download.path());
 };
 let uploads = 0;
 async function drop(name) {
   const data = { items: [], files: [`${folder}/${name}`], dragOperationsMask: 1 };
-  for (const type of ["dragEnter", "dragOver", "drop"]) await devtools.send("Input.dispatchDragEvent", { type, x: 300, y: 200, data });
+  for (const type of ["dragEnter", "dragOver", "drop"])
+    await devtools.send("Input.dispatchDragEvent", { type, x: 300, y: 200, data });
 }
 async function screenshots(scene) {
-  for (const [name, width, height, colorScheme] of pictures ? [["phone", 375, 812, "dark"], ["desktop", 1200, 700, "light"]] : []) {
+  for (const [name, width, height, colorScheme] of pictures
+    ? [
+        ["phone", 375, 812, "dark"],
+        ["desktop", 1200, 700, "light"],
+      ]
+    : []) {
     await page.setViewportSize({ width, height });
     await page.mouse.move(0, 0);
     await page.emulateMedia({ colorScheme });
     await page.screenshot({ path: `${pictures}/${scene}-${name}.png`, animations: "disabled" });
   }
 }
-const finished = count => page.locator("#uploads li.done").nth((uploads += count) - 1).waitFor();
+const finished = (count) =>
+  page
+    .locator("#uploads li.done")
+    .nth((uploads += count) - 1)
+    .waitFor();
 
 // A folder, while the browser is offline and another device creates the same file.
 mkdirSync(`${folder}/Bridge/plans`, { recursive: true });
@@ -48,7 +63,10 @@ await drop("Bridge");
 await finished(3);
 assert.equal((await otherDevice("/folders/Bridge/photos/May")).status, 200);
 await entry("Bridge").waitFor();
-assert.equal(await (await otherDevice(`/dav/Bridge/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text(), "three arches");
+assert.equal(
+  await (await otherDevice(`/dav/Bridge/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text(),
+  "three arches",
+);
 await page.context().setOffline(true);
 await drop("notes.txt");
 await page.getByText("waiting for the connection").waitFor();
@@ -57,10 +75,19 @@ await page.context().setOffline(false);
 await finished(1);
 await entry("notes (conflict 1).txt").waitFor();
 assert.equal(`${await downloaded(entry("notes.txt").getByRole("link"))}`, "from the phone");
-assert.equal(`${await downloaded(entry("notes (conflict 1).txt").getByRole("link"))}`, "from the laptop");
+assert.equal(
+  `${await downloaded(entry("notes (conflict 1).txt").getByRole("link"))}`,
+  "from the laptop",
+);
 
 // On a line of 300 kbit/s, the page shows progress within a chunk, which takes almost half a minute.
-const throttle = uploadThroughput => devtools.send("Network.emulateNetworkConditions", { offline: false, latency: 0, downloadThroughput: -1, uploadThroughput });
+const throttle = (uploadThroughput) =>
+  devtools.send("Network.emulateNetworkConditions", {
+    offline: false,
+    latency: 0,
+    downloadThroughput: -1,
+    uploadThroughput,
+  });
 await devtools.send("Network.enable");
 await throttle(300e3 / 8);
 writeFileSync(`${folder}/photo.jpg`, randomBytes(1e6));
@@ -73,7 +100,9 @@ await devtools.send("Network.disable");
 // A large file, whose third chunk breaks off. The upload resumes.
 const size = process.env.VOUSSOIR_LONG ? 100e6 : 30e6;
 const middle = size / 2;
-const first = createCipheriv("aes-128-ctr", Buffer.alloc(16), Buffer.alloc(16)).update(Buffer.alloc(size));
+const first = createCipheriv("aes-128-ctr", Buffer.alloc(16), Buffer.alloc(16)).update(
+  Buffer.alloc(size),
+);
 const second = Buffer.from(first).fill(first[middle] ^ 1, middle, middle + 1);
 await page.evaluate(() => {
   Object.assign(window, { sent: 0, chunks: 0 });
@@ -90,7 +119,7 @@ await page.evaluate(() => {
   };
 });
 async function send(content) {
-  await page.evaluate(() => window.sent = 0);
+  await page.evaluate(() => (window.sent = 0));
   writeFileSync(`${folder}/survey.mov`, content);
   await drop("survey.mov");
   await finished(1);
@@ -132,7 +161,10 @@ await visitor.goto(link);
 await visitor.getByRole("link", { name: "<b>.txt" }).waitFor();
 if (pictures) await visitor.screenshot({ path: `${pictures}/link.png` });
 await visitor.getByRole("link", { name: "plans" }).click();
-const [download] = await Promise.all([visitor.waitForEvent("download"), visitor.getByRole("link", { name: "γέφυρα" }).click()]);
+const [download] = await Promise.all([
+  visitor.waitForEvent("download"),
+  visitor.getByRole("link", { name: "γέφυρα" }).click(),
+]);
 assert.equal(readFileSync(await download.path(), "utf8"), "three arches");
 await page.getByRole("button", { name: "Unshare" }).click();
 await page.locator(".link").waitFor({ state: "detached" });
@@ -142,7 +174,8 @@ await visitor.getByText("Nothing is shared here").waitFor();
 // A whole folder is renamed, moved, deleted, and restored.
 const click = (scope, name) => scope.getByRole("button", { name, exact: true }).click();
 const dialog = page.locator("dialog[open]");
-const plan = async folder => (await otherDevice(`/dav${folder}/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text();
+const plan = async (folder) =>
+  (await otherDevice(`/dav${folder}/plans/${encodeURIComponent("50% #1 γέφυρα.txt")}`)).text();
 await click(page, "Show all");
 await click(page, "New folder");
 await dialog.getByRole("textbox").fill("Archive");
@@ -162,7 +195,10 @@ await click(dialog, "Archive");
 await click(dialog, "Move here");
 await page.getByText("Moved Brücke to Archive.").waitFor();
 assert.equal(await plan("/Archive/Brücke"), "three arches");
-for (const restore of [() => click(page, "Undo"), () => click(page.locator("aside li").first(), "Restore")]) {
+for (const restore of [
+  () => click(page, "Undo"),
+  () => click(page.locator("aside li").first(), "Restore"),
+]) {
   await click(entry("Archive"), "Delete");
   await page.getByText("Deleted Archive.").waitFor();
   await entry("Archive").waitFor({ state: "detached" });
@@ -174,7 +210,10 @@ for (const restore of [() => click(page, "Undo"), () => click(page.locator("asid
 await click(page, "Close");
 
 // The rest of an abandoned upload is visible, and can be discarded.
-await otherDevice(`/chunks/${createHash("sha256").update("rest").digest("hex")}`, { method: "PUT", body: "rest" });
+await otherDevice(`/chunks/${createHash("sha256").update("rest").digest("hex")}`, {
+  method: "PUT",
+  body: "rest",
+});
 await otherDevice("/dav/wake", { method: "MKCOL" });
 await click(page.locator("#unfinished", { hasText: "516 B" }), "Discard");
 await page.locator("#unfinished").waitFor({ state: "hidden" });
@@ -183,23 +222,29 @@ await page.locator("#unfinished").waitFor({ state: "hidden" });
 await visitor.goto(url.replace("127.0.0.1", "files.test"));
 await signIn(visitor);
 assert.equal(await visitor.evaluate(() => isSecureContext), false);
-await visitor.locator("#picker").setInputFiles({ name: "plain.txt", mimeType: "text/plain", buffer: Buffer.from("plain") });
+await visitor
+  .locator("#picker")
+  .setInputFiles({ name: "plain.txt", mimeType: "text/plain", buffer: Buffer.from("plain") });
 await click(entry("plain.txt"), "Delete");
 await entry("plain.txt").waitFor({ state: "detached" });
 await page.locator("aside li", { hasText: "plain.txt" }).nth(1).waitFor();
-page.once("dialog", dialog => dialog.accept());
+page.once("dialog", (dialog) => dialog.accept());
 await page.getByRole("button", { name: "Purge old versions" }).click();
 await page.locator("aside li", { hasText: "plain.txt" }).first().waitFor({ state: "detached" });
 
 // A page on another port gets the cookie sent along, but can neither read nor write.
 const site = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
-await new Promise(resolve => site.on("listening", resolve));
+await new Promise((resolve) => site.on("listening", resolve));
 await page.goto(`http://127.0.0.1:${site.address().port}`);
-const attempts = await page.evaluate(url => Promise.allSettled([
-  fetch(`${url}/files/notes.txt`, { credentials: "include" }),
-  fetch(`${url}/files/notes.txt`, { credentials: "include", mode: "no-cors" }),
-  fetch(`${url}/dav/notes.txt`, { credentials: "include", method: "DELETE" }),
-]).then(results => results.map(result => result.status)), url);
+const attempts = await page.evaluate(
+  (url) =>
+    Promise.allSettled([
+      fetch(`${url}/files/notes.txt`, { credentials: "include" }),
+      fetch(`${url}/files/notes.txt`, { credentials: "include", mode: "no-cors" }),
+      fetch(`${url}/dav/notes.txt`, { credentials: "include", method: "DELETE" }),
+    ]).then((results) => results.map((result) => result.status)),
+  url,
+);
 assert.deepEqual(attempts, ["rejected", "rejected", "rejected"]);
 site.close();
 await browser.close();

@@ -1,4 +1,5 @@
 """Uses the file storage with two WebDAV libraries."""
+
 import io
 import pathlib
 import sys
@@ -16,7 +17,11 @@ def use_webdav4():
     client = webdav4.client.Client(url, auth=("ada", "secret"))
     client.mkdir("four")
     client.upload_fileobj(io.BytesIO(LARGE), "four/Übung 1.bin")
-    assert client.isdir("four") and client.isfile("four/Übung 1.bin") and not client.exists("four/other")
+    assert (
+        client.isdir("four")
+        and client.isfile("four/Übung 1.bin")
+        and not client.exists("four/other")
+    )
     assert client.ls("four", detail=False) == ["four/Übung 1.bin"]
 
     decomposed = unicodedata.normalize("NFD", "four/Übung 1.bin")
@@ -39,7 +44,12 @@ def use_webdav4():
 def use_webdavclient3():
     host, root = url.rsplit("/", 1)
     client = webdav3.client.Client(
-        {"webdav_hostname": host, "webdav_root": f"/{root}", "webdav_login": "ada", "webdav_password": "secret"}
+        {
+            "webdav_hostname": host,
+            "webdav_root": f"/{root}",
+            "webdav_login": "ada",
+            "webdav_password": "secret",
+        }
     )
     (directory / "up/sub").mkdir(parents=True)
     (directory / "up/sub" / NAME).write_bytes(LARGE)

@@ -3,17 +3,27 @@ import { open } from "./browser.mjs";
 
 const [url, gateway, token, port] = process.argv.slice(2);
 const { browser, page } = await open(url);
-const call = method => fetch(`${url}/services/default/a`, { method, headers: { authorization: `Bearer ${token}` }, body: `{"port":${port}}` });
+const call = (method) =>
+  fetch(`${url}/services/default/a`, {
+    method,
+    headers: { authorization: `Bearer ${token}` },
+    body: `{"port":${port}}`,
+  });
 const server = page.locator('[data-id="default.a"]');
 
 await page.getByText("0 requests").waitFor();
 const traffic = setInterval(() => fetch(gateway), 20);
 await call("PUT");
-await server.locator("[data-f=rate]").getByText(/^[1-9]/).waitFor();
+await server
+  .locator("[data-f=rate]")
+  .getByText(/^[1-9]/)
+  .waitFor();
 await call("DELETE");
 await server.waitFor({ state: "detached" });
 // The requests that the diagram still shows have lost their server.
-await page.evaluate(() => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done))));
+await page.evaluate(
+  () => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done))),
+);
 clearInterval(traffic);
 await browser.close();
 console.log("passed");

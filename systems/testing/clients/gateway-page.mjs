@@ -7,12 +7,17 @@ const [url, token, gateway, config] = process.argv.slice(2);
 const { browser, page } = await open(`${url}/#token=wrong`);
 // On a busy machine, the browser can get no CPU time for long.
 page.setDefaultTimeout(120_000);
-const get = id => fetch(`${gateway}/orders/1`, { headers: { "x-request-id": id } });
+const get = (id) => fetch(`${gateway}/orders/1`, { headers: { "x-request-id": id } });
 for (const id of ["first", "second"]) await get(id);
-const dialog = page.getByRole("dialog"), dead = page.locator("[data-id=orders-0]");
+const dialog = page.getByRole("dialog");
+const dead = page.locator("[data-id=orders-0]");
 
 await dead.getByText(/GET \/healthz → .*refused/).waitFor();
-assert.equal(await page.locator(".upstream:visible").count(), 1, "only servers in trouble have a line");
+assert.equal(
+  await page.locator(".upstream:visible").count(),
+  1,
+  "only servers in trouble have a line",
+);
 // The page only shows the refusals of the last minute.
 await get("third");
 await page.locator("#refused li", { hasText: "127.0.0.1" }).getByText("rate limited").waitFor();
@@ -20,9 +25,12 @@ await page.locator("#refused li", { hasText: "127.0.0.1" }).getByText("rate limi
 await page.getByRole("button", { name: "drain orders-0" }).click();
 await dialog.getByText("The token is wrong").waitFor();
 await page.keyboard.press("Escape");
-page.once("dialog", prompt => prompt.accept(token));
+page.once("dialog", (prompt) => prompt.accept(token));
 await page.locator("#errors").getByRole("button", { name: "first" }).dispatchEvent("click");
-await dialog.getByText(/orders-0, .* ms: .*refused/).first().waitFor();
+await dialog
+  .getByText(/orders-0, .* ms: .*refused/)
+  .first()
+  .waitFor();
 await page.keyboard.press("Escape");
 await page.getByLabel("Id of a request").fill("second");
 await page.keyboard.press("Enter");
@@ -34,10 +42,13 @@ await page.keyboard.press("Escape");
 const fail = () => fetch(`${gateway}/carts`);
 const failures = setInterval(fail, 8000);
 await fail();
-await page.locator("[data-id=carts-1][data-state=healthy]").getByText(/^(\d) of \1 failed/).waitFor();
+await page
+  .locator("[data-id=carts-1][data-state=healthy]")
+  .getByText(/^(\d) of \1 failed/)
+  .waitFor();
 clearInterval(failures);
 
-assert.ok(await page.evaluate(() => document.body.scrollHeight) < 1300);
+assert.ok((await page.evaluate(() => document.body.scrollHeight)) < 1300);
 await page.setViewportSize({ width: 360, height: 740 });
 assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
 
@@ -48,8 +59,11 @@ await page.getByText(/· reloaded \d/).waitFor();
 
 // An address with another token replaces the token of the open page. The theme survives that reload.
 await page.click("#theme");
-await Promise.all([page.waitForEvent("load"), page.evaluate(() => location.hash = "token=new")]);
-const [command] = await Promise.all([page.waitForRequest("**/drain"), page.getByRole("button", { name: "drain orders-new" }).click()]);
+await Promise.all([page.waitForEvent("load"), page.evaluate(() => (location.hash = "token=new"))]);
+const [command] = await Promise.all([
+  page.waitForRequest("**/drain"),
+  page.getByRole("button", { name: "drain orders-new" }).click(),
+]);
 assert.equal(command.headers().authorization, "Bearer new");
 assert.equal(await page.getAttribute("html", "data-theme"), "dark");
 await browser.close();

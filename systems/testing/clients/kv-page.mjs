@@ -5,7 +5,7 @@ import { open } from "./browser.mjs";
 
 const [url, picture] = process.argv.slice(2);
 const { browser, page } = await open(url);
-const state = index => page.locator("#nodes tr").nth(index).locator(".state");
+const state = (index) => page.locator("#nodes tr").nth(index).locator(".state");
 const button = (index, name) => page.locator("#nodes tr").nth(index).getByRole("button", { name });
 await state(4).getByText("up").waitFor();
 await page.locator("#ring path").nth(100).waitFor({ state: "attached" });
@@ -27,7 +27,10 @@ const redis = new Redis(Number(await page.textContent("#port")), "127.0.0.1");
 await assert.rejects(redis.scan(0), /UNAVAILABLE/);
 redis.disconnect();
 const address = await page.locator("#nodes tr").nth(2).locator("td").first().textContent();
-await page.locator("#warnings").getByText(new RegExp(`last error: UNAVAILABLE.*${address}`)).waitFor();
+await page
+  .locator("#warnings")
+  .getByText(new RegExp(`last error: UNAVAILABLE.*${address}`))
+  .waitFor();
 assert.equal(await page.textContent("#nodes .error"), "1");
 if (picture) await page.screenshot({ path: `${picture}/killed.png` });
 
@@ -35,10 +38,16 @@ await button(2, "start").click();
 await state(2).getByText("up").waitFor();
 await page.setViewportSize({ width: 390, height: 800 });
 if (picture) await page.screenshot({ path: `${picture}/phone.png`, fullPage: true });
-assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), "too wide for a phone");
+assert.ok(
+  await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
+  "too wide for a phone",
+);
 
 // This page has not cut the network, but an earlier one may have.
-const [repair] = await Promise.all([page.waitForResponse("**/actions"), page.getByText("Repair the network").click()]);
+const [repair] = await Promise.all([
+  page.waitForResponse("**/actions"),
+  page.getByText("Repair the network").click(),
+]);
 assert.deepEqual(repair.request().postDataJSON(), { partition: [] });
 await browser.close();
 console.log("passed");

@@ -5,8 +5,16 @@ import Redis from "ioredis";
 const limiter = new Redis(Number(process.argv[2]), "127.0.0.1");
 const command = ["CL.THROTTLE", "ioredis", 2, 1, 3600];
 assert.deepEqual(await limiter.call(...command), [0, 3, 2, -1, 3600]);
-const replies = await limiter.pipeline().call(...command).call(...command).call(...command).exec();
-assert.deepEqual(replies.map(([, [denied]]) => denied), [0, 0, 1]);
+const replies = await limiter
+  .pipeline()
+  .call(...command)
+  .call(...command)
+  .call(...command)
+  .exec();
+assert.deepEqual(
+  replies.map(([, [denied]]) => denied),
+  [0, 0, 1],
+);
 await assert.rejects(limiter.call(...command, "many"), /invalid quantity/);
 assert.equal(await limiter.quit(), "OK");
 console.log("passed");

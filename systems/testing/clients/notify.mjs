@@ -5,7 +5,9 @@ import { createInterface } from "node:readline";
 import { open } from "./browser.mjs";
 
 const [program, data, pictures] = process.argv.slice(2);
-const node = spawn(program, ["--listen", "127.0.0.1:0", "--data", data], { stdio: ["ignore", "pipe", "inherit"] });
+const node = spawn(program, ["--listen", "127.0.0.1:0", "--data", data], {
+  stdio: ["ignore", "pipe", "inherit"],
+});
 process.on("exit", () => node.kill("SIGKILL"));
 let printed = "";
 for await (const line of createInterface(node.stdout)) {
@@ -15,7 +17,7 @@ for await (const line of createInterface(node.stdout)) {
 const link = printed.match(/sign in as ada: (.*)/)[1];
 const { browser, page } = await open(link);
 const sees = (where, text) => page.locator(where).getByText(text).first().waitFor();
-const provider = name => `#providers .row:has-text("${name}")`;
+const provider = (name) => `#providers .row:has-text("${name}")`;
 async function press(name, button, next) {
   await page.locator(provider(name)).getByRole("button", { name: button }).click();
   await sees(`${provider(name)} :focus`, next);
@@ -42,18 +44,25 @@ if (pictures) {
   await page.screenshot({ path: `${pictures}/notify.png`, fullPage: true, animations: "disabled" });
   await page.setViewportSize({ width: 390, height: 800 });
   await page.emulateMedia({ colorScheme: "dark" });
-  await page.screenshot({ path: `${pictures}/notify-phone.png`, fullPage: true, animations: "disabled" });
+  await page.screenshot({
+    path: `${pictures}/notify-phone.png`,
+    fullPage: true,
+    animations: "disabled",
+  });
 }
 await page.click("#dead button");
 await sees("#phone", "Your sign-in code");
 
-await page.route(/\/sse/, route => route.fulfill({ status: 502 }), { times: 1 });
+await page.route(/\/sse/, (route) => route.fulfill({ status: 502 }), { times: 1 });
 await page.reload();
 await sees("#app", "is on its way");
 
 const push = page.locator("#preferences .row", { hasText: "Push" });
 await push.getByText("off").click();
-await push.getByRole("button", { name: "off", pressed: true }).and(page.locator(":focus")).waitFor();
+await push
+  .getByRole("button", { name: "off", pressed: true })
+  .and(page.locator(":focus"))
+  .waitFor();
 await page.evaluate(() => fetch("/ada", { method: "POST", body: "<img src=x>" }));
 await sees("#app", "<img src=x>");
 await sees("#waiting", "opted out");

@@ -26,7 +26,10 @@ hooks, mails = queue.Queue(), queue.Queue()
 class Hooks(BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["content-length"]))
-        hooks.put(Webhook(SECRET).verify(body, dict(self.headers)) | {"trace": self.headers["traceparent"]})
+        hooks.put(
+            Webhook(SECRET).verify(body, dict(self.headers))
+            | {"trace": self.headers["traceparent"]}
+        )
         self.send_response(204)
         self.end_headers()
 
@@ -39,12 +42,19 @@ class Mails:
         return "550 5.1.1 No such user" if address.startswith("nobody") else "250 OK"
 
     async def handle_DATA(self, server, session, envelope):
-        mails.put((envelope.rcpt_tos, email.message_from_bytes(envelope.content, policy=email.policy.default)))
+        mails.put(
+            (
+                envelope.rcpt_tos,
+                email.message_from_bytes(envelope.content, policy=email.policy.default),
+            )
+        )
         return self.refusals.pop() if self.refusals else "250 OK"
 
 
 web, loop = ThreadingHTTPServer(("127.0.0.1", 0), Hooks), asyncio.new_event_loop()
-smtp = loop.run_until_complete(loop.create_server(lambda: SMTP(Mails(), hostname="test"), "127.0.0.1", 0))
+smtp = loop.run_until_complete(
+    loop.create_server(lambda: SMTP(Mails(), hostname="test"), "127.0.0.1", 0)
+)
 for serve in web.serve_forever, loop.run_forever:
     threading.Thread(target=serve, daemon=True).start()
 
@@ -73,12 +83,16 @@ host = next(line for line in node.stdout if line.startswith("ready on")).split("
 
 
 def curl(path, *arguments):
-    return subprocess.check_output(["curl", "-sS", "-u", "ada:secret", *arguments, host + path], text=True)
+    return subprocess.check_output(
+        ["curl", "-sS", "-u", "ada:secret", *arguments, host + path], text=True
+    )
 
 
 def wait_for(delivery, state):
     end = time.monotonic() + 60
-    while (delivery, state) not in [(it["id"], it["state"]) for it in json.loads(curl("/people/bob/deliveries"))]:
+    while (delivery, state) not in [
+        (it["id"], it["state"]) for it in json.loads(curl("/people/bob/deliveries"))
+    ]:
         assert time.monotonic() < end, f"{delivery} is not {state}"
         time.sleep(0.1)
 
@@ -90,25 +104,45 @@ def ship(address, order):
 
 
 def report(delivery, state, provider="mail", secret=MAIL_SECRET, age=0):
-    body, at = json.dumps({"id": delivery, "state": state}), datetime.now(timezone.utc) - timedelta(seconds=age)
-    headers = {"id": "7", "timestamp": int(at.timestamp()), "signature": Webhook(secret).sign("7", at, body)}
+    body, at = (
+        json.dumps({"id": delivery, "state": state}),
+        datetime.now(timezone.utc) - timedelta(seconds=age),
+    )
+    headers = {
+        "id": "7",
+        "timestamp": int(at.timestamp()),
+        "signature": Webhook(secret).sign("7", at, body),
+    }
     headers = [f"-Hwebhook-{name}: {value}" for name, value in headers.items()]
     return int(curl(f"/callbacks/{provider}", *headers, "-d", body, "-w", "%{http_code}")[-3:])
 
 
 # The protocol of ntfy.
 assert not Apprise(f"ntfy://ada:wrong@{host}/bob").notify("no")
-assert Apprise(f"ntfy://ada:secret@{host}/bob?priority=max&xtags=disk,warning&rto=60").notify("Grüße", "Backup")
+assert Apprise(f"ntfy://ada:secret@{host}/bob?priority=max&xtags=disk,warning&rto=60").notify(
+    "Grüße", "Backup"
+)
 push = hooks.get(timeout=60)
-assert [push[it] for it in ("to", "title", "text", "priority", "tags")] == ["bob", "Backup", "Grüße", 5, ["disk", "warning"]], push
+assert [push[it] for it in ("to", "title", "text", "priority", "tags")] == [
+    "bob",
+    "Backup",
+    "Grüße",
+    5,
+    ["disk", "warning"],
+], push
 trace = f"00-{'a' * 32}-{'b' * 16}-01"
 sent = json.loads(curl("/bob", "-H", "Title: Café", "-H", f"traceparent: {trace}", "-d", "Ready"))
 assert hooks.get(timeout=60)["trace"] == trace
 wait_for(sent["id"] + "-app", "sent")
-assert ("Café", "Ready") in [(it["title"], it["message"]) for it in map(json.loads, curl("/bob/json?poll=1").splitlines())]
+assert ("Café", "Ready") in [
+    (it["title"], it["message"]) for it in map(json.loads, curl("/bob/json?poll=1").splitlines())
+]
 
 # All three attempts have one id, and the data adds no header, recipient, or mail.
-delivery = ship("bob@example.com", "7 ü =?utf-8?b?QQ==?=\r\nBcc: eve@example.com\r\n\r\n.\r\nRCPT TO:<eve@example.com>\n.\nend")
+delivery = ship(
+    "bob@example.com",
+    "7 ü =?utf-8?b?QQ==?=\r\nBcc: eve@example.com\r\n\r\n.\r\nRCPT TO:<eve@example.com>\n.\nend",
+)
 for _ in range(3):
     recipients, mail = mails.get(timeout=60)
     assert recipients == ["bob@example.com"] and "bcc" not in mail, mail

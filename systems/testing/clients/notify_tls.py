@@ -24,7 +24,9 @@ def certificate(name, address):
     key, public = folder / f"{name}.key", folder / f"{name}.pem"
     command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}
         -addext subjectAltName=IP:{address} -addext basicConstraints=critical,CA:FALSE"""
-    subprocess.run([*command.split(), "-keyout", key, "-out", public], check=True, capture_output=True)
+    subprocess.run(
+        [*command.split(), "-keyout", key, "-out", public], check=True, capture_output=True
+    )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(public, key)
     return context
@@ -54,7 +56,13 @@ def smtp(name, tls=None, starttls=None):
         return AuthResult(success=login == (b"shop", b"p@ss"), handled=False)
 
     def session():
-        return SMTP(Mails(), hostname="test", tls_context=starttls, authenticator=check, auth_require_tls=False)
+        return SMTP(
+            Mails(),
+            hostname="test",
+            tls_context=starttls,
+            authenticator=check,
+            auth_require_tls=False,
+        )
 
     server = loop.run_until_complete(loop.create_server(session, "127.0.0.1", 0, ssl=tls))
     address = f"shop:p%40ss@127.0.0.1:{server.sockets[0].getsockname()[1]}"
@@ -64,10 +72,18 @@ def smtp(name, tls=None, starttls=None):
 providers = [smtp("plain")]
 for name, address in ("unknown", "127.0.0.1"), ("other", "192.0.2.1"), ("good", "127.0.0.1"):
     context = certificate(name, address)
-    providers += smtp(f"{name}-smtps", tls=context), smtp(f"{name}-starttls", starttls=context), https(f"{name}-https", context)
+    providers += (
+        smtp(f"{name}-smtps", tls=context),
+        smtp(f"{name}-starttls", starttls=context),
+        https(f"{name}-https", context),
+    )
 threading.Thread(target=loop.run_forever, daemon=True).start()
-(folder / "trusted.pem").write_text((folder / "other.pem").read_text() + (folder / "good.pem").read_text())
-(folder / "providers.toml").write_text("".join(f"""
+(folder / "trusted.pem").write_text(
+    (folder / "other.pem").read_text() + (folder / "good.pem").read_text()
+)
+(folder / "providers.toml").write_text(
+    "".join(
+        f"""
 [[provider]]
 name = "{name}"
 channel = "mail"
@@ -75,9 +91,19 @@ url = "{url}"
 from = "shop@example.com"
 secret = "whsec_{secrets.token_hex(16)}"
 timeout = "60s"
-""" for name, url in providers))
+"""
+        for name, url in providers
+    )
+)
 
-options = ["--listen", "127.0.0.1:0", "--demo-password", "secret", "--providers", folder / "providers.toml"]
+options = [
+    "--listen",
+    "127.0.0.1:0",
+    "--demo-password",
+    "secret",
+    "--providers",
+    folder / "providers.toml",
+]
 environment = os.environ | {"SSL_CERT_FILE": str(folder / "trusted.pem")}
 node = subprocess.Popen(sys.argv[1:] + options, stdout=subprocess.PIPE, text=True, env=environment)
 atexit.register(node.kill)

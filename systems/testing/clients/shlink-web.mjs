@@ -14,14 +14,24 @@ const contents = `
   const { version } = await apiClient.health();
   createRoot(document.querySelector("div")).render(createElement(ShlinkWebComponent, { apiClient, serverVersion: version }));`;
 const { outputFiles } = await build({
-  stdin: { contents, resolveDir: "." }, bundle: true, minify: true, format: "esm", write: false,
+  stdin: { contents, resolveDir: "." },
+  bundle: true,
+  minify: true,
+  format: "esm",
+  write: false,
   loader: { ".css": "empty", ".png": "dataurl" },
 });
-const { browser, page } = await site(`<div></div><script type="module">${outputFiles[0].text}</script>`);
+const { browser, page } = await site(
+  `<div></div><script type="module">${outputFiles[0].text}</script>`,
+);
 const refused = [];
-page.on("response", response => response.ok() || response.url().endsWith("mercure-info") || refused.push(response.url()));
+page.on(
+  "response",
+  (response) =>
+    response.ok() || response.url().endsWith("mercure-info") || refused.push(response.url()),
+);
 const visit = () => fetch(`${url}/sale`, { redirect: "manual" });
-const go = name => page.getByRole("link", { name }).first().click();
+const go = (name) => page.getByRole("link", { name }).first().click();
 async function menu(name) {
   await go("List short URLs");
   await page.getByRole("row", { name: /sale/ }).getByRole("button", { name: "Options" }).click();
@@ -43,7 +53,8 @@ await page.getByRole("button", { name: "Save" }).click();
 await page.getByText("Short URL properly edited").waitFor();
 assert.equal((await visit()).headers.get("location"), "https://example.com/second");
 
-while (!(await (await fetch(`${url}/sale.json`)).json()).clicks.total) await page.waitForTimeout(200);
+while (!(await (await fetch(`${url}/sale.json`)).json()).clicks.total)
+  await page.waitForTimeout(200);
 await menu("Visit stats");
 await page.getByText("Visits over time").waitFor();
 await page.goto("http://shop.test/manage-tags");
@@ -55,7 +66,7 @@ await page.getByRole("row", { name: /sale/ }).waitFor();
 
 await menu("Delete short URL");
 await page.getByRole("dialog").getByRole("textbox").fill("delete");
-const deleted = page.waitForResponse(response => response.request().method() === "DELETE");
+const deleted = page.waitForResponse((response) => response.request().method() === "DELETE");
 await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
 await deleted;
 assert.equal((await visit()).status, 404);

@@ -11,7 +11,10 @@ const link = page.locator("a.short");
 await link.waitFor();
 const short = await link.getAttribute("href");
 assert.match(short, /\/[0-9A-Za-z]{7}$/);
-const code = await page.locator("article img").evaluate(async image => { await image.decode(); return image.naturalWidth; });
+const code = await page.locator("article img").evaluate(async (image) => {
+  await image.decode();
+  return image.naturalWidth;
+});
 assert.ok(code > 100, "the QR code has no size");
 
 await page.fill("#url", url);
@@ -21,13 +24,24 @@ await page.getByText("itself a short URL").waitFor();
 const agents = ["Firefox", "Chrome", "Firefox", "Safari", "Edg"];
 const sites = ["news.example", "chat.example", "news.example"];
 for (let click = 0; click < 60; click++) {
-  const headers = { "user-agent": `Mozilla/5.0 ${agents[click % 5]}/140`, referer: `https://${sites[click % 3]}/` };
+  const headers = {
+    "user-agent": `Mozilla/5.0 ${agents[click % 5]}/140`,
+    referer: `https://${sites[click % 3]}/`,
+  };
   await fetch(short, { redirect: "manual", headers });
 }
 await page.click("a.clicks");
 await page.getByText("60", { exact: true }).waitFor();
-assert.deepEqual(await page.locator("#referrers tr").allTextContents(), ["news.example40", "chat.example20"]);
-assert.deepEqual(await page.locator("#agents tr").allTextContents(), ["Firefox24", "Chrome12", "Edge12", "Safari12"]);
+assert.deepEqual(await page.locator("#referrers tr").allTextContents(), [
+  "news.example40",
+  "chat.example20",
+]);
+assert.deepEqual(await page.locator("#agents tr").allTextContents(), [
+  "Firefox24",
+  "Chrome12",
+  "Edge12",
+  "Safari12",
+]);
 await pictures(page, "statistics");
 await browser.close();
 console.log("passed");

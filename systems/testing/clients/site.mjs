@@ -9,11 +9,17 @@ export const named = (url, name) => url.replace("127.0.0.1", name);
 
 // Serves the same HTML under `http://shop.test` and `http://evil.test`, and opens a browser that is not a robot.
 export async function site(html) {
-  const server = createServer((_, response) => response.setHeader("content-type", "text/html; charset=utf-8").end(`<!doctype html>${html}`));
+  const server = createServer((_, response) =>
+    response.setHeader("content-type", "text/html; charset=utf-8").end(`<!doctype html>${html}`),
+  );
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
   const own = `127.0.0.1:${server.address().port}`;
   const names = `MAP shop.test ${own}, MAP evil.test ${own}, MAP *.test 127.0.0.1`;
-  return open("about:blank", [`--host-resolver-rules=${names}`, "--no-proxy-server", "--user-agent=Mozilla/5.0 Chrome/140"]);
+  return open("about:blank", [
+    `--host-resolver-rules=${names}`,
+    "--no-proxy-server",
+    "--user-agent=Mozilla/5.0 Chrome/140",
+  ]);
 }
 
 // Checks that a sign-in form refuses keys that are not ASCII, such as those typed with the wrong
@@ -24,7 +30,7 @@ export async function checkNonAsciiKeysAreRefused(page) {
     await page.fill("#key", key);
     await page.press("#key", "Enter");
     assert.equal(await page.evaluate(() => sessionStorage.secret), undefined, key);
-    assert.notEqual(await page.locator("#key").evaluate(field => field.validationMessage), "");
+    assert.notEqual(await page.locator("#key").evaluate((field) => field.validationMessage), "");
     assert.ok(await page.getByRole("button", { name: "Sign out" }).isHidden());
   }
 }
@@ -32,7 +38,10 @@ export async function checkNonAsciiKeysAreRefused(page) {
 // Saves screenshots of a page for a desktop and for a phone in dark mode, if `PICTURES` names a directory.
 export async function pictures(page, name) {
   if (!process.env.PICTURES) return;
-  for (const [width, colorScheme] of [[380, "dark"], [1100, "light"]]) {
+  for (const [width, colorScheme] of [
+    [380, "dark"],
+    [1100, "light"],
+  ]) {
     await page.setViewportSize({ width, height: 760 });
     await page.emulateMedia({ colorScheme, reducedMotion: "reduce" });
     await page.screenshot({ path: `${process.env.PICTURES}/${name}-${colorScheme}.png` });

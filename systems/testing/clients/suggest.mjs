@@ -7,20 +7,31 @@ const [url] = process.argv.slice(2);
 const { browser, page } = await open(url);
 const options = page.locator("[role=option]");
 const texts = () => options.allTextContents();
-const shows = text => page.waitForFunction(text => document.querySelector("[role=option]")?.textContent === text, text);
+const shows = (text) =>
+  page.waitForFunction(
+    (text) => document.querySelector("[role=option]")?.textContent === text,
+    text,
+  );
 
 // Popular searches come first, even before a letter is typed.
 await shows("system design");
 await page.locator("input[name=q]").pressSequentially("sytsem");
 // The answers for the first letters begin with the same phrase, but mark less of it.
-await page.waitForFunction(() => document.querySelector("[role=option] b")?.textContent === "system");
+await page.waitForFunction(
+  () => document.querySelector("[role=option] b")?.textContent === "system",
+);
 await shows("system design");
 await pictures(page, "suggest");
 
 // The answer for "wea" arrives after the one for "weath".
 let release;
-const late = new Promise(done => { release = done; });
-await page.route("**/complete", async route => { if (route.request().postDataJSON().q === "wea") await late; await route.continue().catch(() => {}); });
+const late = new Promise((done) => {
+  release = done;
+});
+await page.route("**/complete", async (route) => {
+  if (route.request().postDataJSON().q === "wea") await late;
+  await route.continue().catch(() => {});
+});
 await page.fill("input[name=q]", "wea");
 await page.fill("input[name=q]", "weather tom");
 await shows("weather tomorrow");

@@ -7,10 +7,10 @@ import { Upload } from "tus-js-client";
 
 const [url, token, path] = process.argv.slice(2);
 let cuts = 0;
-const proxy = createServer(client => {
+const proxy = createServer((client) => {
   const server = connect(new URL(url).port, "127.0.0.1");
   server.pipe(client);
-  client.on("data", bytes => {
+  client.on("data", (bytes) => {
     if (client.bytesRead < 4e6) return server.write(bytes);
     cuts += 1;
     client.destroy();
@@ -20,19 +20,23 @@ const proxy = createServer(client => {
 }).listen(0, "127.0.0.1");
 await once(proxy, "listening");
 
-const upload = (file, options) => new Promise((resolve, onError) => {
-  const started = new Upload(file, {
-    endpoint: `http://127.0.0.1:${proxy.address().port}/uploads`,
-    headers: { authorization: `Bearer ${token}` },
-    retryDelays: Array(30).fill(300),
-    onSuccess: () => resolve(started),
-    onError,
-    ...options,
+const upload = (file, options) =>
+  new Promise((resolve, onError) => {
+    const started = new Upload(file, {
+      endpoint: `http://127.0.0.1:${proxy.address().port}/uploads`,
+      headers: { authorization: `Bearer ${token}` },
+      retryDelays: Array(30).fill(300),
+      onSuccess: () => resolve(started),
+      onError,
+      ...options,
+    });
+    started.start();
   });
-  started.start();
-});
 
-const small = await upload(Buffer.from("three small chunks"), { chunkSize: 6, overridePatchMethod: true });
+const small = await upload(Buffer.from("three small chunks"), {
+  chunkSize: 6,
+  overridePatchMethod: true,
+});
 await small.abort(true);
 await upload(readFileSync(path), { metadata: { filename: "Grüße.mp4", filetype: "video/mp4" } });
 assert.ok(cuts >= 2, `${cuts} cuts`);

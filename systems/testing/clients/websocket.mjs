@@ -9,7 +9,9 @@ const [server, certificate, ...urls] = process.argv.slice(2);
 const [host, port] = server.split(":");
 const app = express().listen(port, host);
 const echo = new WebSocketServer({ server: app });
-echo.on("connection", socket => socket.on("message", (data, binary) => socket.send(data, { binary })));
+echo.on("connection", (socket) =>
+  socket.on("message", (data, binary) => socket.send(data, { binary })),
+);
 await once(echo, "listening");
 
 for (const url of urls) {

@@ -1,4 +1,5 @@
 """A site for the tests of the gateway."""
+
 from django.conf import settings
 from django.core.management import execute_from_command_line
 from django.http import HttpResponse, HttpResponseRedirect, StreamingHttpResponse
@@ -21,14 +22,18 @@ def login(request):
 
 def me(request):
     client = request.headers.get("X-Authenticated-Client", "-")
-    return HttpResponse(" ".join([request.COOKIES.get("user", "-"), request.COOKIES.get("theme", "-"), client]))
+    return HttpResponse(
+        " ".join([request.COOKIES.get("user", "-"), request.COOKIES.get("theme", "-"), client])
+    )
 
 
 urlpatterns = [
     path("login", login),
     path("me", me),
     path("upload", lambda request: HttpResponse(request.body)),
-    path("download", lambda request: StreamingHttpResponse("0123456789" * 1000 for _ in range(300))),
+    path(
+        "download", lambda request: StreamingHttpResponse("0123456789" * 1000 for _ in range(300))
+    ),
     path("admin/<path:page>", lambda request, page: HttpResponse("secret")),
 ]
 execute_from_command_line()

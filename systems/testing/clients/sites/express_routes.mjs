@@ -1,7 +1,7 @@
 // Routes that name their handler and their parameter, for the tests of rate limit rules.
 import express from "express";
 
-const handler = name => (request, response) =>
+const handler = (name) => (request, response) =>
   response.set({ "x-handler": name, "x-id": encodeURIComponent(request.params.id ?? "") }).end();
 
 express()

@@ -1,4 +1,5 @@
 """Routes that name their handler and their parameter, for the tests of rate limit rules."""
+
 from urllib.parse import quote
 
 from flask import Flask

@@ -1,4 +1,5 @@
 """A site for the tests of the gateway."""
+
 from flask import Flask, redirect, request, url_for
 
 app = Flask(__name__)
