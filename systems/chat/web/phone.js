@@ -1,7 +1,7 @@
 // Shows the conversations of one user.
 
 function showPhone(name, token, openId) {
-  const phone = copyOf("phone");
+  const phone = cloneTemplate("phone");
   const $ = (selector) => phone.querySelector(selector);
   const failed = (error) => ($(".error").textContent = error.message);
   const bubbles = new WeakMap();
@@ -78,7 +78,7 @@ function showPhone(name, token, openId) {
           element(
             "span",
             { className: title ? "avatar group" : "avatar", ariaHidden: "true" },
-            title ? copyOf("group-icon") : titleOf(conversation)[0],
+            title ? cloneTemplate("group-icon") : titleOf(conversation)[0],
           ),
           element("strong", {}, element("bdi", {}, titleOf(conversation))),
           element("b", {}, (time(last) && Math.max(offset, conversation.last, read) - read) || ""),

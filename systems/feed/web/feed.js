@@ -47,7 +47,7 @@ function drawName(set, { acct, id }) {
 }
 
 function drawUser(user) {
-  const article = copyOf("user");
+  const article = cloneTemplate("user");
   const set = setter(article);
   drawName(set, user);
   set(".when", {
@@ -58,7 +58,7 @@ function drawUser(user) {
 
 function drawPost(entry) {
   const post = entry.reblog ?? entry;
-  const article = copyOf("post");
+  const article = cloneTemplate("post");
   const set = setter(article);
 
   const note = entry.reblog

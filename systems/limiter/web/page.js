@@ -20,7 +20,7 @@ const lanes = [
   ["Token bucket", "Lets 5 pass at once, and then one every 0.6 seconds."],
   ["Leaky bucket", "Lets up to 4 clicks wait, so that they pass evenly."],
 ].map(([name, explanation]) => {
-  const lane = copyOf("lane");
+  const lane = cloneTemplate("lane");
   lane.querySelector("strong").textContent = name;
   lane.querySelector("small").textContent = explanation;
   return $("lanes").appendChild(lane);

@@ -25,7 +25,7 @@ const reporting = (id, action) => (event) => {
 
 // Creates the card of a link from the template of the page.
 function card(short, long) {
-  const card = copyOf("link");
+  const card = cloneTemplate("link");
   Object.assign(card.querySelector(".short"), { href: short, textContent: withoutScheme(short) });
   card.querySelector(".long").textContent = long;
   card.querySelector(".clicks").href = `${new URL(short).pathname}+`;

@@ -26,7 +26,7 @@ async function list() {
   replaceRows(
     $("phrases"),
     answer.phrases.map(([text, searches]) => {
-      const row = copyOf("phrase");
+      const row = cloneTemplate("phrase");
       row.cells[0].textContent = text;
       row.cells[1].textContent = `${searches.toLocaleString("en")} ×`;
       for (const button of row.querySelectorAll("button"))

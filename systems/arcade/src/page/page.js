@@ -59,7 +59,7 @@ function piers() {
 }
 
 function build(system) {
-  const arch = copyOf("arch");
+  const arch = cloneTemplate("arch");
   arch.dataset.id = system.name;
   arch
     .querySelector("svg")

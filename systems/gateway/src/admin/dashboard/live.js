@@ -99,7 +99,7 @@ function render() {
     button.setAttribute("aria-pressed", button.textContent === traffic);
   $("routes").replaceChildren(
     ...routes.map((route) =>
-      fill(copyOf("route"), {
+      fill(cloneTemplate("route"), {
         ...route,
         in_flight: `${route.in_flight}`,
         breaker: (route.breaker ?? "closed") === "closed" ? "" : `breaker ${plain(route.breaker)}`,

@@ -15,7 +15,7 @@ function mirror(elements, items, template, prepare) {
       elements.delete(id);
     }
   for (const { id } of items)
-    if (!elements.has(id)) prepare(elements.set(id, copyOf(template)).get(id), id);
+    if (!elements.has(id)) prepare(elements.set(id, cloneTemplate(template)).get(id), id);
 }
 
 function prepareCard(card, id) {
