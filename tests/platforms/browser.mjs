@@ -11,7 +11,8 @@ import { chromium } from "playwright-core";
 const [executablePath, site, screenshot] = process.argv.slice(2);
 const types = { ".html": "text/html", ".js": "text/javascript", ".wasm": "application/wasm" };
 
-// The server records the requests for details, and fails as many as the test asks for.
+// The server records when the page requests an element's details, and fails the next `failuresLeft`
+// of these requests.
 let requests = [];
 let failuresLeft = 0;
 const server = createServer(async (request, response) => {
@@ -35,9 +36,12 @@ const browser = await chromium.launch({
 const page = await browser.newPage({ viewport: { width: 640, height: 320 } });
 const errors = [];
 page.on("pageerror", (error) => errors.push(error.message));
-page.on("console", (message) => message.type() === "error" && errors.push(message.text()));
+page.on("console", (message) => {
+  if (message.type() === "error") errors.push(message.text());
+});
 
-// Loads the page again, so that its cache is empty and its rate limit is unused.
+// Searches for a text, and returns the suggestions. It reloads the page first, so that the page's
+// cache is empty and its rate limit is unused.
 async function search(text, failures = 0) {
   await page.goto(`http://127.0.0.1:${server.address().port}/`);
   await page.getByRole("button", { name: "Hydrogen" }).waitFor();

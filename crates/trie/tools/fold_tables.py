@@ -4,8 +4,9 @@
     apt-get install unicode-data
     python3 tools/fold_tables.py /usr/share/unicode > src/fold/tables.rs
 
-The sources are the character names in UnicodeData.txt, the properties in PropList.txt, and two files of the Unicode
-Collation Algorithm (UTS #10): decomps.txt lists the letters that are variants of others, and allkeys.txt has the weights.
+The sources are the character names in UnicodeData.txt, the properties in PropList.txt, and two
+files of the Unicode Collation Algorithm (UTS #10): decomps.txt lists the letters that are variants
+of others, and allkeys.txt has the weights.
 """
 
 import re
@@ -47,7 +48,10 @@ def is_european(c):
 
 
 def collation_variants():
-    """Returns the characters that sort like others, although Unicode does not decompose them: ø, æ, ך, ൻ, ❶."""
+    """Returns the characters that sort like others, although Unicode does not decompose them.
+
+    Examples are ø, æ, ך, ൻ, and ❶.
+    """
     variants = {}
     for code, tag, codes in rows("decomps.txt"):
         c = decode(code)
@@ -56,7 +60,8 @@ def collation_variants():
         is_vowel_sign = category == "Mc" and tag == "<sort>"
         is_number = category == "No" and tag == "<circle>"
         if (is_letter or is_vowel_sign or is_number) and not decomposition:
-            # Characters for private use stand for "a variant of the previous letter".
+            # In this file, a private-use character stands for "a variant of the previous letter",
+            # so remove it.
             variants[c] = re.sub("[\ue000-\uf8ff]", "", decode(codes))
     return variants
 
@@ -70,12 +75,13 @@ SPELLINGS = {
     "IOTA": "I",
     "KRA": "Q",
     "SCHWA": "E",
+    "THORN": "TH",
+    "WYNN": "W",
 }
-SPELLINGS |= {"THORN": "TH", "WYNN": "W"}
 
 SHAPES = (
-    "AFRICAN|ANGLICANA|BARRED|BLACKLETTER|BOTTOM HALF|BROKEN|CAPITAL|CLOSED|DOTLESS|HALF|INSULAR|INVERTED|LENIS|LONG|"
-    "OPEN|REVERSED|SCRIPT|SIDEWAYS|SMALL|STRAIGHT|STRETCHED|TOP HALF|TURNED"
+    "AFRICAN|ANGLICANA|BARRED|BLACKLETTER|BOTTOM HALF|BROKEN|CAPITAL|CLOSED|DOTLESS|HALF|INSULAR|"
+    "INVERTED|LENIS|LONG|OPEN|REVERSED|SCRIPT|SIDEWAYS|SMALL|STRAIGHT|STRETCHED|TOP HALF|TURNED"
 )
 LETTER = re.compile(
     rf"(?P<script>LATIN|CYRILLIC) (?P<case>CAPITAL |SMALL |)(?:CAPITAL )?LETTER (?:(?:{SHAPES}) )*"
@@ -84,7 +90,10 @@ LETTER = re.compile(
 
 
 def base_letter(name):
-    """Returns the letter that a name describes a form of: ɓ is B WITH HOOK, ɛ is OPEN E, and қ is KA WITH DESCENDER."""
+    """Returns the base letter that a character's name mentions.
+
+    For example, ɓ is B WITH HOOK, ɛ is OPEN E, and қ is KA WITH DESCENDER.
+    """
     letter = LETTER.fullmatch(name)
     if not letter:
         return None
@@ -106,7 +115,7 @@ def letters():
         if not decomposition
     }
     table = {c: base for c, base in table.items() if base}
-    # In the Quran, these are vowel marks.
+    # In the Quran, these two small letters are vowel marks, so remove them like other marks.
     table |= {BY_NAME["ARABIC SMALL WAW"]: "", BY_NAME["ARABIC SMALL YEH"]: ""}
     return table | {c: base for c, base in collation_variants().items() if is_european(c)}
 
@@ -124,8 +133,9 @@ def variants():
         if name.startswith("ARABIC LETTER ALEF W"):
             table[c] = BY_NAME["ARABIC LETTER ALEF"]
 
-    # Unicode has no data for these. The keyboards for Arabic, Persian, Urdu, and Kurdish have different characters for
-    # letters that look the same in most positions, and writers mix them.
+    # Unicode has no data for the following variants. The keyboards for Arabic, Persian, Urdu, and
+    # Kurdish have different characters for letters that look the same in most positions, and
+    # writers mix them.
     arabic = {
         "YEH": ["ALEF MAKSURA", "FARSI YEH", "YEH BARREE"],
         "KAF": ["KEHEH", "SWASH KAF"],
@@ -134,22 +144,22 @@ def variants():
     for letter, forms in arabic.items():
         table |= named({f"ARABIC LETTER {form}": f"ARABIC LETTER {letter}" for form in forms})
 
-    return table | named(
-        {
-            "DEVANAGARI SIGN CANDRABINDU": "DEVANAGARI SIGN ANUSVARA",
-            "KATAKANA-HIRAGANA VOICED SOUND MARK": "COMBINING KATAKANA-HIRAGANA VOICED SOUND MARK",
-            "KATAKANA-HIRAGANA SEMI-VOICED SOUND MARK": "COMBINING KATAKANA-HIRAGANA SEMI-VOICED SOUND MARK",
-        }
-    )
+    for mark in "KATAKANA-HIRAGANA VOICED SOUND MARK", "KATAKANA-HIRAGANA SEMI-VOICED SOUND MARK":
+        table |= named({mark: f"COMBINING {mark}"})
+
+    return table | named({"DEVANAGARI SIGN CANDRABINDU": "DEVANAGARI SIGN ANUSVARA"})
 
 
 APOSTROPHE = re.compile(
-    r"MODIFIER LETTER (APOSTROPHE|PRIME|(TURNED|REVERSED) COMMA|(LEFT|RIGHT) HALF RING|VERTICAL LINE|(ACUTE|GRAVE) ACCENT)"
-    r"|(REVERSED )?PRIME|ACUTE ACCENT|ARMENIAN APOSTROPHE|HEBREW PUNCTUATION GERESH|LATIN \w+ LETTER SALTILLO"
+    r"MODIFIER LETTER (APOSTROPHE|PRIME|(TURNED|REVERSED) COMMA|(LEFT|RIGHT) HALF RING"
+    r"|VERTICAL LINE|(ACUTE|GRAVE) ACCENT)"
+    r"|(REVERSED )?PRIME|ACUTE ACCENT|ARMENIAN APOSTROPHE|HEBREW PUNCTUATION GERESH"
+    r"|LATIN \w+ LETTER SALTILLO"
     r"|GREEK (TONOS|KORONIS|PSILI)|HEAVY .*SINGLE .*QUOTATION MARK ORNAMENT"
 )
 QUOTE = re.compile(
-    r"MODIFIER LETTER DOUBLE (APOSTROPHE|PRIME)|(REVERSED )?DOUBLE PRIME|HEBREW PUNCTUATION GERSHAYIM"
+    r"MODIFIER LETTER DOUBLE (APOSTROPHE|PRIME)|(REVERSED )?DOUBLE PRIME"
+    r"|HEBREW PUNCTUATION GERSHAYIM"
     r"|HEAVY .*DOUBLE .*QUOTATION MARK ORNAMENT"
 )
 SENTENCE_MARK = re.compile(
@@ -168,7 +178,8 @@ def punctuation():
     }
 
     for c, (name, category, decomposition) in CHARACTERS.items():
-        # The compatibility forms of ™ and ℠ are letters, which would become part of the word before them.
+        # Remove signs such as ™ and ℠. Their compatibility forms are letters, which would become
+        # part of the word before them.
         is_raised_sign = category == "So" and re.fullmatch(r"<super>( 00..)+", decomposition)
         if is_raised_sign or UNTYPED.fullmatch(name):
             table[c] = ""

@@ -1,6 +1,7 @@
-// Signs in to the arcade once, uses each system, and returns, on a desktop and on a phone.
+// Signs in to the arcade once, and then visits each system, uses it, and returns to the arcade. It
+// does this on a desktop and on a phone.
 import assert from "node:assert/strict";
-import { open } from "./browser.mjs";
+import { contentWidth, open } from "./browser.mjs";
 
 const [url, token] = process.argv.slice(2);
 const { browser, page: desktop } = await open(url);
@@ -12,8 +13,8 @@ const phone = await browser.newPage({
   reducedMotion: "reduce",
 });
 
-// What a user does in each system. All but the first four need a session.
-const uses = {
+// The main task that a user performs in each system. The first four work without signing in.
+const mainTasks = {
   shortener: async (page) => {
     await page.fill("#url", "https://example.com/a/long/address");
     await page.click("form button");
@@ -72,61 +73,62 @@ const uses = {
   },
   gateway: async (page) => {
     await page.locator("#upstreams").getByText("chat").first().waitFor();
-    await page.waitForFunction(() =>
-      ["flow", "rates"].every((id) => {
+
+    // Wait until something is drawn on both canvases.
+    await page.waitForFunction(() => {
+      const hasDrawing = (id) => {
         const canvas = document.getElementById(id);
-        return canvas
-          .getContext("2d")
-          .getImageData(0, 0, canvas.width, canvas.height)
-          .data.some(Boolean);
-      }),
-    );
+        const pixels = canvas.getContext("2d").getImageData(0, 0, canvas.width, canvas.height);
+        return pixels.data.some(Boolean);
+      };
+      return hasDrawing("flow") && hasDrawing("rates");
+    });
   },
 };
 
-// The desktop has the light theme, and the phone the dark one.
+// In the long run, checks that all text has enough contrast. This covers both themes, because the
+// desktop uses the light one and the phone uses the dark one.
 async function checkContrast(page, name) {
   if (!process.env.VOUSSOIR_LONG) return;
 
-  await page.evaluate((await import("axe-core")).default.source);
+  const { default: axeCore } = await import("axe-core");
+  await page.evaluate(axeCore.source);
   const { violations } = await page.evaluate(() => axe.run({ runOnly: ["color-contrast"] }));
-  const texts = violations.flatMap(({ nodes }) =>
+  const problems = violations.flatMap(({ nodes }) =>
     nodes.map((node) => `${name}: ${node.html}: ${node.failureSummary}`),
   );
-  assert.deepEqual(texts, []);
+  assert.deepEqual(problems, []);
+}
+
+async function saveScreenshot(page, name) {
+  if (!process.env.SCREENSHOTS) return;
+  await page.screenshot({ path: `${process.env.SCREENSHOTS}/${name}.png` });
 }
 
 for (const [device, page] of Object.entries({ desktop, phone })) {
-  const shoot = (name) =>
-    process.env.SCREENSHOTS &&
-    page.screenshot({ path: `${process.env.SCREENSHOTS}/${device}-${name}.png` });
   page.setDefaultTimeout(90_000);
 
   await page.goto(`${url}#token=${token}`);
   await page.getByRole("button", { name: "Sign out" }).waitFor();
-  // The traffic would only slow the test down.
+  // Turn the demo traffic off, because it would only slow the test down.
   await page.getByLabel("send traffic").uncheck();
   await page.locator("article").nth(9).waitFor();
-  await shoot("arcade");
+  await saveScreenshot(page, `${device}-arcade`);
   await checkContrast(page, "arcade");
 
-  for (const [name, use] of Object.entries(uses)) {
+  for (const [name, performTask] of Object.entries(mainTasks)) {
     await page.locator(`[data-id=${name}] a`).click();
     await page.locator("#tour .primitive").first().waitFor();
-    await use(page, `Hello from the ${device}`);
+    await performTask(page, `Hello from the ${device}`);
 
     assert.doesNotMatch(page.url(), /ticket/, "the ticket stays in the history");
-    assert.equal(
-      await page.evaluate(() => document.documentElement.scrollWidth),
-      page.viewportSize().width,
-      name,
-    );
+    assert.equal(await contentWidth(page), page.viewportSize().width, name);
     assert(
       await page.locator("#tour").evaluate((header) => header.scrollWidth <= header.clientWidth),
       `the header of ${name} is cut off`,
     );
     await page.evaluate(() => scrollTo(0, 0));
-    await shoot(name);
+    await saveScreenshot(page, `${device}-${name}`);
     await checkContrast(page, name);
 
     await page.getByRole("link", { name: "voussoir arcade" }).click();
@@ -135,10 +137,11 @@ for (const [device, page] of Object.entries({ desktop, phone })) {
     assert(!(await page.getByLabel("send traffic").isChecked()), "the traffic has started again");
   }
 
-  // The next sample includes the last requests.
+  // Wait for the next sample of the statistics, which includes our last requests. None of them
+  // should have used up any of a system's error budget.
   await page.waitForTimeout(1500);
   await page.locator("article").nth(9).waitFor();
-  await shoot("end");
+  await saveScreenshot(page, `${device}-end`);
   assert.deepEqual(
     await page.locator("article:not([data-id=gateway]) .budget").allTextContents(),
     Array(9).fill("100%"),

@@ -1,4 +1,7 @@
-"""Uses the chat with the client of Centrifugo. Ada loses her connection while Bob writes to another node."""
+"""Uses the chat with Centrifugo's Python client.
+
+Ada loses her connection while Bob sends messages through another node.
+"""
 
 import asyncio
 import sys
@@ -12,7 +15,8 @@ channel = f"chat:{conversation}"
 
 class Recorder(SubscriptionEventHandler):
     def __init__(self):
-        self.received, self.recovered = [], []
+        self.received = []
+        self.recovered = []
 
     async def on_subscribed(self, context):
         self.recovered.append(context.recovered)
@@ -23,42 +27,44 @@ class Recorder(SubscriptionEventHandler):
 
 async def connect(url, token, channel):
     address = url.replace("http", "ws", 1) + "/connection/websocket"
-    client, recorder = Client(address, token=token, timeout=30, max_reconnect_delay=1), Recorder()
+    client = Client(address, token=token, timeout=30, max_reconnect_delay=1)
+    recorder = Recorder()
     await client.new_subscription(channel, events=recorder).subscribe()
     await client.connect()
     return client, recorder
 
 
-async def say(client, text):
+async def send_message(client, text):
     await client.publish(channel, {"client_id": text, "text": text})
 
 
-async def until(condition):
+async def wait_until(condition):
     while not condition():
         await asyncio.sleep(0.02)
 
 
 async def main():
     bob, receipts = await connect(other_url, bob_token, f"receipts:{conversation}")
-    await say(bob, "early")
+    await send_message(bob, "early")
     ada, chat = await connect(url, ada_token, channel)
-    await until(lambda: {"delivered": 1, "read": 0} in receipts.received)
+    await wait_until(lambda: {"delivered": 1, "read": 0} in receipts.received)
 
     urlopen(
         Request(f"{url}/demo/cut", method="POST", headers={"Authorization": f"Bearer {ada_token}"})
     )
-    await until(lambda: ada.state == ClientState.CONNECTING)
+    await wait_until(lambda: ada.state == ClientState.CONNECTING)
+
+    # "b" is sent twice with the same `client_id`, so the server must store it only once.
     for text in "abbc":
-        await say(bob, text)
-    await say(ada, "back")
-    await until(lambda: len(chat.received) >= 5)
-    assert [data["text"] for data in chat.received] == ["early", "a", "b", "c", "back"], (
-        chat.received
-    )
+        await send_message(bob, text)
+    await send_message(ada, "back")
+    await wait_until(lambda: len(chat.received) >= 5)
+    texts = [data["text"] for data in chat.received]
+    assert texts == ["early", "a", "b", "c", "back"], chat.received
     assert chat.recovered == [False, True], chat.recovered
 
     await ada.rpc("read", {"channel": channel, "offset": 4})
-    await until(lambda: receipts.received[-1]["read"] == 4)
+    await wait_until(lambda: receipts.received[-1]["read"] == 4)
     history = await ada.history(channel, limit=2, reverse=True)
     assert [(message.offset, message.info.user) for message in history.publications] == [
         (5, "ada"),

@@ -1,4 +1,4 @@
-// Uses the news feed with masto.js and megalodon.
+// Uses the news feed with two client libraries for Mastodon: masto.js and megalodon.
 import assert from "node:assert/strict";
 import { createReadStream, readFileSync } from "node:fs";
 import { createOAuthAPIClient, createRestAPIClient } from "masto";
@@ -7,10 +7,10 @@ import megalodon from "megalodon";
 const url = process.argv[2];
 const IMAGE = "../../feed/web/avatar.png";
 const OUT_OF_BAND = "urn:ietf:wg:oauth:2.0:oob";
-const ids = (entities) => entities.map(({ id }) => id);
+const idsOf = (entities) => entities.map(({ id }) => id);
 
-// Does what the button "Allow" does.
-async function consent(link, name) {
+// Authorizes an app, as the "Allow" button of the consent page does, and returns the OAuth code.
+async function authorizeApp(link, name) {
   const response = await fetch(link, {
     method: "POST",
     headers: { authorization: `Basic ${btoa(`${name}:secret`)}` },
@@ -27,19 +27,20 @@ const app = await guest.registerApp("megalodon", { scopes: ["read", "write", "fo
 const token = await guest.fetchAccessToken(
   app.client_id,
   app.client_secret,
-  await consent(app.url, "bob"),
+  await authorizeApp(app.url, "bob"),
 );
 const bob = megalodon.default(kind, url, token.access_token);
 assert.equal((await bob.verifyAppCredentials()).data.name, "megalodon");
 assert.equal((await bob.verifyAccountCredentials()).data.acct, "bob");
 
-const upload = (await bob.uploadMedia(createReadStream(IMAGE), { description: "a face" })).data;
-const post = (
-  await bob.postStatus("Hello, @ada #cats", { media_ids: [upload.id], visibility: "public" })
-).data;
+const { data: upload } = await bob.uploadMedia(createReadStream(IMAGE), { description: "a face" });
+const { data: post } = await bob.postStatus("Hello, @ada #cats", {
+  media_ids: [upload.id],
+  visibility: "public",
+});
 assert.equal(post.media_attachments[0].description, "a face");
 assert.equal((await bob.getHomeTimeline({ limit: 1 })).data[0].id, post.id);
-assert.deepEqual(ids((await guest.getTagTimeline("cats")).data), [post.id]);
+assert.deepEqual(idsOf((await guest.getTagTimeline("cats")).data), [post.id]);
 assert.equal((await bob.getLocalTimeline()).data[0].id, post.id);
 assert.equal((await bob.search("stella", { type: "accounts" })).data.accounts[0].acct, "stella");
 
@@ -64,11 +65,14 @@ const ada = createRestAPIClient({ url, accessToken });
 
 const [mention] = await ada.v1.notifications.list({ types: ["mention"] });
 assert.equal(mention.status.id, post.id);
+
+// Two pages of three posts contain the same posts as one page of six.
 const pages = [];
 for await (const page of ada.v1.timelines.home.list({ limit: 3 })) {
-  if (pages.push(page) === 2) break;
+  pages.push(page);
+  if (pages.length === 2) break;
 }
-assert.deepEqual(ids(pages.flat()), ids(await ada.v1.timelines.home.list({ limit: 6 })));
+assert.deepEqual(idsOf(pages.flat()), idsOf(await ada.v1.timelines.home.list({ limit: 6 })));
 
 const image = await ada.v2.media.create({
   file: new Blob([readFileSync(IMAGE)]),
@@ -90,12 +94,12 @@ await assert.rejects(
   /visibility/,
 );
 
-// Each sees what the other has done.
+// Bob, who uses megalodon, sees what Ada has done with masto.js.
 assert.deepEqual(
   (await bob.getNotifications()).data.map(({ type }) => type),
   ["reblog", "favourite", "mention"],
 );
-assert.deepEqual(ids((await bob.getStatusContext(post.id)).data.descendants), [reply.id]);
+assert.deepEqual(idsOf((await bob.getStatusContext(post.id)).data.descendants), [reply.id]);
 assert.equal((await bob.favouriteStatus(reply.id)).data.favourited, true);
 await ada.v1.statuses.$select(reply.id).remove();
 await bob.deleteStatus(post.id);

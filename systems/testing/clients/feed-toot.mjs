@@ -1,4 +1,5 @@
-// Uses the news feed with toot, which logs in through the browser.
+// Uses the news feed with toot, a command-line client for Mastodon that logs in through the
+// browser.
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -17,34 +18,39 @@ const login = spawn("toot", ["login", "--instance", host, "--disable-https"], op
 let output = "";
 const link = await new Promise((resolve) =>
   login.stdout.on("data", (text) => {
-    const found = (output += text).match(/(http\S+authorize\S+)\n/);
+    output += text;
+    const found = output.match(/(http\S+authorize\S+)\n/);
     if (found) resolve(found[1]);
   }),
 );
+
 const { browser, page } = await open(link);
 await page.fill("[name=name]", "bob");
 await page.fill("[name=password]", "secret");
 await page.keyboard.press("Enter");
 await page.getByText("It can read, post, delete, like, and follow as bob").waitFor();
 await page.click("#allow");
-login.stdin.end(`n\n${await page.locator("#code:visible").textContent()}\n`);
+
+// Answer toot's two prompts: do not open a browser, and here is the authorization code.
+const code = await page.locator("#code:visible").textContent();
+login.stdin.end(`n\n${code}\n`);
 assert.equal((await once(login, "exit"))[0], 0, output);
 await browser.close();
 
-const [id] = toot("post", "Hello from toot", "--media", "../../feed/web/avatar.png").match(
-  /(?<=#post=)\d+/,
-);
+const postOutput = toot("post", "Hello from toot", "--media", "../../feed/web/avatar.png");
+const [id] = postOutput.match(/(?<=#post=)\d+/);
 assert.match(toot("timeline", "--count", "1"), /@bob[^]*Hello from toot[^]*\/media\//);
 
-const password = { ...options, input: "secret" };
+const optionsWithPassword = { ...options, input: "secret" };
 execFileSync(
   "toot",
   ["login_cli", "--instance", host, "--disable-https", "--email", "ada"],
-  password,
+  optionsWithPassword,
 );
 toot("favourite", id);
 
-// Each start of toot takes about a second, and the tests of the other clients also cover these routes.
+// The remaining commands only run in the long run, because each start of toot takes about a second,
+// and the tests of the other clients also cover these routes.
 if (process.env.VOUSSOIR_LONG) {
   toot("reblog", id);
   toot("post", "An answer", "--reply-to", id);
@@ -60,11 +66,13 @@ if (process.env.VOUSSOIR_LONG) {
   toot("follow", `ada@${host}`);
   assert.match(toot("whois", "ada"), /Followers: 120/);
 
-  // toot offers further pages only in a terminal.
-  const inTerminal = "import pty; pty.spawn(['toot', 'timeline', '--count', '3', '--no-color'])";
-  const ids = (text) => text.match(/(?<=ID )\d+/g);
-  const paged = ids(execFileSync("python3", ["-c", inTerminal], { ...options, input: "y\nn\n" }));
-  assert.equal(paged.length, 6);
-  assert.deepEqual(paged, ids(toot("timeline", "--count", "6")));
+  // toot only offers to show the next page in a terminal, so run it in a pseudoterminal.
+  const runInTerminal = "import pty; pty.spawn(['toot', 'timeline', '--count', '3', '--no-color'])";
+  const findPostIds = (text) => text.match(/(?<=ID )\d+/g);
+  const pagedIds = findPostIds(
+    execFileSync("python3", ["-c", runInTerminal], { ...options, input: "y\nn\n" }),
+  );
+  assert.equal(pagedIds.length, 6);
+  assert.deepEqual(pagedIds, findPostIds(toot("timeline", "--count", "6")));
 }
 console.log("passed");

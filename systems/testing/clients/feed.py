@@ -15,7 +15,7 @@ def log_in(name, password):
     return client
 
 
-def fails(error, call, *arguments, **options):
+def expect_error(error, call, *arguments, **options):
     try:
         call(*arguments, **options)
     except error as raised:
@@ -23,7 +23,7 @@ def fails(error, call, *arguments, **options):
     raise AssertionError(f"{call.__name__} has not failed")
 
 
-fails(MastodonIllegalArgumentError, log_in, "ada", "wrong")
+expect_error(MastodonIllegalArgumentError, log_in, "ada", "wrong")
 ada, bob = log_in("ada", "secret"), log_in("bob@example.com", "secret")
 assert ada.me().followers_count == 120
 
@@ -48,10 +48,11 @@ assert requests.get(seen.media_attachments[0].url).content == picture
 assert ada.status_favourite(post).favourites_count == 1
 assert ada.status_reblog(post).reblog.reblogged
 reply = ada.status_reply(post, "Nice")
-assert [one.id for one in bob.status_context(post).descendants] == [reply.id]
-assert [one.type for one in bob.notifications()] == ["mention", "reblog", "favourite", "follow"]
-assert 422 in fails(MastodonAPIError, bob.status_post, "a secret", visibility="direct").args
-assert 403 in fails(MastodonAPIError, ada.status_delete, post).args
+assert [status.id for status in bob.status_context(post).descendants] == [reply.id]
+kinds = [notification.type for notification in bob.notifications()]
+assert kinds == ["mention", "reblog", "favourite", "follow"]
+assert 422 in expect_error(MastodonAPIError, bob.status_post, "a secret", visibility="direct").args
+assert 403 in expect_error(MastodonAPIError, ada.status_delete, post).args
 bob.status_delete(post)
-fails(MastodonNotFoundError, ada.status, post)
+expect_error(MastodonNotFoundError, ada.status, post)
 print("passed")

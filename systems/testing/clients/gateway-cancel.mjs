@@ -1,26 +1,28 @@
-// A map in Chromium cancels its requests for tiles while the link delivers nothing, as after a lost packet.
-// Meanwhile, a POST is in flight on the same HTTP/2 connection. Arguments: the proxy's address and port for TLS.
+// Checks that canceled requests do not break a POST that is in flight on the same HTTP/2
+// connection. Like a map that is being dragged, Chromium requests tiles and cancels them, while a
+// relay holds back its data, as a network does after a lost packet. The arguments are the gateway's
+// address and its TLS port.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import net from "node:net";
-import { setTimeout as sleep } from "node:timers/promises";
 import { open } from "./browser.mjs";
+import { waitUntil } from "./wait.mjs";
 
 const [host, port] = process.argv.slice(2);
 const STEPS = 25;
 const TILES = 12;
 
-const toProxy = [];
-const link = net.createServer({ noDelay: true }, (fromBrowser) => {
+const socketsToGateway = [];
+const relay = net.createServer({ noDelay: true }, (fromBrowser) => {
   const socket = net.connect({ host, port: Number(port), noDelay: true });
-  toProxy.push(socket);
+  socketsToGateway.push(socket);
   fromBrowser.on("error", () => socket.destroy()).on("data", (data) => socket.write(data));
   socket.on("error", () => fromBrowser.destroy()).pipe(fromBrowser);
 });
-await once(link.listen(0, "127.0.0.1"), "listening");
+await once(relay.listen(0, "127.0.0.1"), "listening");
 
-const heldBytes = () => toProxy.reduce((sum, socket) => sum + socket.writableLength, 0);
-const { browser, page } = await open(`https://localhost:${link.address().port}/`, [
+const heldBytes = () => socketsToGateway.reduce((sum, socket) => sum + socket.writableLength, 0);
+const { browser, page } = await open(`https://localhost:${relay.address().port}/`, [
   "--ignore-certificate-errors",
 ]);
 
@@ -31,26 +33,26 @@ await page.evaluate(async () => {
   await fetch("/until-ordered");
 });
 
-toProxy.forEach((socket) => socket.cork());
+for (const socket of socketsToGateway) socket.cork();
 for (let step = 0; step < STEPS; step++) {
   const before = heldBytes();
   await page.evaluate(
     ([step, tiles]) => {
       window.tiles?.abort();
-      const { signal } = (window.tiles = new AbortController());
-      for (let tile = 0; tile < tiles; tile++)
+      window.tiles = new AbortController();
+      const { signal } = window.tiles;
+      for (let tile = 0; tile < tiles; tile++) {
         fetch(`/tile/${step}/${tile}`, { signal }).catch(() => {});
+      }
     },
     [step, TILES],
   );
 
-  // A request that is canceled before Chromium has sent it would test nothing. Each one takes at least 40 bytes.
-  for (let waited = 0; heldBytes() < before + 40 * TILES; waited += 10) {
-    assert(waited < 30_000, "Chromium sends no requests");
-    await sleep(10);
-  }
+  // Wait until Chromium has sent the requests, which take at least 40 bytes each. Canceling a
+  // request that was never sent would test nothing.
+  await waitUntil("Chromium has sent the requests", () => heldBytes() >= before + 40 * TILES);
 }
-toProxy.forEach((socket) => socket.uncork());
+for (const socket of socketsToGateway) socket.uncork();
 
 const status = await page.evaluate(async () => {
   await fetch("/finish-order");

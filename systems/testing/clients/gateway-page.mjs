@@ -1,25 +1,26 @@
-// Asks the dashboard of a gateway with 40 upstreams why things fail, on a desktop and on a phone.
+// Uses the dashboard of a gateway with 40 upstreams to find out why requests fail, on a desktop and
+// on a phone.
 import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
-import { open } from "./browser.mjs";
+import { contentWidth, open } from "./browser.mjs";
 
 const [url, token, gateway, config] = process.argv.slice(2);
 const { browser, page } = await open(`${url}/#token=wrong`);
-// On a busy machine, the browser can get no CPU time for long.
+// The timeout is generous, because the browser can go without CPU time for long on a busy machine.
 page.setDefaultTimeout(120_000);
-const get = (id) => fetch(`${gateway}/orders/1`, { headers: { "x-request-id": id } });
-for (const id of ["first", "second"]) await get(id);
+const sendRequestWithId = (id) => fetch(`${gateway}/orders/1`, { headers: { "x-request-id": id } });
+for (const id of ["first", "second"]) await sendRequestWithId(id);
 const dialog = page.getByRole("dialog");
-const dead = page.locator("[data-id=orders-0]");
+const deadServer = page.locator("[data-id=orders-0]");
 
-await dead.getByText(/GET \/healthz → .*refused/).waitFor();
+await deadServer.getByText(/GET \/healthz → .*refused/).waitFor();
 assert.equal(
   await page.locator(".upstream:visible").count(),
   1,
   "only servers in trouble have a line",
 );
-// The page only shows the refusals of the last minute.
-await get("third");
+// Cause another rejection now, because the page only shows those of the last minute.
+await sendRequestWithId("third");
 await page.locator("#refused li", { hasText: "127.0.0.1" }).getByText("rate limited").waitFor();
 
 await page.getByRole("button", { name: "drain orders-0" }).click();
@@ -38,28 +39,30 @@ await dialog.getByText("429 (rate limited)").waitFor();
 await dialog.getByText("default, 0 left").waitFor();
 await page.keyboard.press("Escape");
 
-// A server that passes its health checks but fails its requests has a line, too. Failures are only shown for 10 s.
-const fail = () => fetch(`${gateway}/carts`);
-const failures = setInterval(fail, 8000);
-await fail();
+// A server that passes its health checks but fails its requests is listed, too. The page only shows
+// the failures of the last 10 s, so cause a new one every 8 s.
+const sendFailingRequest = () => fetch(`${gateway}/carts`);
+const failureTimer = setInterval(sendFailingRequest, 8000);
+await sendFailingRequest();
 await page
   .locator("[data-id=carts-1][data-state=healthy]")
   .getByText(/^(\d) of \1 failed/)
   .waitFor();
-clearInterval(failures);
+clearInterval(failureTimer);
 
 assert.ok((await page.evaluate(() => document.body.scrollHeight)) < 1300);
 await page.setViewportSize({ width: 360, height: 740 });
-assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+assert.equal(await contentWidth(page), 360);
 
 writeFileSync(config, readFileSync(config, "utf8").replace("orders-0", "orders-new"));
 await fetch(`${url}/reload`, { method: "POST", headers: { authorization: `Bearer ${token}` } });
-await dead.waitFor({ state: "detached" });
+await deadServer.waitFor({ state: "detached" });
 await page.getByText(/· reloaded \d/).waitFor();
 
-// An address with another token replaces the token of the open page. The theme survives that reload.
+// Putting another token into the URL reloads the page, which then uses the new token. The chosen
+// theme survives that reload.
 await page.click("#theme");
-await Promise.all([page.waitForEvent("load"), page.evaluate(() => (location.hash = "token=new"))]);
+await Promise.all([page.waitForEvent("load"), page.evaluate(() => location.assign("#token=new"))]);
 const [command] = await Promise.all([
   page.waitForRequest("**/drain"),
   page.getByRole("button", { name: "drain orders-new" }).click(),

@@ -1,28 +1,30 @@
-// Kills a node on the page of the key-value store, finds a key, and starts the node again.
+// Uses the key-value store's page to find a key, kill two nodes, and start one of them again.
 import assert from "node:assert/strict";
 import Redis from "ioredis";
 import { open } from "./browser.mjs";
 
-const [url, picture] = process.argv.slice(2);
+const [url, screenshotFolder] = process.argv.slice(2);
 const { browser, page } = await open(url);
-const state = (index) => page.locator("#nodes tr").nth(index).locator(".state");
-const button = (index, name) => page.locator("#nodes tr").nth(index).getByRole("button", { name });
-await state(4).getByText("up").waitFor();
+const nodeState = (index) => page.locator("#nodes tr").nth(index).locator(".state");
+const nodeButton = (index, name) =>
+  page.locator("#nodes tr").nth(index).getByRole("button", { name });
+await nodeState(4).getByText("up").waitFor();
 await page.locator("#ring path").nth(100).waitFor({ state: "attached" });
 
 await page.fill("#key", "greeting");
 await page.click("#find button");
 await page.getByText("“hello”").first().waitFor();
 assert.equal(await page.locator("#holders p").count(), 3);
-if (picture) await page.screenshot({ path: `${picture}/ring.png` });
+if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/ring.png` });
 
-await button(2, "kill -9").click();
-await state(2).getByText("killed").waitFor();
+await nodeButton(2, "kill -9").click();
+await nodeState(2).getByText("killed").waitFor();
 assert.equal(await page.textContent("#nodes :focus"), "start");
-await button(3, "kill -9").click();
-await state(3).getByText("killed").waitFor();
+await nodeButton(3, "kill -9").click();
+await nodeState(3).getByText("killed").waitFor();
 
-// The page shows a failed command, and names the nodes as the error does.
+// After a command fails, the page shows the error. The error must name the dead node by the same
+// address as the page's table does.
 const redis = new Redis(Number(await page.textContent("#port")), "127.0.0.1");
 await assert.rejects(redis.scan(0), /UNAVAILABLE/);
 redis.disconnect();
@@ -32,18 +34,20 @@ await page
   .getByText(new RegExp(`last error: UNAVAILABLE.*${address}`))
   .waitFor();
 assert.equal(await page.textContent("#nodes .error"), "1");
-if (picture) await page.screenshot({ path: `${picture}/killed.png` });
+if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/killed.png` });
 
-await button(2, "start").click();
-await state(2).getByText("up").waitFor();
+await nodeButton(2, "start").click();
+await nodeState(2).getByText("up").waitFor();
 await page.setViewportSize({ width: 390, height: 800 });
-if (picture) await page.screenshot({ path: `${picture}/phone.png`, fullPage: true });
+if (screenshotFolder)
+  await page.screenshot({ path: `${screenshotFolder}/phone.png`, fullPage: true });
 assert.ok(
   await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth),
   "too wide for a phone",
 );
 
-// This page has not cut the network, but an earlier one may have.
+// The button must send its request even though this page has not partitioned the network, because a
+// page that was open earlier may have done so.
 const [repair] = await Promise.all([
   page.waitForResponse("**/actions"),
   page.getByText("Repair the network").click(),

@@ -4,58 +4,71 @@ import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 import { open } from "./browser.mjs";
 
-const [program, data, pictures] = process.argv.slice(2);
+const [program, data, screenshotFolder] = process.argv.slice(2);
 const node = spawn(program, ["--listen", "127.0.0.1:0", "--data", data], {
   stdio: ["ignore", "pipe", "inherit"],
 });
 process.on("exit", () => node.kill("SIGKILL"));
+
 let printed = "";
 for await (const line of createInterface(node.stdout)) {
   printed += `${line}\n`;
   if (line.startsWith("ready on")) break;
 }
+
 const link = printed.match(/sign in as ada: (.*)/)[1];
 const { browser, page } = await open(link);
-const sees = (where, text) => page.locator(where).getByText(text).first().waitFor();
-const provider = (name) => `#providers .row:has-text("${name}")`;
-async function press(name, button, next) {
-  await page.locator(provider(name)).getByRole("button", { name: button }).click();
-  await sees(`${provider(name)} :focus`, next);
+const waitForText = (selector, text) => page.locator(selector).getByText(text).first().waitFor();
+const providerRow = (name) => `#providers .row:has-text("${name}")`;
+
+// Presses a provider's button, and waits until the button has its new label and still has the
+// focus.
+async function toggleProvider(name, button, newLabel) {
+  await page.locator(providerRow(name)).getByRole("button", { name: button }).click();
+  await waitForText(`${providerRow(name)} :focus`, newLabel);
 }
 
-await sees("header", "live");
+await waitForText("header", "live");
 await page.click("#shipped");
-await sees("#phone", "via push-1");
-await sees("#phone", "via sms-1");
-await sees("#mail", "Hello Ada");
-await sees("#app", "is on its way");
+await waitForText("#phone", "via push-1");
+await waitForText("#phone", "via sms-1");
+await waitForText("#mail", "Hello Ada");
+await waitForText("#app", "is on its way");
 
-await press("sms-1", "Break", "Repair");
+// When the first SMS provider fails, its breaker opens, and messages go through the second one.
+await toggleProvider("sms-1", "Break", "Repair");
 await page.click("#shipped");
-await sees(provider("sms-1"), /breaker (half-)?open/);
-await sees("#phone", "via sms-2");
+await waitForText(providerRow("sms-1"), /breaker (half-)?open/);
+await waitForText("#phone", "via sms-2");
 
-await press("sms-2", "Break", "Repair");
+// When both providers fail, the message becomes a dead letter, which can be replayed after a
+// repair.
+await toggleProvider("sms-2", "Break", "Repair");
 await page.click("#code");
-await sees("#dead", "2 attempts");
-await sees("#dead", "sms-2: broken");
-await press("sms-2", "Repair", "Break");
-if (pictures) {
-  await page.screenshot({ path: `${pictures}/notify.png`, fullPage: true, animations: "disabled" });
+await waitForText("#dead", "2 attempts");
+await waitForText("#dead", "sms-2: broken");
+await toggleProvider("sms-2", "Repair", "Break");
+if (screenshotFolder) {
+  await page.screenshot({
+    path: `${screenshotFolder}/notify.png`,
+    fullPage: true,
+    animations: "disabled",
+  });
   await page.setViewportSize({ width: 390, height: 800 });
   await page.emulateMedia({ colorScheme: "dark" });
   await page.screenshot({
-    path: `${pictures}/notify-phone.png`,
+    path: `${screenshotFolder}/notify-phone.png`,
     fullPage: true,
     animations: "disabled",
   });
 }
 await page.click("#dead button");
-await sees("#phone", "Your sign-in code");
+await waitForText("#phone", "Your sign-in code");
 
+// The page must reconnect if its event stream fails once with status 502.
 await page.route(/\/sse/, (route) => route.fulfill({ status: 502 }), { times: 1 });
 await page.reload();
-await sees("#app", "is on its way");
+await waitForText("#app", "is on its way");
 
 const push = page.locator("#preferences .row", { hasText: "Push" });
 await push.getByText("off").click();
@@ -64,18 +77,19 @@ await push
   .and(page.locator(":focus"))
   .waitFor();
 await page.evaluate(() => fetch("/ada", { method: "POST", body: "<img src=x>" }));
-await sees("#app", "<img src=x>");
-await sees("#waiting", "opted out");
+await waitForText("#app", "<img src=x>");
+await waitForText("#waiting", "opted out");
 
+// The sign-in link works only once, and Bob sees neither Ada's messages nor the operator's tools.
 await page.click("#sign-out");
-await sees("#sign-in", "Password");
+await waitForText("#sign-in", "Password");
 await page.goto(link);
-await sees("#sign-in", "This link has been used");
-if (pictures) await page.screenshot({ path: `${pictures}/notify-sign-in.png` });
+await waitForText("#sign-in", "This link has been used");
+if (screenshotFolder) await page.screenshot({ path: `${screenshotFolder}/notify-sign-in.png` });
 await page.fill("[name=name]", "bob");
 await page.fill("[name=password]", printed.match(/password of bob: (.*)/)[1]);
 await page.click("#sign-in button");
-await sees("header", "live");
+await waitForText("header", "live");
 assert.equal(await page.locator("article").count(), 0);
 assert.ok(await page.isHidden("#operator"));
 await browser.close();

@@ -1,4 +1,7 @@
-"""Starts notify, sends with apprise and curl, and receives with aiosmtpd and standardwebhooks."""
+"""Starts notify, and tests it with programs that others wrote.
+
+Apprise and curl send messages, and aiosmtpd and standardwebhooks receive them.
+"""
 
 import asyncio
 import atexit
@@ -19,22 +22,23 @@ from aiosmtpd.smtp import SMTP
 from apprise import Apprise
 from standardwebhooks import Webhook
 
-SECRET, MAIL_SECRET = ("whsec_" + secrets.token_hex(16) for _ in range(2))
-hooks, mails = queue.Queue(), queue.Queue()
+PUSH_SECRET = "whsec_" + secrets.token_hex(16)
+MAIL_SECRET = "whsec_" + secrets.token_hex(16)
+webhooks = queue.Queue()
+mails = queue.Queue()
 
 
-class Hooks(BaseHTTPRequestHandler):
+class WebhookHandler(BaseHTTPRequestHandler):
     def do_POST(self):
         body = self.rfile.read(int(self.headers["content-length"]))
-        hooks.put(
-            Webhook(SECRET).verify(body, dict(self.headers))
-            | {"trace": self.headers["traceparent"]}
-        )
+        message = Webhook(PUSH_SECRET).verify(body, dict(self.headers))
+        webhooks.put(message | {"trace": self.headers["traceparent"]})
         self.send_response(204)
         self.end_headers()
 
 
-class Mails:
+class MailHandler:
+    # The server refuses the first two mails with these temporary errors.
     refusals = ["451 4.3.0 Try again", "452 4.2.2 Mailbox full"]
 
     async def handle_RCPT(self, server, session, envelope, address, options):
@@ -42,18 +46,15 @@ class Mails:
         return "550 5.1.1 No such user" if address.startswith("nobody") else "250 OK"
 
     async def handle_DATA(self, server, session, envelope):
-        mails.put(
-            (
-                envelope.rcpt_tos,
-                email.message_from_bytes(envelope.content, policy=email.policy.default),
-            )
-        )
+        mail = email.message_from_bytes(envelope.content, policy=email.policy.default)
+        mails.put((envelope.rcpt_tos, mail))
         return self.refusals.pop() if self.refusals else "250 OK"
 
 
-web, loop = ThreadingHTTPServer(("127.0.0.1", 0), Hooks), asyncio.new_event_loop()
+web = ThreadingHTTPServer(("127.0.0.1", 0), WebhookHandler)
+loop = asyncio.new_event_loop()
 smtp = loop.run_until_complete(
-    loop.create_server(lambda: SMTP(Mails(), hostname="test"), "127.0.0.1", 0)
+    loop.create_server(lambda: SMTP(MailHandler(), hostname="test"), "127.0.0.1", 0)
 )
 for serve in web.serve_forever, loop.run_forever:
     threading.Thread(target=serve, daemon=True).start()
@@ -65,7 +66,7 @@ backoff = "1ms"
 name = "push"
 channel = "push"
 url = "http://127.0.0.1:{web.server_port}"
-secret = "{SECRET}"
+secret = "{PUSH_SECRET}"
 timeout = "60s"
 [[provider]]
 name = "mail"
@@ -88,26 +89,29 @@ def curl(path, *arguments):
     )
 
 
-def wait_for(delivery, state):
-    end = time.monotonic() + 60
-    while (delivery, state) not in [
-        (it["id"], it["state"]) for it in json.loads(curl("/people/bob/deliveries"))
-    ]:
-        assert time.monotonic() < end, f"{delivery} is not {state}"
+def has_state(delivery, state):
+    deliveries = json.loads(curl("/people/bob/deliveries"))
+    return any(entry["id"] == delivery and entry["state"] == state for entry in deliveries)
+
+
+def wait_for_state(delivery, state):
+    deadline = time.monotonic() + 60
+    while not has_state(delivery, state):
+        assert time.monotonic() < deadline, f"{delivery} is not {state}"
         time.sleep(0.1)
 
 
-def ship(address, order):
+def send_shipped_mail(address, order):
+    """Tells Bob at this address that an order has shipped, and returns the id of the mail."""
     curl("/people/bob/addresses", "-XPUT", "-d", json.dumps({"email": address}))
     event = {"type": "shipped", "person": "bob", "data": {"order": order}}
     return json.loads(curl("/events", "-d", json.dumps(event)))["id"] + "-mail"
 
 
-def report(delivery, state, provider="mail", secret=MAIL_SECRET, age=0):
-    body, at = (
-        json.dumps({"id": delivery, "state": state}),
-        datetime.now(timezone.utc) - timedelta(seconds=age),
-    )
+def send_callback(delivery, state, provider="mail", secret=MAIL_SECRET, age=0):
+    """Sends a signed callback that is `age` seconds old, and returns the response's status."""
+    body = json.dumps({"id": delivery, "state": state})
+    at = datetime.now(timezone.utc) - timedelta(seconds=age)
     headers = {
         "id": "7",
         "timestamp": int(at.timestamp()),
@@ -117,29 +121,25 @@ def report(delivery, state, provider="mail", secret=MAIL_SECRET, age=0):
     return int(curl(f"/callbacks/{provider}", *headers, "-d", body, "-w", "%{http_code}")[-3:])
 
 
-# The protocol of ntfy.
+# Apprise and curl publish with the protocol of ntfy.
 assert not Apprise(f"ntfy://ada:wrong@{host}/bob").notify("no")
 assert Apprise(f"ntfy://ada:secret@{host}/bob?priority=max&xtags=disk,warning&rto=60").notify(
     "Grüße", "Backup"
 )
-push = hooks.get(timeout=60)
-assert [push[it] for it in ("to", "title", "text", "priority", "tags")] == [
-    "bob",
-    "Backup",
-    "Grüße",
-    5,
-    ["disk", "warning"],
-], push
+push = webhooks.get(timeout=60)
+fields = [push[name] for name in ("to", "title", "text", "priority", "tags")]
+assert fields == ["bob", "Backup", "Grüße", 5, ["disk", "warning"]], push
+
 trace = f"00-{'a' * 32}-{'b' * 16}-01"
 sent = json.loads(curl("/bob", "-H", "Title: Café", "-H", f"traceparent: {trace}", "-d", "Ready"))
-assert hooks.get(timeout=60)["trace"] == trace
-wait_for(sent["id"] + "-app", "sent")
-assert ("Café", "Ready") in [
-    (it["title"], it["message"]) for it in map(json.loads, curl("/bob/json?poll=1").splitlines())
-]
+assert webhooks.get(timeout=60)["trace"] == trace
+wait_for_state(sent["id"] + "-app", "sent")
+inbox = map(json.loads, curl("/bob/json?poll=1").splitlines())
+assert ("Café", "Ready") in [(entry["title"], entry["message"]) for entry in inbox]
 
-# All three attempts have one id, and the data adds no header, recipient, or mail.
-delivery = ship(
+# The mail is refused twice, and all three attempts have the same message id. The order number tries
+# to inject a header, a recipient, and the end of the mail, but it must remain plain text.
+delivery = send_shipped_mail(
     "bob@example.com",
     "7 ü =?utf-8?b?QQ==?=\r\nBcc: eve@example.com\r\n\r\n.\r\nRCPT TO:<eve@example.com>\n.\nend",
 )
@@ -150,20 +150,21 @@ for _ in range(3):
     assert mail["subject"].startswith("Your order 7 ü =?utf-8?b?QQ==?=  Bcc:"), mail
     assert mail["mime-version"] == "1.0" and delivery in mail["list-unsubscribe"], mail
     assert mail.get_content().strip().endswith("end is on its way to you."), mail
-wait_for(ship("nobody@example.com", 8), "bounced")
+wait_for_state(send_shipped_mail("nobody@example.com", 8), "bounced")
 
-# Callbacks.
-assert report(delivery, "opened", secret=SECRET) == 403
-assert report(delivery, "opened", age=600) == 403
-assert report(delivery, "opened", "push", SECRET) == 404
-assert report(delivery, "queued") == 422
-wait_for(delivery, "sent")
-assert report(delivery, "failed") == 200
-wait_for(delivery, "failed")
+# A provider reports what became of a mail with a callback. Callbacks with a wrong signature, an old
+# timestamp, the wrong provider, or an invalid state are refused.
+assert send_callback(delivery, "opened", secret=PUSH_SECRET) == 403
+assert send_callback(delivery, "opened", age=600) == 403
+assert send_callback(delivery, "opened", "push", PUSH_SECRET) == 404
+assert send_callback(delivery, "queued") == 422
+wait_for_state(delivery, "sent")
+assert send_callback(delivery, "failed") == 200
+wait_for_state(delivery, "failed")
 for state in "delivered", "bounced", "opened", "clicked", "unsubscribed":
-    assert report(delivery, state) == report(delivery, "delivered") == 200
-    wait_for(delivery, state)
+    assert send_callback(delivery, state) == send_callback(delivery, "delivered") == 200
+    wait_for_state(delivery, state)
 assert 'notify_deliveries_total{channel="mail",state="bounced"} 2' in curl("/metrics")
-wait_for(ship("bob@example.com", 9), "stopped")
+wait_for_state(send_shipped_mail("bob@example.com", 9), "stopped")
 assert mails.empty()
 print("passed")

@@ -1,4 +1,7 @@
-"""Starts notify with providers behind TLS. Only those with a matching certificate may get a message."""
+"""Starts notify with providers behind TLS.
+
+Only the providers with a trusted certificate for their address are allowed to get a message.
+"""
 
 import asyncio
 import atexit
@@ -17,13 +20,17 @@ from pathlib import Path
 from aiosmtpd.smtp import SMTP, AuthResult
 
 temporary = tempfile.TemporaryDirectory()
-folder, received, loop = Path(temporary.name), queue.Queue(), asyncio.new_event_loop()
+folder = Path(temporary.name)
+received = queue.Queue()
+loop = asyncio.new_event_loop()
 
 
-def certificate(name, address):
-    key, public = folder / f"{name}.key", folder / f"{name}.pem"
-    command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={name}
-        -addext subjectAltName=IP:{address} -addext basicConstraints=critical,CA:FALSE"""
+def create_certificate(name, address):
+    key = folder / f"{name}.key"
+    public = folder / f"{name}.pem"
+    command = f"""openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes
+        -subj /CN={name} -addext subjectAltName=IP:{address}
+        -addext basicConstraints=critical,CA:FALSE"""
     subprocess.run(
         [*command.split(), "-keyout", key, "-out", public], check=True, capture_output=True
     )
@@ -32,50 +39,52 @@ def certificate(name, address):
     return context
 
 
-def https(name, context):
-    class Hooks(BaseHTTPRequestHandler):
+def start_https_provider(name, context):
+    class WebhookHandler(BaseHTTPRequestHandler):
         def do_POST(self):
             self.rfile.read(int(self.headers["content-length"]))
             received.put(name)
             self.send_response(204)
             self.end_headers()
 
-    server = ThreadingHTTPServer(("127.0.0.1", 0), Hooks)
+    server = ThreadingHTTPServer(("127.0.0.1", 0), WebhookHandler)
     server.socket = context.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return name, f"https://127.0.0.1:{server.server_port}"
 
 
-def smtp(name, tls=None, starttls=None):
-    class Mails:
+def start_smtp_provider(name, tls=None, starttls=None):
+    class MailHandler:
         async def handle_DATA(self, server, session, envelope):
             received.put(name if session.authenticated else "no password")
             return "451 4.3.0 Ask the next provider"
 
-    def check(server, session, envelope, mechanism, login):
+    def check_password(server, session, envelope, mechanism, login):
         return AuthResult(success=login == (b"shop", b"p@ss"), handled=False)
 
-    def session():
+    def create_session():
         return SMTP(
-            Mails(),
+            MailHandler(),
             hostname="test",
             tls_context=starttls,
-            authenticator=check,
+            authenticator=check_password,
             auth_require_tls=False,
         )
 
-    server = loop.run_until_complete(loop.create_server(session, "127.0.0.1", 0, ssl=tls))
+    server = loop.run_until_complete(loop.create_server(create_session, "127.0.0.1", 0, ssl=tls))
     address = f"shop:p%40ss@127.0.0.1:{server.sockets[0].getsockname()[1]}"
     return name, f"smtps://{address}" if tls else f"smtp://{address}?tls=required"
 
 
-providers = [smtp("plain")]
+# The certificate "unknown" is not trusted, and "other" is trusted but names another address. The
+# mail servers answer with a temporary error, so notify tries all providers in this order.
+providers = [start_smtp_provider("plain")]
 for name, address in ("unknown", "127.0.0.1"), ("other", "192.0.2.1"), ("good", "127.0.0.1"):
-    context = certificate(name, address)
+    context = create_certificate(name, address)
     providers += (
-        smtp(f"{name}-smtps", tls=context),
-        smtp(f"{name}-starttls", starttls=context),
-        https(f"{name}-https", context),
+        start_smtp_provider(f"{name}-smtps", tls=context),
+        start_smtp_provider(f"{name}-starttls", starttls=context),
+        start_https_provider(f"{name}-https", context),
     )
 threading.Thread(target=loop.run_forever, daemon=True).start()
 (folder / "trusted.pem").write_text(
@@ -117,7 +126,8 @@ def curl(path, *arguments):
 curl("/people/bob/addresses", "-XPUT", "-d", '{"email": "bob@example.com"}')
 curl("/events", "-d", '{"type": "shipped", "person": "bob", "data": {"order": 7}}')
 for expected in "good-smtps", "good-starttls", "good-https":
-    assert (name := received.get(timeout=60)) == expected, name
+    name = received.get(timeout=60)
+    assert name == expected, name
 for provider in json.loads(curl("/providers")):
     if provider["name"].startswith(("unknown", "other")):
         assert "certificate" in provider["last_error"], provider

@@ -1,5 +1,5 @@
-// Checks a search engine against OpenSearch 1.1 (draft 6) and its suggestions extension, as a browser
-// finds it: from the page to the description, and from there to the suggestions.
+// Checks a search engine against OpenSearch 1.1 (draft 6) and its suggestions extension. Like a
+// browser, it follows the page's link to the description, and finds the suggestions' URL there.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
 
@@ -10,7 +10,7 @@ const description = await page.evaluate(async () => {
   );
   const response = await fetch(link.href);
   const xml = new DOMParser().parseFromString(await response.text(), "application/xml");
-  const element = ({ localName, namespaceURI, textContent, attributes }) => ({
+  const describeElement = ({ localName, namespaceURI, textContent, attributes }) => ({
     name: localName,
     namespace: namespaceURI,
     text: textContent,
@@ -19,30 +19,30 @@ const description = await page.evaluate(async () => {
   return {
     title: link.title,
     type: response.headers.get("content-type"),
-    root: element(xml.documentElement),
-    children: [...xml.documentElement.children].map(element),
+    root: describeElement(xml.documentElement),
+    children: [...xml.documentElement.children].map(describeElement),
   };
 });
 const { root, children } = description;
-const all = (name) => children.filter((child) => child.name === name);
+const childrenNamed = (name) => children.filter((child) => child.name === name);
 assert.match(description.type, /^application\/opensearchdescription\+xml/);
 assert.equal(root.name, "OpenSearchDescription");
 for (const { namespace } of [root, ...children])
   assert.equal(namespace, "http://a9.com/-/spec/opensearch/1.1/");
 
-// Text: exactly one of the required elements, with a limited length and without markup.
+// Each required text element appears exactly once, has a limited length, and contains no markup.
 for (const [name, length] of [
   ["ShortName", 16],
   ["Description", 1024],
 ]) {
-  assert.equal(all(name).length, 1, name);
-  const { text } = all(name)[0];
+  assert.equal(childrenNamed(name).length, 1, name);
+  const { text } = childrenNamed(name)[0];
   assert.ok(text.length > 0 && text.length <= length && !/[<>]/.test(text), `${name}: ${text}`);
 }
-assert.equal(all("ShortName")[0].text, description.title);
+assert.equal(childrenNamed("ShortName")[0].text, description.title);
 
-// URLs: absolute templates whose parameters the specification defines.
-const known = [
+// The URL templates are absolute, and only use parameters that the specification defines.
+const definedParameters = [
   "searchTerms",
   "count",
   "startIndex",
@@ -51,24 +51,29 @@ const known = [
   "inputEncoding",
   "outputEncoding",
 ];
-const urls = Object.fromEntries(
-  all("Url").map(({ attributes: { type, rel = "results", template } }) => {
-    assert.ok(["results", "suggestions", "self", "collection"].includes(rel), rel);
-    for (const [, name] of template.matchAll(/\{([^}]*)\}/g))
-      assert.ok(known.includes(name.replace(/\?$/, "")), name);
-    return [type, (terms) => new URL(template.replace("{searchTerms}", encodeURIComponent(terms)))];
-  }),
-);
-assert.equal((await fetch(urls["text/html"]("tea & cake"))).status, 200);
+const templates = {};
+for (const { attributes } of childrenNamed("Url")) {
+  const { type, rel = "results", template } = attributes;
+  assert.ok(["results", "suggestions", "self", "collection"].includes(rel), rel);
+  for (const [, name] of template.matchAll(/\{([^}]*)\}/g)) {
+    assert.ok(definedParameters.includes(name.replace(/\?$/, "")), name);
+  }
+  templates[type] = template;
+}
 
-// Suggestions: the query and the completions, and perhaps one description and URL for each.
+const searchUrl = (type, terms) =>
+  new URL(templates[type].replace("{searchTerms}", encodeURIComponent(terms)));
+assert.equal((await fetch(searchUrl("text/html", "tea & cake"))).status, 200);
+
+// A response contains the query and its completions. It may also contain a list of descriptions and
+// a list of URLs, with one entry for each completion.
 for (const typed of ["", "s", "sytsem", "tea & cake", 'é "quoted"', "quokka"]) {
-  const response = await fetch(urls["application/x-suggestions+json"](typed));
+  const response = await fetch(searchUrl("application/x-suggestions+json", typed));
   assert.match(response.headers.get("content-type"), /^application\/x-suggestions\+json/);
-  const [query, completions, ...others] = await response.json();
+  const [query, completions, ...optionalLists] = await response.json();
   assert.equal(query, typed);
   assert.ok(completions.every((completion) => typeof completion === "string"));
-  for (const list of others) assert.equal(list.length, completions.length);
+  for (const list of optionalLists) assert.equal(list.length, completions.length);
 }
 await browser.close();
 console.log("passed");

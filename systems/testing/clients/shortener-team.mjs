@@ -1,31 +1,38 @@
-// Uses the shortener as an office does: under a name, on plain HTTP. The node allows two new links per hour.
+// Uses the shortener as an office would: under a host name, and over plain HTTP. The server allows
+// two new links per hour.
 import assert from "node:assert/strict";
-import { checkNonAsciiKeysAreRefused, named, pictures, site } from "./site.mjs";
+import {
+  checkNonAsciiKeysAreRefused,
+  withHostName,
+  saveScreenshots,
+  openWithTestSites,
+} from "./site.mjs";
 
 const [url, key] = process.argv.slice(2);
-const own = named(url, "links.test");
-const { browser, page } = await site("");
-const target = async (code) =>
+const shortenerUrl = withHostName(url, "links.test");
+const { browser, page } = await openWithTestSites("");
+const redirectTargetOf = async (code) =>
   (await fetch(`${url}/${code}`, { redirect: "manual" })).headers.get("location");
 const press = (name) => page.getByRole("button", { name, exact: true }).click();
-const lists = (text) => page.getByText(text, { exact: true }).waitFor();
+const waitForText = (text) => page.getByText(text, { exact: true }).waitFor();
 
-// Another site can neither create links nor use up the limit of its visitor.
+// A page on another site can neither create links nor use up its visitor's rate limit.
 await page.goto("http://evil.test");
 const body = JSON.stringify({ url: "https://evil.test/", alias: "evil" });
 await page.evaluate(
-  ([own, body]) => fetch(`${own}/shorten`, { method: "POST", mode: "no-cors", body }),
-  [own, body],
+  ([shortenerUrl, body]) =>
+    fetch(`${shortenerUrl}/shorten`, { method: "POST", mode: "no-cors", body }),
+  [shortenerUrl, body],
 );
-assert.equal(await target("evil"), null);
+assert.equal(await redirectTargetOf("evil"), null);
 
-await page.goto(own);
+await page.goto(shortenerUrl);
 await page.fill("#url", "example.com/page");
 await press("Shorten");
 await press("Copy");
 await page.press("#url", "Control+v");
 assert.equal(await page.inputValue("#url"), await page.getAttribute("a.short", "href"));
-await pictures(page, "home");
+await saveScreenshots(page, "home");
 await press("Shorten");
 await page.getByText("itself a short URL").waitFor();
 await press("Shorten");
@@ -35,7 +42,7 @@ await page.getByRole("link", { name: "team page" }).click();
 await checkNonAsciiKeysAreRefused(page);
 await page.fill("#key", "wrong");
 await press("Sign in");
-await lists("The key is wrong.");
+await waitForText("The key is wrong.");
 await page.fill("#key", key);
 await press("Sign in");
 await press("New link");
@@ -43,22 +50,26 @@ await page.getByLabel("Long URL").fill("example.com/spring");
 await page.getByLabel("Alias").fill("sale");
 await page.getByLabel("Title").fill("Spring sale");
 await page.getByLabel("Tags").fill("Campaign, newsletter");
-await pictures(page, "edit");
+await saveScreenshots(page, "edit");
+
+// A double click on "Save" must create only one link.
 let posts = 0;
-page.on("request", (request) => (posts += request.method() === "POST"));
+page.on("request", (request) => {
+  if (request.method() === "POST") posts++;
+});
 await page.getByRole("button", { name: "Save" }).evaluate((save) => {
   save.click();
   save.click();
 });
-await lists("2 links");
+await waitForText("2 links");
 assert.equal(posts, 1, "requests after a double click");
-await pictures(page, "team");
+await saveScreenshots(page, "team");
 
 await press("campaign");
-await lists("1 link");
+await waitForText("1 link");
 await press("Edit");
 await page.getByLabel("Long URL").fill("https://example.com/summer");
-// Meanwhile, a colleague changes the title.
+// While the form is open, a colleague changes the title. Saving the form must not undo that.
 const headers = { "x-api-key": key, "content-type": "application/json" };
 await fetch(`${url}/rest/v3/short-urls/sale`, {
   method: "PATCH",
@@ -66,15 +77,15 @@ await fetch(`${url}/rest/v3/short-urls/sale`, {
   body: JSON.stringify({ title: "Summer sale" }),
 });
 await press("Save");
-await lists("Summer sale · https://example.com/summer");
+await waitForText("Summer sale · https://example.com/summer");
 assert.equal(await page.textContent("#links :focus"), "Edit");
-assert.equal(await target("sale"), "https://example.com/summer");
+assert.equal(await redirectTargetOf("sale"), "https://example.com/summer");
 
 page.on("dialog", (dialog) => dialog.accept());
 await press("Edit");
 await press("Delete");
-await lists("0 links");
-assert.equal(await target("sale"), null);
+await waitForText("0 links");
+assert.equal(await redirectTargetOf("sale"), null);
 await press("Sign out");
 await page.locator("#key").waitFor();
 await browser.close();

@@ -1,7 +1,7 @@
 // Shortens a link in a browser, follows it, and reads its statistics.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
-import { pictures } from "./site.mjs";
+import { saveScreenshots } from "./site.mjs";
 
 const [url] = process.argv.slice(2);
 const { browser, page } = await open(url);
@@ -9,13 +9,14 @@ await page.fill("#url", "https://example.com/a/very/long/address?with=parameters
 await page.click("form button");
 const link = page.locator("a.short");
 await link.waitFor();
-const short = await link.getAttribute("href");
-assert.match(short, /\/[0-9A-Za-z]{7}$/);
-const code = await page.locator("article img").evaluate(async (image) => {
+const shortUrl = await link.getAttribute("href");
+assert.match(shortUrl, /\/[0-9A-Za-z]{7}$/);
+
+const qrCodeWidth = await page.locator("article img").evaluate(async (image) => {
   await image.decode();
   return image.naturalWidth;
 });
-assert.ok(code > 100, "the QR code has no size");
+assert.ok(qrCodeWidth > 100, "the QR code has no size");
 
 await page.fill("#url", url);
 await page.click("form button");
@@ -28,7 +29,7 @@ for (let click = 0; click < 60; click++) {
     "user-agent": `Mozilla/5.0 ${agents[click % 5]}/140`,
     referer: `https://${sites[click % 3]}/`,
   };
-  await fetch(short, { redirect: "manual", headers });
+  await fetch(shortUrl, { redirect: "manual", headers });
 }
 await page.click("a.clicks");
 await page.getByText("60", { exact: true }).waitFor();
@@ -42,6 +43,6 @@ assert.deepEqual(await page.locator("#agents tr").allTextContents(), [
   "Edge12",
   "Safari12",
 ]);
-await pictures(page, "statistics");
+await saveScreenshots(page, "statistics");
 await browser.close();
 console.log("passed");

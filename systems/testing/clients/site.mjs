@@ -1,22 +1,25 @@
-// Websites with names of their own on plain HTTP, to which browsers send no `Sec-Fetch-Site`.
+// Helpers for tests in which pages have host names of their own. These pages use plain HTTP, so
+// browsers send no `Sec-Fetch-Site` header to them.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
 
-// Returns a URL of this machine under a name that ends with `.test`.
-export const named = (url, name) => url.replace("127.0.0.1", name);
+// Replaces the loopback address in a URL with a host name. The browser of `openWithTestSites`
+// resolves all names that end in `.test` to this machine.
+export const withHostName = (url, name) => url.replace("127.0.0.1", name);
 
-// Serves the same HTML under `http://shop.test` and `http://evil.test`, and opens a browser that is not a robot.
-export async function site(html) {
+// Serves the same HTML at `http://shop.test` and `http://evil.test`, and opens a browser. The
+// browser has an ordinary user agent, so that the systems do not take it for a bot.
+export async function openWithTestSites(html) {
   const server = createServer((_, response) =>
     response.setHeader("content-type", "text/html; charset=utf-8").end(`<!doctype html>${html}`),
   );
   await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  const own = `127.0.0.1:${server.address().port}`;
-  const names = `MAP shop.test ${own}, MAP evil.test ${own}, MAP *.test 127.0.0.1`;
+  const address = `127.0.0.1:${server.address().port}`;
+  const hostRules = `MAP shop.test ${address}, MAP evil.test ${address}, MAP *.test 127.0.0.1`;
   return open("about:blank", [
-    `--host-resolver-rules=${names}`,
+    `--host-resolver-rules=${hostRules}`,
     "--no-proxy-server",
     "--user-agent=Mozilla/5.0 Chrome/140",
   ]);
@@ -35,8 +38,9 @@ export async function checkNonAsciiKeysAreRefused(page) {
   }
 }
 
-// Saves screenshots of a page for a desktop and for a phone in dark mode, if `PICTURES` names a directory.
-export async function pictures(page, name) {
+// Saves one screenshot for a desktop and one for a phone in dark mode, if the environment variable
+// `PICTURES` names a directory.
+export async function saveScreenshots(page, name) {
   if (!process.env.PICTURES) return;
   for (const [width, colorScheme] of [
     [380, "dark"],

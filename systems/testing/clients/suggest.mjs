@@ -1,50 +1,52 @@
-// Types into the page of `suggest`.
+// Types into the search box on the page of `suggest`, and checks the suggestions.
 import assert from "node:assert/strict";
 import { open } from "./browser.mjs";
-import { pictures } from "./site.mjs";
+import { saveScreenshots } from "./site.mjs";
 
 const [url] = process.argv.slice(2);
 const { browser, page } = await open(url);
 const options = page.locator("[role=option]");
-const texts = () => options.allTextContents();
-const shows = (text) =>
+const suggestionTexts = () => options.allTextContents();
+const waitForTopSuggestion = (text) =>
   page.waitForFunction(
     (text) => document.querySelector("[role=option]")?.textContent === text,
     text,
   );
 
 // Popular searches come first, even before a letter is typed.
-await shows("system design");
+await waitForTopSuggestion("system design");
 await page.locator("input[name=q]").pressSequentially("sytsem");
-// The answers for the first letters begin with the same phrase, but mark less of it.
+// The responses for the first few letters start with the same phrase, but highlight less of it. So
+// wait until the whole word is highlighted.
 await page.waitForFunction(
   () => document.querySelector("[role=option] b")?.textContent === "system",
 );
-await shows("system design");
-await pictures(page, "suggest");
+await waitForTopSuggestion("system design");
+await saveScreenshots(page, "suggest");
 
-// The answer for "wea" arrives after the one for "weath".
-let release;
-const late = new Promise((done) => {
-  release = done;
+// Delay the response for "wea" until the one for "weather tom" has arrived. The late response must
+// not replace the newer suggestions.
+let releaseLateResponse;
+const lateResponseIsReleased = new Promise((resolve) => {
+  releaseLateResponse = resolve;
 });
 await page.route("**/complete", async (route) => {
-  if (route.request().postDataJSON().q === "wea") await late;
+  if (route.request().postDataJSON().q === "wea") await lateResponseIsReleased;
   await route.continue().catch(() => {});
 });
 await page.fill("input[name=q]", "wea");
 await page.fill("input[name=q]", "weather tom");
-await shows("weather tomorrow");
-release();
+await waitForTopSuggestion("weather tomorrow");
+releaseLateResponse();
 await page.waitForTimeout(300);
-assert.equal((await texts())[0], "weather tomorrow");
+assert.equal((await suggestionTexts())[0], "weather tomorrow");
 
 // The keyboard moves through the suggestions and back to what was typed.
 await page.fill("input[name=q]", "symp");
-await shows("symphony");
+await waitForTopSuggestion("symphony");
 await page.keyboard.press("ArrowDown");
 await page.keyboard.press("ArrowDown");
-const second = (await texts())[1];
+const second = (await suggestionTexts())[1];
 assert.equal(await page.inputValue("input[name=q]"), second);
 await page.keyboard.press("ArrowUp");
 await page.keyboard.press("ArrowUp");
@@ -58,9 +60,9 @@ await page.getByText(`You searched for “${second}”`).waitFor();
 assert.equal((await report).postDataJSON().picked, true);
 assert.equal(await page.inputValue("input[name=q]"), second);
 
-// This browser has searched for it, so it comes first now.
+// The phrase that this browser has just searched for now comes first.
 await page.fill("input[name=q]", "sym");
 await page.getByRole("option", { name: "symbol", exact: true }).waitFor();
-await shows(second);
+await waitForTopSuggestion(second);
 await browser.close();
 console.log("passed");

@@ -1,41 +1,42 @@
-// Uploads good and bad files on the page, and then searches, likes, comments, subscribes, and deletes.
-// In the end, another site uploads too.
+// Uploads valid and invalid files on the video page, and searches, likes, comments, subscribes, and
+// deletes there. Finally, it uploads a file from a page on another site.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { open } from "./browser.mjs";
-import { until } from "./video.mjs";
+import { waitForVideo } from "./video.mjs";
 
 const [url, path] = process.argv.slice(2);
 const { browser, page } = await open(url);
 page.setDefaultTimeout(90_000);
 const button = (name) => page.getByRole("button", { name, exact: true });
 
-// A guest's like asks for the password, and then counts.
+// When a guest likes a video, the page asks for a password, and then sends the like.
 await button("Sign in").waitFor();
 await page.getByLabel("Comment").fill("<b>Sharp</b> colors");
 await button("Like · 0").click();
 await page.getByLabel("Name").fill("bob");
 await page.getByLabel("Password").fill("secret");
-// The page asks for the video again while it sends the like. A late answer must not hide the like.
-const unliked = await (await fetch(new URL("/videos/sample", url))).json();
+// While it sends the like, the page also fetches the video again. Delay that response, which has no
+// likes yet, to check that it does not hide the new like.
+const videoBeforeLike = await (await fetch(new URL("/videos/sample", url))).json();
 await page.route(
   "**/videos/sample",
-  (route) => setTimeout(() => route.fulfill({ json: unliked }), 500),
+  (route) => setTimeout(() => route.fulfill({ json: videoBeforeLike }), 500),
   { times: 1 },
 );
-const lateAnswer = page.waitForResponse(
+const lateResponse = page.waitForResponse(
   async (response) =>
     response.url().endsWith("/videos/sample") && (await response.json()).likes === 0,
 );
 await page.keyboard.press("Enter");
-await lateAnswer;
+await lateResponse;
 await button("Like · 1").waitFor();
 await page.locator("#subscribe").click();
 await page.locator("#subscribe[aria-pressed=true]").waitFor();
 await button("Send").click();
 await page.getByText("<b>Sharp</b> colors").waitFor();
 
-// The first part gets lost on its way.
+// Abort the first two requests for the upload, so that the page has to retry.
 await page.route("**/uploads/*", (route) => route.abort(), { times: 2 });
 const clip = readFileSync(path);
 const files = {
@@ -52,7 +53,7 @@ await page.locator("#unfinished li", { hasText: "Half" }).getByText("ends too ea
 await page.locator("#unfinished li", { hasText: "Letter" }).getByText("is not a video").waitFor();
 await page.getByLabel("Comment").fill("About the test picture");
 await page.getByRole("link", { name: "My cat" }).click();
-await until(page, (video) => video.videoHeight === 48);
+await waitForVideo(page, (video) => video.videoHeight === 48);
 assert.equal(await page.getByLabel("Comment").inputValue(), "");
 
 await page.setViewportSize({ width: 360, height: 740 });
@@ -68,7 +69,7 @@ assert.equal(await page.getByRole("link", { name: "My cat" }).count(), 0);
 await button("Sign out bob").waitFor();
 assert.equal(await page.getByLabel("Comment").inputValue(), "About the test picture");
 
-// A page of another origin uploads with tus-js-client and a token.
+// A page on another origin can upload with tus-js-client and a token.
 const authorization = `Basic ${btoa("bob:secret")}`;
 const { token } = await (
   await fetch(new URL("/account/tokens", url), { method: "POST", headers: { authorization } })
@@ -77,13 +78,13 @@ await page.goto(new URL("/healthz", url).href.replace("127.0.0.1", "localhost"))
 await page.addScriptTag({ path: "node_modules/tus-js-client/dist/tus.min.js" });
 await page.evaluate(
   ([endpoint, token]) =>
-    new Promise((onSuccess, onError) => {
+    new Promise((resolve, reject) => {
       const options = {
         endpoint,
         headers: { authorization: `Bearer ${token}` },
         chunkSize: 6,
-        onSuccess: () => onSuccess(),
-        onError,
+        onSuccess: () => resolve(),
+        onError: reject,
       };
       new tus.Upload(new Blob(["three small chunks"]), options).start();
     }),

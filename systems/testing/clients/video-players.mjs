@@ -1,17 +1,18 @@
-// Plays videos to their end with hls.js, dash.js, and Shaka Player (in both formats), on a page of another origin.
+// Plays videos to their end on a page of another origin, with hls.js, dash.js, and Shaka Player,
+// which plays both HLS and DASH.
 //
-// Nothing repeats, and no step has a short deadline, so none depends on the speed of the machine.
+// No step is retried or has a short deadline, so the result does not depend on the machine's speed.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { open } from "./browser.mjs";
 
 const [url, ...ids] = process.argv.slice(2);
-const site = createServer((_, response) =>
+const otherSite = createServer((_, response) =>
   response.setHeader("content-type", "text/html").end("<body></body>"),
 );
-await once(site.listen(0, "127.0.0.1"), "listening");
-const { browser, page } = await open(`http://127.0.0.1:${site.address().port}`);
+await once(otherSite.listen(0, "127.0.0.1"), "listening");
+const { browser, page } = await open(`http://127.0.0.1:${otherSite.address().port}`);
 for (const script of [
   "hls.js/dist/hls.min.js",
   "dashjs/dist/modern/umd/dash.all.min.js",
@@ -20,19 +21,22 @@ for (const script of [
   await page.addScriptTag({ path: `node_modules/${script}` });
 }
 
-// Runs in the page. Returns what a viewer has seen at the end, or the error.
-async function play([name, source]) {
+// Plays a video with one player, and returns either what the viewer has seen at the end, or the
+// error. Playwright runs this function in the page, so it cannot use anything else in this file.
+async function playToEnd([name, source]) {
   const video = document.body.appendChild(
     Object.assign(document.createElement("video"), { muted: true, width: 64 }),
   );
-  const { promise: ended, resolve: end } = Promise.withResolvers();
-  const event = (type) =>
+  const { promise: ended, resolve: finish } = Promise.withResolvers();
+  const nextEvent = (type) =>
     new Promise((resolve) => video.addEventListener(type, resolve, { once: true }));
 
   const players = {
     "hls.js": () => {
       const player = new Hls();
-      player.on(Hls.Events.ERROR, (_, error) => error.fatal && end(error.details));
+      player.on(Hls.Events.ERROR, (_, error) => {
+        if (error.fatal) finish(error.details);
+      });
       player.loadSource(source);
       player.attachMedia(video);
       return {
@@ -43,11 +47,12 @@ async function play([name, source]) {
     },
     "dash.js": () => {
       const player = dashjs.MediaPlayer().create();
-      // Otherwise, it prefers the language of the previous video.
+      // Turn this cache off, or dash.js would prefer the language of the previous video.
       player.updateSettings({ streaming: { lastMediaSettingsCachingInfo: { enabled: false } } });
-      player.on("error", ({ error }) => end(error.message));
-      // If it sees the end before the browser does, it pauses the video, and the browser's event never comes.
-      player.on("playbackEnded", () => end());
+      player.on("error", ({ error }) => finish(error.message));
+      // If dash.js detects the end before the browser does, it pauses the video, and the browser's
+      // `ended` event never comes.
+      player.on("playbackEnded", () => finish());
       player.initialize(video, source, false);
       return {
         player,
@@ -57,11 +62,11 @@ async function play([name, source]) {
     },
     "Shaka Player": () => {
       const player = new shaka.Player();
-      player.addEventListener("error", ({ detail }) => end(`error ${detail.code}`));
+      player.addEventListener("error", ({ detail }) => finish(`error ${detail.code}`));
       player
         .attach(video)
         .then(() => player.load(source))
-        .catch((error) => end(`error ${error.code}`));
+        .catch((error) => finish(`error ${error.code}`));
       return {
         player,
         audio: () => player.getAudioTracks().find((track) => track.active)?.language,
@@ -71,44 +76,47 @@ async function play([name, source]) {
   };
   const { player, audio, texts } = players[name]();
 
-  event("loadeddata")
+  nextEvent("loadeddata")
     .then(() => Object.assign(video, { playbackRate: 4 }).play())
     .catch(() => {});
-  event("ended").then(() => end());
-  event("error").then(() => end(video.error.message));
-  setTimeout(() => end(`stalled at ${video.currentTime} of ${video.duration} s`), 90_000);
+  nextEvent("ended").then(() => finish());
+  nextEvent("error").then(() => finish(video.error.message));
+  setTimeout(() => finish(`stalled at ${video.currentTime} of ${video.duration} s`), 90_000);
   const error = await ended;
 
-  // Unlike `currentTime`, this does not count a jump to the end.
+  // Use `played`, because `currentTime` would also count a jump to the end as playback.
   const position = video.played.length > 0 ? video.played.end(video.played.length - 1) : 0;
-  const seen = error
+  const result = error
     ? { error }
     : { position, height: video.videoHeight, audio: audio(), subtitles: texts().length };
   await player.destroy();
   video.remove();
-  return seen;
+  return result;
 }
 
-async function check(id) {
+async function checkVideo(id) {
   const video = await (await fetch(`${url}/videos/${id}`)).json();
   const { seconds, audio, subtitles } = video.media;
 
-  const plays = [
+  const combinations = [
     ["hls.js", "hls"],
     ["dash.js", "dash"],
     ["Shaka Player", "hls"],
     ["Shaka Player", "dash"],
   ];
   await Promise.all(
-    plays.map(async ([name, format]) => {
-      const seen = await page.evaluate(play, [name, url + video[format]]);
-      const context = `${name} with ${format}, "${video.title}" of ${seconds} s: ${JSON.stringify(seen)}`;
-      // The reordering of frames delays the picture by up to two frames of 0.2 s.
-      assert.ok(Math.abs(seen.position - seconds) < 0.5 && seen.height > 0, context);
-      assert.equal(seen.subtitles, subtitles.length, context);
+    combinations.map(async ([name, format]) => {
+      const result = await page.evaluate(playToEnd, [name, url + video[format]]);
+      const description = `${name} with ${format}, "${video.title}" of ${seconds} s`;
+      const context = `${description}: ${JSON.stringify(result)}`;
+
+      // Allow half a second of difference, because frame reordering delays the picture by up to two
+      // frames of 0.2 s each.
+      assert.ok(Math.abs(result.position - seconds) < 0.5 && result.height > 0, context);
+      assert.equal(result.subtitles, subtitles.length, context);
       if (audio.length > 1)
         assert.deepEqual(
-          Intl.getCanonicalLocales(seen.audio),
+          Intl.getCanonicalLocales(result.audio),
           Intl.getCanonicalLocales(audio[0]),
           context,
         );
@@ -116,13 +124,13 @@ async function check(id) {
   );
 }
 
-// Three videos play at a time.
-const waiting = ids.values();
+// Play three videos at a time. The three loops take their ids from one shared iterator.
+const remainingIds = ids.values();
 await Promise.all(
   [1, 2, 3].map(async () => {
-    for (const id of waiting) await check(id);
+    for (const id of remainingIds) await checkVideo(id);
   }),
 );
 await browser.close();
-site.close();
+otherSite.close();
 console.log("passed");

@@ -6,6 +6,7 @@ import { connect, createServer } from "node:net";
 import { Upload } from "tus-js-client";
 
 const [url, token, path] = process.argv.slice(2);
+
 let cuts = 0;
 const proxy = createServer((client) => {
   const server = connect(new URL(url).port, "127.0.0.1");
@@ -20,25 +21,30 @@ const proxy = createServer((client) => {
 }).listen(0, "127.0.0.1");
 await once(proxy, "listening");
 
-const upload = (file, options) =>
-  new Promise((resolve, onError) => {
-    const started = new Upload(file, {
+// Uploads a file through the proxy, and returns the finished upload.
+function uploadFile(file, options) {
+  return new Promise((resolve, reject) => {
+    const upload = new Upload(file, {
       endpoint: `http://127.0.0.1:${proxy.address().port}/uploads`,
       headers: { authorization: `Bearer ${token}` },
       retryDelays: Array(30).fill(300),
-      onSuccess: () => resolve(started),
-      onError,
+      onSuccess: () => resolve(upload),
+      onError: reject,
       ...options,
     });
-    started.start();
+    upload.start();
   });
+}
 
-const small = await upload(Buffer.from("three small chunks"), {
+const small = await uploadFile(Buffer.from("three small chunks"), {
   chunkSize: 6,
   overridePatchMethod: true,
 });
 await small.abort(true);
-await upload(readFileSync(path), { metadata: { filename: "Grüße.mp4", filetype: "video/mp4" } });
+
+await uploadFile(readFileSync(path), {
+  metadata: { filename: "Grüße.mp4", filetype: "video/mp4" },
+});
 assert.ok(cuts >= 2, `${cuts} cuts`);
 console.log("passed");
 process.exit();

@@ -1,14 +1,9 @@
-// What the scripts for the video service share.
-import assert from "node:assert/strict";
+// A helper for the scripts that test the video service.
+import { waitUntil } from "./wait.mjs";
 
-// Waits until a condition holds for the last player of a page, which is the visible one.
-// Unlike `waitForFunction`, it needs no `eval`, which the page forbids.
-export async function until(page, condition) {
-  for (
-    const end = Date.now() + 90_000;
-    !(await page.locator("video").last().evaluate(condition));
-  ) {
-    assert.ok(Date.now() < end, `timed out waiting until ${condition}`);
-    await page.waitForTimeout(100);
-  }
+// Waits until a condition holds for the last `<video>` element of a page, which is the visible one.
+// Playwright's `waitForFunction` would need `eval`, which the page's security policy forbids.
+export function waitForVideo(page, condition) {
+  const video = page.locator("video").last();
+  return waitUntil(`${condition}`, () => video.evaluate(condition), { intervalMs: 100 });
 }

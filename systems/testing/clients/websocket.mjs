@@ -1,4 +1,4 @@
-// Exchanges messages with Express behind the gateway, with and without TLS.
+// Exchanges WebSocket messages with an Express server behind the gateway, with and without TLS.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,5 @@
-// Routes that name their handler and their parameter, for the tests of rate limit rules.
+// An Express app for the tests of rate limit rules. Each response has headers that say which
+// handler ran, and which id it got from the path.
 import express from "express";
 
 const handler = (name) => (request, response) =>

@@ -1,4 +1,7 @@
-"""Routes that name their handler and their parameter, for the tests of rate limit rules."""
+"""A Flask app for the tests of rate limit rules.
+
+Each response has headers that say which handler ran, and which id it got from the path.
+"""
 
 from urllib.parse import quote
 

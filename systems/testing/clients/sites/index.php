@@ -6,7 +6,10 @@ if ($path === "/login") {
     setcookie("theme", "dark");
     header("Location: {$_SERVER["HTTP_X_FORWARDED_PROTO"]}://{$_SERVER["HTTP_HOST"]}/me");
 } elseif ($path === "/me") {
-    echo $_COOKIE["user"] ?? "-", " ", $_COOKIE["theme"] ?? "-", " ", $_SERVER["HTTP_X_AUTHENTICATED_CLIENT"] ?? "-";
+    $user = $_COOKIE["user"] ?? "-";
+    $theme = $_COOKIE["theme"] ?? "-";
+    $client = $_SERVER["HTTP_X_AUTHENTICATED_CLIENT"] ?? "-";
+    echo "$user $theme $client";
 } elseif ($path === "/upload") {
     readfile("php://input");
 } elseif ($path === "/download") {

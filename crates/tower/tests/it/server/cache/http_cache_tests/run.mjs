@@ -1,5 +1,6 @@
-// Prints the address of the suite's origin server, reads the URL of a cache in front of it, and prints the score.
-// The package's own server would listen on all interfaces.
+// Runs the http-cache-tests suite. It prints the address of the suite's origin server, reads the
+// URL of a cache in front of that server from stdin, and prints the score. It starts the origin
+// server itself, because the package's own server would listen on all interfaces.
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
@@ -22,7 +23,8 @@ console.log(`127.0.0.1:${origin.address().port}`);
 
 const cache = (await text(process.stdin)).trim();
 if (cache) {
-  // Some tests have lifetimes of 1 s, which a busy machine exceeds with the default of 100 concurrent tests.
+  // Run only 25 tests at a time. Some responses are fresh for only 1 s, and with the default of 100
+  // concurrent tests, they would expire too early on a busy machine.
   await runTests(suites, fetch, false, cache, 25);
   report("required");
   report("optimal");
@@ -36,12 +38,13 @@ function report(kind) {
   const ids = tests
     .filter((test) => (test.kind ?? "required") === kind && !test.browser_only)
     .map((test) => test.id);
-  const others = ids.filter((id) => determineTestResult(suites, id, results)[2] !== "✅");
+  const failedIds = ids.filter((id) => determineTestResult(suites, id, results)[2] !== "✅");
 
-  console.log(`${kind}: ${ids.length - others.length} of ${ids.length}`);
-  for (const id of kind === "required" ? others : []) {
-    console.log(
-      `  ${id}: ${results[id] === true ? "depends on a test that fails" : results[id][1]}`,
-    );
+  console.log(`${kind}: ${ids.length - failedIds.length} of ${ids.length}`);
+  if (kind !== "required") return;
+
+  for (const id of failedIds) {
+    const reason = results[id] === true ? "depends on a test that fails" : results[id][1];
+    console.log(`  ${id}: ${reason}`);
   }
 }
