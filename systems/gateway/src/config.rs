@@ -37,17 +37,17 @@ pub use self::transport::{Bounds, CheckType, Health, Timeouts};
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
-    /// The file that contains the configuration, so that it can be read again.
+    /// The path of the configuration file, which a reload reads again.
     #[serde(skip)]
     pub file: Option<PathBuf>,
     /// The Redis server in which several gateways share their rate limits.
     #[serde(skip)]
     pub redis: Option<voussoir::redis::Redis>,
-    /// The options of the file that a reload cannot change, with their values.
+    /// The options that a reload cannot change, with the values that they have in the file.
     #[serde(skip)]
     pub fixed: Vec<(&'static str, String)>,
-    /// The error for a certificate that has expired. It does not prevent a start, because other
-    /// hosts still need the gateway.
+    /// The error message if a certificate has expired. The gateway starts anyway, because the hosts
+    /// with valid certificates still need it.
     #[serde(skip)]
     pub expired: Option<String>,
     /// The address for clients.
@@ -55,7 +55,7 @@ pub struct Config {
     /// The path that the gateway itself answers with status 200, for a load balancer in front of
     /// it.
     pub health_page: Option<String>,
-    /// The addresses of clients.
+    /// How the gateway determines a client's IP address.
     pub client: Client,
     /// The rate limit of each client.
     pub limit: ClientLimit,
@@ -69,7 +69,7 @@ pub struct Config {
     pub health: Health,
     /// The timeouts.
     pub timeouts: Timeouts,
-    /// The largest sizes that clients may use.
+    /// The limits on sizes, connections, memory, and disk space.
     pub bounds: Bounds,
     /// The access log.
     pub log: Log,
@@ -82,7 +82,7 @@ pub struct Config {
     /// Which requests go where. The first route that matches a request handles it.
     #[serde(rename = "route")]
     pub routes: Vec<Route>,
-    /// Options of clusters that differ from the others.
+    /// Per-cluster options, by the name of the cluster.
     #[serde(rename = "cluster", default)]
     pub clusters: BTreeMap<String, Cluster>,
     /// The servers that answer the requests.
@@ -102,13 +102,13 @@ impl Config {
     }
 }
 
-/// `[client]`: the addresses of clients.
+/// `[client]`: how the gateway determines a client's IP address.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Client {
     /// The proxies whose `X-Forwarded-For` header is trusted.
     pub trusted_proxies: Vec<Network>,
-    /// The number of bits that identify an IPv6 client.
+    /// The number of leading bits of an IPv6 address that identify a client.
     pub ipv6_prefix: u8,
 }
 
@@ -122,7 +122,7 @@ pub struct ClientLimit {
     pub name: String,
     /// The limit, such as `"10/s burst 50"`.
     pub rate: Limit,
-    /// Other limits for clients with these plans.
+    /// The limits for clients that have a plan, by the name of the plan.
     pub plans: BTreeMap<String, Limit>,
     /// The number of clients that each plan tracks before it forgets the least active ones.
     pub max_keys: usize,
@@ -139,13 +139,13 @@ pub struct Balance {
     pub hash: Option<HashKey>,
     /// With `hash`, the maximum load of an upstream as a multiple of the average (bounded loads).
     pub load_bound: Option<f64>,
-    /// The cookie that keeps a client at its upstream (sticky sessions).
+    /// The name of the cookie that keeps sending a client to the same upstream (sticky sessions).
     pub cookie: Option<String>,
-    /// The zone of this gateway. Its upstreams are preferred.
+    /// The zone that this gateway runs in. Upstreams in the same zone are preferred.
     pub zone: Option<String>,
 }
 
-/// The key of a request for a hash ring.
+/// The part of a request that consistent hashing uses to choose an upstream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HashKey {
@@ -169,7 +169,7 @@ pub struct Log {
 pub struct Tls {
     /// The address for clients that use TLS.
     pub listen: Option<SocketAddr>,
-    /// The port with TLS to which all requests without TLS are redirected.
+    /// If set, plain HTTP requests are redirected to HTTPS on this port.
     pub redirect_to_port: Option<NonZero<u16>>,
     /// The certificates. The first one is for clients that name no host, or an unknown one.
     #[serde(rename = "certificate")]
@@ -183,7 +183,7 @@ pub struct Certificate {
     /// The host names, such as `shop.example` or `*.shop.example`.
     #[serde(default)]
     pub names: Vec<String>,
-    /// The PEM file with the certificate, followed by those of its issuers.
+    /// The PEM file with the certificate, followed by the certificates of its issuers.
     pub chain: PathBuf,
     /// The PEM file with the private key.
     pub key: PathBuf,
@@ -201,7 +201,7 @@ pub struct Console {
     pub hosts: Vec<String>,
 }
 
-/// `[cluster.NAME]`: options of the upstreams of a service. Missing sections default to the
+/// `[cluster.NAME]`: options for the upstreams of one service. Missing sections default to the
 /// top-level ones.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -210,7 +210,7 @@ pub struct Cluster {
     pub balance: Option<Balance>,
     /// The health checks.
     pub health: Option<Health>,
-    /// The token with which servers register themselves. Without it, none can.
+    /// The token with which servers register themselves. Without a token, no server can register.
     pub token: Option<String>,
     /// The time after which a registration expires unless its server renews it.
     #[serde(deserialize_with = "value::lease")]
@@ -223,11 +223,11 @@ pub struct Cluster {
 pub struct Upstream {
     /// The name in the dashboard, the metrics, and the commands.
     pub id: String,
-    /// `http` or `https`, the host, and the port.
+    /// The server's URL, which consists of `http` or `https`, the host, and the port.
     #[serde(deserialize_with = "value::server")]
     pub url: Uri,
-    /// With `https`, the PEM file with the issuers whose certificates are trusted. By default,
-    /// those that the system trusts.
+    /// For `https`, the PEM file with the certificate authorities to trust. By default, the gateway
+    /// trusts the same ones as the operating system.
     pub issuers: Option<PathBuf>,
     /// The cluster. All upstreams of a cluster provide the same service.
     pub cluster: String,
@@ -235,9 +235,9 @@ pub struct Upstream {
     pub weight: u32,
     /// The zone, for `balance.zone`.
     pub zone: Option<String>,
-    /// 0 for upstreams that are used first, and more for standbys.
+    /// The priority: 0 for upstreams that are used first, and a higher number for standbys.
     pub priority: u8,
-    /// Whether it speaks HTTP/2.
+    /// Whether the server speaks HTTP/2.
     pub http2: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The demo: four small servers and six clients in the process of the gateway.
+//! The demo: four small servers and six clients that run inside the gateway's process.
 
 pub(crate) mod clients;
 mod server;
@@ -22,11 +22,11 @@ pub struct Demo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Traffic {
-    /// None.
+    /// No requests.
     Off,
-    /// About 60 per second.
+    /// About 60 requests per second.
     Calm,
-    /// Four times as many.
+    /// Four times as many requests as `calm`.
     Busy,
 }
 

@@ -68,7 +68,7 @@ const BUFFER_COST: usize = 3;
 /// copy of the message's beginning that the policy keeps for retries.
 const SEND_COST: usize = 256 << 10;
 
-/// The gRPC API of a route.
+/// The translator between a route's REST API and its gRPC services.
 #[derive(Debug)]
 pub(crate) struct Transcoder {
     api: Api,
@@ -103,8 +103,9 @@ impl Transcoder {
         Ok(self.api.bindings[found.index].target.path())
     }
 
-    /// Returns whether a request is a gRPC call that may pass unchanged. That is not the default,
-    /// because such a call would evade the routes that protect single paths of the REST API.
+    /// Returns whether a request is a gRPC call that may be forwarded unchanged. Forwarding is off
+    /// by default, because such a call would bypass the routes that protect individual paths of the
+    /// REST API.
     fn forwards<B>(&self, request: &Request<B>) -> bool {
         let service = request.uri().path().split('/').nth(1);
         let has_service = |name: &String| service == Some(name);
@@ -179,7 +180,8 @@ pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
 }
 
 /// Rewrites an `earlier` error, such as the rate limiter's, in the JSON format of the API's other
-/// errors. Returns the problem if the response is any error of the gateway itself.
+/// errors. If the response is one of the gateway's own errors, from either source, returns its
+/// problem.
 pub(crate) fn explain<B: From<Bytes>>(
     response: &mut Response<B>,
     earlier: Option<Problem>,
@@ -196,7 +198,8 @@ struct Call {
     transcoder: Arc<Transcoder>,
     index: usize,
     context: Arc<RequestContext>,
-    /// From the client's `Grpc-Timeout`. The policy enforces it until the response headers arrive.
+    /// The deadline from the client's `Grpc-Timeout` header. The policy enforces it until the
+    /// response headers arrive.
     deadline: Option<Instant>,
 }
 
@@ -218,7 +221,8 @@ impl Call {
         &self.transcoder.api.bindings[self.index]
     }
 
-    /// Returns the body of the gRPC call.
+    /// Reads the REST request's body, and returns the encoded request message, which becomes the
+    /// body of the gRPC call.
     async fn encode(
         &self,
         head: &Parts,

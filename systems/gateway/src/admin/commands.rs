@@ -51,7 +51,8 @@ pub(crate) async fn requests(
         .ok_or_else(|| unknown("request", &id, "the id of a recent request that has ended"))
 }
 
-/// Runs a command for one upstream. Only the demo can stop and start its servers.
+/// Runs a command, such as `drain`, for one upstream. `kill` and `revive` work only on the demo's
+/// servers.
 pub(crate) async fn run(
     state: extract::State<Arc<State>>,
     Path((id, command)): Path<(String, String)>,
@@ -97,7 +98,7 @@ pub(crate) async fn reload(state: extract::State<Arc<State>>) -> Result<Json<Val
     Ok(Json(json!({ "done": "reload", "needs_restart": ignored })))
 }
 
-/// Changes the traffic of the demo.
+/// Sets how much traffic the demo's clients send.
 pub(crate) async fn set_traffic(
     state: extract::State<Arc<State>>,
     Path(level): Path<String>,

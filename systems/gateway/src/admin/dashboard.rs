@@ -40,8 +40,8 @@ pub(crate) async fn events(state: extract::State<Arc<State>>) -> impl IntoRespon
     state.history.response(state.shutdown.draining.clone())
 }
 
-/// Takes samples of the state. They contain counters, from which the page computes rates and
-/// latencies.
+/// Takes a sample of the gateway's state for the dashboard once per `INTERVAL`. The samples contain
+/// counters, from which the page computes rates and latencies.
 pub(crate) async fn take_samples(state: Arc<State>) {
     let started = Instant::now();
     let mut ticks = interval(INTERVAL);

@@ -1,4 +1,4 @@
-//! What a key or a token says about its client.
+//! The identity of a client, as established by its API key or token.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Identity {
     pub(crate) name: Arc<str>,
-    /// Selects the rate limit.
+    /// The client's plan, which selects its rate limit.
     pub(crate) plan: Option<Arc<str>>,
     pub(crate) scopes: Vec<String>,
 }

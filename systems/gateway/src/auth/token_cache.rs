@@ -4,8 +4,9 @@
 //!
 //! * The token. An entry's key is the SHA-256 hash of the whole token, including its signature.
 //! * The issuer's keys and our options. Each version of them has its own cache.
-//! * The time. A token is valid for one unbroken period, and an entry counts only from the moment
-//!   at which it was accepted until its `exp`. So `nbf` holds even if the clock goes backward.
+//! * The time. A token is valid for one unbroken period, and a cache entry is used only from the
+//!   moment at which the token was accepted until its `exp`. The token's `nbf` ("not before")
+//!   therefore holds even if the clock goes backward.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -15,11 +16,12 @@ use voussoir::cache::{Cache, ConfigError};
 
 use crate::auth::identity::Identity;
 
-/// Enough for more than 10,000 tokens with a few scopes. The capacity is in bytes because some
-/// providers grant as many scopes as a client asks for.
+/// The cache's capacity, which is enough for more than 10,000 tokens with a few scopes each. It is
+/// measured in bytes because some providers grant as many scopes as a client asks for.
 const CAPACITY_BYTES: u64 = 8 << 20;
 
-/// An estimate for the hash, the fixed part of an entry, and the cache's bookkeeping.
+/// The estimated size of an entry's hash, its fixed-size fields, and the cache's bookkeeping for
+/// it.
 const ENTRY_BYTES: u64 = 384;
 
 /// The clients of recently accepted tokens. All times are seconds since the Unix epoch.
@@ -40,7 +42,7 @@ impl TokenCache {
             .map(Self)
     }
 
-    /// Returns the client of a token, or `None` if the token needs the full check.
+    /// Returns the cached identity for a token, or `None` if the token needs the full check.
     pub(super) fn get(&self, token: &str, now: u64) -> Option<Arc<Identity>> {
         let hash = digest(&SHA256, token.as_bytes());
         let entry = self.0.get(hash.as_ref())?;
@@ -62,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_counts_only_from_its_check_until_its_expiry() {
+    fn a_cached_token_is_valid_only_from_its_check_until_its_expiry() {
         let cache = TokenCache::new().unwrap();
         cache.insert("token", identity(Vec::new()), 100..200);
 

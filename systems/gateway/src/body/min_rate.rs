@@ -14,7 +14,8 @@ pub(crate) struct MinRate {
     longest_pause: Duration,
     per_byte: Duration,
     left: Duration,
-    /// Fires when the time is used up. `is_late` starts it, and `note_bytes` removes it.
+    /// The timer that fires when the allowance is used up. `is_late` starts it, and `note_bytes`
+    /// removes it.
     timer: Option<Pin<Box<Sleep>>>,
 }
 

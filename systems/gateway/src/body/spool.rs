@@ -34,8 +34,8 @@ pub(crate) const BLOCK: usize = 64 << 10;
 static WARNINGS: LazyLock<RateLimiter> =
     LazyLock::new(|| RateLimiter::new(TokenBucket::per_minute(1)));
 
-/// Creates a spool whose file is charged to `account`. `length` is that of the whole body, if it is
-/// known.
+/// Creates a spool whose temporary file is charged to `account`. `length` is the length of the
+/// whole body, if it is known.
 pub(crate) fn spool(account: Account, length: Option<u64>) -> (SpoolWriter, SpoolReader) {
     let state = Mutex::new(State { length, ..State::default() });
     let shared = Arc::new(Shared { state, has_read: Notify::new() });
@@ -78,7 +78,7 @@ impl State {
     }
 }
 
-/// What follows the data.
+/// How a body ends after its last data.
 #[derive(Debug, Default)]
 pub(crate) enum End {
     #[default]
@@ -183,7 +183,8 @@ impl SpoolWriter {
         written
     }
 
-    /// Waits until the reader has taken data. It can also return for data that was taken earlier.
+    /// Waits until the reader has taken data. This can also return at once because of a read that
+    /// happened before the call.
     pub(crate) async fn until_read(&self) {
         self.shared.has_read.notified().await;
     }
@@ -204,7 +205,7 @@ impl SpoolWriter {
         self.finish(End::Nothing);
     }
 
-    /// Ends the body, unless it has ended.
+    /// Ends the body with `end`, unless it has already ended.
     pub(crate) fn finish(&mut self, end: End) {
         if !mem::replace(&mut self.has_ended, true) {
             self.change(|state| state.end = end);
@@ -235,7 +236,8 @@ impl Drop for SpoolWriter {
 /// The reading half of a spool.
 pub(crate) struct SpoolReader {
     shared: Arc<Shared>,
-    /// The offset and the future content of the block that is being read from the file.
+    /// The block that is currently being read from the file: its offset, and a future for its
+    /// content.
     loading: Option<(u64, BoxFuture<'static, io::Result<Bytes>>)>,
 }
 

@@ -23,7 +23,7 @@ static THREADS: Semaphore = Semaphore::const_new(16);
 /// The time limit for creating, reading, or writing a file, including the wait for a thread.
 const DISK_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A file whose length is charged to a client. Clones share it.
+/// A temporary file whose size is charged to a client's account. Clones share the file.
 #[derive(Clone, Debug)]
 pub(super) struct TempFile(Arc<Shared>);
 
@@ -67,8 +67,8 @@ impl TempFile {
     }
 
     pub(super) async fn read(self, offset: u64, length: usize) -> io::Result<Bytes> {
-        // Allocate before switching threads. Otherwise, the allocator would keep a heap of these
-        // buffers for each blocking thread.
+        // Allocate the buffer here, and not on the blocking thread. Otherwise, the allocator would
+        // keep a separate heap of these buffers for each blocking thread.
         let mut data = vec![0; length];
         let account = self.length().account().clone();
         on_thread(&account, move || read_at(self.file(), &mut data, offset).map(|()| data.into()))
@@ -99,8 +99,9 @@ impl Drop for Shared {
     }
 }
 
-/// Waits for the two permits that file I/O needs: the client's own, and then a global one. In this
-/// order, a client with many operations cannot fill the global queue ahead of others.
+/// Waits for the two permits that file I/O needs: first the client's own, and then a global one.
+/// This order keeps a client with many operations from filling the global queue ahead of other
+/// clients.
 async fn wait_for_thread(account: &Account) -> impl Send + use<> {
     let share = account.disk_threads().acquire_owned().await;
     (share, THREADS.acquire().await)

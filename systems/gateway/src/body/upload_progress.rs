@@ -1,5 +1,5 @@
-//! The progress of a request body. It shows whether the client or the upstream causes a delay or an
-//! error.
+//! Tracks the progress of a request body, so that the gateway can tell whether the client or the
+//! upstream is to blame for a delay or an error.
 
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ pub(crate) struct UploadProgress {
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     last_part: Option<Instant>,
-    /// Whether the gateway waits for the client.
+    /// Whether the gateway is waiting for the client to send more.
     is_stalled: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The keys and tokens of clients.
+//! The options for authenticating clients with API keys and tokens.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -10,18 +10,20 @@ use serde::Deserialize;
 /// from impersonating an API key's client of the same name.
 pub(crate) const NAME_PREFIX: &str = "token:";
 
-/// `[auth]`: the keys and tokens of clients.
+/// `[auth]`: how clients authenticate with API keys and tokens.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Auth {
-    /// The file with the keys for JSON Web Tokens, a JSON Web Key Set.
+    /// The path of a JSON Web Key Set, which has the keys for verifying JSON Web Tokens.
     pub jwks: Option<PathBuf>,
-    /// The issuer that tokens must have. Without `jwks`, the gateway asks it for its keys.
+    /// The issuer that tokens must name. Without `jwks`, the gateway downloads the signing keys
+    /// from this issuer.
     pub issuer: Option<String>,
-    /// The audiences, of which a token must name one. If there are none, it must not name any.
+    /// The accepted audiences. A token must name one of them, or no audience at all if this list is
+    /// empty.
     #[serde(default, deserialize_with = "super::value::audiences")]
     pub audience: Vec<String>,
-    /// The time after which the keys of the issuer are downloaded again.
+    /// The time after which the issuer's keys are downloaded again.
     #[serde(deserialize_with = "voussoir::duration::positive::deserialize")]
     pub renew: Duration,
     /// The API keys.

@@ -1,9 +1,9 @@
-//! The error for options that cannot work.
+//! The error type for invalid options.
 
 use thiserror::Error;
 use voussoir::ConfigError;
 
-/// The error of an invalid configuration.
+/// An option with an invalid value.
 #[derive(Debug, Error)]
 #[error("option `{path}`: {message}")]
 pub(crate) struct InvalidOption {

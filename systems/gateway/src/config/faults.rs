@@ -1,11 +1,11 @@
-//! `faults` of a route: the options of fault injection.
+//! The `faults` option of a route, which configures fault injection.
 
 use std::time::Duration;
 
 use serde::Deserialize;
 use voussoir::{ConfigError, duration};
 
-/// The faults of a route. By default, there are none.
+/// The faults to inject into a route's requests. By default, there are none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Faults {

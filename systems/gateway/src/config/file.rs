@@ -1,5 +1,5 @@
-//! Reads the configuration file, and shows the line of an error, so that you can fix it without a
-//! manual.
+//! Reads the configuration file. Errors quote the offending line, so that users can fix them
+//! without the manual.
 
 use std::ops::Range;
 use std::path::Path;
@@ -20,7 +20,7 @@ impl Default for Config {
     }
 }
 
-/// Reads the `text` of a file. Adds the defaults.
+/// Parses the `text` of a configuration file, and fills in the defaults.
 pub(crate) fn read(file: &str, text: &str) -> Result<Config, String> {
     // Go through a JSON value. Deserializing `Config` directly with `toml` would make the compiler
     // generate the code for each section three times.
@@ -111,7 +111,8 @@ pub(crate) fn at_option(file: &str, text: &str, path: &str, message: &str) -> St
     describe(file, text, span, message)
 }
 
-/// Describes an error in the `text` of a file.
+/// Formats an error `message`, followed by the line of `text` that contains `span`, with the span
+/// underlined.
 fn describe(file: &str, text: &str, span: Range<usize>, message: &str) -> String {
     let start = text[..span.start].rfind('\n').map_or(0, |end| end + 1);
     let row = text[..start].lines().count();

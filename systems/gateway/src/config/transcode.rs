@@ -1,4 +1,4 @@
-//! `transcode` of a route: translation of JSON to gRPC.
+//! The `transcode` option of a route, which translates JSON requests into gRPC calls.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,8 @@ use serde::Deserialize;
 pub struct Transcode {
     /// The file that `protoc --include_imports --descriptor_set_out` has written.
     pub descriptor_set: PathBuf,
-    /// The full names of the services, such as `library.Library`. By default, all.
+    /// The full names of the services to offer, such as `library.Library`. By default, all services
+    /// are offered.
     #[serde(default)]
     pub services: Vec<String>,
     /// Whether clients can also call all methods of these services with gRPC.
@@ -23,8 +24,8 @@ pub struct Transcode {
     /// Whether responses also have the fields with default values, such as `0` and `[]`.
     #[serde(default)]
     pub emit_defaults: bool,
-    /// Whether responses have the names of the `.proto` file, such as `page_count`, instead of
-    /// `pageCount`.
+    /// Whether responses use the field names from the `.proto` file, such as `page_count`, instead
+    /// of `pageCount`.
     #[serde(default)]
     pub proto_names: bool,
     /// The largest request body, and the largest message in each direction, in bytes.

@@ -15,24 +15,24 @@ use super::value;
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Health {
-    /// The kind of the checks.
+    /// The kind of check to run.
     #[serde(rename = "type")]
     pub kind: CheckType,
-    /// The `Host` of the checks. By default, that of the upstream's URL.
+    /// The `Host` header of the checks. It defaults to the host in the upstream's URL.
     #[serde(default, deserialize_with = "value::authority")]
     pub host: Option<String>,
-    /// The path of the checks.
+    /// The path that the checks request.
     #[serde(deserialize_with = "value::path")]
     pub path: Uri,
     /// The time between two checks.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub interval: Duration,
-    /// The time after which a check has failed.
+    /// The time after which an unanswered check counts as failed.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub timeout: Duration,
     /// The number of failed checks in a row that make an upstream unhealthy.
     pub unhealthy_after: NonZero<u32>,
-    /// The number of successful checks in a row that make it healthy again.
+    /// The number of successful checks in a row that make an upstream healthy again.
     pub healthy_after: NonZero<u32>,
 }
 
@@ -42,7 +42,7 @@ pub struct Health {
 pub enum CheckType {
     /// A `GET` request, which must get a status below 500.
     Http,
-    /// A new connection.
+    /// A TCP connection attempt, which must succeed.
     Tcp,
     /// The gRPC health checking protocol.
     Grpc,
@@ -54,16 +54,16 @@ pub enum CheckType {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Timeouts {
-    /// The time to connect to an upstream.
+    /// The time limit for connecting to an upstream.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub connect: Duration,
-    /// The time from the end of a request to its response headers.
+    /// The time limit from the end of a request until its response headers arrive.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response: Duration,
-    /// The longest pause in the body of a response.
+    /// The longest allowed pause in a response body.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub response_body: Duration,
-    /// The silence after which a busy HTTP/2 connection to an upstream gets a ping.
+    /// How long a busy HTTP/2 connection to an upstream may be silent before the gateway pings it.
     #[serde(deserialize_with = "duration::positive::deserialize")]
     pub ping: Duration,
     /// The time in which a client must send the headers of its next request.
@@ -78,35 +78,36 @@ pub struct Timeouts {
     /// The time that in-flight requests have to finish when the gateway stops (graceful shutdown).
     #[serde(with = "duration")]
     pub shutdown: Duration,
-    /// The time in which the gateway still accepts connections after it was asked to stop.
+    /// How long the gateway keeps accepting connections after it was asked to stop.
     #[serde(with = "duration")]
     pub shutdown_delay: Duration,
 }
 
-/// `[bounds]`: the largest sizes that clients may use.
+/// `[bounds]`: limits on the sizes, connections, memory, and disk space that clients may use.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Bounds {
-    /// The number of open connections.
+    /// The maximum number of open connections.
     pub connections: usize,
-    /// The number of open connections, and of in-flight requests, of one address.
+    /// The maximum number of open connections, and of in-flight requests, for one client address.
     pub per_client: NonZero<usize>,
     /// The minimum rate of a request body, in bytes per second.
     pub upload_rate: u32,
-    /// The number of bytes in the line and headers of a request.
+    /// The maximum size of the request line and headers, in bytes.
     pub head: usize,
-    /// The number of bytes in the body of a request.
+    /// The maximum size of a request body, in bytes.
     pub body: u64,
     /// The flow-control window of an HTTP/2 upload, in bytes. By default, 1 MiB if all routes
     /// buffer their requests, and otherwise 64 KiB.
     pub upload_window: Option<u32>,
-    /// The bytes in memory for the transcoded requests of all clients together.
+    /// The memory limit for the transcoded requests of all clients together, in bytes.
     pub transcode_memory: u64,
-    /// The share of one address, while more than three quarters of `transcode_memory` are in use.
+    /// The memory limit for one address, in bytes. It applies only while more than three quarters
+    /// of `transcode_memory` are in use.
     pub transcode_memory_per_client: u64,
-    /// The bytes in temporary files for all clients together.
+    /// The limit on the temporary files of all clients together, in bytes.
     pub disk: u64,
-    /// The bytes in temporary files for one address.
+    /// The limit on the temporary files of one address, in bytes.
     pub disk_per_client: u64,
     /// The directory for temporary files. By default, `TMPDIR`, or else `/var/tmp` or `/tmp`.
     pub temp_directory: Option<PathBuf>,

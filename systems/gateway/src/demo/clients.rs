@@ -15,8 +15,8 @@ use super::Traffic;
 use crate::config::{Timeouts, Upstream};
 use crate::upstream::pool::Pool;
 
-/// The mean requests per second of each client, and its API key. The last two exceed the default
-/// limit, but one of them has a key.
+/// Each client's average number of requests per second, and its API key. The last two clients
+/// exceed the default rate limit, but one of them has an API key with a higher limit.
 const CLIENTS: [(f64, Option<&str>); 6] =
     [(5.0, None), (7.0, None), (4.0, None), (6.0, None), (26.0, Some("demo")), (26.0, None)];
 
@@ -47,7 +47,8 @@ async fn run(
     key: Option<&str>,
 ) {
     let started = Instant::now();
-    // The rate rises and falls once within this time.
+    // The client's request rate follows a sine wave with this period, which differs for each
+    // client.
     let period = Duration::from_secs(11 + 6 * number);
 
     for path in PATHS.into_iter().cycle() {

@@ -1,4 +1,4 @@
-//! A server of the demo. You can kill and revive it.
+//! The demo's upstream servers, which you can kill and revive.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server that needs `delay` to three times `delay` milliseconds for a response.
+    /// Starts a server that takes between `delay` and `3 * delay` milliseconds to respond.
     pub(super) async fn start(id: &'static str, delay: u64) -> Result<Self, Error> {
         let address = (Ipv4Addr::LOCALHOST, 0).into();
         let mut server = Self { id, address, app: app(id, delay), running: Mutex::default() };

@@ -1,5 +1,5 @@
-//! The reason why an attempt failed. Clients only learn the problem, and operators also learn its
-//! cause.
+//! The reason why an attempt to reach an upstream failed. Clients see only the general `problem`,
+//! while operators also see the detailed `cause`.
 
 use std::error::Error;
 use std::iter::successors;

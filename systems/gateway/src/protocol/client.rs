@@ -13,7 +13,7 @@ use crate::config;
 #[derive(Debug)]
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
-    /// The address as the value of a header.
+    /// The address, formatted as a header value.
     pub(crate) text: HeaderValue,
     /// `http` or `https`.
     pub(crate) scheme: &'static str,
@@ -36,7 +36,8 @@ pub(crate) enum ClientKey {
 }
 
 impl ClientKey {
-    /// Returns the key for the limiter. The key of a name never equals that of an address.
+    /// Returns the key for the rate limiter. Names get a prefix, so that they cannot collide with
+    /// addresses.
     pub(crate) fn text(&self) -> String {
         match self {
             Self::Address(network) => network.to_string(),
@@ -45,7 +46,7 @@ impl ClientKey {
     }
 }
 
-/// Finds the addresses of clients by the options in `[client]`.
+/// Determines the IP addresses of clients, according to the options in `[client]`.
 #[derive(Debug)]
 pub(crate) struct ClientAddresses {
     source: ClientSource,

@@ -1,4 +1,4 @@
-//! Shows the gateway's own errors as a page, if a browser has navigated to the URL.
+//! Shows the gateway's own errors as an HTML page if a browser has navigated to the URL.
 
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE};
@@ -6,7 +6,8 @@ use http::{HeaderMap, HeaderValue, Response};
 
 use super::problem::Problem;
 
-/// Returns whether the client names HTML first, as browsers do when they navigate.
+/// Returns whether the `Accept` header lists HTML first, as it does when a browser navigates to a
+/// page.
 pub(crate) fn is_wanted(request: &HeaderMap) -> bool {
     request.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"))
 }

@@ -108,7 +108,7 @@ impl Problem {
 
     /// Returns whether an attempt failed while the gateway was reading or buffering the client's
     /// request, so that the upstream is not to blame.
-    pub(crate) fn is_of_client(self) -> bool {
+    pub(crate) fn is_client_side(self) -> bool {
         matches!(self, Self::BadRequest(_) | Self::RequestTimeout | Self::TooLarge)
             || matches!(self, Self::TooManyBytes | Self::Overloaded | Self::DiskFailed(_))
     }
@@ -127,7 +127,7 @@ impl Problem {
         let (name, status) = self.kind();
         let detail = self.to_string();
         let kind = match self {
-            // Registered by draft-ietf-httpapi-ratelimit-headers-11.
+            // This problem type is registered by draft-ietf-httpapi-ratelimit-headers-11.
             Self::RateLimited => "https://iana.org/assignments/http-problem-types#quota-exceeded",
             _ => &format!("urn:voussoir:gateway:{name}"),
         };
@@ -153,7 +153,8 @@ impl Problem {
     }
 }
 
-/// The error of an upstream, as the middleware of its route sees it.
+/// The error of an attempt that got no response from its upstream, as the route's middleware sees
+/// it.
 #[derive(Clone, Copy, Debug, Error)]
 #[error("{problem}")]
 pub(crate) struct NoResponse {
@@ -162,7 +163,7 @@ pub(crate) struct NoResponse {
     pub(crate) is_stale: bool,
 }
 
-/// Returns the reason why the middleware of a route did not get a response.
+/// Converts an error from a route's middleware into the problem that the client sees.
 impl From<RequestError> for Problem {
     fn from(error: RequestError) -> Self {
         match &error.cause {

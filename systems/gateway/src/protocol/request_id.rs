@@ -19,7 +19,7 @@ pub(crate) struct RequestIds {
     ids: Snowflake,
     /// A random number, so that several gateways create different ids.
     gateway: u64,
-    /// The same number in Base62.
+    /// The `gateway` number, encoded in Base62.
     gateway_text: String,
 }
 
@@ -54,8 +54,8 @@ impl RequestIds {
 }
 
 impl RequestNumber<'_> {
-    /// Returns the id of a request, which sorts by time, such as `1ptWyK4WgZU-5tXaP0kQz1b`. If the
-    /// client sent an id that is safe to log, returns that one.
+    /// Returns the client's request id if it is safe to log. Otherwise, creates an id that sorts by
+    /// time, such as `1ptWyK4WgZU-5tXaP0kQz1b`, and inserts it into `headers`.
     pub(crate) fn get_or_insert(self, headers: &mut HeaderMap) -> HeaderValue {
         let mut given = headers.get_all(REQUEST_ID).iter();
         if let (Some(id), None) = (given.next(), given.next())
@@ -70,9 +70,9 @@ impl RequestNumber<'_> {
         id
     }
 
-    /// Starts a trace for a request that belongs to none, so that the log and the traces of the
-    /// upstreams have the same id. Other traces pass through unchanged, because the gateway exports
-    /// no spans.
+    /// Adds a `traceparent` header unless the request has a valid one, so that the access log and
+    /// the upstreams' traces share an id. An existing trace passes through unchanged, because the
+    /// gateway exports no spans.
     pub(crate) fn start_trace(self, headers: &mut HeaderMap) {
         if !headers.get(TRACEPARENT).is_some_and(|given| is_valid(given.as_bytes())) {
             let header =

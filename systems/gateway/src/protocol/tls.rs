@@ -23,12 +23,12 @@ use crate::config::error::InvalidOption;
 use crate::config::{Certificate, Tls, Upstream};
 use crate::protocol::socket::Socket;
 
-/// A connection without or with TLS. With one type for both, the compiler generates the HTTP code
-/// only once.
+/// A plain or a TLS connection. Using one type for both means that the compiler generates the HTTP
+/// code only once.
 pub(crate) type Stream = Either<Socket, Box<TlsStream<Socket>>>;
 
-/// The certificates by their host names. The first one also has the name "", for clients that name
-/// no host, or an unknown one.
+/// The certificates, indexed by host name. The first certificate is also stored under the empty
+/// name, as the default for clients that name no host or an unknown one.
 #[derive(Debug)]
 struct Certificates(HashMap<String, Arc<CertifiedKey>>);
 
@@ -91,7 +91,8 @@ pub(crate) fn client_config(upstream: &Upstream) -> Result<Option<Arc<ClientConf
     Ok(Some(Arc::new(config)))
 }
 
-/// Returns the error for the certificate that expires first, if it has expired.
+/// Returns an error that names the certificate with the earliest expiry date, if that date has
+/// passed.
 pub(crate) fn find_expired(config: &Tls) -> Option<InvalidOption> {
     let (_, index) = first_expiry(config).filter(|(end, _)| *end < UnixTime::now())?;
     let message = "the certificate has expired: expected a new one";

@@ -3,7 +3,8 @@
 use crate::config::Faults;
 use crate::protocol::problem::Problem;
 
-/// Injects a delay and an error, each at random.
+/// Delays the request with probability `delay_rate`, and then fails it with probability
+/// `error_rate`.
 pub(crate) async fn inject(faults: Faults) -> Result<(), Problem> {
     if rand::random::<f64>() < faults.delay_rate {
         let more = faults.max_delay.saturating_sub(faults.min_delay).mul_f64(rand::random::<f64>());

@@ -1,5 +1,5 @@
-//! Loads a configuration. This is not in `config`, because only building the routes shows whether
-//! all options fit together.
+//! Loads and validates a configuration. This code is not in the `config` module, because it has to
+//! build the routes to find out whether all options fit together.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::route::snapshot::Snapshot;
 use crate::telemetry::metrics::Metrics;
 
 impl Config {
-    /// Reads and checks a file.
+    /// Reads and validates a configuration file.
     ///
     /// # Errors
     ///
@@ -24,7 +24,8 @@ impl Config {
         Ok(Self { file: Some(path.into()), ..Self::parse(&path.display().to_string(), &text)? })
     }
 
-    /// Reads and checks the text of a file. Relative paths start at the directory of the file.
+    /// Parses and validates the text of a configuration file. Relative paths in it are resolved
+    /// against the directory of `file`.
     ///
     /// # Errors
     ///

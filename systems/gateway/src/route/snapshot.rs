@@ -1,5 +1,6 @@
-//! Everything that the configuration decides about requests. A snapshot is checked as a whole and
-//! replaced as a whole, so that no request sees a mixture of two configurations.
+//! The routes, clusters, and other request-handling state that are built from one version of the
+//! configuration. A snapshot is validated and replaced as a whole, so that no request sees a
+//! mixture of two configurations.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +90,7 @@ impl Snapshot {
         self.router.find(request).map(|index| &self.routes[index])
     }
 
-    /// Returns the sum of the client counts of the local limiters.
+    /// Returns the total number of clients that the in-memory rate limiters track.
     pub(crate) fn clients(&self) -> usize {
         let own = self.routes.iter().filter(|route| route.config.limit.is_some());
         self.limits.clients() + own.map(|route| route.limits.clients()).sum::<usize>()

@@ -1,4 +1,5 @@
-//! Traffic splitting: the choice of a cluster by its share, and then of one of its upstreams.
+//! Traffic splitting: picks a cluster according to the route's shares, and then one of that
+//! cluster's upstreams.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -28,7 +29,8 @@ pub(super) fn balanced(cluster: &Arc<Cluster>) -> Balanced<Upstream> {
 #[derive(Clone)]
 pub(super) struct Split {
     clusters: Arc<[(Arc<Cluster>, Balanced<Upstream>)]>,
-    /// Picks the index of a cluster. `None` if there is only one.
+    /// The weighted balancer that picks an index into `clusters`, or `None` if there is only one
+    /// cluster.
     shares: Option<Balancer<usize>>,
 }
 
@@ -69,7 +71,10 @@ impl Service<Request<ReplayBody<RequestBody>>> for Split {
         let Some(shares) = &self.shares else { return self.clusters[0].1.clone().call(request) };
 
         let is_usable = |index: &usize| self.clusters[*index].0.is_usable();
-        let kept = self.clusters.iter().position(|(cluster, _)| cluster.keeps(request.headers()));
+        let kept = self
+            .clusters
+            .iter()
+            .position(|(cluster, _)| cluster.has_sticky_session(request.headers()));
         let index = kept.filter(is_usable).or_else(|| {
             let pick = shares.pick_if(|share| is_usable(share.value()));
             let pick = pick.or_else(|_| shares.pick()).ok()?;

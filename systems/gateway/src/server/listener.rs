@@ -13,7 +13,7 @@ use socket2::SockRef;
 /// the connections of all others.
 const BACKLOG: i32 = 1024;
 
-/// The listeners that the process got at its start and has not used yet.
+/// The listeners that the process inherited at startup and has not used yet.
 static INHERITED: Mutex<Vec<TcpListener>> = Mutex::new(Vec::new());
 
 /// Takes over the listeners that `LISTEN_FDS` announces. Changes the environment, so call it before

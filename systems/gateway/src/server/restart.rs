@@ -26,7 +26,7 @@ use tokio::time::timeout;
 use super::Gateway;
 use crate::proxy::state::{Change, State};
 
-/// The variable with the id of the process that the new one replaces.
+/// The environment variable that gives a new process the id of the process that it replaces.
 const REPLACED: &str = "GATEWAY_REPLACES";
 
 /// The first file descriptor that systemd passes to a program.
@@ -90,7 +90,7 @@ impl Restarts {
         });
 
         if let Some(process) = replaced_process() {
-            // An error means that the process has just ended by itself.
+            // Ignore errors, which mean that the old process has just exited by itself.
             let _ = kill(process, Signal::SIGTERM);
         }
 
@@ -141,7 +141,8 @@ async fn send_state(
     Ok(())
 }
 
-/// Parses a change. Skips one that this version of the program does not know.
+/// Parses a line of JSON as a change. Logs a warning and returns `None` if this version of the
+/// program does not understand it.
 fn parse(line: &str) -> Option<Change> {
     let change = serde_json::from_str(line);
     change.inspect_err(|error| tracing::warn!("cannot take over a change: {error}")).ok()

@@ -1,4 +1,4 @@
-//! The facts about one request, as the log and the console show them.
+//! The log entry for one request, which both the access log and the console show.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -37,15 +37,15 @@ pub(crate) struct LogEntry {
     /// incomplete, or a gRPC status after status 200 reports a failure of the server.
     pub(crate) problem: Option<&'static str>,
     pub(crate) reason: Option<String>,
-    /// Whether the gateway has rejected the request because of its client.
+    /// Whether the gateway itself has rejected the request with a 4xx status.
     #[serde(skip)]
     pub(crate) is_refused: bool,
     pub(crate) end: End,
     /// The number of bytes of the response body that were passed on for sending.
     pub(crate) bytes: u64,
-    /// The milliseconds until the response headers.
+    /// The time until the response headers, in milliseconds.
     pub(crate) head_ms: Option<f64>,
-    /// The milliseconds until the end of the response.
+    /// The time until the end of the response, in milliseconds.
     pub(crate) total_ms: f64,
 }
 
@@ -64,8 +64,8 @@ pub(crate) struct Attempt {
     pub(crate) is_stale: bool,
 }
 
-/// Whether a response is complete, or else the side that ended it. `Client` also covers a failure
-/// to read the gateway's temporary file.
+/// How a response ended: it was complete, or the client or the upstream cut it short. `Client` also
+/// covers a failure to read the gateway's temporary file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum End {
@@ -75,8 +75,8 @@ pub(crate) enum End {
     Upstream,
 }
 
-/// Strings from the request and response headers, one per line, so that they need one allocation.
-/// HTTP allows no line breaks in them.
+/// The logged strings from the request and response headers. They are stored one per line in a
+/// single buffer, so that they need only one allocation. HTTP allows no line breaks in them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Texts(Vec<u8>);
 
@@ -148,7 +148,7 @@ fn first_values<'a, const N: usize>(
     values.map(Option::unwrap_or_default)
 }
 
-/// Returns the milliseconds, with three decimal places.
+/// Converts a duration to milliseconds, with three decimal places.
 pub(crate) fn millis(time: Duration) -> f64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX) as f64 / 1e3
 }

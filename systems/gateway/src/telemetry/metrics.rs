@@ -20,7 +20,7 @@ use crate::telemetry::log_entry::unix_time;
 use crate::telemetry::request_metrics::RequestFamilies;
 use crate::telemetry::upstream_status::{STATES, UpstreamStatus};
 
-/// The content type of the format that precedes `OpenMetrics`.
+/// The content type of the classic Prometheus text format, which is older than `OpenMetrics`.
 pub(crate) const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// The names and values of `N` labels.
@@ -135,7 +135,7 @@ impl Metrics {
         self.clients.set(clients.try_into().unwrap_or(i64::MAX));
         self.connections.set(connections.try_into().unwrap_or(i64::MAX));
 
-        // Forget upstreams that are gone.
+        // Rebuild the state gauges from scratch, so that removed upstreams disappear from them.
         self.states.clear();
         for status in upstreams {
             let in_flight = status.in_flight.try_into().unwrap_or(i64::MAX);

@@ -1,4 +1,4 @@
-//! The metrics of the requests to one upstream or on one route. A successful request only updates
+//! Request metrics for each upstream and each route. Counting a successful request only updates
 //! atomic counters.
 
 use std::collections::BTreeMap;
@@ -44,7 +44,8 @@ pub(crate) struct RequestMetrics {
     pub(crate) last_failure: Mutex<String>,
     /// The number of responses, indexed by their three-digit status code.
     responses: [AtomicU64; 1000],
-    /// The requests without a complete response, or with a gRPC failure instead.
+    /// The number of requests that got no complete response, or whose gRPC status reported a
+    /// failure.
     unanswered: Counter,
     latencies: [AtomicU64; BUCKETS.len() + 1],
     total_micros: AtomicU64,
@@ -59,7 +60,8 @@ pub struct RequestCounts {
     pub failures: u64,
     /// The number of those failures whose client disconnected before the response (status 499).
     pub canceled: u64,
-    /// The number of requests in each of the [`BUCKETS`](Self::BUCKETS), and then of slower ones.
+    /// The number of requests in each of the [`BUCKETS`](Self::BUCKETS), followed by the number
+    /// that were slower than the last bucket.
     pub latencies: [u64; BUCKETS.len() + 1],
 }
 

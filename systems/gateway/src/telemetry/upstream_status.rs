@@ -14,7 +14,7 @@ pub(crate) struct UpstreamStatus {
     pub(crate) state: &'static str,
     pub(crate) reason: String,
     pub(crate) in_flight: u64,
-    /// Whether the server of the demo is running.
+    /// Whether the demo's server is running. It is `None` for upstreams outside the demo.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) running: Option<bool>,
     pub(crate) calls: RequestCounts,

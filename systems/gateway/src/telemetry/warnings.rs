@@ -11,7 +11,7 @@ use crate::telemetry::log_entry::LogEntry;
 #[derive(Debug)]
 pub(crate) struct Warnings {
     failures: RateLimiter,
-    /// Advice about the configuration is repeated only once an hour.
+    /// Limits advice about the configuration to one line per hour.
     advice: RateLimiter,
 }
 

@@ -35,10 +35,10 @@ pub(super) struct Binding {
     pub(super) rpc: MethodDescriptor,
     /// The path of the gRPC call.
     pub(super) target: Uri,
-    /// `None` for all HTTP methods.
+    /// The HTTP method that this binding matches, or `None` if it matches all methods.
     pub(super) method: Option<Method>,
     template: Template,
-    /// The fields of the template's variables.
+    /// The message fields that the template's variables set.
     pub(super) variables: Vec<FieldPath>,
     /// The part of the request message that is in the body, if any.
     pub(super) body: Option<Part>,
@@ -83,7 +83,8 @@ impl Api {
         let bytes = fs::read(&options.descriptor_set)
             .map_err(|error| invalid(format!("cannot read `{file}`: {error}")))?;
 
-        // `prost-reflect` panics on some corrupt files, and a reload must survive them.
+        // Catch panics, because `prost-reflect` panics on some corrupt files, and reloading such a
+        // file must not crash the gateway.
         let types = catch_unwind(|| read_types(&bytes)).unwrap_or(Err("it is corrupt".into()));
         let types = types.map_err(|error| {
             invalid(format!(
@@ -273,7 +274,7 @@ fn has_masks(message: &MessageDescriptor, visited: &mut HashSet<String>) -> bool
             && kinds.any(|kind| kind.as_message().is_some_and(|it| has_masks(it, visited)))
 }
 
-/// Reads the option `body` or `response_body` of a rule.
+/// Reads a rule's `body` or `response_body` option.
 fn part(
     rule: &DynamicMessage,
     option: &str,
@@ -287,7 +288,7 @@ fn part(
     }
 }
 
-/// Returns a field of a message, unless it is empty.
+/// Returns the value of a string field, or `None` if the field is missing or empty.
 fn string(message: &DynamicMessage, field: &str) -> Option<String> {
     message.get_field_by_name(field)?.as_str().filter(|text| !text.is_empty()).map(str::to_owned)
 }

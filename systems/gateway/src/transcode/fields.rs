@@ -14,7 +14,8 @@ pub(super) struct FieldPath {
 }
 
 impl FieldPath {
-    /// Finds a field. Each name between the dots may be that of the `.proto` file, or that of JSON.
+    /// Finds a field by its dotted path. Each part of the path can be the field's name in the
+    /// `.proto` file, or its JSON name.
     pub(super) fn resolve(message: &MessageDescriptor, path: &str) -> Option<Self> {
         let find = |message: &MessageDescriptor, name| {
             message.get_field_by_name(name).or_else(|| message.get_field_by_json_name(name))
@@ -42,9 +43,9 @@ impl FieldPath {
         &self.leaf
     }
 
-    /// Returns whether the message has another member of a `oneof`, which setting this field would
-    /// remove.
-    pub(super) fn has_rival(&self, mut message: &DynamicMessage) -> bool {
+    /// Returns whether setting this field would clear another member of the same `oneof` that is
+    /// already set in `message`.
+    pub(super) fn conflicts_with_oneof(&self, mut message: &DynamicMessage) -> bool {
         for field in self.parents.iter().chain([&self.leaf]) {
             let is_rival = |other: FieldDescriptor| other != *field && message.has_field(&other);
             if field.containing_oneof().is_some_and(|oneof| oneof.fields().any(is_rival)) {

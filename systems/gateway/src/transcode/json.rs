@@ -32,16 +32,17 @@ const MAX_ANY_DEPTH: usize = 4;
 /// The JSON of one response message may be at most this many times as long as `max_message`.
 const EXPANSION: usize = 4;
 
-/// The part of a request that does not fit its message.
+/// The error for a part of a request that is not valid for its protobuf message.
 #[derive(Debug)]
 pub(super) struct InvalidField {
-    /// Such as `book.authors[1].name`. It is empty for the body as a whole.
+    /// The field's path, such as `book.authors[1].name`. It is empty if the error concerns the body
+    /// as a whole.
     pub(super) field: String,
     pub(super) reason: String,
 }
 
 impl InvalidField {
-    /// Truncates both strings, because they can quote the request.
+    /// Creates the error. Both strings are truncated, because they can quote the request.
     pub(super) fn new(field: &str, reason: &str) -> Self {
         Self { field: format!("{field:.200}"), reason: format!("{reason:.200}") }
     }
@@ -144,8 +145,8 @@ fn deserialize(
     })
 }
 
-/// Checks that `json` is exactly one value. Otherwise, returns the position of the error, and its
-/// field if it is known.
+/// Returns `parsed` if `json` is exactly one well-formed JSON value. Otherwise, returns an error
+/// with the position of the syntax error, and with the affected field if that is known.
 fn check_syntax<T>(json: &[u8], parsed: Result<T, InvalidField>) -> Result<T, InvalidField> {
     let Err(error) = serde_json::from_slice::<IgnoredAny>(json) else { return parsed };
     let field = parsed.err().map(|invalid| invalid.field).unwrap_or_default();

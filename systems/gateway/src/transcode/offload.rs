@@ -1,7 +1,8 @@
 //! Runs the translation of large messages on other threads, and only a few at a time.
 //!
-//! A large message takes milliseconds, which would delay all connections of a worker. And while it
-//! is parsed, it can take many times its size in memory.
+//! Translating a large message takes milliseconds, which would delay all other connections on a
+//! worker thread. It can also take many times the message's size in memory, which is why only a few
+//! run at once.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,8 +13,8 @@ use voussoir::breaker::Bulkhead;
 use crate::protocol::client::ClientKey;
 use crate::protocol::problem::Problem;
 
-/// Messages up to this many bytes are translated in place, because switching threads is not worth
-/// its cost.
+/// Messages up to this many bytes are translated on the current thread, because switching threads
+/// is not worth its cost.
 const SMALL: usize = 8 << 10;
 
 /// Limits concurrent translations of large messages, to one per client and about one per core.
@@ -26,7 +27,8 @@ static THREADS: LazyLock<Bulkhead> = LazyLock::new(|| {
     bulkhead.queue(u32::MAX, Duration::from_hours(1)).build()
 });
 
-/// Runs `translate` for a message of `size` bytes.
+/// Runs `translate` for a message of `size` bytes: directly if the message is small, and otherwise
+/// on a blocking thread.
 pub(super) async fn offload<T: Send + 'static>(
     client: &ClientKey,
     size: usize,

@@ -6,7 +6,7 @@ use prost_reflect::{DynamicMessage, MessageDescriptor, ReflectMessage, Value};
 
 const NAME: &str = "google.api.HttpBody";
 
-/// Returns a message with this body, or `None` if `kind` is another type.
+/// Wraps `data` in an `HttpBody` message. Returns `None` if `kind` is not `google.api.HttpBody`.
 pub(super) fn wrap(
     kind: &MessageDescriptor,
     content_type: &str,
@@ -22,7 +22,8 @@ pub(super) fn is_raw(kind: &MessageDescriptor) -> bool {
     kind.full_name() == NAME
 }
 
-/// Returns the content type and the data, or `None` if the message has another type.
+/// Returns the content type and the data of an `HttpBody` message, or `None` if the message has
+/// another type.
 pub(super) fn unwrap(message: &DynamicMessage) -> Option<(HeaderValue, Bytes)> {
     if !is_raw(&message.descriptor()) {
         return None;

@@ -20,7 +20,7 @@ const MEMORY_PER_VALUE: usize = 1 << 10;
 /// How many copies of a request's strings parsing can make, for estimating its memory.
 const COPIES: usize = 3;
 
-/// The parts of a request from which its message comes.
+/// The parts of a REST request from which the gRPC request message is built.
 #[derive(Debug)]
 pub(super) struct Input {
     /// The values of the variables in the path.
@@ -136,7 +136,7 @@ impl Input {
             if !field.leaf().is_list() && !seen.insert((field.name(), key.map(str::to_owned))) {
                 return Err(invalid("expected only one value"));
             }
-            if field.has_rival(message) {
+            if field.conflicts_with_oneof(message) {
                 return Err(invalid("another field of its `oneof` is set"));
             }
             field.set(message, key, &decode(value).ok_or_else(|| invalid("expected UTF-8"))?)?;

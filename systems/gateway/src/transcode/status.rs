@@ -20,13 +20,13 @@ use crate::protocol::problem::Problem;
 
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// The reason why a call has failed. A response with an error has it in its extensions.
+/// The reason why a call has failed. An error response carries it in its extensions.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Status {
     pub(crate) code: u8,
     pub(crate) message: String,
     details: Vec<Value>,
-    /// `None` if the status comes from the server.
+    /// The gateway's own problem, or `None` if the status comes from the server.
     #[serde(skip)]
     pub(crate) problem: Option<Problem>,
     /// The seconds that the server asks the client to wait.
@@ -43,7 +43,8 @@ struct Details {
 }
 
 impl Status {
-    /// Creates an error of the gateway. The problem determines the HTTP status.
+    /// Creates the status for one of the gateway's own errors. `problem` determines the HTTP
+    /// status.
     pub(super) fn new(problem: Problem, code: u8, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { code, message, details: Vec::new(), problem: Some(problem), retry_after: None }
@@ -136,7 +137,8 @@ impl From<InvalidField> for Status {
     }
 }
 
-/// Returns the JSON of a detail. If the descriptor set lacks its type, the client gets its bytes.
+/// Converts an error detail to JSON. If its type is not in the descriptor set, the client gets its
+/// raw bytes in Base64.
 fn detail(any: &Any, types: &DescriptorPool, printer: &Printer) -> Value {
     let known = || {
         let mut message = DynamicMessage::new(types.get_message_by_name("google.protobuf.Any")?);

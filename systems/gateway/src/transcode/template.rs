@@ -25,7 +25,8 @@ pub(super) struct Template {
     verb: Option<String>,
 }
 
-/// The variants are in the order of their precedence.
+/// One segment of a template: a literal, `*` (`One`), or `**` (`Many`). The variants are declared
+/// in order of precedence.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Segment {
     /// Text that must match exactly. It is stored percent-decoded.
@@ -58,7 +59,8 @@ impl Template {
         }
         let parts: Vec<_> = if path.is_empty() { Vec::new() } else { path.split('/').collect() };
 
-        // `**` takes the parts that the other segments leave.
+        // `**` matches the `spare` parts of the path that the other segments do not need, and
+        // shifts the segments after it accordingly.
         let many = self.segments.iter().position(|segment| *segment == Segment::Many);
         let fixed = self.segments.len() - usize::from(many.is_some());
         let spare = parts.len().checked_sub(fixed).filter(|&spare| spare == 0 || many.is_some())?;
@@ -98,7 +100,7 @@ impl Template {
         (self.verb.is_none(), segments, &self.verb)
     }
 
-    /// Reads a variable without its braces.
+    /// Parses a variable, given as the text between its braces, and appends it to the template.
     fn push_variable(&mut self, variable: &str) -> Result<(), String> {
         let (field, segments) = variable.split_once('=').unwrap_or((variable, "*"));
         if self.variables().any(|other| other == field) {

@@ -1,4 +1,4 @@
-//! Session affinity (sticky sessions): the cookie that keeps a browser at its upstream.
+//! Session affinity (sticky sessions): a cookie that keeps sending a browser to the same upstream.
 
 use http::header::COOKIE;
 use http::{HeaderMap, HeaderValue};
@@ -8,8 +8,9 @@ use http::{HeaderMap, HeaderValue};
 pub(crate) struct Affinity(String);
 
 impl Affinity {
-    /// Adds the cluster to the name, unless it is `default`. With a single name, the clusters of
-    /// one site would overwrite each other's cookie.
+    /// Creates the cookie's name by appending the cluster to `name`, unless the cluster is
+    /// `default`. If all clusters of one site used the same name, they would overwrite each other's
+    /// cookie.
     pub(crate) fn new(name: &str, cluster: &str) -> Self {
         let is_special = |c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c);
         match cluster {

@@ -33,7 +33,7 @@ impl RequestContext {
         request.extensions.get::<Arc<Self>>().map(AsRef::as_ref)
     }
 
-    /// Returns the attempt at this upstream that has ended last.
+    /// Returns the most recently finished attempt at this upstream.
     pub(crate) fn last_attempt_at(&self, id: &str) -> Option<Attempt> {
         self.attempts.lock().iter().rfind(|attempt| *attempt.upstream == *id).cloned()
     }

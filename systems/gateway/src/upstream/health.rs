@@ -14,20 +14,21 @@ use crate::protocol::grpc;
 use crate::upstream::Upstream;
 use crate::upstream::cluster::Cluster;
 
-/// The method of the gRPC health checking protocol, its request for the whole server, and the
-/// healthy response.
+/// The gRPC health checking protocol: the method's path, the encoded request that asks about the
+/// whole server, and the encoded response of a healthy server.
 const GRPC_CHECK: &str = "/grpc.health.v1.Health/Check";
 const WHOLE_SERVER: &[u8] = &[0; 5];
 const SERVING: &[u8] = &[0, 0, 0, 0, 2, 8, 1];
 
-/// Starts to check all upstreams of a cluster, until the cluster is gone.
+/// Starts the health checks for all upstreams of a cluster. They stop when the cluster is dropped.
 pub(crate) fn start(cluster: &Arc<Cluster>, shutdown: &Shutdown) {
     for upstream in &cluster.members.load().upstreams {
         watch(cluster, upstream.clone(), shutdown);
     }
 }
 
-/// Starts to check one upstream, until it or its cluster is gone.
+/// Starts the health checks for one upstream. They stop when the upstream is removed or its cluster
+/// is dropped.
 pub(crate) fn watch(cluster: &Arc<Cluster>, upstream: Upstream, shutdown: &Shutdown) {
     let mut checks = interval(cluster.options.health.interval);
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);

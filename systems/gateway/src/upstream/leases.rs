@@ -1,4 +1,5 @@
-//! The servers that have registered themselves, and the times at which the gateway forgets them.
+//! The leases of the servers that have registered themselves. A server must keep renewing its
+//! lease, or the gateway removes it.
 //!
 //! An expired lease does not prove that its server is gone. Renewals also stop if the console is
 //! unreachable, or if the gateway was paused. So a server that passes its health checks stays after
@@ -28,22 +29,22 @@ pub(crate) struct Leases(Vec<Lease>);
 struct Lease {
     server: Upstream,
     renewed: Instant,
-    /// The time since which the server has renewed without a lapse.
+    /// The start of the server's current run of renewals, during which its lease has never expired.
     unbroken_since: Instant,
-    /// Whether the lease has expired, but the server stays.
+    /// Whether the lease has expired, but the server is kept because no other server can take over.
     is_overdue: bool,
-    /// Whether `expire` has found the server not healthy, `GRACE` or more after its last renewal.
-    /// If so, passing checks later does not keep it beyond its lease, because another program may
-    /// have taken over its address.
+    /// Whether `expire` has found the server not healthy at a time when it had not renewed for at
+    /// least `GRACE`. Such a server is removed when its lease expires even if its health checks
+    /// pass again, because another program may have taken over its address.
     has_failed: bool,
 }
 
 /// What the gateway knows about an upstream besides its lease.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Condition {
-    /// Whether it has health checks, and passes them.
+    /// Whether the upstream has health checks, and passes them.
     pub(crate) is_healthy: bool,
-    /// Whether it is neither draining nor ejected.
+    /// Whether the upstream is neither draining nor ejected.
     pub(crate) gets_requests: bool,
 }
 
@@ -59,7 +60,7 @@ pub(crate) enum Refusal {
 }
 
 impl Leases {
-    /// Extends the lease of a server. Returns `false` if the server has none.
+    /// Extends a server's lease. Returns `false` if the server has no lease.
     pub(crate) fn renew(&mut self, server: &Upstream, config: &Config, now: Instant) -> bool {
         let Some(lease) = self.0.iter_mut().find(|lease| lease.server == *server) else {
             return false;
@@ -74,8 +75,8 @@ impl Leases {
         true
     }
 
-    /// Adds a server. In its cluster, it replaces one with the same id, and an earlier process at
-    /// the same address. Returns the servers that it has replaced.
+    /// Adds a server, which replaces any server in its cluster that has the same id or the same
+    /// address. Returns the servers that were replaced.
     pub(crate) fn insert(
         &mut self,
         server: &Upstream,
@@ -108,8 +109,8 @@ impl Leases {
         self.take(|known| known.id == id).pop()
     }
 
-    /// Removes the servers whose leases have expired, and returns them. One that has stayed healthy
-    /// is kept until another server can take over.
+    /// Removes the servers whose leases have expired, and returns them. However, a server that has
+    /// stayed healthy is kept until another server can take over.
     pub(crate) fn expire(
         &mut self,
         config: &Config,
@@ -168,8 +169,8 @@ impl Leases {
         taken.map(|lease| lease.server).collect()
     }
 
-    /// Returns the leases that stay valid if the configuration `new` replaces `old`. A new token
-    /// ends the leases of its cluster, because the old one may have been stolen.
+    /// Returns the leases that stay valid when the `new` configuration replaces the `old` one.
+    /// Changing a cluster's token ends its leases, because the old token may have been stolen.
     pub(crate) fn after_reload(&self, old: &Config, new: &Config) -> Self {
         let is_valid = |Lease { server, .. }: &&Lease| {
             new.token(&server.cluster) == old.token(&server.cluster) && !is_configured(server, new)

@@ -1,8 +1,9 @@
 //! Loop detection: keeps the gateway from proxying to itself, which would turn one request into
 //! thousands of connections.
 //!
-//! Addresses are checked when they are configured or registered. A loop through a DNS name or
-//! through another proxy shows only in the requests.
+//! Upstream addresses are checked when they are configured or registered. A loop through a DNS name
+//! or through another proxy cannot be found that way, so each request's `Via` header is checked
+//! too.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
@@ -14,7 +15,7 @@ use crate::config::error::InvalidOption;
 use crate::config::{Config, Upstream};
 use crate::protocol::problem::Problem;
 
-/// The number of gateways that a request may pass.
+/// The maximum number of gateways that a request may pass through.
 const MAX_HOPS: usize = 5;
 
 /// Checks that no upstream is one of the `listeners` for clients.

@@ -1,4 +1,4 @@
-//! The upstreams of a cluster at one moment.
+//! A snapshot of a cluster's upstreams, with their hash rings.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,8 @@ use crate::upstream::Upstream;
 
 #[derive(Debug)]
 pub(crate) struct Members {
-    /// In the order of the configuration, and then of their registrations.
+    /// The configured upstreams in the order of the file, followed by the registered ones in the
+    /// order in which they registered.
     pub(crate) upstreams: Vec<Upstream>,
     /// One hash ring for each priority, with the standbys last. It is empty unless `balance.hash`
     /// is set.

@@ -1,4 +1,4 @@
-//! Counts the requests that wait for the response of one upstream, for each client.
+//! Counts, for each client, the requests that are waiting for a response from one upstream.
 
 use std::array;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
 use super::context::RequestContext;
 
-/// Clients share this many counters by their hashes, so counting needs no lock and no allocation.
+/// The number of counters. Each client is hashed to one of them and may share it with others, so
+/// counting needs no lock and no allocation.
 const COUNTERS: usize = 128;
 
 #[derive(Debug)]

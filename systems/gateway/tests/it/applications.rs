@@ -1,4 +1,5 @@
-//! The same small site in four frameworks, which curl visits over HTTP/1.1, and over HTTP/2 with TLS.
+//! Runs the same small site in four web frameworks behind the gateway, and visits it with curl over
+//! HTTP/1.1, and over HTTP/2 with TLS.
 
 use std::fs;
 use std::path::Path;
@@ -15,21 +16,21 @@ const BINARY: &str = "Content-Type: application/octet-stream";
 pub(crate) const SITES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../testing/clients/sites");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flask_with_gunicorn() {
+async fn a_flask_site_on_gunicorn_works_behind_the_gateway() {
     if has_python(&["flask", "gunicorn"]) {
         visit(41, "python3 -B -m gunicorn --no-control-socket flask_site:app --bind").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn django() {
+async fn a_django_site_works_behind_the_gateway() {
     if has_python(&["django"]) {
         visit(42, "python3 -B django_site.py runserver --noreload").await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn express() {
+async fn an_express_site_works_behind_the_gateway() {
     let exists = Path::new(SITES).join("../node_modules/express").is_dir();
     if installed("node") && require(exists, "run `npm ci` in systems/testing/clients") {
         visit(43, "node express.mjs").await;
@@ -37,7 +38,7 @@ async fn express() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn php() {
+async fn a_php_site_works_behind_the_gateway() {
     if installed("php") {
         visit(44, "php -S").await;
     }
@@ -47,13 +48,15 @@ pub(crate) struct Site(pub(crate) Child);
 
 impl Drop for Site {
     fn drop(&mut self) {
-        // With SIGKILL, the workers of gunicorn would stay.
+        // Send SIGTERM instead of calling `Child::kill`, whose SIGKILL would leave gunicorn's
+        // workers running.
         let _ = Command::new("kill").arg(self.0.id().to_string()).status();
         let _ = self.0.wait();
     }
 }
 
-/// Starts a site with a command that lacks only its address, and uses it through a gateway.
+/// Starts a site by running `command` with an address appended, and then tests the site through a
+/// gateway.
 async fn visit(host: u8, command: &str) {
     if !installed("curl") {
         return;
@@ -104,7 +107,7 @@ async fn visit(host: u8, command: &str) {
 
 fn logs_in(curl: impl Fn(&str, &[&str]) -> String, scheme: &str) {
     assert_eq!(curl("/login", &["-d", "user=ada", "-c", "cookies"]), "ada dark -");
-    // Browsers send each cookie in its own field.
+    // Send each cookie in its own header, as browsers do over HTTP/2. The site must still see both.
     assert_eq!(
         curl("/me", &["-H", "Cookie: user=bob", "-H", "Cookie: theme=light"]),
         "bob light -"

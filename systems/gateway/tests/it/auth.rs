@@ -13,7 +13,8 @@ use serde_json::json;
 
 use crate::support::{Answer, Upstream, full, gateway, read, request, send, send_from};
 
-/// An upstream that responds with the name of the client and its API key.
+/// Starts an upstream that responds with the client name and the API key that it receives, with `-`
+/// for a missing header.
 async fn who() -> Upstream {
     Upstream::start(|request: Request<Incoming>| async move {
         let header = |headers: &HeaderMap, name| match headers.get(name) {
@@ -32,7 +33,8 @@ async fn get(gateway: &Gateway, path: &str, name: &str, value: &str) -> Answer {
     read(send(gateway, request).await).await
 }
 
-/// The keys `ada-key`, with the plan `pro`, and `bob-key`.
+/// The API keys `ada-key` (with the `pro` plan and the `write` scope) and `bob-key`, and three
+/// routes with different requirements.
 const KEYS: &str = r#"
     [[auth.key]]
     name = "ada"
@@ -56,7 +58,7 @@ const KEYS: &str = r#"
 "#;
 
 #[tokio::test]
-async fn api_keys_open_the_routes_that_need_them() {
+async fn protected_routes_need_a_valid_api_key_with_the_right_scopes() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
 
@@ -85,7 +87,7 @@ async fn api_keys_open_the_routes_that_need_them() {
 }
 
 #[tokio::test]
-async fn a_rejection_has_all_fields_of_a_problem() {
+async fn a_401_response_has_all_problem_details_fields() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
 
@@ -99,7 +101,7 @@ async fn a_rejection_has_all_fields_of_a_problem() {
 }
 
 #[tokio::test]
-async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
+async fn each_api_key_has_its_own_rate_limit_that_depends_on_its_plan() {
     let server = who().await;
     let limit = "[limit]\nrate = \"1/h\"\nplans = { pro = \"3/h\" }\n";
     let gateway = gateway(&format!("{limit}{KEYS}"), &[server.address]).await;
@@ -114,7 +116,8 @@ async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
     }
     assert_eq!(allowed, [3, 1]);
 
-    // Keys that do not exist get no limit of their own.
+    // Unknown keys do not get a limit of their own. These two requests share the limit of their
+    // address, which is one per hour.
     assert_eq!(get(&gateway, "/", "x-api-key", "new").await.status, 200);
     assert_eq!(get(&gateway, "/", "x-api-key", "newer").await.status, 429);
 
@@ -123,7 +126,7 @@ async fn the_limit_depends_on_the_plan_and_counts_for_the_client() {
 }
 
 #[tokio::test]
-async fn an_address_that_guesses_keys_learns_nothing_more() {
+async fn an_address_that_guesses_api_keys_is_locked_out_even_with_a_valid_key() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
 
@@ -137,6 +140,7 @@ async fn an_address_that_guesses_keys_learns_nothing_more() {
         get(&gateway, "/private", "x-api-key", &guess.to_string()).await;
         let right = get(&gateway, "/private", "x-api-key", "ada-key").await;
         if right.status == 429 {
+            // An address may try 20 different wrong keys per minute.
             assert!(guess >= 18 && right.header("retry-after").is_some(), "{guess}: {right:?}");
             break;
         }
@@ -147,7 +151,7 @@ async fn an_address_that_guesses_keys_learns_nothing_more() {
 }
 
 #[tokio::test]
-async fn the_keys_of_a_public_server_pass_and_lock_nobody_out() {
+async fn unknown_keys_on_a_public_route_do_not_lock_out_protected_routes() {
     let server = who().await;
     let gateway = gateway(KEYS, &[server.address]).await;
 
@@ -155,7 +159,8 @@ async fn the_keys_of_a_public_server_pass_and_lock_nobody_out() {
     for customer in 0..60 {
         let key = format!("customer-{customer}");
         assert_eq!(get(&gateway, "/public", "x-api-key", &key).await.body, format!("- {key}"));
-        // Otherwise, a public route would tell which guess is right.
+        // After too many unknown keys, even a valid key is passed on as if it were unknown.
+        // Otherwise, an attacker could use a public route to find out which guess is right.
         is_locked |= get(&gateway, "/public", "x-api-key", "ada-key").await.body == "- ada-key";
     }
     assert!(is_locked);
@@ -172,7 +177,8 @@ impl Issuer {
         let ec = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
         let ec = ec.to_pkcs8v1().unwrap();
         let rsa = RsaKeyPair::generate(KeySize::Rsa2048).unwrap();
-        // The key for `jsonwebtoken` (PKCS #1) follows 26 bytes of PKCS #8.
+        // `jsonwebtoken` needs the key in PKCS #1 format, which is the PKCS #8 encoding without its
+        // 26-byte header.
         let rsa = rsa.as_der().unwrap().as_ref()[26..].to_vec();
         [
             Self { key: EncodingKey::from_ec_der(ec.as_ref()), algorithm: Algorithm::ES256 },
@@ -209,7 +215,7 @@ pub(crate) fn write_keys(file: &Path, issuers: &[Issuer]) {
 }
 
 #[tokio::test]
-async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
+async fn only_valid_tokens_from_the_configured_issuer_are_accepted() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("keys.json");
     let issuers = Issuer::all();
@@ -260,7 +266,8 @@ async fn tokens_of_the_issuer_are_accepted_and_all_others_refused() {
         assert_eq!(answer.status, StatusCode::UNAUTHORIZED, "{:?}", stranger.algorithm);
     }
 
-    // The algorithm belongs to the key, and the token cannot choose another one.
+    // Try an algorithm confusion attack: the token names the ES256 key, but is signed with HS256.
+    // It must fail, because the key determines the algorithm.
     let mut header = Header::new(Algorithm::HS256);
     header.kid = Some("ES256".to_owned());
     let forged =

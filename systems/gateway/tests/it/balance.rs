@@ -1,4 +1,4 @@
-//! Load balancing, whatever happens to the upstreams.
+//! Load balancing: algorithms, weights, zones, sticky sessions, and failing upstreams.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -17,7 +17,7 @@ use crate::support::{
     text, until, upstream,
 };
 
-/// An upstream that fails 60 % of its requests.
+/// Starts an upstream that fails three out of every five requests.
 async fn failing() -> Upstream {
     let count = AtomicU32::new(0);
     Upstream::start(move |_| {
@@ -35,19 +35,22 @@ async fn every_algorithm_soon_avoids_a_failing_upstream() {
         let options = NO_PROBES.replace("round_robin", algorithm);
         let gateway = gateway(&options, &[a.address, b.address]).await;
 
-        // The failures of the only client count as soon as its request has succeeded elsewhere.
+        // There is only one client, so the balancer does not count its failures at `a` until one of
+        // its requests has succeeded at `b`. Wait for that.
         while get(&gateway, "/").await.body != "b" {}
         let mut failures = 0;
         for _ in 0..200 {
             failures += u32::from(get(&gateway, "/").await.status.is_server_error());
         }
-        // The current series has up to 2 more failures. After 13 more calls, of which 9 have failed, these are 5 ahead.
+        // Upstream `a` repeats three failures and two successes, and is ejected once its failures
+        // lead by 5. That takes 13 calls with 9 failures, after up to 2 failures that remain from
+        // the current run of three.
         assert!(failures <= 11, "{algorithm}: {failures} requests failed");
     }
 }
 
 #[tokio::test]
-async fn an_upstream_that_is_down_is_ejected_even_if_clients_choose_it() {
+async fn a_failing_upstream_is_ejected_even_with_hashing_or_sticky_sessions() {
     for balance in ["hash = 'path'\nload_bound = 1.25", "cookie = 'server'"] {
         let a = Upstream::start(|_| async { status(StatusCode::INTERNAL_SERVER_ERROR) }).await;
         let b = Upstream::named("b").await;
@@ -99,7 +102,8 @@ async fn an_upstream_can_speak_http2() {
             let answer = format!("{:?} {}", request.version(), request.uri());
             Ok::<_, Infallible>(Response::new(full(answer)))
         });
-        // One connection is enough for these requests, even for those that are sent before it is open.
+        // Accept only one connection. All requests must share it, even those that arrive before it
+        // is open.
         let (stream, _) = listener.accept().await.unwrap();
         let server = http2::Builder::new(TokioExecutor::new());
         server.serve_connection(TokioIo::new(stream), service).await
@@ -144,7 +148,7 @@ async fn injected_faults_reach_clients_and_eject_no_upstream() {
 }
 
 #[tokio::test]
-async fn a_browser_stays_at_one_upstream_of_each_cluster() {
+async fn sticky_sessions_keep_a_browser_on_one_upstream_per_cluster() {
     let one = Upstream::named("one").await;
     let two = Upstream::named("two").await;
     let options = format!(

@@ -9,7 +9,8 @@ use crate::support::{KEY, Upstream, ask, full, gateway, read};
 const SHOP: (&str, &str) = ("origin", "https://shop.test");
 const GZIP: (&str, &str) = ("accept-encoding", "gzip");
 
-/// Responds with a long body whose type is the path, and allows all origins.
+/// Starts an upstream that responds with a 5,000-byte body, uses the request's path as the content
+/// type, and allows all origins.
 async fn files() -> Upstream {
     Upstream::start(async |request| {
         let response = Response::builder()
@@ -37,7 +38,7 @@ async fn chromium_calls_a_protected_route_only_from_an_allowed_site() {
 }
 
 #[tokio::test]
-async fn only_a_browser_that_navigates_gets_errors_as_a_page() {
+async fn errors_are_html_only_if_the_client_prefers_html() {
     let server = files().await;
     let options = format!("{KEY}[[route]]\nauth = true");
     let gateway = gateway(&options, &[server.address]).await;
@@ -55,7 +56,7 @@ async fn only_a_browser_that_navigates_gets_errors_as_a_page() {
 }
 
 #[tokio::test]
-async fn only_preflight_requests_need_no_key() {
+async fn only_cors_preflights_skip_authentication_and_only_if_the_route_opts_in() {
     for (option, status, forwarded) in
         [("cors.origins = ['*']", 200, 0), ("forward_preflight = true", 200, 1), ("", 401, 0)]
     {
@@ -74,7 +75,7 @@ async fn only_preflight_requests_need_no_key() {
 }
 
 #[tokio::test]
-async fn a_stored_response_gets_the_origin_and_the_encoding_of_each_client() {
+async fn cors_and_compression_apply_per_client_to_cached_responses() {
     let server = files().await;
     let options = "[[route]]\ncache = true\ncompress = true\ncors.origins = ['https://shop.test']";
     let gateway = gateway(options, &[server.address]).await;
@@ -101,7 +102,7 @@ async fn a_stored_response_gets_the_origin_and_the_encoding_of_each_client() {
 }
 
 #[tokio::test]
-async fn browsers_do_not_store_rejections() {
+async fn rejections_are_no_store_even_if_the_route_sets_cache_control() {
     let server = files().await;
     let route = "[[route]]\nlimit.rate = '1/h'\nresponse_headers.cache-control = 'max-age=9'";
     let gateway = gateway(route, &[server.address]).await;
@@ -111,7 +112,7 @@ async fn browsers_do_not_store_rejections() {
 }
 
 #[tokio::test]
-async fn a_rejection_of_head_has_no_body_with_http2() {
+async fn an_error_response_to_head_has_no_body_over_http2() {
     let gateway = gateway("[[route]]\npath = '/other'", &[files().await.address]).await;
     let mut client = http2(gateway.address()).await;
     let mut request = target("/");

@@ -1,4 +1,5 @@
-//! Slow clients occupy no server while their bodies fit into the buffers, and the bodies always arrive unchanged.
+//! Checks that slow clients do not tie up a server as long as their bodies fit into the gateway's
+//! buffers, and that bodies always arrive unchanged.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -42,7 +43,8 @@ const CLAIMS: [&[(&str, &str)]; 7] = [
     &[("x-accel-buffering", "no")],
 ];
 
-/// Each body is the beginning of these bytes. No two blocks are equal, so a block in the wrong place shows.
+/// The test data. Every body is a prefix of it. No two blocks are equal, so a block that arrives in
+/// the wrong position is detected.
 static CONTENT: LazyLock<Bytes> = LazyLock::new(|| {
     let numbers = (0..LARGE as u32 / 4).flat_map(u32::to_le_bytes);
     numbers.collect()
@@ -92,7 +94,8 @@ impl Case {
         Self { upload, download, frame: SMALL, has_lengths: true, ..Self::default() }
     }
 
-    /// Returns the request. Its last byte comes late, and then `is_sent` is set.
+    /// Returns the request for this case. The last byte of its body is delayed, and `is_sent` is
+    /// set when that byte is sent.
     fn request(&self, is_sent: Arc<AtomicBool>) -> Request<Body> {
         let content = CONTENT.slice(..self.upload);
         let cut = self.upload.saturating_sub(1);
@@ -154,7 +157,7 @@ async fn server() -> Upstream {
     .await
 }
 
-/// A connection with small buffers. Dropping it disconnects.
+/// A client with small receive buffers. Dropping it closes its connections.
 #[derive(Default)]
 struct Client {
     host: u8,
@@ -192,9 +195,11 @@ impl Client {
     }
 }
 
-/// Runs a case, and returns whether it was served. A response that has begun must be right and complete.
+/// Runs a case, and returns `false` if the gateway rejected it. Panics if a response that has begun
+/// is wrong or incomplete.
 ///
-/// With a `server`, no other case runs, and the server must be free whenever the client is slow.
+/// Pass `server` only if no other case runs at the same time. This function then also checks that
+/// the server never has to wait for the client.
 async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool {
     let is_sent = Arc::new(AtomicBool::new(false));
     let earlier = server.map(Upstream::requests);
@@ -216,7 +221,8 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
         () = sleep(Duration::from_millis(30)), if case.client == Behavior::DisconnectsInUpload => return true,
         () = watch_upload => unreachable!(),
     };
-    // A gRPC client gets a rejection with status 200.
+    // Status 200 alone does not mean success, because a gRPC client gets its rejections with status
+    // 200 and a `grpc-status` header.
     let Some(response) =
         response.ok().filter(|it| it.status() == 200 && !it.headers().contains_key("grpc-status"))
     else {
@@ -268,7 +274,7 @@ async fn start(options: &str) -> (Gateway, Upstream) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_client_keeps_a_server_waiting() {
+async fn slow_clients_never_keep_the_server_waiting() {
     let (gateway, server) = start("").await;
     for case in cases(&SIZES, 60) {
         let earlier = server.requests();
@@ -295,7 +301,7 @@ async fn small_bodies_never_touch_the_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn at_any_bound_a_request_is_complete_and_all_charges_end() {
+async fn bodies_arrive_intact_and_disk_space_is_freed_under_tight_bounds() {
     for bounds in [
         "upload_window = 65536",
         "disk_per_client = 500000",
@@ -315,7 +321,7 @@ async fn at_any_bound_a_request_is_complete_and_all_charges_end() {
 }
 
 #[tokio::test]
-async fn only_the_route_or_the_server_exempts_a_response() {
+async fn the_route_or_the_server_can_turn_off_response_buffering() {
     for (route, answer) in [
         ("[[route]]\nbuffer_responses = false", "x-any: thing"),
         ("", "content-type: text/event-stream"),
@@ -354,7 +360,8 @@ async fn a_server_waits_only_for_a_client_that_has_used_up_its_disk_space() {
     }
 }
 
-/// Sends most of an upload, which then holds this many blocks of disk space.
+/// Sends all but the last byte of an upload, so that the gateway holds `blocks` blocks of disk
+/// space for it.
 async fn hold_disk(gateway: &Gateway, host: u8, blocks: usize) -> TcpStream {
     let total = metric(gateway, "gateway_client_disk_bytes").await + (blocks * SMALL) as u64;
     let socket = TcpSocket::new_v4().unwrap();
@@ -374,6 +381,9 @@ async fn greedy_clients_leave_disk_space_for_modest_ones() {
     let (gateway, _server) = start(&bounds).await;
     let _uploads = (hold_disk(&gateway, 1, 12).await, hold_disk(&gateway, 2, 12).await);
 
+    // The two uploads hold 24 of the 32 blocks. The last quarter is reserved for clients that need
+    // at most 2 blocks, which is 1/16 of `disk_per_client`. A body's last block stays in memory, so
+    // an upload of 3 blocks still fits, and one of 4 does not.
     for (host, blocks, full) in [(3, 3, 0), (4, 4, 1)] {
         let mut client = Client { host, ..Client::default() };
         let response = client.begin(gateway.address(), Case::new(blocks * SMALL, 0)).await;
@@ -383,7 +393,7 @@ async fn greedy_clients_leave_disk_space_for_modest_ones() {
 }
 
 #[tokio::test]
-async fn a_cut_response_does_not_look_complete_with_http_1_0() {
+async fn a_truncated_response_does_not_look_complete_with_http_1_0() {
     let start = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n";
     let whole = "HTTP/1.1 200 OK\r\ntransfer-encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n\r\n";
 
@@ -397,7 +407,7 @@ async fn a_cut_response_does_not_look_complete_with_http_1_0() {
 }
 
 #[tokio::test]
-async fn the_last_frame_of_a_stream_has_a_deadline() {
+async fn an_http2_client_that_never_takes_the_last_frame_is_disconnected() {
     let server = Upstream::named("more than one byte").await;
     let gateway =
         gateway("[timeouts]\nrequest_head = '1s'\nsend = '500ms'", &[server.address]).await;
@@ -412,7 +422,7 @@ async fn the_last_frame_of_a_stream_has_a_deadline() {
 }
 
 #[tokio::test]
-async fn only_the_timeout_of_the_client_applies_to_a_pause_in_an_upload() {
+async fn a_paused_upload_is_subject_only_to_the_request_body_timeout() {
     let cases = [
         ("[bounds]\ndisk = 0", "1m", 200),
         ("[bounds]\ndisk = 0", "100ms", 408),
@@ -492,7 +502,7 @@ async fn an_unread_upload_stays_intact_while_another_one_shares_its_connection()
 }
 
 #[tokio::test]
-async fn an_upload_has_the_largest_window_unless_a_route_streams() {
+async fn the_http2_upload_window_defaults_to_1_mib_unless_a_route_streams() {
     let streams = "[[route]]\nname = 'tus'\npath = '/tus'\nbuffer_requests = false\n[[route]]";
     for (options, window) in [
         ("", 1 << 20),

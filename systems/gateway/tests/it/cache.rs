@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use crate::grpc_server::manual_block;
 use crate::support::{Upstream, full, gateway, get, read, request, send, send_from};
 
-/// The key is `ada-key`.
+/// A configuration with the API key `ada-key`, a cached route, and an uncached route.
 const ROUTES: &str = r#"
     [[auth.key]]
     name = "ada"
@@ -21,7 +21,8 @@ const ROUTES: &str = r#"
     name = "plain"
 "#;
 
-/// Responds with the number of the request, and allows caches to store it.
+/// Starts an upstream that answers its first request with `1`, its second with `2`, and so on. The
+/// responses are cacheable.
 async fn counting_server() -> Upstream {
     let next = AtomicU32::new(1);
     Upstream::start(move |_| {
@@ -32,7 +33,7 @@ async fn counting_server() -> Upstream {
 }
 
 #[tokio::test]
-async fn only_anonymous_clients_of_a_route_with_a_cache_share_responses() {
+async fn only_anonymous_requests_on_a_cached_route_share_responses() {
     let server = counting_server().await;
     let gateway = gateway(ROUTES, &[server.address]).await;
 
@@ -97,12 +98,13 @@ async fn concurrent_requests_for_a_new_url_share_one_response() {
 
     let answers = join_all((0..50).map(|_| get(&gateway, "/"))).await;
     assert!(answers.iter().all(|answer| answer.body == "page"));
-    // On a loaded machine, another request tries after 1 s, and one more after 3 s.
+    // Normally, the server gets one request. But if a busy machine delays the response, the cache
+    // lets a second request through after 1 s, and a third after 3 s.
     assert!(server.requests() <= 3, "{}", server.requests());
 }
 
 #[tokio::test]
-async fn the_example_of_the_manual_leaves_a_stalled_server_a_short_backlog() {
+async fn the_manuals_cache_example_limits_the_backlog_of_a_stalled_server() {
     const PAGES: u8 = 100;
 
     let example = manual_block("[[route]]\nname = \"pages\"");
@@ -132,7 +134,8 @@ async fn the_example_of_the_manual_leaves_a_stalled_server_a_short_backlog() {
         recovery.cancel();
         assert!(misses.join_all().await.iter().all(|response| response.status() == 200));
 
-        // Requests that share a miss need only one permit.
+        // Concurrent requests for the same URL share one fetch, so they need only one bulkhead
+        // permit, and none of them is rejected.
         let crowd = join_all((0..100).map(|_| get(&gateway, "/new"))).await;
         assert!(crowd.iter().all(|answer| answer.status == 200));
     }

@@ -1,4 +1,5 @@
-//! The gateway in the conformance suite, with one route for each group of options, and with its console.
+//! Runs the conformance suite against the gateway and its console. The configuration has one route
+//! for each group of options.
 
 mod failing_servers;
 mod heavy_clients;
@@ -33,10 +34,11 @@ use crate::grpc_server::{self, compile, googleapis, manual_block};
 const CONFIG: &str = include_str!("conformance/gateway.toml");
 const CONSOLE: &str = "--console";
 
-/// One key for each scene that revokes one.
+/// The API keys. Each scene that revokes a key needs its own.
 const KEYS: [&str; 2] = ["key-1", "key-2"];
 
-/// Each part floods the machine or judges time, so they take turns.
+/// Makes the tests in this module run one at a time, because each of them either floods the machine
+/// or measures time.
 static ALONE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 #[test]
@@ -57,7 +59,7 @@ struct Gateway {
     directory: PathBuf,
     config: String,
     grpc: SocketAddr,
-    /// Signs the tokens of users.
+    /// The key that signs the users' tokens.
     issuer: EncodingKey,
     users: AtomicUsize,
     /// The API keys that are not revoked.
@@ -97,7 +99,8 @@ impl Gateway {
             format!("[[auth.key]]\nname = '{key}'\nsha256 = '{sha256}'\nscopes = ['admin']\n")
         });
 
-        // The nodes of other scenes may be reading the file.
+        // Replace the file atomically, because the gateway processes of other scenes may be reading
+        // it.
         let new = self.directory.join("new.toml");
         fs::write(&new, self.config.clone() + &keys.collect::<Vec<_>>().concat()).unwrap();
         fs::rename(new, self.directory.join("gateway.toml")).unwrap();
@@ -109,7 +112,8 @@ impl Gateway {
         Ok(format!("Bearer {}", encode(&Header::new(Algorithm::ES256), &claims, &self.issuer)?))
     }
 
-    /// Creates the files that the manual shows. Its servers become loopback addresses.
+    /// Returns a shell script that creates the files that the manual shows, with the servers'
+    /// addresses replaced by loopback addresses.
     fn readme_setup(&self) -> String {
         let blocks = ["[[upstream]]\nid = \"orders-1\"", "[cluster.shortener]"].map(manual_block);
         let files = [
@@ -141,15 +145,19 @@ impl System for Gateway {
                 .low_rate_limit(&["--config", &file("low-limit.toml")])
                 .env("GATEWAY_TOKEN", "the-token-of-the-console")
                 .depends_on(Dependency::Redis, "redis_available")
-                // Only counts bound most memory. `memory.rs` attacks a gateway with lower ones.
+                // Allow a lot of memory, because the gateway mostly limits the number of
+                // connections and requests, not their bytes. `memory.rs` measures a gateway with
+                // lower limits.
                 .memory(3 << 30)
-                // As in nginx, a flood slows everybody down. The other clients must only not starve.
+                // Allow a high latency. As with nginx, a flood slows down every client, so we only
+                // require that the other clients do not starve.
                 .latency(Duration::from_secs(3))
                 .routes(proxy_routes())
                 .routes(console_routes())
                 .readme_setup(&self.readme_setup());
 
-        // Without optimization, one scene over HTTP/2 takes most of a minute, so the sample leaves them out.
+        // Skip the HTTP/2 scenes in the default sample, because each one takes most of a minute in
+        // an unoptimized build.
         let is_sample = !testing::is_long() && std::env::var_os("VOUSSOIR_SCENE").is_none();
         if is_sample { description } else { description.http2("--listen") }
     }
@@ -161,7 +169,9 @@ impl System for Gateway {
         client.set("scopes", "scopes");
         client.set("cluster", "open");
 
-        // There are three kinds of operators, each with a token for its own routes.
+        // Pick the token that fits the route. Operators use the cluster's token to register
+        // servers, a JWT with the `admin` scope on routes with scopes, and the console's token for
+        // everything else.
         let token = match role {
             Role::Operator if client.needs("cluster") => "Bearer the-token-of-the-cluster",
             Role::Operator if !client.needs("scopes") => "Bearer the-token-of-the-console",
@@ -176,8 +186,8 @@ impl System for Gateway {
         Ok(())
     }
 
-    /// Uses whatever clients share: connections to servers, buffers, the cache, compression, a bulkhead, and the threads
-    /// of the transcoder.
+    /// Sends requests that use everything that clients share: upstream connections, buffers, the
+    /// cache, compression, a bulkhead, and the transcoder's threads.
     async fn probe(&self, client: &Client) -> Result {
         let requests = [
             (Request::new("POST /plain/echo").body("{text:100000}"), Some(100_000)),
@@ -198,7 +208,8 @@ impl System for Gateway {
         join_all(requests.map(send)).await.into_iter().collect()
     }
 
-    /// Removes a key from the file. The gateway cannot revoke a token, which only expires.
+    /// Revokes an API key by removing it from the configuration file and reloading. The gateway
+    /// cannot revoke a token, so this also returns a client whose token has expired.
     async fn revoke(&self, client: Client) -> Result<Vec<Client>> {
         let key = KEYS[self.revocations.fetch_add(1, Ordering::Relaxed)];
         let mut with_key = client.clone();
@@ -242,7 +253,7 @@ fn proxy_routes() -> Vec<Route> {
         .header("host", "shop.example")
         .header("origin", "https://shop.example")
         .header("x-version", "beta");
-    // A client with a token would bypass the cache.
+    // Send this request without a token, because requests with credentials bypass the cache.
     let cached = Request::new("GET /cache/{unique}/300000").anonymous();
 
     vec![
@@ -266,7 +277,9 @@ fn proxy_routes() -> Vec<Route> {
     ]
 }
 
-/// The console has the default rate limit of all systems, which no option lowers. So the suite only floods it.
+/// Returns the console's routes. The console has the same default rate limit as all other systems,
+/// and no option lowers it. The routes are therefore marked as unlimited, so that the suite floods
+/// them but does not test their limit.
 fn console_routes() -> Vec<Route> {
     let console = |line| Request::new(line).port(CONSOLE);
     let pages = [
@@ -283,7 +296,7 @@ fn console_routes() -> Vec<Route> {
         Route::operator(console("GET /requests/{request}")).path("/requests/{id}"),
         Route::operator(console("POST /reload")),
         Route::operator(console("POST /upstreams/http/undrain")).path("/upstreams/{id}/{command}"),
-        // Only the demo has traffic of its own.
+        // This command works only in the demo, so here it returns 404.
         Route::operator(console("POST /traffic/off")).path("/traffic/{level}").status(404),
         Route::operator(console("PUT /services/{cluster}/{unique}").json(&json!({ "port": 1 })))
             .path("/services/{cluster}/{id}"),

@@ -1,5 +1,6 @@
-//! The limits that close a whole HTTP/2 connection are beyond the reach of ordinary clients. Such a
-//! close would end the other requests of the connection, and browsers would repeat them.
+//! Checks that ordinary clients stay below the limits at which the gateway closes a whole HTTP/2
+//! connection. Closing it would abort the connection's other requests, and browsers would send them
+//! again.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -19,17 +20,19 @@ const RST_STREAM: u8 = 3;
 const PING: u8 = 6;
 const GOAWAY: u8 = 7;
 
-/// The stream of the `POST` that is in flight.
+/// The stream id of the `POST` that is in flight.
 const POST: u32 = 1;
 
-/// What a client does with its other requests. They all reach the gateway at once.
+/// The kind of requests that a client sends while its `POST` is in flight. They all reach the
+/// gateway at once.
 #[derive(Clone, Copy, Debug)]
 enum Burst {
-    /// Cancels them, as a map or a search box does.
+    /// Requests that the client cancels right away, as a map or a search box does.
     Canceled,
-    /// Sends more than the gateway allows at a time, before it has learned the limit.
+    /// More concurrent requests than the gateway allows, sent before the client has learned the
+    /// limit.
     TooMany,
-    /// Sends invalid ones, as a load balancer does that forwards the requests of scanners.
+    /// Invalid requests, such as those that a load balancer forwards from vulnerability scanners.
     Invalid,
 }
 
@@ -51,14 +54,14 @@ impl Burst {
 }
 
 #[tokio::test]
-async fn a_post_survives_the_other_requests_of_its_connection() {
-    // The largest numbers are those that the manual states.
+async fn a_burst_of_other_requests_does_not_close_the_connection_of_a_running_post() {
+    // The maximum for each kind of burst is the limit that the manual documents.
     for (burst, most) in [(Burst::Canceled, 400), (Burst::TooMany, 1024), (Burst::Invalid, 1024)] {
         for requests in [1, most / 10, most] {
             let mut post = RunningPost::begin("").await;
             post.client.write_all(&burst.frames(requests)).await.unwrap();
 
-            // The reply to a ping shows that the gateway has read everything before it.
+            // Send a ping. Its reply proves that the gateway has processed all earlier frames.
             post.client.write_all(&frame(PING, 0, 0, &[0; 8])).await.unwrap();
             let before = post.frames_until((PING, 0)).await;
             assert!(
@@ -75,10 +78,10 @@ async fn a_post_survives_the_other_requests_of_its_connection() {
     }
 }
 
-/// A client on a slow link receives a ping only after the data that is ahead of it, so it could not
-/// reply in time.
+/// The gateway must not ping clients. A client on a slow link receives a ping only after all the
+/// data that is ahead of it, so it could not reply in time.
 #[tokio::test]
-async fn a_silent_client_need_not_answer_pings_to_get_its_response() {
+async fn a_client_that_waits_for_a_response_is_not_pinged_or_disconnected() {
     let mut post = RunningPost::begin("[timeouts]\nrequest_head = '1s'\n").await;
     sleep(Duration::from_millis(1500)).await;
 

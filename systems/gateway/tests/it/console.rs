@@ -128,7 +128,7 @@ async fn the_servers_of_the_demo_can_be_killed_and_revived() {
 }
 
 #[tokio::test]
-async fn unknown_commands_say_what_is_expected() {
+async fn the_error_for_an_unknown_command_says_what_is_expected() {
     let demo = demo().await;
     let server = Upstream::named("a").await;
     let real = gateway("", &[server.address]).await;

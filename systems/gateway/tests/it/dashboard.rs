@@ -30,7 +30,7 @@ async fn a_browser_shows_live_metrics_of_every_upstream() {
     let demo = Demo::start(Traffic::Calm).await.unwrap();
     let gateway = Gateway::start_demo(config, demo).await.unwrap();
 
-    // In addition to the clients of the demo, which may not have started yet.
+    // Send some requests of our own, because the demo's clients may not have started yet.
     for _ in 0..30 {
         get(&gateway, "/hello").await;
     }
@@ -71,7 +71,7 @@ async fn a_browser_shows_live_metrics_of_every_upstream() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_browser_shows_the_reasons_with_40_upstreams() {
+async fn the_dashboard_shows_failure_reasons_with_40_upstreams() {
     let server = Upstream::named("a").await;
     let failing = Upstream::start(async |request| match request.uri().path() {
         "/healthz" => status(StatusCode::OK),
@@ -106,7 +106,7 @@ async fn a_browser_shows_the_reasons_with_40_upstreams() {
     testing::client("gateway-page.mjs", &[&console, gateway.console_token(), &clients, file]);
 }
 
-/// Returns the text of a metric without its unit.
+/// Returns the value that a card shows for `field`, without its unit.
 fn figure<'a>(card: &'a str, field: &str) -> &'a str {
     let from = card.split(&format!("data-f=\"{field}\"")).nth(1).unwrap_or_default();
     from.split('>').nth(1).and_then(|rest| rest.split('<').next()).unwrap_or_default()

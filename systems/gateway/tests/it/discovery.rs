@@ -28,7 +28,8 @@ pub(crate) const TOKEN: &str = "the-token-of-default";
 pub(crate) const OPEN: &str =
     "limit.enabled = false\n[cluster.default]\ntoken = 'the-token-of-default'\n";
 
-/// Sends a request such as `PUT default/a`.
+/// Sends a registration request to the console. `line` is the method and the path below
+/// `/services/`, such as `PUT default/a`.
 pub(crate) async fn call(gateway: &Gateway, line: &str, token: &str, body: String) -> Answer {
     let (method, path) = line.split_once(' ').unwrap();
     let request = console_request(method, &format!("/services/{path}"));
@@ -45,7 +46,9 @@ pub(crate) async fn ids(gateway: &Gateway) -> Vec<String> {
     all.iter().map(|upstream| upstream["id"].as_str().unwrap().to_owned()).collect()
 }
 
-/// Starts a system as `--register` does. Its address differs from the one that it would send from by default.
+/// Starts a server that registers itself, as a system does with `--register`. It listens on
+/// 127.0.0.7, so this only works if it also sends its registration from that address instead of the
+/// default one.
 async fn system(console: std::net::SocketAddr, app: Router) -> Running {
     let register = format!("http://{console}/services/default").parse().ok();
     let running = Running::start(([127, 0, 0, 7], 0).into(), app, Shutdown::default()).await;
@@ -70,7 +73,8 @@ async fn a_server_registers_and_leaves_without_losing_a_request() {
 
     let (running, ()) = tokio::join!(get(gateway, "/"), async {
         until("the request arrives", async || server.requests() == 1).await;
-        // An operator who has drained a server waits for this number.
+        // Other servers coming and going must not reset the `in_flight` count of `a`, because an
+        // operator who drains a server waits for that count to reach zero.
         register(gateway, "b", 1).await;
         call(gateway, "DELETE default/b", TOKEN, String::new()).await;
         assert_eq!(upstream(gateway, "default.a").await["in_flight"], 1);
@@ -105,7 +109,7 @@ async fn invalid_registrations_change_nothing() {
 }
 
 #[tokio::test]
-async fn a_full_cluster_only_takes_a_new_process_at_a_known_address() {
+async fn a_full_cluster_rejects_new_servers_but_accepts_replacements() {
     let options = format!("health.type = 'off'\n{OPEN}lease = '1h'");
     let configured = Configured::start(&config(&options, &[])).await;
 
@@ -143,7 +147,7 @@ async fn servers_that_come_and_go_disturb_no_other_and_leave_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_lease_ends_unless_it_is_renewed() {
+async fn a_lease_expires_unless_it_is_renewed() {
     let configured = Configured::start(&config(&format!("{OPEN}lease = '2s'"), &[])).await;
     let gateway = &configured.gateway;
     register(gateway, "renewed", 1).await;
@@ -165,7 +169,8 @@ async fn the_last_healthy_servers_outlive_their_leases() {
     let b = Upstream::named("b").await;
     let c = Upstream::named("c").await;
 
-    // The leases end one after the other, as when the console becomes unreachable.
+    // Register each server once and never renew, so that the leases expire one after the other, as
+    // they do when the console becomes unreachable.
     for (id, server) in [("a", &a), ("b", &b), ("c", &c)] {
         register(gateway, id, server.address.port()).await;
         tokio::time::sleep(std::time::Duration::from_millis(300)).await;
@@ -176,7 +181,7 @@ async fn the_last_healthy_servers_outlive_their_leases() {
     drop(c);
     until("`c` is gone", async || ids(gateway).await == ["default.a", "default.b"]).await;
 
-    // Renewals arrive again, but only those of one server.
+    // Resume renewals for `a` only. It can then take over from `b`, so `b` is removed.
     until("`b` is gone", async || {
         assert_eq!(register(gateway, "a", a.address.port()).await, 204);
         ids(gateway).await == ["default.a"]
@@ -216,7 +221,7 @@ async fn a_slow_client_cannot_claim_grpc_to_occupy_a_registered_server() {
 }
 
 #[tokio::test]
-async fn a_registration_keeps_the_limits_and_the_caches() {
+async fn a_registration_does_not_reset_rate_limits_or_caches() {
     let calls = Arc::new(AtomicU32::new(0));
     let count =
         async move || ([("cache-control", "max-age=600")], calls.fetch_add(1, Relaxed).to_string());
@@ -240,7 +245,7 @@ async fn a_registration_keeps_the_limits_and_the_caches() {
 }
 
 #[tokio::test]
-async fn a_system_waits_for_the_gateway_returns_after_its_restart_and_leaves() {
+async fn a_system_registers_whenever_the_gateway_starts_and_deregisters_on_stop() {
     let address = free_address(77);
     let text = config(&format!("{OPEN}lease = '1h'"), &[]);
     let mut config = Config::parse("test.toml", &text).unwrap();
@@ -272,7 +277,7 @@ async fn the_dashboard_follows_a_server_that_comes_and_goes() {
 }
 
 #[test]
-fn options_for_discovery_that_cannot_work_are_refused() {
+fn invalid_discovery_options_are_rejected() {
     let shared = format!("console.token = '{TOKEN}'\n[cluster.default]\ntoken = '{TOKEN}'");
     for (text, hint) in [
         ("[cluster.default]\ntoken = 'short'", "16 or more characters"),

@@ -8,7 +8,7 @@ use crate::reload::{Configured, config};
 use crate::support::{console_request, send_to_console, upstream};
 
 #[tokio::test]
-async fn only_the_token_of_a_cluster_changes_it() {
+async fn only_a_clusters_own_token_can_change_its_members() {
     let others = "[cluster.other]\ntoken = 'the-token-of-the-other'\n[cluster.closed]\n\
         [[upstream]]\nid = 'closed.a'\nurl = 'http://127.0.0.1:1'\ncluster = 'closed'";
     let configured = Configured::start(&config(&format!("{OPEN}{others}"), &[])).await;
@@ -36,7 +36,8 @@ async fn only_the_token_of_a_cluster_changes_it() {
         }
     }
 
-    // The same id and address in another cluster replace nothing.
+    // Registering the same id and address in another cluster must not replace the server in
+    // `default`.
     assert_eq!(call(gateway, "PUT other/a", other, r#"{"port":1}"#.into()).await.status, 201);
     assert_eq!(ids(gateway).await, ["closed.a", "default.a", "other.a"]);
     assert_eq!(upstream(gateway, "default.a").await["address"], "127.0.0.1:1");
@@ -47,7 +48,7 @@ async fn only_the_token_of_a_cluster_changes_it() {
 }
 
 #[tokio::test]
-async fn a_late_body_does_not_outlast_its_token() {
+async fn a_registration_fails_if_its_token_is_revoked_before_its_body_arrives() {
     let configured = Configured::start(&config(OPEN, &[])).await;
     let mut stream = TcpStream::connect(configured.gateway.console_address()).await.unwrap();
     let head = format!(

@@ -1,4 +1,5 @@
-//! One client never harms others with its connections, its uploads, or the memory for its responses.
+//! Checks that one client cannot harm others with its connections, its uploads, or the memory that
+//! its responses take.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -49,7 +50,8 @@ async fn assert_closed(stream: &mut TcpStream) {
     assert!(end.is_ok(), "the connection stays open");
 }
 
-/// An upstream that responds with the length of the request body, but never for `/hang`.
+/// Starts an upstream that responds with the length of the request body. It never answers requests
+/// for `/hang`.
 async fn counting() -> Upstream {
     Upstream::start(|request| async {
         if request.uri() == "/hang" {
@@ -93,7 +95,7 @@ async fn one_address_gets_at_most_half_of_the_connections() {
 }
 
 #[tokio::test]
-async fn the_running_requests_of_an_address_are_limited_unless_it_is_a_proxy() {
+async fn concurrent_requests_are_limited_per_address_except_for_trusted_proxies() {
     let server = counting().await;
     for (proxies, status) in [("", 429), ("'127.0.0.1/32'", 200)] {
         let options =
@@ -115,7 +117,7 @@ async fn the_running_requests_of_an_address_are_limited_unless_it_is_a_proxy() {
 }
 
 #[tokio::test]
-async fn the_unread_end_of_a_response_counts_as_a_running_request() {
+async fn a_request_counts_toward_per_client_until_its_response_is_fully_read() {
     let server = Upstream::named("more than one byte").await;
     let gateway = gateway("[bounds]\nper_client = 2\n", &[server.address]).await;
 
@@ -177,7 +179,8 @@ async fn uploads_must_keep_the_minimum_rate() {
     let options = "[timeouts]\nrequest_body = '2s'\n";
     let gateway = &gateway(options, &[server.address]).await;
 
-    // A fast start earns no time for later.
+    // Each upload sends `start` bytes at once, and then `part` bytes every 100 ms. The `large` one
+    // must time out too, because a fast start earns no extra time for later.
     let uploads = [("small", 0, 1, 408), ("large", 200_000, 1, 408), ("steady", 0, 5000, 200)];
     join_all(uploads.map(|(id, start, part, status)| async move {
         let length = start + 40 * part;
@@ -198,7 +201,8 @@ async fn uploads_must_keep_the_minimum_rate() {
 async fn an_unread_stream_needs_little_memory() {
     let server = slow_readers::large().await;
     let directory = tempfile::tempdir().unwrap();
-    // Buffered, these responses would exceed the client's share of the disk.
+    // Turn buffering off, because these responses together would exceed the client's share of the
+    // disk.
     let options = "all_routes.buffer_responses = false";
     let process = Process::start(&[], directory.path(), options, server.address);
 
@@ -209,7 +213,8 @@ async fn an_unread_stream_needs_little_memory() {
     let mut unread = Vec::new();
     for _ in 0..100 {
         let mut body = client.send_request(target("/")).await.unwrap().into_body();
-        // Buffers grow while data flows.
+        // Read part of the body first, because the gateway's buffers only grow to their full size
+        // while data flows.
         for _ in 0..40 {
             body.frame().await.unwrap().unwrap();
         }
@@ -223,7 +228,7 @@ async fn an_unread_stream_needs_little_memory() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
+async fn a_cached_response_is_not_copied_for_each_stalled_client() {
     let server = Upstream::start(async |_| {
         let response = Response::builder().header("cache-control", "max-age=600");
         response.body(full(vec![0; 4_000_000])).unwrap()
@@ -255,13 +260,14 @@ async fn a_stored_response_is_not_copied_for_each_client_that_reads_nothing() {
 }
 
 #[tokio::test]
-async fn uploads_that_wait_do_not_block_the_others_of_their_connection() {
+async fn stalled_uploads_do_not_block_other_uploads_on_the_same_connection() {
     let server = counting().await;
     let options = "[[route]]\nname = 'late'\npath = '/late'\n\
         faults = { delay_rate = 1, min_delay = '1h', max_delay = '1h' }\n[[route]]";
     let gateway = gateway(options, &[server.address]).await;
     let mut client = http2(gateway.address()).await;
-    // More than the window of a stream.
+    // Each upload is larger than a stream's flow-control window, so a waiting upload fills its
+    // window.
     let content = Bytes::from(vec![0; 1_500_000]);
     let mut upload =
         |url| client.send_request(Request::put(url).body(full(content.clone())).unwrap());

@@ -7,7 +7,8 @@ use http_body_util::BodyExt;
 use crate::reload::{Configured, config};
 use crate::support::{KEY, Upstream, ask, full, gateway, get, send_raw};
 
-/// Starts a gateway whose upstream responds with the target and the body, and with `seen-NAME` for each header.
+/// Starts a gateway in front of an echo server. The server responds with the request's target and
+/// body, and returns each request header as `seen-NAME`.
 async fn echo(options: &str) -> (Gateway, Upstream) {
     let server = Upstream::start(async |request| {
         let (head, body) = request.into_parts();
@@ -104,7 +105,7 @@ async fn spoofed_variants_of_trusted_headers_are_dropped_even_behind_a_proxy() {
 }
 
 #[tokio::test]
-async fn no_punctuation_disguises_a_header_that_is_removed_or_selects_a_route() {
+async fn punctuation_in_header_names_bypasses_neither_removal_nor_routing() {
     let routes = "
         [[route]]
         name = 'staff'
@@ -128,7 +129,7 @@ async fn no_punctuation_disguises_a_header_that_is_removed_or_selects_a_route() 
 }
 
 #[tokio::test]
-async fn a_get_keeps_a_body_of_unknown_length() {
+async fn a_get_request_with_a_chunked_body_is_forwarded_with_its_body() {
     let (gateway, _server) = echo("").await;
     for body in ["query".to_owned(), "x".repeat(200_000)] {
         let head = "GET / HTTP/1.1\r\nHost: a\r\nConnection: close\r\nTransfer-Encoding: chunked";
@@ -197,7 +198,7 @@ async fn no_spelling_of_a_header_evades_authentication() {
 }
 
 #[tokio::test]
-async fn trailers_cannot_name_the_client() {
+async fn trailers_cannot_spoof_the_authenticated_client() {
     let server = Upstream::start(async |request| {
         Response::new(full(format!("{:?}", request.collect().await.unwrap().trailers())))
     })
@@ -211,7 +212,7 @@ async fn trailers_cannot_name_the_client() {
 }
 
 #[tokio::test]
-async fn a_path_without_a_wildcard_is_replaced_as_a_whole() {
+async fn replace_prefix_replaces_the_whole_path_if_the_route_has_no_wildcard() {
     let (gateway, _server) = echo("[[route]]\npath = '/feed'\nreplace_prefix = '/feed.xml'").await;
     assert_eq!(get(&gateway, "/feed?a").await.body, "/feed.xml?a");
 }
@@ -231,12 +232,13 @@ async fn encoded_slashes_keeps_empty_segments_but_routes_match_without_them() {
     }
 
     assert_eq!(get(&gateway, "//admin//x").await.status, 401);
-    // URL parsers read `x` as a host.
+    // This path is rejected, because a URL parser would read `x` as a host and `/admin` as the
+    // path.
     assert_eq!(get(&gateway, "//x/admin").await.status, 400);
 }
 
 #[tokio::test]
-async fn an_empty_upload_has_a_length() {
+async fn an_empty_upload_is_forwarded_with_content_length_0() {
     let (gateway, _server) = echo("").await;
     for rest in ["\r\n", "transfer-encoding: chunked\r\n\r\n0\r\n\r\n"] {
         let request = format!("PUT / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{rest}");

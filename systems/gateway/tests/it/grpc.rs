@@ -1,4 +1,4 @@
-//! A tonic client, the gateway, and a tonic server.
+//! Tests gRPC calls from a tonic client through the gateway to a tonic server.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -21,7 +21,8 @@ use crate::observe::{assert_fields, why};
 use crate::raw_codec::Raw;
 use crate::support::{STRICT, command, gateway, until};
 
-/// Echoes each message. Only the host `well` is healthy.
+/// Handles a call to the test server. `Echo` returns each message, `Broken` fails, and the health
+/// check passes only for the host name `well`.
 async fn serve(request: http::Request<Body>) -> Result<http::Response<Body>, Infallible> {
     let mut grpc = tonic::server::Grpc::new(Raw);
     Ok(match request.uri().path() {
@@ -53,7 +54,8 @@ async fn start(server: Server, options: &str) -> (Gateway, Channel) {
     (gateway, endpoint.connect().await.unwrap())
 }
 
-/// Calls a method, with its name as the id of the request.
+/// Calls a unary method. The method's name is also sent as the request id, so that the test can
+/// look the request up in the console.
 async fn call(channel: &Channel, method: &str, message: Bytes) -> Result<Bytes, Status> {
     let mut client = Grpc::new(channel.clone());
     let mut request = Request::new(message);
@@ -101,7 +103,7 @@ async fn streams_run_in_both_directions_and_may_pause() {
 }
 
 #[tokio::test]
-async fn rejections_by_the_gateway_are_statuses() {
+async fn the_gateways_own_errors_arrive_as_grpc_statuses() {
     let (gateway, channel) = start(Server::builder(), "[limit]\nrate = '1/h'").await;
 
     command(&gateway, "/upstreams/a/drain").await;
@@ -117,7 +119,7 @@ async fn rejections_by_the_gateway_are_statuses() {
 }
 
 #[tokio::test]
-async fn no_call_is_lost_if_the_server_renews_its_connections() {
+async fn no_call_fails_when_the_server_periodically_closes_its_connections() {
     let server = Server::builder().max_connection_age(Duration::from_millis(300));
     let (gateway, channel) = start(server, "[timeouts]\nconnect = '20s'").await;
 

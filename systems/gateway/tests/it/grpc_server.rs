@@ -1,4 +1,5 @@
-//! A tonic server with two annotated APIs: the library of the manual, and `transcode/echo.proto`.
+//! A tonic server for the transcoding tests. It implements two annotated APIs: the manual's
+//! `library.proto`, and `transcode/echo.proto`.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -33,7 +34,8 @@ pub(crate) fn googleapis() -> Option<PathBuf> {
         .then_some(directory)
 }
 
-/// Compiles a `.proto` file of `directory` or of `tests/it/transcode` to `directory/api.pb`.
+/// Runs `protoc` on a `.proto` file from `directory` or `tests/it/transcode`, and returns the path
+/// of the descriptor set, `directory/api.pb`.
 pub(crate) fn compile(directory: &Path, arguments: &[&str]) -> Option<PathBuf> {
     let output = directory.join("api.pb");
     let options = [
@@ -65,7 +67,7 @@ pub(crate) struct State {
     pub(crate) outage: Mutex<Option<Code>>,
 }
 
-/// Starts a server, which ends with the runtime.
+/// Starts the server, which runs until the runtime shuts down.
 pub(crate) async fn start() -> (SocketAddr, Arc<State>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -92,7 +94,8 @@ async fn serve(
         state.metadata.lock().clone_from(request.headers());
     }
 
-    // On the wire, a unary response is a stream of one message.
+    // Serve every method as a server stream. On the wire, a unary response is just a stream of one
+    // message.
     let handler = service_fn(|request: Request<Bytes>| {
         let mut response = state.answer(&method, request.into_inner()).map(Response::new);
         if let Ok(response) = &mut response {
@@ -158,7 +161,8 @@ fn echo(method: &str, request: Bytes) -> Result<Messages, Status> {
     let failure = (code != 0).then_some(Err(status));
 
     if !method.ends_with("/Stream") {
-        // With `is_new`, the server sends its headers first.
+        // A failure normally becomes a trailers-only response. With `is_new`, send the headers
+        // first, and the failure in the trailers.
         return match failure {
             Some(Err(status)) if !is_new => Err(status),
             failure => Ok(stream::iter([failure.unwrap_or(Ok(reply))]).boxed()),
@@ -166,7 +170,8 @@ fn echo(method: &str, request: Bytes) -> Result<Messages, Status> {
     }
 
     let messages = stream::repeat(Ok(reply)).take(count.try_into().unwrap_or_default());
-    // tonic drops the messages that it has not sent when a stream fails.
+    // Yield before failing, so that tonic sends the messages first. It drops any unsent messages
+    // when a stream fails.
     let failure = stream::iter(failure).then(|failure| async {
         tokio::task::yield_now().await;
         failure

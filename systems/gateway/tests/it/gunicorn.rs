@@ -1,4 +1,5 @@
-//! The gateway and nginx, each in front of gunicorn with two workers, under the same slow clients.
+//! Compares the gateway with nginx under slow clients. Each proxy runs in front of its own gunicorn
+//! with two workers.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -134,7 +135,7 @@ async fn slow_clients_delay_others_no_more_than_behind_nginx() {
     let proxies = [gateway.address, peer];
     let mut transfers = join_all(proxies.map(begin_slow_transfers)).await;
 
-    // Alternately, so that other work on this machine delays both alike.
+    // Alternate between the proxies, so that other work on this machine delays both equally.
     let mut latencies = [Vec::new(), Vec::new()];
     for _ in 0..if testing::is_long() { 501 } else { 41 } {
         for (proxy, latencies) in proxies.iter().zip(&mut latencies) {

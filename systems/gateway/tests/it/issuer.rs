@@ -1,4 +1,4 @@
-//! Tokens of identity providers, which a mock server on loopback imitates.
+//! Tests tokens from identity providers such as Keycloak, which a local mock server imitates.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::reload::{Configured, config};
 use crate::support::{Answer, KEY, Upstream, ask, full, status};
 
-/// A provider, and a gateway that knows only its URL.
+/// A mock identity provider, and a gateway that is configured with only the provider's URL.
 struct Site {
     issuer: String,
     key: EncodingKey,
@@ -52,13 +52,15 @@ impl Site {
         let options = format!("[auth]\nissuer = '{issuer}'\naudience = 'api'\n{options}");
         let configured = Configured::start(&config(&options, &[&server])).await;
 
-        // The key for `jsonwebtoken` (PKCS #1) follows 26 bytes of PKCS #8.
+        // `jsonwebtoken` needs the key in PKCS #1 format, which is the PKCS #8 encoding without its
+        // 26-byte header.
         let key = KeyPair::generate(KeySize::Rsa2048).unwrap().as_der().unwrap();
         let key = EncodingKey::from_rsa_der(&key.as_ref()[26..]);
         Self { issuer, key, published, provider, configured, _server: server }
     }
 
-    /// Publishes the key once for each set of fields.
+    /// Publishes a key set with one entry for each of `keys`. Each entry is the same RSA key, with
+    /// the given fields, such as `kid`, added.
     fn publish(&self, keys: &[Value]) {
         let jwk = json!(Jwk::from_encoding_key(&self.key, Algorithm::RS256).unwrap());
         let bare = json!({ "kty": "RSA", "n": jwk["n"], "e": jwk["e"] });
@@ -121,7 +123,7 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
 }
 
 #[tokio::test]
-async fn new_keys_work_immediately_and_known_ones_outlast_an_outage_and_a_reload() {
+async fn new_signing_keys_work_at_once_and_known_ones_survive_an_outage_and_a_reload() {
     let site = Site::start("", "[[route]]\nauth = true").await;
     let claims = json!({});
     assert_eq!(site.call("old", &claims).await.status, 503, "the client is not at fault");
@@ -143,7 +145,7 @@ async fn new_keys_work_immediately_and_known_ones_outlast_an_outage_and_a_reload
 }
 
 #[tokio::test]
-async fn a_known_token_is_refused_after_a_reload_changes_the_audience_of_a_provider() {
+async fn a_cached_token_is_rejected_after_a_reload_changes_the_audience() {
     let site = Site::start("", "[[route]]\nauth = true").await;
     site.publish(&[json!({ "kid": "k" })]);
     assert_eq!(site.call("k", &json!({})).await.status, 200);
@@ -166,7 +168,7 @@ async fn a_withdrawn_key_stops_working() {
 }
 
 #[tokio::test]
-async fn a_token_does_not_use_the_limit_of_a_key_with_its_name() {
+async fn a_token_and_an_api_key_with_the_same_name_have_separate_rate_limits() {
     let site = Site::start("", &format!("{KEY}[[route]]\nauth = true\nlimit.rate = '1/h'")).await;
     site.publish(&[json!({ "kid": "k" })]);
     assert_eq!(site.call("k", &json!({})).await.body, "token:ada");

@@ -17,7 +17,7 @@ use crate::support::{
 const CLIENT: [u8; 4] = [127, 0, 0, 1];
 
 #[tokio::test]
-async fn stopping_lets_running_requests_end() {
+async fn stopping_lets_in_flight_requests_finish() {
     let arrived = Arc::new(tokio::sync::Notify::new());
     let notify = Arc::clone(&arrived);
     let server = Upstream::start(move |_| {
@@ -47,7 +47,7 @@ async fn stopping_lets_running_requests_end() {
 }
 
 #[tokio::test]
-async fn closing_truncates_no_response_whose_client_still_sends_frames() {
+async fn closing_an_http2_connection_does_not_truncate_its_last_response() {
     const LENGTH: usize = 1 << 20;
     const DATA: u8 = 0;
     const PING: u8 = 6;
@@ -58,7 +58,8 @@ async fn closing_truncates_no_response_whose_client_still_sends_frames() {
         let server = Upstream::start(async |_| http::Response::new(full(vec![0; LENGTH]))).await;
         let gateway = gateway("[timeouts]\nshutdown = '1m'", &[server.address]).await;
 
-        // The end of the response is still in the gateway's socket when it closes the connection.
+        // Use a small receive buffer, so that the end of the response is still in the gateway's
+        // socket when the gateway closes the connection.
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(16 << 10).unwrap();
         let mut client = socket.connect(gateway.address()).await.unwrap();
@@ -116,7 +117,8 @@ async fn stopping_waits_for_a_request_that_is_still_on_its_way() {
         let address = if is_console { gateway.console_address() } else { gateway.address() };
         let token = gateway.console_token().to_owned();
 
-        // Connections are accepted in order, so the response proves that `early` is accepted too.
+        // Open `early`, and then complete a request on a second connection. Connections are
+        // accepted in order, so the response proves that the gateway has accepted `early` too.
         let mut early = TcpStream::connect(address).await.unwrap();
         let check = console_request("GET", "/healthz").body(full("")).unwrap();
         read(send_from(CLIENT, address, check).await).await;
@@ -160,7 +162,7 @@ async fn stopping_cancels_requests_that_do_not_end_in_time() {
 }
 
 #[tokio::test]
-async fn stopping_ends_the_events_of_the_dashboard() {
+async fn stopping_ends_the_dashboards_event_stream() {
     let server = Upstream::named("a").await;
     let gateway = gateway("", &[server.address]).await;
 
@@ -175,10 +177,11 @@ async fn stopping_ends_the_events_of_the_dashboard() {
     assert!(stopping.await.unwrap());
 }
 
-/// Also checks that the printed link to the console contains a valid token.
+/// Closing a terminal sends SIGHUP. This test also checks that the printed link to the console
+/// contains a valid token.
 #[cfg(unix)]
 #[tokio::test]
-async fn a_closed_terminal_stops_the_process_gracefully() {
+async fn sighup_stops_the_demo_gracefully() {
     let mut process = Command::new(env!("CARGO_BIN_EXE_gateway"))
         .args("--listen 127.0.0.1:0 --console 127.0.0.1:0 --traffic off".split(' '))
         .stdout(Stdio::piped())
@@ -210,7 +213,7 @@ async fn a_closed_terminal_stops_the_process_gracefully() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_named_with_its_option() {
+async fn the_error_for_an_address_in_use_names_the_address_and_its_option() {
     let server = Upstream::named("a").await;
     let first = gateway("", &[server.address]).await;
 
@@ -221,10 +224,11 @@ async fn an_address_in_use_is_named_with_its_option() {
     assert!(error.contains("`console.listen`"), "{error}");
 }
 
-/// The shortest configuration.
+/// The smallest valid configuration, which has just one upstream.
 pub(crate) const UPSTREAM: &str = "[[upstream]]\nid = \"a\"\nurl = \"http://127.0.0.1:9000\"\n";
 
-/// Checks that an invalid configuration is rejected with the line, the key, and a hint.
+/// Asserts that a configuration is rejected with an error that points at `line` and contains `key`
+/// and `hint`.
 #[track_caller]
 pub(crate) fn refuses(text: &str, line: usize, key: &str, hint: &str) {
     let error = Config::parse("gateway.toml", text).expect_err("it was accepted").to_string();
@@ -286,7 +290,7 @@ fn a_partial_section_keeps_the_other_defaults() {
 }
 
 #[test]
-fn a_missing_option_or_file_is_named() {
+fn the_error_for_a_missing_option_or_file_names_it() {
     let error = |text| Config::parse("gateway.toml", text).unwrap_err().to_string();
     assert!(error("[[upstream]]\nid = \"a\"\n").contains("missing field `url`"));
     assert!(error("").contains("missing `[[upstream]]`"));

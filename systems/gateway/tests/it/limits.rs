@@ -25,6 +25,7 @@ async fn a_client_gets_the_burst_and_then_the_rate() {
             allowed += 1;
         }
     }
+    // At 20 per second, the bucket gains one token every 50 ms.
     let refilled = started.elapsed().as_millis() / 50;
     assert!((50..=50 + refilled).contains(&allowed), "{allowed} were allowed");
     assert_eq!(u128::from(server.requests()), allowed, "denied requests reach no upstream");
@@ -56,12 +57,13 @@ async fn without_a_limit_all_requests_are_allowed() {
 }
 
 #[tokio::test]
-async fn a_denied_upload_gets_its_response() {
+async fn a_rate_limited_upload_receives_its_429_instead_of_a_reset() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[limit]\nrate = \"1/h\"\n", &[server.address]).await;
     get(&gateway, "/").await;
 
-    // More than the buffers of both sockets hold, and sent before the client reads.
+    // Send the whole body before reading the response. It is larger than both sockets' buffers, so
+    // the write only completes if the gateway reads the body.
     let body = vec![b'x'; 20 << 20];
     let mut client = TcpStream::connect(gateway.address()).await.unwrap();
     let head = format!("POST / HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n", body.len());
@@ -73,7 +75,7 @@ async fn a_denied_upload_gets_its_response() {
 }
 
 #[tokio::test]
-async fn an_endless_denied_upload_is_cut() {
+async fn the_gateway_stops_reading_an_endless_rate_limited_upload() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[limit]\nrate = \"1/h\"\n", &[server.address]).await;
     get(&gateway, "/").await;
@@ -91,7 +93,7 @@ async fn an_endless_denied_upload_is_cut() {
 }
 
 #[tokio::test]
-async fn a_denied_upload_that_waits_for_permission_is_not_sent() {
+async fn a_rate_limited_upload_gets_429_instead_of_100_continue() {
     let server = Upstream::named("a").await;
     let gateway = gateway("[limit]\nrate = \"1/h\"\n", &[server.address]).await;
     get(&gateway, "/").await;
@@ -108,7 +110,8 @@ async fn a_denied_upload_that_waits_for_permission_is_not_sent() {
 async fn clients_have_separate_limits() {
     let server = Upstream::named("a").await;
     for (options, requests) in [
-        // Addresses count. Untrusted clients cannot choose theirs.
+        // Without trusted proxies, the limit applies to the connection's address, and
+        // `X-Forwarded-For` is ignored.
         (
             "",
             [
@@ -117,7 +120,7 @@ async fn clients_have_separate_limits() {
                 ([127, 0, 0, 3], "1.1.1.1", 200),
             ],
         ),
-        // A trusted proxy reports the address of the client.
+        // Behind a trusted proxy, the limit applies to the address in `X-Forwarded-For`.
         (
             "[client]\ntrusted_proxies = [\"127.0.0.2/32\"]\n",
             [

@@ -7,7 +7,7 @@ use crate::reload::{Configured, config};
 use crate::support::{self, free_address, get};
 
 #[tokio::test]
-async fn no_server_can_register_a_port_of_the_gateway() {
+async fn a_server_cannot_register_one_of_the_gateways_own_ports() {
     let configured = Configured::start(&config(OPEN, &[])).await;
     let gateway = &configured.gateway;
 
@@ -18,7 +18,7 @@ async fn no_server_can_register_a_port_of_the_gateway() {
 }
 
 #[tokio::test]
-async fn no_spelling_of_its_own_address_is_an_upstream() {
+async fn the_gateways_own_address_is_rejected_as_an_upstream_in_any_spelling() {
     let configured = Configured::start(&config(OPEN, &[])).await;
     let port = configured.gateway.address().port();
 
@@ -38,7 +38,7 @@ async fn no_spelling_of_its_own_address_is_an_upstream() {
 }
 
 #[tokio::test]
-async fn a_loop_through_another_gateway_ends() {
+async fn a_loop_through_another_gateway_ends_with_status_508() {
     let addresses = [free_address(90), free_address(91)];
     let mut gateways = Vec::new();
     for (own, other) in addresses.iter().zip(addresses.iter().rev()) {

@@ -1,5 +1,5 @@
-//! With the manual's bounds for a machine with 1 GiB, these attacks from one address fit into its
-//! memory, and other clients are served.
+//! Attacks a gateway that uses the manual's bounds for a machine with 1 GiB. During each attack
+//! from a single address, the gateway must fit into that memory and still serve other clients.
 
 use std::future::pending;
 use std::process::Child;
@@ -18,14 +18,16 @@ use crate::grpc_server::manual_block;
 use crate::observe::Process;
 use crate::support::{Upstream, full, text};
 
-/// The most megabytes that the process may have. The rest is for the kernel and for other clients.
+/// The maximum memory of the process, in megabytes. The rest of the 1 GiB is for the kernel and for
+/// other clients.
 const MAX_MEMORY: u64 = 700;
 
-/// Ten times as many as `bounds.per_client` allows.
+/// The number of connections that the attacker opens, which is ten times what `bounds.per_client`
+/// allows.
 const CONNECTIONS: usize = 1000;
 
-/// A name, options of the gateway, and the bytes that the client sends on each connection. It never
-/// reads.
+/// An attack: its name, extra options for the gateway, and a function from a connection's number to
+/// the bytes that the attacker sends on it. The attacker never reads.
 type Attack = (&'static str, &'static str, fn(usize) -> Vec<u8>);
 
 const COMPRESS: &str = "all_routes.compress = true";
@@ -37,7 +39,7 @@ const CACHES: &str = "route = [{ name = 'a', path = '/0/*', cache = true }, \
 const UNREAD: &str = "route = [{ name = 'a', path = '/hang', \
     faults = { delay_rate = 1, min_delay = '1m', max_delay = '1m' } }, { name = 'b' }]";
 
-/// The gate runs the first three.
+/// The attacks. Only the first three run unless `VOUSSOIR_LONG=1` is set.
 const ATTACKS: [Attack; 23] = [
     ("tiny frames between ignored ones", UNREAD, |number| {
         if number % 20 != 0 {
@@ -82,7 +84,8 @@ const ATTACKS: [Attack; 23] = [
         };
         http2(0, |id| if id < 16 { upload(id) } else { Vec::new() })
     }),
-    // Each byte names the field `accept-encoding` of the static table.
+    // In HPACK, the single byte 0x90 stands for a whole `accept-encoding` header, so these 1,200
+    // bytes expand to 1,200 headers.
     ("compressed headers", "", |_| http2(0, |id| request(id, "GET", "/hang", &[0x90; 1200]))),
     ("incomplete compressed headers", "", |_| {
         let fields = [&head("GET", "/")[..], &[0x40, 1, b'a', 0], &[0xbe; 2400]].concat();
@@ -108,7 +111,8 @@ fn upload(announced: usize) -> Vec<u8> {
     [http1("POST /hang", &format!("content-length: {announced}\r\n")), vec![0; 200_000]].concat()
 }
 
-/// Returns a connection with this window for each stream, and the frames of 100 streams.
+/// Returns the bytes that start an HTTP/2 connection with a stream window of `window`, followed by
+/// the frames that `stream` returns for each of 100 stream ids.
 pub(crate) fn http2(window: u32, stream: impl Fn(u32) -> Vec<u8>) -> Vec<u8> {
     let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
     bytes.extend(frame(4, 0, 0, &[&[0, 4], &window.to_be_bytes()[..]].concat()));
@@ -132,7 +136,7 @@ pub(crate) fn frame(kind: u8, flags: u8, stream: u32, content: &[u8]) -> Vec<u8>
 }
 
 async fn server() -> Upstream {
-    // Random, so that compression does not make it small.
+    // Use random content, so that compression cannot shrink it.
     let mut content = vec![0; 1 << 20];
     rand::fill(&mut content[..]);
     let content = Bytes::from(content);
@@ -166,7 +170,8 @@ async fn connect(process: &Process, bytes: Vec<u8>) -> TcpStream {
     socket.set_recv_buffer_size(4096).unwrap();
     let mut stream = socket.connect(process.address).await.unwrap();
 
-    // The gateway may close the connection, or stop reading.
+    // Give up on an error or after a short wait, because the gateway may close the connection or
+    // stop reading.
     for part in bytes.chunks(1 << 20) {
         let Ok(Ok(())) = timeout(Duration::from_millis(200), stream.write_all(part)).await else {
             break;
@@ -182,7 +187,7 @@ pub(crate) fn peak_memory(process: &Child) -> u64 {
     line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024 / 1_000_000
 }
 
-/// Waits until the memory no longer grows.
+/// Waits until the process's peak memory has stopped growing.
 async fn until_steady(process: &Process) {
     let mut last = None;
     loop {
@@ -194,13 +199,15 @@ async fn until_steady(process: &Process) {
     }
 }
 
-/// Starts a gateway, and checks it while the `attack` keeps its connections open.
+/// Starts a gateway, runs the `attack`, and checks the gateway's memory and availability while the
+/// attack's connections are still open.
 async fn check(name: &str, options: &str, attack: impl AsyncFnOnce(&Process) -> Vec<TcpStream>) {
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
     let server = server().await;
     let directory = tempfile::tempdir().unwrap();
     let bounds = manual_block("# For a machine with 1 GiB");
-    // An attacker can fill any disk share first. Evicted responses then stay in memory.
+    // Allow only a little disk space, because an attacker could use up any amount first. Without
+    // disk space, evicted responses that are still being sent stay in memory.
     let options = format!("{options}\n{bounds}disk_per_client = 10_000_000");
     let process = Process::start(&[], directory.path(), &options, server.address);
 

@@ -1,4 +1,5 @@
-//! Reads what a gateway reports about requests.
+//! Helpers that read what a gateway reports in its console and metrics, and that run it as a
+//! separate process.
 
 use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
@@ -43,7 +44,8 @@ pub(crate) async fn metric(gateway: &Gateway, name: &str) -> u64 {
     text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect(name)
 }
 
-/// The program in its own process. Nobody reads its output after the addresses.
+/// A gateway that runs as a child process. Its output is only read up to the addresses that it
+/// prints at startup.
 pub(crate) struct Process {
     pub(crate) child: Child,
     pub(crate) address: SocketAddr,
@@ -51,7 +53,8 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    /// Starts the program in a directory. The `wrapper` is a command that executes its arguments.
+    /// Starts the gateway in `directory`, with one upstream. `wrapper` is an optional command, such
+    /// as `unshare`, that runs the gateway.
     pub(crate) fn start(
         wrapper: &[&str],
         directory: &Path,
@@ -62,7 +65,7 @@ impl Process {
         Self::with_config(wrapper, directory, &config)
     }
 
-    /// Like [`start`](Self::start), for options that contain the upstreams.
+    /// Like [`start`](Self::start), but adds no upstream, so `options` must define the upstreams.
     pub(crate) fn with_config(wrapper: &[&str], directory: &Path, options: &str) -> Self {
         let config = format!("console.listen = '127.0.0.1:0'\nlimit.enabled = false\n{options}");
         std::fs::write(directory.join("gateway.toml"), config).unwrap();

@@ -1,4 +1,5 @@
-//! Connections to upstreams that are full, dead, or closing, and names whose addresses change.
+//! Tests the connection pool with upstream connections that are full, dead, or closing, and with
+//! host names whose addresses change.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,7 +23,8 @@ use crate::fairness::{http2, target};
 use crate::observe::{Process, why};
 use crate::support::{ask, full, gateway, get, read, request, send, send_from, until};
 
-/// Serves each connection with a function, which also gets its number.
+/// Starts a TCP server that calls `serve` for each connection, with the connection's number
+/// (starting at 0).
 pub(crate) async fn server<F: Future<Output = ()> + Send + 'static>(
     serve: impl Fn(u32, TcpStream) -> F + Send + 'static,
 ) -> SocketAddr {
@@ -37,7 +39,8 @@ pub(crate) async fn server<F: Future<Output = ()> + Send + 'static>(
     address
 }
 
-/// Answers up to 10 requests concurrently with their bodies. `/watch` never ends, and `/large` has 4 MB.
+/// Serves an HTTP/2 connection with up to 10 concurrent streams, and echoes each request's body.
+/// The response for `/watch` never ends, and the response for `/large` has 4 MiB.
 async fn echo(stream: &mut TcpStream) {
     let mut options = h2::server::Builder::new();
     let mut connection = options.max_concurrent_streams(10).handshake(stream).await.unwrap();
@@ -76,9 +79,10 @@ async fn full_connections_and_unread_responses_do_not_stop_other_requests() {
 }
 
 #[tokio::test]
-async fn a_client_that_cancels_many_requests_fails_none_of_others() {
+async fn a_client_that_cancels_many_requests_does_not_fail_those_of_other_clients() {
     for (rounds, concurrency) in [(1, 40), (40, 1)] {
-        // While this server pauses, canceled streams pile up. It closes a connection that has more than 20 of them.
+        // This server pauses until `resume` is set, so canceled streams pile up. With more than 20
+        // of them on a connection, it would close that connection.
         let (resume, resumed) = watch::channel(false);
         let server = server(move |_, stream| {
             let mut resumed = resumed.clone();
@@ -108,7 +112,8 @@ async fn a_client_that_cancels_many_requests_fails_none_of_others() {
     }
 }
 
-/// Returns a server, and the signal after which its open connections stay silent.
+/// Starts a server, and returns its address and a signal. After the signal, its open connections go
+/// silent, as if a firewall had dropped them.
 async fn behind_firewall() -> (SocketAddr, Arc<Notify>) {
     let signal = Arc::new(Notify::new());
     let forget = Arc::clone(&signal);
@@ -184,10 +189,11 @@ async fn a_post_is_sent_again_only_if_the_server_has_not_processed_it() {
     }
 }
 
-/// The server's `GOAWAY` excludes the request, but hyper can report the same error for a request
-/// that the server has accepted.
+/// Here, the server's `GOAWAY` says that it has not processed the request. A `POST` must still not
+/// be sent again, because hyper can report the same error for a request that the server has
+/// accepted.
 #[tokio::test]
-async fn only_an_idempotent_request_is_sent_again_after_a_go_away_before_its_upload() {
+async fn after_a_goaway_a_request_without_a_body_is_resent_only_if_it_is_idempotent() {
     const SETTINGS: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
     // The type, the flags, and the stream of a `HEADERS` frame for a request without a body.
@@ -215,7 +221,7 @@ async fn only_an_idempotent_request_is_sent_again_after_a_go_away_before_its_upl
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn requests_follow_all_addresses_of_a_name() {
+async fn requests_use_all_addresses_of_a_host_name_and_follow_dns_changes() {
     let allowed = std::process::Command::new("unshare").args(["-rm", "true"]).status();
     if !testing::require(allowed.is_ok_and(|it| it.success()), "`unshare -rm` fails") {
         return;
@@ -233,10 +239,11 @@ async fn requests_follow_all_addresses_of_a_name() {
     let directory = tempfile::tempdir().unwrap();
     let write = |file, text| std::fs::write(directory.path().join(file), text).unwrap();
     write("nsswitch.conf", "hosts: files\n");
-    // Nothing listens on the last address.
+    // The name has three addresses. Nothing listens on the last one, so the gateway must skip it.
     write("hosts", "127.0.22.1 api.test\n127.0.22.2 api.test\n127.0.22.9 api.test\n");
 
-    // Only this process sees the two files.
+    // Mount the two files over those in `/etc`, in a mount namespace that only the gateway's
+    // process sees.
     let mount = "for f in hosts nsswitch.conf; do mount --bind $f /etc/$f; done; exec \"$@\"";
     let wrapper = ["RESOLV_MULTI=on", "unshare", "-rm", "sh", "-ec", mount, "sh"];
     let mut process =
@@ -264,7 +271,7 @@ async fn requests_follow_all_addresses_of_a_name() {
 }
 
 #[tokio::test]
-async fn a_connection_that_has_carried_a_windows_login_is_never_reused() {
+async fn a_connection_with_ntlm_or_negotiate_credentials_is_never_reused() {
     for is_http2 in [false, true] {
         let server = server(move |number, stream| async move {
             let stream = TokioIo::new(stream);
@@ -307,7 +314,8 @@ async fn a_connection_that_has_carried_a_windows_login_is_never_reused() {
 async fn a_client_that_pauses_streams_of_small_messages_breaks_no_other_stream() {
     const MESSAGES: usize = 6000;
 
-    // The frames of the streams take turns, so the last one ends after the others have piled up.
+    // The server interleaves the frames of all streams. By the time the last response has ended,
+    // the unread messages of the paused streams have therefore piled up in the gateway.
     let server = server(|_, stream| async move {
         let mut connection = h2::server::handshake(stream).await.unwrap();
         while let Some(Ok((_, mut respond))) = connection.accept().await {

@@ -115,7 +115,8 @@ async fn each_request_has_one_id() {
     let gateway = gateway("", &[upstream.address]).await;
 
     let id_for = async |id: Option<&str>| {
-        // Clients cannot hide the id and the trace from the upstream.
+        // List the request id and the trace in `Connection`, as if they were hop-by-hop headers.
+        // They must still reach the upstream.
         let mut request = request("/")
             .header("connection", "X-Request-Id, traceparent")
             .header("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
@@ -132,6 +133,7 @@ async fn each_request_has_one_id() {
     assert_eq!(id_for(Some("order-17.a")).await, "order-17.a");
     let first = id_for(None).await;
     let second = id_for(None).await;
+    // A generated id has two Base62 numbers of 11 characters each, joined by a hyphen.
     assert_eq!(first.len(), 23, "{first}");
     assert!(first < second, "ids sort by time");
 
@@ -140,7 +142,7 @@ async fn each_request_has_one_id() {
 }
 
 #[tokio::test]
-async fn only_trusted_proxies_can_tell_the_origin() {
+async fn forwarding_headers_are_kept_only_from_trusted_proxies() {
     let (upstream, seen) = recorder().await;
     for (options, expected) in [
         (
@@ -183,7 +185,7 @@ async fn only_trusted_proxies_can_tell_the_origin() {
 }
 
 #[tokio::test]
-async fn the_host_comes_from_the_target_or_from_one_header() {
+async fn the_host_comes_from_the_request_target_or_a_single_valid_host_header() {
     let (upstream, seen) = recorder().await;
     let gateway = gateway("", &[upstream.address]).await;
 
@@ -209,7 +211,7 @@ async fn the_host_comes_from_the_target_or_from_one_header() {
 }
 
 #[tokio::test]
-async fn chunks_determine_the_length_of_a_response() {
+async fn chunked_encoding_overrides_the_content_length_of_a_response() {
     let chunked = "HTTP/1.1 200 OK\r\nContent-Length: 3\r\nTransfer-Encoding: chunked\r\n\r\n\
                    5\r\nhello\r\n0\r\n\r\n";
     let server = Upstream::raw(chunked).await;
@@ -219,14 +221,15 @@ async fn chunks_determine_the_length_of_a_response() {
 }
 
 #[tokio::test]
-async fn the_gateway_speaks_its_own_version_of_http() {
+async fn an_http_1_0_response_is_forwarded_as_http_1_1() {
     let server = Upstream::raw("HTTP/1.0 200 OK\r\nContent-Length: 2\r\n\r\nok").await;
     let gateway = gateway("", &[server.address]).await;
     let response = send(&gateway, request("/").body(full("")).unwrap()).await;
     assert_eq!(response.version(), http::Version::HTTP_11);
 }
 
-/// An upstream that accepts any protocol and then answers in upper case.
+/// Starts an upstream that agrees to any protocol upgrade, and then echoes five bytes in upper
+/// case.
 async fn switching() -> Upstream {
     Upstream::start(|mut request: Request<Incoming>| async move {
         let Some(protocol) = request.headers().get("upgrade").cloned() else {
@@ -281,9 +284,10 @@ async fn websockets_carry_bytes_in_both_directions() {
     assert_fields(&why(&gateway, "socket").await, &expected);
 }
 
-/// With `h2c`, a client could send any number of requests past the limit.
+/// Only WebSocket upgrades are passed on. After an upgrade to `h2c`, a client could send any number
+/// of requests past the rate limit.
 #[tokio::test]
-async fn other_upgrades_are_ordinary_requests() {
+async fn upgrades_other_than_websocket_are_treated_as_ordinary_requests() {
     let server = switching().await;
     let gateway = gateway("", &[server.address]).await;
     for protocol in ["h2c", "h2c, websocket", "TLS/1.0"] {

@@ -1,4 +1,4 @@
-//! Limits that several gateways share.
+//! Rate limits that several gateways share through Redis.
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The program with a Redis that requires TLS.
+//! Runs the gateway against a Redis server that requires TLS.
 
 use testing::conformance::{
     self, Client, Dependency, Description, Request, Result, Role, Route, System,

@@ -119,7 +119,7 @@ async fn a_reload_applies_to_open_connections() {
 }
 
 #[tokio::test]
-async fn a_reload_keeps_what_clients_have_used_of_their_limits() {
+async fn a_reload_keeps_the_rate_limit_usage_of_clients() {
     let server = Upstream::named("a").await;
     let limit = |rate| config(&format!("limit.rate = \"{rate}/h\""), &[&server]);
     let configured = Configured::start(&limit(2)).await;
@@ -141,7 +141,7 @@ async fn a_reload_keeps_what_clients_have_used_of_their_limits() {
 }
 
 #[tokio::test]
-async fn a_full_limit_admits_new_clients_and_counts_the_forgotten_ones_across_reloads() {
+async fn a_full_limiter_admits_new_clients_and_counts_evictions_across_reloads() {
     let server = Upstream::named("a").await;
     let limit =
         |rate| config(&format!("limit.max_keys = 1\nlimit.rate = \"{rate}/h\""), &[&server]);
@@ -177,7 +177,7 @@ async fn a_reload_keeps_the_state_of_upstreams_and_running_requests() {
     let new = Upstream::named("new").await;
     let configured = Configured::start(&config(NO_LIMIT, &[&slow, &spare])).await;
     let gateway = &configured.gateway;
-    // Otherwise, the request could go to either upstream.
+    // Drain the spare upstream, so that the next request is sure to go to the slow one.
     command(gateway, "/upstreams/1/drain").await;
 
     let running = send(gateway, request("/").body(full("")).unwrap());
@@ -202,7 +202,7 @@ async fn a_reload_names_the_changes_that_need_a_restart() {
 }
 
 #[tokio::test]
-async fn a_rotated_log_is_opened_again_even_if_the_file_is_invalid() {
+async fn a_reload_reopens_the_log_even_if_the_configuration_is_invalid() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config("log.requests = 'new.log'", &[&server])).await;
     let log = configured.file.with_file_name("new.log");
@@ -217,7 +217,7 @@ async fn a_rotated_log_is_opened_again_even_if_the_file_is_invalid() {
 }
 
 #[tokio::test]
-async fn an_invalid_file_changes_nothing() {
+async fn reloading_an_invalid_file_keeps_the_old_configuration() {
     let server = Upstream::named("a").await;
     let configured = Configured::start(&config(NO_LIMIT, &[&server])).await;
 

@@ -12,7 +12,7 @@ use crate::support::{
     read, request, send, send_from, status, text, until, upstream,
 };
 
-/// An upstream that works, except for one path.
+/// Starts an upstream that answers `/broken` with status 500, and all other paths normally.
 async fn with_broken_path() -> Upstream {
     Upstream::start(|request: Request<Incoming>| async move {
         match request.uri().path() {
@@ -56,7 +56,8 @@ async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
         read(send(&gateway, attack).await).await;
     }
 
-    // An upstream without any success for a second is ejected, whoever sends its requests.
+    // All ten requests must reach `a`. The exception is a test run that takes a second or more,
+    // because an upstream with no success for a second is ejected no matter who sends the requests.
     assert!(a.requests() == 10 || start.elapsed() >= Duration::from_secs(1), "{}", a.requests());
 }
 
@@ -134,7 +135,7 @@ async fn an_upstream_with_many_errors_is_ejected_and_returns_when_it_works() {
 }
 
 #[tokio::test]
-async fn an_attempt_timeout_reveals_an_upstream_that_hangs() {
+async fn attempt_timeouts_eject_a_hanging_upstream() {
     let silent = Upstream::start(|_| async { std::future::pending().await }).await;
     let healthy = Upstream::named("healthy").await;
     let options = format!(
@@ -260,7 +261,7 @@ async fn stalled_uploads_eject_no_upstream() {
 }
 
 #[tokio::test]
-async fn a_retry_that_hangs_gets_504_whatever_the_first_attempt_got() {
+async fn a_retry_that_times_out_returns_504_instead_of_the_first_attempts_502() {
     let has_failed = Arc::new(AtomicBool::new(false));
     let server = Upstream::start(move |request: Request<Incoming>| {
         let is_page = request.uri().path() == "/page";
@@ -280,7 +281,7 @@ async fn a_retry_that_hangs_gets_504_whatever_the_first_attempt_got() {
 }
 
 #[tokio::test]
-async fn each_failure_has_its_own_type() {
+async fn each_kind_of_upstream_failure_has_its_own_problem_type() {
     let silent = Upstream::start(|_| async { std::future::pending().await }).await;
     let rude = Upstream::raw("what?\r\n\r\n").await;
     let options = format!("{ONLY_CALLS}[timeouts]\nresponse = \"100ms\"\n");

@@ -1,4 +1,4 @@
-//! Replaces the program while clients use it.
+//! Tests zero-downtime restarts with SIGUSR2, while clients are using the gateway.
 
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
@@ -15,7 +15,7 @@ use tokio::process::ChildStdout;
 
 use crate::support::{Upstream, console_request, free_address, full, read, request, send_from};
 
-/// A running program and its successors, which write to the same output.
+/// A gateway process and the processes that replace it, which all write to the same output.
 struct Program {
     id: u32,
     lines: Lines<BufReader<ChildStdout>>,
@@ -55,7 +55,7 @@ impl Program {
         assert!(status.unwrap().success());
     }
 
-    /// Requests a new process, and waits until the old one stops.
+    /// Sends SIGUSR2 to start a new process, and waits until the old process begins to stop.
     async fn restart(&mut self) {
         self.signal("-USR2");
         let line = self.line("started a new process").await;
@@ -78,7 +78,8 @@ fn config(listen: SocketAddr, upstream: &Upstream) -> String {
     )
 }
 
-/// Sends requests over one connection until the gateway asks to close it, or `count` of them.
+/// Sends up to `count` requests over one connection, and stops early if the gateway asks to close
+/// it. Returns the number of requests sent.
 async fn send_over_one_connection(to: SocketAddr, count: u32, pause: Duration) -> u32 {
     let stream = TcpStream::connect(to).await.unwrap();
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.unwrap();
@@ -113,7 +114,8 @@ async fn a_restart_loses_no_request() {
         let total = Arc::clone(&total);
         tokio::spawn(async move {
             while !is_done.load(Ordering::Relaxed) {
-                // After the last restart, no response closes the connection.
+                // Limit the requests per connection. After the last restart, no response asks to
+                // close the connection, so this task would never finish.
                 let count = count.min(200);
                 let sent = send_over_one_connection(address, count, Duration::from_millis(pause));
                 total.fetch_add(sent.await, Ordering::Relaxed);
@@ -134,7 +136,7 @@ async fn a_restart_loses_no_request() {
 }
 
 #[tokio::test]
-async fn a_process_whose_successor_fails_continues() {
+async fn the_old_process_keeps_serving_if_the_new_one_fails_to_start() {
     let upstream = Upstream::named("a").await;
     let address = free_address(2);
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -185,7 +187,8 @@ async fn a_restart_hands_over_registrations_and_drains() {
         ask("POST", &format!("/upstreams/{id}/drain"), "for-commands", String::new()).await;
     }
 
-    // Both processes accept connections for a while, and the new one must learn what the old one is told.
+    // Register servers during the restart. Both processes accept connections for a while, so the
+    // old process must pass on the registrations that it still receives.
     program.restart().await;
     for port in 1..=20 {
         register(&format!("late{port}"), port).await;
@@ -194,7 +197,8 @@ async fn a_restart_hands_over_registrations_and_drains() {
     let late = async || upstreams().await.matches("\"default.late").count();
     testing::until("all registrations", async || late().await == 20).await;
 
-    // Their ports are closed, and the next process must know that before its own health checks.
+    // Nothing listens on the ports of these 20 servers, so they become unhealthy. After the next
+    // restart, the new process must know that before it has run its own health checks.
     let unhealthy = async || upstreams().await.matches("\"unhealthy\"").count();
     testing::until("the checks fail", async || unhealthy().await == 20).await;
     program.restart().await;

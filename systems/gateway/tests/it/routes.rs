@@ -18,7 +18,8 @@ use crate::support::{
     status, text,
 };
 
-/// Starts a gateway in front of upstreams, each in the cluster with its name.
+/// Starts a gateway with one upstream for each pair of a cluster name and an address. Each
+/// upstream's id is its index.
 async fn gateway(options: &str, clusters: &[(&str, SocketAddr)]) -> Gateway {
     let mut file = format!(
         "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n{ONLY_CALLS}{options}\n"
@@ -40,7 +41,7 @@ async fn get_with(gateway: &Gateway, path: &str, header: (&str, &str)) -> Answer
         .await
 }
 
-/// An upstream that responds with the path that it sees.
+/// Starts an upstream that responds with the path and query that it receives.
 async fn path() -> Upstream {
     Upstream::start(|request: Request<Incoming>| async move {
         http::Response::new(full(request.uri().to_string()))
@@ -135,15 +136,15 @@ async fn a_cluster_whose_only_reachable_upstream_is_draining_gets_no_requests() 
     let gateway = gateway(options, &clusters).await;
     command(&gateway, "/upstreams/1/drain").await;
 
-    // The first attempt shows that the canary's other upstream is unreachable, so even its retry
-    // goes to the stable cluster.
+    // The first attempt that goes to the canary finds its remaining upstream unreachable. From then
+    // on, all requests go to the stable cluster, including the retry of that attempt.
     for _ in 0..20 {
         assert_eq!(get(&gateway, "/").await.body, "stable");
     }
 }
 
 #[tokio::test]
-async fn a_mirror_gets_copies_and_cannot_disturb() {
+async fn a_hanging_mirror_gets_copies_without_delaying_the_real_responses() {
     let real = Upstream::named("real").await;
     let mirror = Upstream::start(|_| async { std::future::pending().await }).await;
     let route = "[[route]]\nname = \"all\"\nto = \"real\"\nmirror = \"next\"\n";
@@ -160,7 +161,8 @@ async fn a_mirror_gets_copies_and_cannot_disturb() {
 #[tokio::test]
 async fn a_mirror_whose_response_never_ends_is_disconnected() {
     let real = Upstream::named("real").await;
-    // Each response holds another reference until its connection is closed.
+    // Count the open responses with an `Arc`. The test and the mirror's handler hold one reference
+    // each, and each response holds another until its connection is closed.
     let responses = Arc::new(());
     let response = Arc::clone(&responses);
     let mirror = Upstream::start(move |_| {
@@ -281,7 +283,7 @@ async fn retries_stay_within_their_budget() {
         server.requests() - before - 100
     };
 
-    // Each second adds one more retry.
+    // Allow for the elapsed time, because the budget also earns one retry per second.
     let about = |earned: u64| earned - 1..=earned + 1 + start.elapsed().as_secs();
 
     let retries = count_retries("/broken").await;
@@ -404,7 +406,7 @@ async fn a_hash_of_the_address_keeps_each_client_at_one_upstream() {
 }
 
 #[test]
-fn the_conformance_suite_has_each_option_of_a_route() {
+fn the_conformance_configuration_uses_every_route_option() {
     let error = Config::parse("", "[[route]]\nnothing_like_an_option = 1").unwrap_err().to_string();
     let options: Vec<_> = error.lines().next().unwrap().split('`').skip(3).step_by(2).collect();
     assert!(options.contains(&"transcode"), "{error}");

@@ -12,10 +12,12 @@ use tokio::net::{TcpSocket, TcpStream};
 use crate::observe::until_metric;
 use crate::support::{ONLY_CALLS, Upstream, gateway, text};
 
-/// More than all buffers between the upstream and the client can hold.
+/// The size of the large body, which is more than all the memory buffers between the upstream and
+/// the client can hold.
 const SIZE: usize = 16 << 20;
 
-/// Starts a server that sends a large body, or a short one after two seconds.
+/// Starts a server that sends a large body. For `/late`, it instead sends a short body after two
+/// seconds.
 pub(crate) async fn large() -> Upstream {
     Upstream::start(|request| async move {
         if request.uri() == "/late" {

@@ -23,14 +23,15 @@ use tokio::task::JoinSet;
 
 pub(crate) type Body = BoxBody<Bytes, hyper::Error>;
 
-/// Options that keep health checks and ejection out of a test.
+/// Options that keep health checks and outlier ejection from interfering with a test.
 pub(crate) const ONLY_CALLS: &str = "[health]\ninterval = \"1h\"\n[ejection]\nmax_share = 0\n";
 
-/// Options with which upstreams take turns whatever their failures, and stay ejected.
+/// Options for round-robin balancing in which an ejected upstream stays ejected for the whole test.
 pub(crate) const NO_PROBES: &str =
     "[balance]\nalgorithm = 'round_robin'\n[ejection]\nbase_duration = '1h'\nmax_duration = '1h'\n";
 
-/// Options with which the first failure ejects an upstream. That needs a peer, so they add a standby.
+/// Options with which the first failure ejects an upstream. Ejection needs a second upstream in the
+/// cluster, so they also add a standby.
 pub(crate) const STRICT: &str = "[health]\ntype = 'off'\n[ejection]\nfailures = 1\n\
     [[upstream]]\nid = 'standby'\npriority = 1\nurl = 'http://127.0.0.1:1'\n";
 
@@ -50,7 +51,7 @@ impl Upstream {
         F: Future<Output = Response<Body>> + Send + 'static,
     {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
-        // A longer backlog, for bursts of connections.
+        // Lengthen the listen backlog, so that a burst of connections does not overflow it.
         socket2::SockRef::from(&listener).listen(2048).unwrap();
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(AtomicU64::new(0));
@@ -103,7 +104,7 @@ impl Upstream {
         Self { address, requests: Arc::default(), task }
     }
 
-    /// Returns the number of requests, without health checks.
+    /// Returns the number of requests that the server has received, not counting health checks.
     pub(crate) fn requests(&self) -> u64 {
         self.requests.load(Ordering::SeqCst)
     }
@@ -115,13 +116,15 @@ impl Drop for Upstream {
     }
 }
 
-/// Returns an address on which no server listens. Any program could take a port that is merely free.
+/// Returns an address on which no server listens. It uses port 1, because another program could
+/// take a port that just happens to be free.
 pub(crate) fn closed_port() -> SocketAddr {
     ([127, 0, 21, 250], 1).into()
 }
 
-/// Returns an address for a server that starts later. Each test has its own `host`, so that no other server
-/// takes the port in the meantime.
+/// Returns a free address for a server that starts later. `host` is the last byte of a loopback
+/// address. Tests use different values, so that they do not take each other's ports in the
+/// meantime.
 pub(crate) fn free_address(host: u8) -> SocketAddr {
     let any = SocketAddr::from(([127, 0, 21, host], 0));
     std::net::TcpListener::bind(any).unwrap().local_addr().unwrap()
@@ -141,12 +144,14 @@ pub(crate) fn status(status: StatusCode) -> Response<Body> {
     response
 }
 
-/// Starts a gateway in front of the upstreams `a`, `b`, and so on, with more lines of configuration.
+/// Starts a gateway in front of the `upstreams`, which get the ids `a`, `b`, and so on. `more` is
+/// added to its configuration file.
 pub(crate) async fn gateway(more: &str, upstreams: &[SocketAddr]) -> Gateway {
     Gateway::start(config(more, upstreams)).await.unwrap()
 }
 
-/// Returns the configuration of a test gateway. The limit is high, unless `more` has another one.
+/// Returns the configuration of a test gateway. Its rate limit is very high, unless `more` has its
+/// own `[limit]`.
 pub(crate) fn config(more: &str, upstreams: &[SocketAddr]) -> Config {
     let mut text = "listen = \"127.0.0.1:0\"\n".to_owned();
     for (section, option) in [
@@ -165,7 +170,8 @@ pub(crate) fn config(more: &str, upstreams: &[SocketAddr]) -> Config {
     }
     let mut config = Config::parse("test.toml", &text).unwrap_or_else(|error| panic!("{error}"));
 
-    // With TLS or HTTP/2, connecting needs an answer from the server, which a busy machine delays.
+    // Allow plenty of time for connecting. With TLS or HTTP/2, connecting includes a handshake with
+    // the server, which can be slow on a busy machine.
     if !more.contains("connect =") {
         config.timeouts.connect = Duration::from_secs(20);
     }
@@ -195,7 +201,8 @@ pub(crate) async fn send(gateway: &Gateway, request: Request<Body>) -> Response<
     send_from([127, 0, 0, 1], gateway.address(), request).await
 }
 
-/// Sends a request from another address of this machine, so that it comes from another client.
+/// Sends a request from the loopback address `client`, so that a test can act as several different
+/// clients.
 pub(crate) async fn send_from(
     client: [u8; 4],
     to: SocketAddr,
@@ -232,7 +239,7 @@ pub(crate) async fn ask(gateway: &Gateway, line: &str, headers: &[(&str, &str)])
     read(send(gateway, request.body(full("")).unwrap()).await).await
 }
 
-/// The API key `ada-key`.
+/// The configuration for the API key `ada-key`, whose client is named `ada`.
 pub(crate) const KEY: &str = "[[auth.key]]\nname = 'ada'\n\
     sha256 = '15b5f344504549a217d5e34c7ae9b0af03c413536b0d0c0fc48822ac8922d3c8'\n";
 
@@ -260,7 +267,7 @@ pub(crate) async fn console(gateway: &Gateway, path: &str) -> Answer {
     send_to_console(gateway, console_request("GET", path)).await
 }
 
-/// Sends a command with the token.
+/// Posts a command to the console, with the console's token.
 pub(crate) async fn command(gateway: &Gateway, path: &str) -> Answer {
     let token = format!("Bearer {}", gateway.console_token());
     send_to_console(gateway, console_request("POST", path).header("authorization", token)).await

@@ -90,7 +90,7 @@ async fn each_host_gets_its_certificate() {
 }
 
 #[tokio::test]
-async fn clients_with_tls_can_use_both_versions_of_http() {
+async fn tls_clients_can_use_http1_and_http2() {
     let directory = tempfile::tempdir().unwrap();
     let trusted = certificate(directory.path(), "a.test");
     let server = secured().await;
@@ -123,9 +123,10 @@ async fn clients_with_tls_can_use_both_versions_of_http() {
     assert!(gateway.stop().await, "an idle HTTP/2 connection does not delay the end");
 }
 
-/// The client keeps its connection alive meanwhile.
+/// The client stops reading one response, but keeps its connection alive, so the socket's timeout
+/// does not apply.
 #[tokio::test]
-async fn an_http2_client_that_reads_nothing_loses_the_response() {
+async fn an_http2_response_that_is_not_read_is_canceled_after_the_send_timeout() {
     let directory = tempfile::tempdir().unwrap();
     let trusted = certificate(directory.path(), "a.test");
     let server = slow_readers::large().await;
@@ -166,7 +167,7 @@ async fn a_reload_replaces_certificates() {
     gateway.reload().unwrap();
     assert!(connect(&gateway, "a.test", &new, "h2").await.is_ok());
     assert!(connect(&gateway, "a.test", &old, "h2").await.is_err());
-    // The certificates of rcgen end in the year 4096.
+    // rcgen's certificates expire in the year 4096 by default, which is this Unix time.
     until_metric(&gateway, "gateway_certificate_expiry_time_seconds 67090118400.0").await;
     until_metric(&gateway, "gateway_problems_total{type=\"tls-failed\"} 1").await;
 }
@@ -187,7 +188,8 @@ async fn curl_can_use_every_version_of_http() {
     for (scheme, option, version) in [
         ("http", "--http1.0", "1"),
         ("http", "--http1.1", "1.1"),
-        // Without TLS, curl offers to switch to HTTP/2, and the gateway declines.
+        // Without TLS, curl offers an `h2c` upgrade. The gateway ignores it, so the response uses
+        // HTTP/1.1.
         ("http", "--http2", "1.1"),
         ("https", "--http1.0", "1"),
         ("https", "--http1.1", "1.1"),
@@ -210,7 +212,7 @@ async fn curl_can_use_every_version_of_http() {
 async fn websockets_of_express_work_with_and_without_tls() {
     let directory = tempfile::tempdir().unwrap();
     certificate(directory.path(), "a.test");
-    // The script starts the upstream.
+    // Only reserve an address here. `websocket.mjs` starts the upstream on it.
     let server = free_address(5);
     let config = format!("{}{ONLY_CALLS}", config(directory.path(), &["a.test"], server));
     let gateway = Gateway::start(Config::parse("test.toml", &config).unwrap()).await.unwrap();
@@ -228,7 +230,7 @@ async fn websockets_of_express_work_with_and_without_tls() {
 }
 
 #[tokio::test]
-async fn upstreams_can_use_tls_with_both_versions_of_http() {
+async fn upstreams_can_use_tls_with_http1_and_http2() {
     let directory = tempfile::tempdir().unwrap();
     certificate(directory.path(), "localhost");
     certificate(directory.path(), "stranger");

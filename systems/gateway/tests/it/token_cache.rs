@@ -37,7 +37,8 @@ impl Site {
         self.configured.reload(&config(&options, &[&self.server]));
     }
 
-    /// Returns the statuses of two requests, of which the second can find its token in the cache.
+    /// Sends the token twice, and returns both statuses. If the first request is accepted, the
+    /// second finds the token in the cache.
     async fn send_twice(&self, token: &str) -> [u16; 2] {
         let value = format!("Bearer {token}");
         let headers = [("authorization", value.as_str())];
@@ -47,7 +48,7 @@ impl Site {
 }
 
 #[tokio::test]
-async fn the_claims_of_a_known_token_are_refused_with_another_signature() {
+async fn the_claims_of_a_cached_token_are_rejected_with_another_signature() {
     let site = Site::start().await;
     let claims = json!({ "exp": 1_u64 << 32 });
 
@@ -66,11 +67,12 @@ async fn a_token_that_is_not_valid_yet_is_refused_each_time() {
 }
 
 #[tokio::test]
-async fn a_token_expires_while_it_is_used() {
+async fn a_cached_token_is_rejected_once_it_expires() {
     const LEEWAY: u64 = 60;
     let site = Site::start().await;
 
-    // The first token has less than a second left, which can be too little on a busy machine.
+    // Start with a token that has less than a second left. On a busy machine, it may expire before
+    // both requests are sent, so try again with more time.
     for seconds_left in 0..10 {
         let last_second = get_current_timestamp() + seconds_left;
         let token = Issuer::with_secret(SECRET).token(&json!({ "exp": last_second - LEEWAY }));
@@ -84,7 +86,7 @@ async fn a_token_expires_while_it_is_used() {
 }
 
 #[tokio::test]
-async fn a_known_token_is_refused_after_a_reload_changes_the_key_issuer_or_audience() {
+async fn a_cached_token_is_rejected_after_a_reload_changes_key_issuer_or_audience() {
     let site = Site::start().await;
     let token = Issuer::with_secret(SECRET).token(&json!({}));
 

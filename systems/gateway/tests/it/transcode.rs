@@ -1,4 +1,5 @@
-//! JSON clients, the gateway, and a tonic server. `protoc` compiles the descriptor sets.
+//! Tests transcoding, from JSON clients through the gateway to a tonic server. The descriptor sets
+//! are compiled with `protoc`.
 
 use std::fs;
 use std::sync::Arc;
@@ -18,14 +19,15 @@ use crate::observe::{assert_fields, until_metric, why};
 use crate::raw_codec::Raw;
 use crate::support::{Answer, KEY, ask, command, full, gateway, read, request, send, until};
 
-/// A gateway in front of the server `a`.
+/// A transcoding gateway in front of the gRPC echo server, whose upstream id is `a`.
 struct Echo {
     gateway: Gateway,
     server: Arc<State>,
 }
 
 impl Echo {
-    /// `options` belong to `transcode`, and the lines of `more` follow the route.
+    /// Starts both, or returns `None` if `protoc` or googleapis is missing. `options` go into the
+    /// route's `transcode` table, and `more` is appended after the route.
     async fn start(options: &str, more: &str) -> Option<Self> {
         let directory = TempDir::new().unwrap();
         let files = ["--include_imports", "echo.proto", "google/rpc/error_details.proto"];
@@ -69,7 +71,7 @@ impl Echo {
         response.map_or_else(|status| status.code(), |_| Code::Ok)
     }
 
-    /// Returns the HTTP status, and the code in the body.
+    /// Sends a request, and returns the HTTP status and the gRPC code in the response body.
     async fn error(&self, line: &str) -> (u16, Value) {
         let answer = self.send(line).await;
         (answer.status.as_u16(), parse(&answer.body)["code"].clone())
@@ -165,13 +167,14 @@ async fn a_body_is_the_whole_message_or_one_field() {
             json!({ "isNew": true, "extra": [null] }),
         ),
         (&format!(r#"POST /items {{"name": "{long}"}}"#), json!({ "name": long })),
-        // The path wins, even with a default value.
+        // A value from the path overrides the body, even if it is a default value such as 0.
         (r#"PUT /numbers/0 {"count": 7, "name": "a"}"#, json!({ "name": "a" })),
         (
             r#"PATCH /items/a?count=1 {"name": "b", "count": 2}"#,
             json!({ "count": 1, "child": { "name": "a", "count": 2 }, "mask": "count,name" }),
         ),
-        // The mask also names default values, and replaces lists, maps, and well-known types as a whole.
+        // The generated mask includes fields that are set to their default values. It names lists,
+        // maps, and well-known types as a whole, without their contents.
         (
             r#"PATCH /items/a {"isNew": false, "child": {"count": 0, "child": {}}, "tags": [], "sizes": {}, "extra": {"a": 1}}"#,
             json!({
@@ -263,14 +266,15 @@ async fn options_choose_the_services_and_the_style_of_json() {
 }
 
 #[tokio::test]
-async fn statuses_have_their_standard_mapping_and_their_details() {
+async fn grpc_codes_map_to_standard_http_statuses_and_keep_their_details() {
     let Some(echo) = Echo::start("", "").await else { return };
     let statuses = [499, 500, 400, 504, 404, 409, 403, 429, 400, 409, 400, 501, 500, 503, 500, 401];
     let details =
         json!([{ "@type": "type.googleapis.com/google.rpc.RetryInfo", "retryDelay": "6.500s" }]);
 
     for (code, status) in (1..).zip(statuses) {
-        // In the headers, in trailers, and instead of the first message of a stream.
+        // Test each code in three places: in the response headers, in the trailers, and before the
+        // first message of a stream.
         for path in ["/any?", "/any?is_new=true&", "/stream?"] {
             let answer = echo.send(&format!("GET {path}code={code}")).await;
             assert_eq!(answer.status, status, "{path} {code}");
@@ -299,7 +303,8 @@ async fn a_stream_is_one_line_for_each_message_and_one_for_its_error() {
     assert_eq!((&second["result"]["count"], &last["error"]["code"]), (&json!(2), &json!(15)));
     assert_fields(&why(&echo.gateway, "lost").await, &json!({ "status": 200, "grpc_status": 15 }));
 
-    // These streams never end.
+    // With `is_new`, the server keeps a stream open forever. The headers and the first message must
+    // arrive anyway.
     let open = async |path| send(&echo.gateway, request(path).body(full("")).unwrap()).await;
     assert_eq!(open("/stream?is_new=true").await.status(), 200);
     let mut body = open("/stream?count=1&is_new=true").await.into_body();
@@ -310,7 +315,7 @@ async fn a_stream_is_one_line_for_each_message_and_one_for_its_error() {
 }
 
 #[tokio::test]
-async fn headers_are_metadata_and_carry_the_deadline() {
+async fn headers_become_metadata_and_grpc_timeout_sets_the_deadline() {
     let Some(echo) = Echo::start("", "").await else { return };
 
     let headers = [("x-tenant", "7"), ("grpc-timeout", "50S"), ("grpc-encoding", "gzip")];
@@ -320,7 +325,8 @@ async fn headers_are_metadata_and_carry_the_deadline() {
     assert_eq!(metadata["x-tenant"], "7");
     assert!(metadata.contains_key("grpc-timeout") && metadata.contains_key("x-request-id"));
 
-    // On a busy machine, the deadline may pass before the first message.
+    // Expect `DEADLINE_EXCEEDED` (4) in the stream's last line. On a busy machine, the deadline may
+    // pass before the first message, and the whole body is then the error.
     let answer =
         ask(&echo.gateway, "GET /stream?count=1&is_new=true", &[("grpc-timeout", "300m")]).await;
     let last = lines(&answer).pop().unwrap();
@@ -330,7 +336,7 @@ async fn headers_are_metadata_and_carry_the_deadline() {
 }
 
 #[tokio::test]
-async fn sizes_and_recursion_have_bounds() {
+async fn oversized_or_deeply_nested_messages_are_rejected() {
     let Some(echo) = Echo::start("max_message = 1000000, max_values = 100", "").await else {
         return;
     };
@@ -349,7 +355,8 @@ async fn sizes_and_recursion_have_bounds() {
     assert_eq!(post(nested(30)).await, (400, json!(3)));
     assert_eq!(echo.error(&format!("GET /any?{}name=a", "child.".repeat(2000))).await.0, 400);
 
-    // Each level is an `Any` with an `Item`. Without a bound, its JSON would overflow the stack.
+    // Build a reply with 5,000 nested levels, each an `Any` that contains an `Item`. Without a
+    // depth limit, converting it to JSON would overflow the stack.
     let mut reply = Vec::new();
     for _ in 0..5_000 {
         let mut any = Vec::new();
@@ -368,7 +375,7 @@ async fn sizes_and_recursion_have_bounds() {
 }
 
 #[tokio::test]
-async fn calls_pass_the_authentication_and_the_limit_of_their_route() {
+async fn transcoded_calls_are_subject_to_the_routes_auth_and_rate_limit() {
     let more = format!("auth = true\nlimit = {{ rate = '1/h' }}\n{KEY}");
     let Some(echo) = Echo::start("", &more).await else { return };
     let key = [("x-api-key", "ada-key"), ("x-authenticated-client", "root")];
@@ -497,7 +504,8 @@ async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
 
     assert_eq!(command(&gateway, "/reload").await.status, 409);
     assert_eq!(ask(&gateway, "GET /old", &[]).await.status, 200);
-    // Concatenated descriptor sets are one descriptor set, in which files can occur twice.
+    // Repeat the descriptor set. Concatenated sets form a valid set, even though each file then
+    // occurs twice.
     build(&["get: '/new'"]);
     fs::write(&descriptor_set, fs::read(&descriptor_set).unwrap().repeat(2)).unwrap();
     assert_eq!(command(&gateway, "/reload").await.status, 200);
@@ -511,7 +519,7 @@ async fn a_check_reports_a_bad_descriptor_set_and_a_reload_keeps_the_old_one() {
 }
 
 #[tokio::test]
-async fn a_request_beyond_the_memory_for_transcoding_is_rejected_before_it_runs() {
+async fn a_request_over_the_transcoding_memory_limit_never_reaches_the_server() {
     let bounds = "[bounds]\ntranscode_memory = 16_000_000\ntranscode_memory_per_client = 2097152";
     let Some(echo) = Echo::start("", bounds).await else { return };
     let post = |length| format!("POST /items {}", json!({ "name": "x".repeat(length) }));
@@ -519,19 +527,21 @@ async fn a_request_beyond_the_memory_for_transcoding_is_rejected_before_it_runs(
     assert_eq!(echo.send(&post(3_000_000)).await.status, 429);
     assert_eq!(*echo.server.calls.lock(), 0);
 
-    // This is above the share, too, but leaves a quarter of the total free.
+    // This request also exceeds the client's share. It is accepted anyway, because a quarter of the
+    // total memory stays free.
     assert_eq!(echo.send(&post(800_000)).await.status, 200);
     until_metric(&echo.gateway, "gateway_transcode_memory_bytes 0").await;
 }
 
 #[tokio::test]
-async fn only_its_length_bounds_a_response() {
+async fn a_response_does_not_count_toward_the_transcoding_memory_limit() {
     let Some(echo) = Echo::start("", "[bounds]\ntranscode_memory_per_client = 2097152").await
     else {
         return;
     };
 
-    // Each child takes 4 bytes on the wire, and about 800 in memory.
+    // Ask for a response with 5,000 children. Each takes 4 bytes on the wire, but about 800 in
+    // memory, so the decoded response exceeds the client's share of 2 MiB.
     let children = BASE64_STANDARD.encode([0x4a, 2, 0x10, 1].repeat(5000));
     let post =
         request("/items").method("POST").body(full(json!({ "reply": children }).to_string()));
@@ -549,7 +559,7 @@ async fn a_header_whose_name_grpc_forbids_is_dropped() {
 }
 
 #[test]
-fn the_error_for_a_file_with_editions_names_them() {
+fn a_descriptor_set_that_uses_editions_gets_a_clear_error() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::write(directory.path().join("api.pb"), b"\x0a\x0d\x0a\x01a\x62\x08editions").unwrap();
 

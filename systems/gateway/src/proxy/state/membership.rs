@@ -1,5 +1,5 @@
-//! Membership changes that no file records: registrations and drains. A restart hands them over to
-//! the new process.
+//! Changes to a cluster's members that are not in the configuration file: registrations and drains.
+//! A restart hands them over to the new process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -99,7 +99,8 @@ impl State {
         ids.iter().try_for_each(|id| self.leave(id))
     }
 
-    /// Stops or resumes the new requests to an upstream, if it exists.
+    /// Stops or resumes sending new requests to an upstream. Does nothing if there is no upstream
+    /// with this id.
     pub(crate) fn set_draining(&self, id: &str, is_draining: bool) {
         // Hold the lock throughout, so that a reload cannot replace the cluster and lose this
         // change.
@@ -128,7 +129,8 @@ impl State {
         })
     }
 
-    /// Returns the changes that lead to the current state, and a receiver for all later ones.
+    /// Returns the changes with which a new process can rebuild the current state, and a receiver
+    /// for all later changes.
     #[cfg(unix)]
     pub(crate) fn hand_over(&self) -> (Vec<Change>, mpsc::Receiver<Change>) {
         let mut sources = self.sources.lock();
@@ -162,8 +164,8 @@ impl State {
         self.sources.lock().successor = None;
     }
 
-    /// Applies a change of the process that this one replaces, as far as it fits the new
-    /// configuration.
+    /// Applies a change that the previous process has handed over. If the change does not fit the
+    /// new configuration, it is skipped.
     pub(crate) fn take_over(&self, change: Change) {
         if let Err(error) = self.apply(change) {
             tracing::warn!("cannot take over a server: {error}");

@@ -1,5 +1,5 @@
-//! Compares the matcher with a naive one that backtracks, and with the way in which clients expand
-//! a template.
+//! Compares the template matcher with a naive backtracking matcher, and checks that it recovers the
+//! values that a client has put into a template.
 
 use std::fmt::Write;
 
@@ -70,7 +70,7 @@ fn paths() -> impl Strategy<Value = String> {
         .prop_map(|(parts, verb)| format!("/{}{verb}", parts.join("/")))
 }
 
-/// Encodes a value as the specification asks of clients.
+/// Percent-encodes a value in the way that the specification requires of clients.
 fn encode(value: &str) -> String {
     value.bytes().fold(String::new(), |mut encoded, byte| {
         if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {

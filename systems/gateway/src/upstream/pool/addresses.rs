@@ -1,4 +1,4 @@
-//! The addresses of one upstream. The library follows its DNS name in the background, so that
+//! The IP addresses of one upstream. Its DNS name is resolved repeatedly in the background, so that
 //! requests do not wait for a name server.
 
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ pub(super) struct Addresses {
 type Lookups = Shared<BoxFuture<'static, Option<Balanced<Arc<Endpoint>>>>>;
 
 impl Addresses {
-    /// Follows the addresses of the host until the result is dropped.
+    /// Starts tracking the host's addresses. The DNS lookups continue until the result is dropped.
     pub(super) fn follow(connector: Arc<Connector>) -> Self {
         let endpoints = Balancer::builder(Algorithm::RoundRobin).build().expect("valid options");
         let address = connector.host.parse().ok().map(|ip| SocketAddr::new(ip, connector.port));
@@ -41,8 +41,8 @@ impl Addresses {
         Self { connector, endpoints, fixed, lookups }
     }
 
-    /// Returns the endpoint whose turn it is, except for those that were `tried`. Unreachable ones
-    /// come last.
+    /// Returns the next endpoint in the rotation that is not in `tried`. An endpoint that is down
+    /// is returned only if there is no other.
     pub(super) fn pick(&self, tried: &[SocketAddr]) -> Option<Arc<Endpoint>> {
         if let Some(endpoint) = &self.fixed {
             return tried.is_empty().then(|| Arc::clone(endpoint));

@@ -1,4 +1,5 @@
-//! With the default options, a broken server loses its requests whoever sends them, and a wrong ejection is cheap.
+//! Checks two things about the default options: a broken server stops getting requests no matter
+//! which clients send them, and ejecting a healthy server by mistake does little harm.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +18,7 @@ const GAP: Duration = Duration::from_millis(50);
 /// The time after which a client cancels its request.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// A name, and the client that sends the request with a number.
+/// A traffic pattern: its name, and a function from a request's number to the client that sends it.
 type Clients = (&'static str, fn(u32) -> u8);
 
 const CLIENTS: [Clients; 4] = [
@@ -27,7 +28,8 @@ const CLIENTS: [Clients; 4] = [
     ("many clients", |number| 1 + (number % 200) as u8),
 ];
 
-/// Starts a gateway with the default health checks, and a server for each name and its options.
+/// Starts one server for each pair of a name and extra upstream options, and a gateway with the
+/// default health checks in front of them.
 async fn start(upstreams: &[(&'static str, &str)]) -> (Gateway, Vec<Arc<Server>>) {
     let mut options = "[health]\n".to_owned();
     let mut servers = Vec::new();
@@ -39,7 +41,8 @@ async fn start(upstreams: &[(&'static str, &str)]) -> (Gateway, Vec<Arc<Server>>
     (gateway(&options, &[]).await, servers)
 }
 
-/// Returns how many of the `measured` requests fail. They begin 5 s after the first one that has failed.
+/// Breaks one of three servers with `fault`, and returns how many out of `measured` requests fail.
+/// The measurement starts 5 s after the first failure.
 async fn failures(fault: &'static str, client: fn(u32) -> u8, measured: usize) -> usize {
     const BEFORE_FAULT: u32 = 20;
     const SETTLING: usize = 100;
@@ -49,7 +52,7 @@ async fn failures(fault: &'static str, client: fn(u32) -> u8, measured: usize) -
         sleep(GAP * number).await;
         *servers[2].fault.lock() = (number >= BEFORE_FAULT).then_some(fault);
 
-        // No retry hides the failure of a `POST`.
+        // Send a `POST`, so that no retry can hide a failure.
         let post = request("/").method("POST").body(full("")).unwrap();
         let response = send_from([127, 0, 1, client(number)], gateway.address(), post);
         timeout(PATIENCE, response).await.is_ok_and(|response| response.status() == 200)
@@ -62,7 +65,7 @@ async fn failures(fault: &'static str, client: fn(u32) -> u8, measured: usize) -
 
 #[tokio::test]
 #[ignore = "it judges time, so run it alone"]
-async fn with_one_of_three_servers_broken_at_most_2_percent_fail() {
+async fn with_one_of_three_servers_broken_at_most_2_percent_of_requests_fail() {
     if !testing::is_long() {
         return testing::skip("it takes a minute, and needs VOUSSOIR_LONG=1");
     }
@@ -80,11 +83,12 @@ async fn with_one_of_three_servers_broken_at_most_2_percent_fail() {
 
 #[tokio::test]
 #[ignore = "it judges time, so run it alone"]
-async fn canceled_long_polls_fail_no_request_and_their_ejection_ends_within_15_seconds() {
+async fn an_ejection_by_canceled_long_polls_fails_no_request_and_ends_in_15_seconds() {
     let _alone = ALONE.lock().await;
     let durations: &[u32] = if testing::is_long() { &[1, 5, 15, 30] } else { &[1] };
 
-    // Without visitors, the polls use up all probes.
+    // Test with and without ordinary visitors. Without them, every probe of the ejected server is a
+    // long poll that gets canceled.
     let cases = durations.iter().flat_map(|seconds| [(*seconds, false), (*seconds, true)]);
     join_all(cases.map(async |(seconds, has_visitors)| {
         let (gateway, _servers) = start(&[("a", ""), ("standby", "priority = 1")]).await;

@@ -1,5 +1,6 @@
-//! A heavy but honest client gets complete responses through the gateway wherever it does through nginx. Both have
-//! their default bounds and timeouts. The long run also compares the times of distant clients.
+//! Checks that a heavy but honest client gets complete responses through the gateway whenever it
+//! gets them through nginx. Both proxies use their default limits and timeouts. With
+//! `VOUSSOIR_LONG=1`, this also compares the transfer times of clients with high latency.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, LazyLock};
@@ -27,7 +28,8 @@ use crate::gunicorn::nginx;
 use crate::observe::Process;
 use crate::support::{Body, KEY, Upstream, free_address, full};
 
-/// Each body repeats these bytes. Their number is a prime, so a block in the wrong place shows.
+/// The bytes that each body repeats. Their length is a prime number, so a block that arrives in the
+/// wrong position is detected.
 static PART: LazyLock<Bytes> =
     LazyLock::new(|| (0..50_021).map(|_| rand::random::<u8>()).collect());
 
@@ -39,7 +41,8 @@ const STREAMS: usize = 100;
 struct Load {
     name: &'static str,
     requests: usize,
-    /// Whether they share a key. Over HTTP/1.1, they then come from many addresses.
+    /// Whether the requests all use the same API key. If so, over HTTP/1.1 they come from many
+    /// different addresses.
     has_key: bool,
     upload: Transfer,
     download: Transfer,
@@ -55,9 +58,10 @@ struct Transfer {
     /// The length, in parts of 50 kB.
     parts: usize,
     is_chunked: bool,
-    /// The pause of the sender before each part.
+    /// How long the sender pauses before each part.
     send_pause: Duration,
-    /// The pause of the receiver after each of the first 20 parts. It then hurries, to save time.
+    /// How long the receiver pauses after each of the first 20 parts. It reads the rest at full
+    /// speed, to keep the test short.
     read_pause: Duration,
 }
 
@@ -110,7 +114,7 @@ fn loads() -> Vec<Load> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
-async fn a_heavy_client_gets_what_nginx_gives_it() {
+async fn a_heavy_client_is_served_as_well_as_through_nginx() {
     if !testing::installed("nginx") {
         return;
     }
@@ -145,8 +149,9 @@ async fn a_heavy_client_gets_what_nginx_gives_it() {
                 harmed.push(format!("{name} {protocol}: {}", ours[0]));
             }
 
-            // A window of 1 MiB alone costs 20 MB a second, and one of 64 KiB costs 13. The rest is
-            // for the CPU and the disk, which both proxies share.
+            // A flow-control window of 1 MiB adds one second to an upload of 20 MB, whereas a
+            // window of 64 KiB adds 13 seconds, which this limit should catch. The remaining slack
+            // is for the CPU and the disk, which both proxies share.
             let allowed = 2 * their_time + Duration::from_secs(3);
             if load.is_distant && testing::is_long() && our_time > allowed {
                 harmed.push(format!("{name} {protocol}: {our_time:.1?}"));
@@ -157,7 +162,8 @@ async fn a_heavy_client_gets_what_nginx_gives_it() {
 }
 
 impl Load {
-    /// Starts a server that answers when it has all requests, so that they are concurrent on any machine.
+    /// Starts a server that answers only once all requests have arrived, so that they really are
+    /// concurrent, however fast the machine is.
     async fn server(self) -> Upstream {
         let all = Arc::new(Barrier::new(self.requests));
 
@@ -167,7 +173,8 @@ impl Load {
                 if let Err(error) = self.upload.receive(request.into_body()).await {
                     return Response::builder().status(400).body(full(error.to_string())).unwrap();
                 }
-                // A proxy may have rejected some.
+                // Stop waiting after 20 s, because some requests never arrive if the proxy has
+                // rejected them.
                 let _ =
                     tokio::join!(timeout(Duration::from_secs(20), all.wait()), sleep(self.delay));
 

@@ -12,7 +12,8 @@ use tokio::time::{Instant, sleep_until};
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
 
-/// Returns an address that leads to `target`. The link ends with the runtime.
+/// Starts a relay that forwards to `target` with added latency, and returns its address. It runs
+/// until the runtime shuts down.
 pub(super) async fn to(target: SocketAddr) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -1,4 +1,5 @@
-//! Thousands of clients, each with its own address, keep one quiet stream open. nginx is the control.
+//! Thousands of clients, each with its own address, keep one quiet stream open. The gateway must
+//! serve them all, and its memory use is compared with nginx's.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -56,7 +57,8 @@ async fn quiet_streams_are_all_served_with_little_memory() {
             kind == Kind::Grpc
         );
         let gateway = Process::with_config(&[], directory.path(), &options);
-        // The code of an unoptimized program says nothing about its streams.
+        // In an unoptimized build, subtract the memory that the process uses at startup. It is
+        // mostly program code, which says nothing about the cost of the streams.
         let code = if testing::is_optimized() { 0 } else { peak_memory(&gateway.child) };
         let clients = kind.open_all(gateway.address).await.expect("the gateway serves all");
         assert_eq!(gateway.get("/up").await.status, 200, "{kind:?}");
@@ -72,7 +74,8 @@ async fn quiet_streams_are_all_served_with_little_memory() {
         let theirs = peak_memory(&nginx.0);
 
         println!("{kind:?}: {ours} MB in the gateway, and {theirs} MB in nginx");
-        // The goal is 2. Event streams miss it with 2.4, because hyper keeps five buffers for each.
+        // The goal is at most twice nginx's memory. Event streams need 2.4 times as much, because
+        // hyper keeps five buffers for each of them, so they get a higher limit.
         let factor = if kind == Kind::Events { 3 } else { 2 };
         assert!(ours <= factor * theirs, "{kind:?}");
     }
@@ -80,7 +83,8 @@ async fn quiet_streams_are_all_served_with_little_memory() {
 
 async fn end_silence(wake: &watch::Sender<()>, mut clients: Vec<Client>) -> Result {
     if testing::is_long() {
-        // Longer than `timeouts.request_body`, but nginx ends a stream after a minute.
+        // Stay silent for longer than `timeouts.request_body` (20 s), but for less than a minute,
+        // after which nginx would end the streams.
         sleep(Duration::from_secs(25)).await;
     }
 

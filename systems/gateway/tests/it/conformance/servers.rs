@@ -1,4 +1,4 @@
-//! The servers behind the gateways of all scenes.
+//! The upstream HTTP server that the gateways of all conformance scenes share.
 
 use std::convert::Infallible;
 use std::io;
@@ -20,20 +20,22 @@ use tokio::net::TcpSocket;
 
 use crate::support::{Body, full};
 
-/// The longest response.
+/// The text from which response bodies are cut. Its length is the maximum size of a response.
 static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
     let numbers = (0..600_000_u64).map(|number| format!("{:06} ", number * number % 999_983));
     numbers.collect::<Vec<_>>().concat().into()
 });
 
-/// Starts an HTTP server, which ends with the runtime.
+/// Starts the HTTP server, which runs until the runtime shuts down.
 pub(super) fn start() -> SocketAddr {
-    // Without optimization, this takes seconds on a busy machine. In a request, it would block all threads of the runtime.
+    // Build `TEXT` now. In an unoptimized build on a busy machine, that takes seconds, and doing it
+    // during a request would block all of the runtime's threads.
     LazyLock::force(&TEXT);
 
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    // With a full queue, an attack would delay the probe here, however well the gateway behaves.
+    // Use a long listen backlog. If an attack filled it, the suite's probe requests would be
+    // delayed here, no matter how well the gateway behaves.
     let listener = socket.listen(4096).unwrap();
     let address = listener.local_addr().unwrap();
 
@@ -49,8 +51,8 @@ pub(super) fn start() -> SocketAddr {
     address
 }
 
-/// The last segment of the path says what to send: `events`, `socket`, or a number of bytes. By default, a response is as
-/// long as the body of its request.
+/// Answers a request. The last segment of the path says what to send: `events`, `socket`, or a
+/// number of bytes. For any other path, the response is as long as the request's body.
 async fn answer(mut request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
     let mut received = 0;
     while let Some(Ok(frame)) = request.body_mut().frame().await {

@@ -25,12 +25,13 @@ const LIMIT: u32 = 20;
 const MODEST_REQUESTS: u32 = 40;
 const MODEST_PAUSE: Duration = Duration::from_millis(110);
 
-/// The most requests that the tenants' sidecar has in flight. Further requests wait in line.
+/// The most requests that can be in flight on the shared connection, as if both tenants sent them
+/// through one sidecar proxy. Further requests wait in line.
 const IN_FLIGHT: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "it judges time, so run it alone"]
-async fn a_tenant_over_its_limit_delays_no_other_tenant_of_its_connection() {
+async fn a_rate_limited_tenant_does_not_delay_others_on_the_same_connection() {
     if !testing::installed("nginx") {
         return;
     }
@@ -66,8 +67,8 @@ fn api_key(name: &str) -> String {
     format!("[[auth.key]]\nname = '{name}'\nsha256 = '{sha256}'\n")
 }
 
-/// Returns how long a tenant that keeps to its limit waits for three quarters of its requests,
-/// while another tenant sends requests as fast as it can.
+/// Returns the 75th percentile of the latency for a tenant that stays within its rate limit, while
+/// another tenant on the same connection sends requests as fast as it can.
 async fn modest_latency(proxy: SocketAddr) -> Duration {
     let connection = http2(proxy).await;
     let sidecar = Semaphore::new(IN_FLIGHT);
@@ -108,10 +109,11 @@ async fn modest_latency(proxy: SocketAddr) -> Duration {
     modest[modest.len() * 3 / 4].1
 }
 
-/// If a proxy closes the connection, Chromium repeats the `POST` without telling the page.
+/// If the proxy closed the connection because of the canceled requests, Chromium would silently
+/// send the `POST` again, and the order would be placed twice.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "its floods would disturb the other tests, so run it alone"]
-async fn a_post_runs_once_although_its_browser_cancels_requests_over_a_link_that_pauses() {
+async fn a_post_runs_only_once_when_a_browser_cancels_requests_on_a_stalled_link() {
     if !testing::installed("nginx") || !testing::has_clients() {
         return;
     }
