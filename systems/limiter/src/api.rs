@@ -1,4 +1,5 @@
-//! The protocols: HTTP for proxies and the page, and RESP for Redis clients.
+//! The service's two protocols: HTTP for proxies and the web page, and the Redis protocol (RESP)
+//! for Redis clients.
 
 mod commands;
 mod forward_auth;
@@ -28,7 +29,9 @@ pub(crate) fn routes(app: &Arc<App>, resp_port: u16) -> Routes {
     ]);
 
     Routes::new()
-        // Only trusted proxies may call this, and they do so for all of their clients. The body is never read.
+        // `/check` has no rate limit of its own, because only trusted proxies can use it, and they
+        // call it for all of their clients. It needs no limit on the body either, because it never
+        // reads the body.
         .route("/check", any(forward_auth::check).unlimited().max_body(u64::MAX))
         .route("/rules", get(status::show))
         .route("/resp", get(async move || Json(resp_port)))
@@ -37,7 +40,7 @@ pub(crate) fn routes(app: &Arc<App>, resp_port: u16) -> Routes {
         .with_state(Arc::clone(app))
 }
 
-/// Describes why an untrusted client is rejected.
+/// Creates the error response for a client that is not in a trusted network.
 fn untrusted(status: StatusCode, detail: String) -> Problem {
     Problem::new(status, "limiter:untrusted", detail)
 }

@@ -1,4 +1,4 @@
-//! The parts of a node, which all requests and commands share.
+//! The state that all of a node's HTTP requests and Redis commands share.
 
 use std::net::IpAddr;
 
@@ -19,7 +19,7 @@ pub(crate) struct App {
     pub(crate) throttle: Throttle,
     pub(crate) pipelines: Pipelines,
     pub(crate) clients: ClientSource,
-    /// Any untrusted client can cause a warning, so warnings are rate limited.
+    /// Limits how often warnings are logged, because any untrusted client can cause one.
     warnings: RateLimiter,
 }
 
@@ -32,7 +32,8 @@ impl App {
         Ok(Self {
             throttle: Throttle::new(&backend)?,
             pipelines: Pipelines::new(&backend),
-            // A wrong setup affects each request, which must not flood the log.
+            // A misconfigured proxy causes a warning on every request, so log at most six per
+            // minute.
             warnings: RateLimiter::new(TokenBucket::per_minute(6)),
             backend,
             rule_file,
@@ -40,9 +41,11 @@ impl App {
         })
     }
 
-    /// Rejects untrusted clients, which could use up the limits of others.
+    /// Rejects clients outside the trusted networks, because they could use up other clients'
+    /// limits.
     ///
-    /// The log says so too, because a proxy that `--trust` lacks may not show the reason to anyone.
+    /// The rejection is also logged, because a proxy that is missing from `--trust` might not show
+    /// the error message to anyone.
     pub(crate) fn authorize(&self, peer: IpAddr) -> Result<(), String> {
         if self.clients.trusts(peer) {
             return Ok(());

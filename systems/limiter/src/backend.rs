@@ -1,6 +1,8 @@
-//! Design 1: the same limiters count in the memory of a node, or in Redis for all nodes.
+//! Design 1: the same rate limiters can keep their counts in one node's memory, or in Redis, where
+//! all nodes share them.
 //!
-//! If Redis does not respond, a node fails open, fails closed, or falls back to local counts, as `--when-down` says.
+//! If Redis does not respond, the `--when-down` option decides whether a node fails open, fails
+//! closed, or falls back to local counts.
 
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use voussoir::redis::{Redis, SharedLimiter, WhenDown};
 
 use crate::options::Options;
 
-/// The time between two health checks, and the minimum time that one of them waits for Redis.
+/// The time between two health checks of Redis. It is also the minimum timeout for each check.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
@@ -34,7 +36,8 @@ impl Backend {
         Ok(Self::Redis { redis, timeout, when_down: options.when_down })
     }
 
-    /// Creates a limiter. In Redis, all nodes share one count for the same `name` and plan.
+    /// Creates a limiter. With Redis, the limiters of all nodes that have the same `name` and plan
+    /// share their counts.
     pub(crate) fn limiter(
         &self,
         name: &str,
@@ -51,7 +54,8 @@ impl Backend {
         })
     }
 
-    /// Returns a task that calls Redis regularly, so that even an idle node shows an unresponsive Redis as down.
+    /// Returns a task that calls Redis at regular intervals, so that a node reports an outage even
+    /// while it gets no requests.
     pub(crate) fn health_checks(&self) -> Result<impl Future<Output = ()> + use<>, ConfigError> {
         let limiter = match self {
             Self::Memory { .. } => None,
@@ -65,7 +69,9 @@ impl Backend {
             let Some(limiter) = limiter else { return };
             loop {
                 tokio::time::sleep(HEALTH_INTERVAL).await;
-                // Unlike a check, this stores nothing and is no fallback decision. The connection records a failure.
+                // Test Redis with `remove`, because unlike a check, it stores nothing and does not
+                // count as a fallback decision. We can ignore the result, because the connection
+                // itself records a failure.
                 _ = limiter.remove("health").await;
             }
         })

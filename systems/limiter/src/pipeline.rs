@@ -1,14 +1,17 @@
-//! Design 4: a client that sends faster than Redis counts is slowed down (backpressure), and the others are not.
+//! Design 4: a client that sends commands faster than Redis can handle them is slowed down
+//! (backpressure), without slowing down other clients.
 //!
-//! The commands of a connection wait for Redis together. Many callers can share a connection, and none of them should wait
-//! for the timeouts of the others. But a connection reads its next command only when the last one is admitted:
+//! A connection's commands are sent to Redis concurrently, because many callers can share one
+//! connection, and none of them should have to wait for the others' timeouts. However, a connection
+//! reads its next command only after the previous one has been admitted under two limits:
 //!
 //! | Bound | Held until | What it prevents |
 //! |---|---|---|
 //! | [`WINDOW`] of each connection | the reply is written | a client that never reads fills the memory |
 //! | [`MAX_IN_FLIGHT`] of the node, shared fairly by address | Redis has answered | a burst of one client makes the calls of others expire in the queue |
 //!
-//! Each connection has at most one command that waits for admission, so the connections of one address take turns too.
+//! At most one command per connection waits for admission, so connections from the same address
+//! also take turns.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -19,27 +22,32 @@ use voussoir::breaker::{Bulkhead, BulkheadError, BulkheadPermit};
 
 use crate::backend::Backend;
 
-/// The maximum bytes of the commands of one connection that have no reply yet.
+/// The size of a connection's window: the maximum total size, in bytes, of its commands that have
+/// no reply yet.
 const WINDOW: u32 = 64 << 10;
 
 /// The maximum number of commands in a window.
 pub(crate) const MAX_COMMANDS: u32 = 256;
 
-/// The approximate memory of an argument, in addition to its bytes.
+/// The approximate memory that each argument takes in addition to its content, in bytes.
 const ARGUMENT_OVERHEAD: usize = 40;
 
-/// Twice what the connection to Redis has in flight, so that it never runs empty.
+/// The maximum number of commands that wait for Redis, for the whole node. It is twice the number
+/// that the Redis connection sends at a time, so that this connection always has more work queued.
 const MAX_IN_FLIGHT: u32 = 512;
 
-/// Long, so that a large pipeline meets backpressure instead of errors.
+/// How long a command may wait for its turn. The wait is long so that a large pipeline is slowed
+/// down instead of getting errors.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// What all connections share. In memory, a command never waits, so there is nothing to share.
+/// The bulkhead through which all connections share Redis. It is `None` with the memory backend,
+/// where commands never have to wait.
 pub(crate) struct Pipelines(Option<Bulkhead>);
 
 impl Pipelines {
     pub(crate) fn new(backend: &Backend) -> Self {
-        // The number of connections bounds the queue.
+        // The queue needs no limit of its own, because each connection has at most one command in
+        // it, and the number of connections is limited.
         let bulkhead = Bulkhead::builder(MAX_IN_FLIGHT).queue(u32::MAX, MAX_WAIT);
         Self(matches!(backend, Backend::Redis { .. }).then(|| bulkhead.build()))
     }
@@ -52,7 +60,7 @@ impl Pipelines {
     }
 }
 
-/// The bounds of one connection.
+/// The admission limits of one connection: its own window, and its address's share of the bulkhead.
 pub(crate) struct Pipeline {
     window: Semaphore,
     share: Option<Bulkhead>,
@@ -66,7 +74,8 @@ impl Pipeline {
         self.acquire(bytes.clamp(WINDOW / MAX_COMMANDS, WINDOW)).await
     }
 
-    /// Waits for the replies to all earlier commands, and makes the later ones wait for this one (a barrier).
+    /// Reserves the whole window, which acts as a barrier: this waits until all earlier commands
+    /// have their replies, and later commands wait until the permit is dropped.
     pub(crate) async fn reserve_all(&self) -> SemaphorePermit<'_> {
         self.acquire(WINDOW).await
     }

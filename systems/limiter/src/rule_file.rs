@@ -1,7 +1,8 @@
-//! Design 2: the rules for proxies come from a file, and a reload gives nobody a second burst.
+//! Design 2: the rules for proxies come from a file, and reloading the file does not reset anyone's
+//! limit.
 //!
-//! A rule keeps its counts as long as it keeps its name. A file that is invalid, or that would lose counts, is rejected
-//! as a whole.
+//! A rule keeps its counts across a reload as long as it keeps its name and its key. If the new
+//! file is invalid, or would make a rule lose its counts in Redis, the whole file is rejected.
 
 use std::path::{Path, PathBuf};
 
@@ -11,7 +12,7 @@ use parking_lot::Mutex;
 use crate::backend::Backend;
 use crate::rules::{Rule, RuleSet, Rules};
 
-/// The name under which all nodes count the rules in Redis.
+/// The limiter name under which all nodes store the rules' counts in Redis.
 const LIMITER_NAME: &str = "rules";
 
 pub(crate) struct RuleFile {
@@ -37,7 +38,7 @@ impl RuleFile {
         *self.error.lock() = error.map(|error| error.to_string());
     }
 
-    /// Returns why the last reload has failed.
+    /// Returns the error from the last reload, or `None` if it succeeded.
     pub(crate) fn error(&self) -> Option<String> {
         self.error.lock().clone()
     }
@@ -56,7 +57,9 @@ impl RuleFile {
         Ok(())
     }
 
-    /// Tries a change on a spare limiter, which reports whether it would lose its counts. Only one in Redis can.
+    /// Returns an error if changing the rule from `old` to `new` would lose its counts, which would
+    /// give every client a fresh burst. Only a limiter in Redis can lose them. To find out, this
+    /// tries the change on a throwaway limiter.
     fn refuse_second_burst(&self, old: &Rule, new: &Rule) -> Result<(), Error> {
         let has_counts = !old.limit().refill_time().is_zero();
         let spare = self.backend.limiter(LIMITER_NAME, old.plan())?;

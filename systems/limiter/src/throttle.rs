@@ -1,7 +1,9 @@
-//! Design 3: a Redis client sends its limit with each call, and each key has one count.
+//! Design 3: a Redis client sends its limit with each call, and each key has a single count,
+//! whichever limit is sent for it.
 //!
-//! This is `CL.THROTTLE key max_burst count period [quantity]` of redis-cell. One table holds all keys, so any number of
-//! different limits costs nothing, and a changed limit grants no new burst.
+//! This module implements redis-cell's `CL.THROTTLE key max_burst count period [quantity]` command.
+//! One limiter holds all keys. As a result, using many different limits costs nothing extra, and
+//! changing a key's limit does not give it a new burst.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -13,14 +15,15 @@ use voussoir::ratelimit::{Key, Limit, RateLimit, TokenBucket};
 
 use crate::backend::Backend;
 
-/// The longest period of a limiter, in seconds.
+/// The longest period that a limit can have, in seconds.
 const MAX_PERIOD: u32 = 10_000 * 86_400;
 
 pub(crate) struct Throttle(Box<dyn RateLimit>);
 
 impl Throttle {
     pub(crate) fn new(backend: &Backend) -> Result<Self, ConfigError> {
-        // No key is counted under this plan, because each one has a limit of its own.
+        // The `Blocked` plan is only a placeholder. It is never used, because every call brings its
+        // own limit.
         backend.limiter("throttle", Limit::Blocked.into()).map(Self)
     }
 
@@ -36,7 +39,7 @@ impl Throttle {
         let period = Duration::from_secs(number("period", period, 1..=MAX_PERIOD)?.into());
 
         let id = id(key);
-        // In `CL.THROTTLE`, the burst does not include the first request.
+        // Add one, because `max_burst` in `CL.THROTTLE` does not include the first request.
         let limit = TokenBucket::new(count, period).burst(max_burst + 1);
         let (decision, _) =
             self.0.check_n(&Key::new(id.as_str()).with_limit(limit), quantity).await;
@@ -52,7 +55,8 @@ impl Throttle {
         Ok(Reply::Array(numbers.map(Reply::Integer).into()))
     }
 
-    /// Handles `DEL key [key ...]`: gives each key its whole limit, and returns how many of them had a count.
+    /// Handles `DEL key [key ...]`, which resets each key to its full allowance. Replies with the
+    /// number of keys that had a count.
     pub(crate) async fn remove(&self, keys: &[Bytes]) -> Result<Reply, Error> {
         let mut removed = 0;
         for key in keys {
@@ -63,7 +67,8 @@ impl Throttle {
     }
 }
 
-/// Returns one character for each byte, so that keys that are not UTF-8 stay different.
+/// Converts a key to a string with one character per byte. Unlike a lossy conversion, this keeps
+/// keys distinct even if they are not valid UTF-8.
 fn id(key: &[u8]) -> String {
     key.iter().copied().map(char::from).collect()
 }

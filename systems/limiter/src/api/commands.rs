@@ -1,4 +1,5 @@
-//! The commands of the Redis protocol: the two that count, and those that clients send when they connect.
+//! The supported Redis commands: `CL.THROTTLE` and `DEL`, which use the limiter, and the
+//! housekeeping commands that client libraries send, such as `HELLO` and `PING`.
 
 use std::fmt::Display;
 
@@ -7,24 +8,26 @@ use common::resp::Reply;
 
 use crate::throttle::Throttle;
 
-/// A command with its name in upper case.
+/// A command from a client. `name` is converted to upper case.
 pub(super) struct Command {
     name: String,
-    /// The name as the client has sent it, and the arguments.
+    /// The command's name as the client sent it, followed by its arguments.
     pub(super) words: Vec<Bytes>,
 }
 
 impl Command {
-    /// `words` is not empty.
+    /// Creates a command from its name and arguments. `words` must not be empty.
     pub(super) fn new(words: Vec<Bytes>) -> Self {
         Self { name: String::from_utf8_lossy(&words[0]).to_ascii_uppercase(), words }
     }
 
-    /// Returns the reply if the command ends the connection.
+    /// Returns the final reply if this command closes the connection, and `None` for all other
+    /// commands.
     pub(super) fn last_reply(&self) -> Option<Reply> {
         match &*self.name {
             "QUIT" => Some(Reply::OK),
-            // The following commands must not count, because the client considers them failed.
+            // Close the connection after `MULTI`. The client considers the whole transaction
+            // failed, so the commands that follow must not run and use up its limits.
             "MULTI" => {
                 Some(error("MULTI is not supported: expected a pipeline without a transaction"))
             }
@@ -36,8 +39,9 @@ impl Command {
         matches!(&*self.name, "CL.THROTTLE" | "DEL")
     }
 
-    /// Returns whether the command must not be reordered with others. A check that overtook the `DEL` before it would be
-    /// denied, and then forgotten.
+    /// Returns whether the command must run strictly in order with the connection's other commands.
+    /// That is the case for `DEL`: a check that overtook an earlier `DEL` would be denied based on
+    /// the count that the client has just asked to reset.
     pub(super) fn is_barrier(&self) -> bool {
         self.name == "DEL"
     }
@@ -61,7 +65,8 @@ impl Command {
     }
 }
 
-/// Returns whether a reply needs version 3 of the protocol. Only the one to `HELLO 3` differs between the versions.
+/// Returns whether a reply must be encoded in version 3 of the protocol (RESP3). Of all our
+/// replies, only the reply to `HELLO 3` differs between the versions.
 pub(super) fn needs_resp3(reply: &Reply) -> bool {
     matches!(reply, Reply::Map(fields) if fields.contains(&("proto", Reply::Integer(3))))
 }

@@ -1,4 +1,5 @@
-//! Forward authentication (forward auth): a proxy checks each request here, and forwards it if the status is 200.
+//! The forward auth endpoint. A proxy asks it about each request, and forwards the request only if
+//! the answer has status 200.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -11,20 +12,22 @@ use super::untrusted;
 use crate::app::App;
 use crate::rules::ForwardedRequest;
 
-/// Returns the status and the headers for the request that a proxy asks about.
+/// Checks the request that a proxy describes in its `X-Forwarded-*` headers, and returns the status
+/// and the rate limit headers for it.
 pub(super) async fn check(
     app: State<Arc<App>>,
     ConnectInfo(peer): ConnectInfo<SocketAddr>,
     question: Request,
 ) -> Result<(StatusCode, HeaderMap), Problem> {
-    // nginx turns each rejection other than 401 and 403 into 500. A misconfiguration should look like that, and not like a
-    // limit.
+    // nginx turns every rejection other than 401 and 403 into 500, so it passes `?deny=403` to get
+    // its denials as 403. In that mode, reject an untrusted proxy with a different status, so that
+    // the misconfiguration shows up as a 500 instead of looking like a rate limit.
     let denies_with_403 = question.uri().query() == Some("deny=403");
     let refusal =
         if denies_with_403 { StatusCode::MISDIRECTED_REQUEST } else { StatusCode::FORBIDDEN };
     app.authorize(peer.ip()).map_err(|detail| untrusted(refusal, detail))?;
 
-    let request = asked_request(&app, peer.ip(), question.headers()).ok_or_else(|| {
+    let request = forwarded_request(&app, peer.ip(), question.headers()).ok_or_else(|| {
         let detail = "Expected a method in X-Forwarded-Method, and a path in X-Forwarded-Uri.";
         Problem::new(StatusCode::BAD_REQUEST, "limiter:invalid-question", detail)
     })?;
@@ -39,7 +42,7 @@ pub(super) async fn check(
     Ok((status, verdict.headers))
 }
 
-fn asked_request<'a>(
+fn forwarded_request<'a>(
     app: &App,
     peer: IpAddr,
     question: &'a HeaderMap,

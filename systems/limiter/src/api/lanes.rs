@@ -1,7 +1,8 @@
-//! The lanes of the page: five algorithms judge the same clicks.
+//! The demo on the web page, which shows how five algorithms treat the same clicks. Each algorithm
+//! has its own row, or *lane*.
 //!
-//! The page sends the times of all clicks of a round, and a manual clock replays them. So the network cannot
-//! change the result, and visitors take no memory.
+//! The page sends the times of all clicks in a round, and we replay them with a manual clock. That
+//! way, network delays cannot change the result, and the server keeps no state for its visitors.
 
 use axum::Json;
 use common::{JsonBody, Problem};
@@ -13,7 +14,8 @@ use voussoir::time::{ManualClock, Nanos};
 
 const LIMITS: [&str; 5] = ["fixed 5/3s", "log 5/3s", "sliding 5/3s", "5/3s", "leaky 5/3s queue 4"];
 
-/// Responds with the delay of each click in each lane, or `null` if it is denied. All times are milliseconds.
+/// Responds with each click's delay in each lane, or `null` where the click is denied. All times
+/// are in milliseconds.
 pub(super) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<Value>, Problem> {
     if clicks.len() > 500 || !clicks.is_sorted() {
         let detail = "Expected the times of at most 500 clicks, in ascending order.";
@@ -26,7 +28,7 @@ pub(super) async fn judge(JsonBody(clicks): JsonBody<Vec<u32>>) -> Result<Json<V
 
 fn lane(limit: &str, clicks: &[u32]) -> Result<Value, ConfigError> {
     let clock = ManualClock::new();
-    // The page has one visitor, whose clicks are replayed at their own times.
+    // One key is enough, because this limiter only replays the clicks of one visitor.
     let limiter =
         RateLimiter::builder(limit.parse::<Limit>()?).max_keys(1).clock(&clock).build()?;
 

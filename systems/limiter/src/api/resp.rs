@@ -1,7 +1,8 @@
-//! The connections of Redis clients.
+//! Serves the connections of Redis clients.
 //!
-//! Running commands and writing replies are two loops. In one loop, a client that does not read would suspend its running
-//! commands, which would keep their permits from all other clients.
+//! Each connection has one loop that runs commands, and another that writes replies. With a single
+//! loop, a client that stops reading would also suspend its running commands, and they would keep
+//! holding permits that other clients need.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -22,13 +23,16 @@ use super::commands::{Command, error, needs_resp3};
 use crate::app::App;
 use crate::pipeline::{MAX_COMMANDS, Pipeline};
 
-/// The maximum length of a command.
+/// The maximum length of a command, in bytes.
 const MAX_INPUT: usize = 16 << 10;
 
-/// A reply with its part of the window. That bounds the channel in which it waits.
+/// A reply that is waiting to be written, with its command's share of the connection's window (see
+/// `pipeline.rs`). Holding that permit limits how many replies can pile up in the unbounded
+/// channel.
 type Outgoing<'a> = (Reply, SemaphorePermit<'a>);
 
-/// A command that may run now, or the reply that takes its place.
+/// An admitted command. `work` is either the command to run, or a reply to send without running
+/// anything.
 struct Admitted<'a> {
     work: Result<(Command, Option<BulkheadPermit>), Reply>,
     window: SemaphorePermit<'a>,
@@ -42,14 +46,14 @@ pub(crate) async fn serve(
     shutdown: Shutdown,
 ) {
     let serve = |socket, peer: SocketAddr| {
-        let connection = converse(Arc::clone(&app), socket, peer.ip(), shutdown.clone());
+        let connection = serve_connection(Arc::clone(&app), socket, peer.ip(), shutdown.clone());
         shutdown.canceled.clone().run_until_cancelled_owned(connection).map(drop).boxed()
     };
     connections.accept(listener, Protocol::Resp, &shutdown, &serve).await;
 }
 
 /// Answers the commands of a client until it disconnects, or until the shutdown begins.
-async fn converse(
+async fn serve_connection(
     app: Arc<App>,
     mut socket: TcpStream,
     peer: IpAddr,
@@ -125,7 +129,8 @@ async fn write_replies(
         }
         writer.write_all_buf(&mut output).await?;
 
-        // Only now may the client send more.
+        // Release the window permits only after the replies are written, so that a client that does
+        // not read cannot keep sending commands.
         batch.clear();
     }
     Ok(())
@@ -138,8 +143,9 @@ struct Input<'a> {
 }
 
 impl Input<'_> {
-    /// Waits for the next command, or returns the last reply of the connection. Returns `None` after that, or if the
-    /// client has disconnected.
+    /// Waits for the next command. Returns `Err` with a final reply if the connection must close,
+    /// as after `QUIT` or a protocol error. Returns `None` after that, or if the client has
+    /// disconnected.
     async fn next(&mut self) -> Option<Result<Command, Reply>> {
         if self.has_ended {
             return None;

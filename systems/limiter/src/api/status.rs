@@ -1,4 +1,5 @@
-//! `GET /rules`: the rules with their counts, and whether the node is degraded.
+//! `GET /rules`, which shows the rules with their counts, the error from the last reload, and the
+//! state of Redis.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use voussoir::ConfigError;
 
 use super::request::RuleRequest;
 
-/// The key by which a rule counts: each value has its own limit.
+/// The part of a request by which a rule counts. Each distinct value has its own limit.
 ///
 /// | Key | One limit for |
 /// |---|---|
@@ -30,7 +30,7 @@ enum KeyPart {
 const EXPECTED: &str = "all, or client, header:NAME, and segment:NAME joined by +";
 
 impl RuleKey {
-    /// Returns whether this is `all`, which no request lacks.
+    /// Returns whether this key is `all`, which every request has.
     pub(super) fn is_all(&self) -> bool {
         self.parts.is_empty()
     }
@@ -43,9 +43,10 @@ impl RuleKey {
         })
     }
 
-    /// Returns the key of a request, or `None` if the request lacks a part of it.
+    /// Returns this key's value for a request, or `None` if a part of it, such as a header, is
+    /// missing from the request.
     ///
-    /// `segment` returns the folded value of a named segment of the path.
+    /// `segment` looks up a named segment of the path, and returns its normalized (folded) value.
     pub(super) fn text<'p>(
         &self,
         request: &RuleRequest<'_>,
@@ -62,7 +63,8 @@ impl RuleKey {
                     text.extend(segment(name)?.bytes().map(char::from));
                 }
             }
-            // No byte becomes this character, so parts cannot run into each other.
+            // End each part with a separator that no byte is converted to, so that the parts `xy`
+            // and `z` give a different key than `x` and `yz`.
             text.push(char::MAX);
         }
 
@@ -96,7 +98,7 @@ impl FromStr for RuleKey {
 
     /// # Errors
     ///
-    /// Returns the invalid part.
+    /// Returns an error that quotes the first invalid part of the key.
     fn from_str(text: &str) -> Result<Self, ConfigError> {
         if text == "all" {
             return Ok(Self { parts: Vec::new() });

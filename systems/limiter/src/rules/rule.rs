@@ -11,8 +11,8 @@ use super::verdict::Refusal;
 
 /// A limit, the requests to which it applies, and the key by which it counts them.
 ///
-/// Without conditions, a rule applies to every request. [`RuleSet`](super::RuleSet) describes and
-/// checks the options.
+/// A rule without conditions applies to every request. See [`RuleSet`](super::RuleSet), which
+/// documents and validates the options.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rule {
@@ -31,11 +31,11 @@ pub struct Rule {
     shadow: bool,
 }
 
-/// What happens to requests that lack the key of a rule.
+/// What happens to a request that does not have the rule's key, such as a required header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum MissingKey {
-    /// All such requests share one limit. So clients cannot evade the limit by leaving out a
+    /// All such requests share one limit, so that clients cannot evade the rule by leaving out a
     /// header.
     #[default]
     Share,
@@ -46,7 +46,7 @@ enum MissingKey {
 }
 
 impl Rule {
-    /// Returns the name and the limit, for the limiter of this rule.
+    /// Returns the plan for this rule's limiter, which consists of the rule's name and its limit.
     pub fn plan(&self) -> Plan {
         Plan::new(&self.name, self.limit)
     }
@@ -61,12 +61,12 @@ impl Rule {
         self.limit
     }
 
-    /// Returns whether the rule only reports denials.
+    /// Returns whether this is a shadow rule, which counts its denials but does not enforce them.
     pub(super) fn is_shadow(&self) -> bool {
         self.shadow
     }
 
-    /// Returns the number of segments of the pattern, if the rule has one.
+    /// Returns the number of segments in the rule's path pattern, if it has one.
     pub(super) fn depth(&self) -> Option<usize> {
         self.path.as_ref().map(PathPattern::depth)
     }
@@ -75,8 +75,8 @@ impl Rule {
         self.key.segments().next().is_some()
     }
 
-    /// Returns whether the rule applies to a request with this reading of its path. Without a reading, any pattern may
-    /// match.
+    /// Returns whether the rule applies to a request, given one reading of its path. If `path` is
+    /// `None`, the path is treated as unknown, so any pattern is a possible match.
     pub(super) fn compare(
         &self,
         request: &RuleRequest<'_>,
@@ -103,8 +103,8 @@ impl Rule {
                 .all(|(name, value)| request.header(name) == Some(value.as_bytes()))
     }
 
-    /// Returns the key of a request, or `None` if the rule skips the request. Without a reading of the path, the segments
-    /// in the key are empty.
+    /// Returns the key under which the rule counts a request, or `None` if the rule skips it. If
+    /// `path` is `None`, any path segments in the key are left empty.
     pub(super) fn key_of(
         &self,
         request: &RuleRequest<'_>,
@@ -122,7 +122,8 @@ impl Rule {
         }
     }
 
-    /// `GET` includes `HEAD`, because most servers answer both with the same handler.
+    /// Returns whether the rule lists this method. `GET` includes `HEAD`, because most servers
+    /// answer both with the same handler.
     fn has_method(&self, method: &str) -> bool {
         let is_head = method.eq_ignore_ascii_case("HEAD");
         self.methods.iter().any(|ours| {
@@ -130,7 +131,8 @@ impl Rule {
         })
     }
 
-    /// Returns whether this rule decides on every request to which `other` applies.
+    /// Returns whether this rule decides every request that `other` applies to. With `first_match`,
+    /// `other` could then never be reached after this rule.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let can_skip = self.missing == MissingKey::Skip && !self.key.is_all();
         let has_method = |method: &String| self.has_method(method);
@@ -148,8 +150,8 @@ impl Rule {
             && self.headers.iter().all(has_header)
     }
 
-    /// Returns whether the keys of this rule and of `other` have the same meaning, so that `other`
-    /// can take over the states.
+    /// Returns whether this rule and `other` have the same name and compute their keys in the same
+    /// way, so that `other` can take over this rule's counts.
     pub(super) fn has_same_keys(&self, other: &Self) -> bool {
         let uses_path = self.has_segment_key();
         self.name == other.name && self.key == other.key && (!uses_path || self.path == other.path)
@@ -162,7 +164,8 @@ impl Rule {
             return Err(ConfigError::new("name", format!("{:?}", self.name), expected));
         }
 
-        // A method with a comma is usually a list that was written as one string.
+        // Reject a method with a comma, which is usually a list that was written as one string by
+        // mistake.
         let is_method = |method: &&String| is_word(method) && !method.contains(',');
         if let Some(method) = self.methods.iter().find(|method| !is_method(method)) {
             return Err(ConfigError::new("methods", format!("{method:?}"), "a method such as GET"));

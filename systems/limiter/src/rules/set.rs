@@ -6,22 +6,23 @@ use super::request::{ForwardedRequest, RuleRequest};
 use super::rule::Rule;
 use super::verdict::Refusal;
 
-/// Bounds the memory and the calls to Redis that one request can cause in one rule.
+/// The maximum number of keys that one request can have in one rule. This limits the memory and the
+/// Redis calls that an ambiguous path can cause.
 const MAX_KEYS_PER_RULE: usize = 8;
 
-/// The position of a rule, and a key by which it counts a request.
+/// A rule's index, and a key under which that rule counts a request.
 pub(super) type RuleAndKey = (usize, String);
 
-/// How the rules count a request.
+/// The result of matching a request against the rules.
 #[derive(Default)]
 pub(super) struct Matches {
-    /// Each rule and key once, in the order of the rules.
+    /// The distinct pairs of a rule and a key that count the request, in the order of the rules.
     pub(super) keys: Vec<RuleAndKey>,
-    /// Why the request is refused even if the limits allow it.
+    /// The reason, if any, to refuse the request even if its limits allow it.
     pub(super) refusal: Option<Refusal>,
 }
 
-/// A validated list of rules, as in the file of `--rules`. Unknown fields are errors.
+/// A validated list of rules, as read from the `--rules` file. Unknown fields are errors.
 ///
 /// ```toml
 /// order = "first_match"              # or "all_match"
@@ -49,10 +50,10 @@ pub(super) struct Matches {
 ///
 /// * With `first_match`, the first rule that applies decides alone. Write specific
 ///   rules before general ones. A rule that can never be reached is an error.
-/// * With `all_match`, every rule that applies must allow the request. If one denies
-///   it, the earlier rules get their tokens back. Other requests lack these tokens for that moment, and
-///   with Redis, the tokens stay used if the client disconnects meanwhile. So **write rules for single clients before
-///   rules for everybody**.
+/// * With `all_match`, every rule that applies must allow the request. If one denies it, the
+///   earlier rules get their tokens back. Until then, other requests cannot use those tokens, and
+///   with Redis, the tokens stay used if the client disconnects in between. So **put per-client
+///   rules before rules that all clients share**.
 ///
 /// If no rule applies, the request is allowed.
 ///
@@ -61,17 +62,19 @@ pub(super) struct Matches {
 ///
 /// # Spellings
 ///
-/// Rules need not know your server: they count a request under **every** path that a server may
-/// [read](common::paths::PathPattern#spellings) in it.
+/// You do not have to tell the rules which server you use. They count a request under **every**
+/// path that a server might [interpret](common::paths::PathPattern#spellings) it as. Each such path
+/// is called a *reading*.
 ///
-/// * **A spelling never makes a limit more generous.** With `first_match`, a rule only hides later
-///   rules if the path is written like the pattern. `/health/` and `/HEALTH` count in the rule for
-///   `/health` and also in the rule for all other paths, because your server may route them to
-///   another handler. If your routes end with a slash, write `/health/*`.
-/// * **A spelling is not a new key.** `/users/Ada` and `/users/%61da` have the same `{id}`, and so
-///   do `/users/7` and `/users/007`.
+/// * **A different spelling never gets a more generous limit.** With `first_match`, a rule hides
+///   later rules only if the path is spelled like its pattern. `/health/` and `/HEALTH` count
+///   toward the rule for `/health` and also toward the rule for all other paths, because your
+///   server may route them to another handler. If your routes end with a slash, write `/health/*`.
+/// * **A different spelling does not get a new key.** `/users/Ada` and `/users/%61da` have the same
+///   `{id}`, and so do `/users/7` and `/users/007`.
 /// * **A value with an escaped slash has two keys.** With `/projects/{id}/*`, `/projects/a%2Fb`
-///   counts for `a/b` and also for `a`, because servers that decode first see the latter.
+///   counts for `a/b` and also for `a`, because a server that decodes the path before routing sees
+///   the id `a`.
 /// * **The work for a path is bounded.** A path whose readings are
 ///   [too costly to find](common::paths::readings()), or that has more than 8 keys in one rule,
 ///   counts as a possible match of every pattern, so any of those rules can refuse it. If one of
@@ -84,9 +87,9 @@ pub(super) struct Matches {
 ///
 /// # Security
 ///
-/// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a request in
-///   [several ways](#spellings), it must pass the rules of each reading. This includes a repeated
-///   header, of which some servers read the first line and some the last.
+/// * No spelling of a path, such as `/LOGIN` or `/%2Flogin`, evades a rule. If servers can read a
+///   request in [several ways](#spellings), it must pass the rules for each reading. The same goes
+///   for a repeated header, because some servers read its first line and others its last.
 /// * The work for a path is bounded, and a request that gets status 400 for its path still counts against the limits.
 /// * Rules trust what the request says. If you limit by an API key that nobody has checked, a
 ///   client gets a new limit with every key it invents.
@@ -98,11 +101,11 @@ pub struct RuleSet {
     rules: Vec<Rule>,
 }
 
-/// Which of the rules that apply to a request decide.
+/// Which rules decide about a request if several of them apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RuleOrder {
-    /// The first rule decides.
+    /// Only the first rule that applies decides.
     #[default]
     FirstMatch,
     /// All rules decide: each must allow the request.
@@ -112,8 +115,8 @@ enum RuleOrder {
 impl RuleSet {
     /// Creates a set from rules in this order.
     ///
-    /// Returns the first rule that has an invalid option, has the name of another, or can never be
-    /// reached because an earlier rule always decides.
+    /// Returns an error for the first rule that has an invalid option, has the same name as an
+    /// earlier rule, or can never be reached because an earlier rule always decides.
     fn new(order: RuleOrder, rules: Vec<Rule>) -> Result<Self, ConfigError> {
         for (index, rule) in rules.iter().enumerate() {
             let error = |error: ConfigError| {
@@ -153,7 +156,8 @@ impl RuleSet {
             Some(Matches { refusal: Some(Refusal::PathAmbiguous), .. }) | None => {
                 self.match_any_path(request)
             }
-            // A request that only lacks a key takes no tokens.
+            // The request is refused because it does not have a required key. Drop its other keys,
+            // so that it takes no tokens.
             Some(Matches { refusal: refusal @ Some(_), .. }) => {
                 Matches { keys: Vec::new(), refusal }
             }
@@ -164,7 +168,8 @@ impl RuleSet {
         matches
     }
 
-    /// Returns `None` if that is too costly.
+    /// Matches the rules against every reading of the request's path. Returns `None` if finding the
+    /// readings would exceed the work budget.
     fn match_each_reading(&self, request: &ForwardedRequest<'_>) -> Option<Matches> {
         let Some(depth) = self.rules.iter().filter_map(Rule::depth).max() else {
             return Some(self.match_any_path(request));
@@ -173,7 +178,8 @@ impl RuleSet {
         let budget = Budget::default();
         let mut matches = Matches::default();
         for reading in readings_within(&path_of(request.target), &budget)? {
-            // One more segment shows that the path is longer than all patterns.
+            // Fold one segment more than the longest pattern has. That is enough to tell whether
+            // the path is longer than all patterns.
             let path = FoldedPath::new(&reading, depth + 1, &budget);
             for request in request.header_readings() {
                 self.add_keys(&request, Some(&path), &mut matches);
@@ -213,12 +219,15 @@ impl RuleSet {
             }
 
             matches.refusal = matches.refusal.or(added.err());
-            // The request has not paid for the real value of the segment, so it would evade that value's limit.
+            // Without a reading of the path, the request is counted under an empty segment instead
+            // of its real one. Refuse it, because it would otherwise evade the limit for the real
+            // value.
             if path.is_none() && rule.has_segment_key() {
                 matches.refusal = Some(Refusal::PathAmbiguous);
             }
 
-            // After a match that is only possible, a strict server routes the request like a later rule.
+            // Stop only after a certain match. If the match is merely possible, a strict server
+            // would route the request elsewhere, so the later rules must count it too.
             if self.order == RuleOrder::FirstMatch && certainty == Match::Certain {
                 break;
             }

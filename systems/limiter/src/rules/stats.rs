@@ -1,16 +1,19 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The decisions of one rule, from [`Rules::stats`](super::Rules::stats).
+/// The number of requests that one rule has allowed and denied, as returned by
+/// [`Rules::stats`](super::Rules::stats).
 ///
-/// A request that only other rules deny is in neither count, because it takes no tokens of this rule. The same holds
-/// for a request that is refused before a limiter decides, for example because it lacks a key.
+/// A request that only other rules deny is in neither count, because it takes none of this rule's
+/// tokens. The same goes for a request that is refused before any limiter is asked, for example
+/// because a required key is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuleStats {
     /// The name of the rule.
     pub name: String,
     /// Requests that were within the limit of this rule, and that no other rule denied.
     pub allowed: u64,
-    /// Requests that exceeded the limit of this rule. A shadow rule has let them pass.
+    /// Requests that exceeded this rule's limit. For a shadow rule, these requests were only
+    /// counted, and not denied by it.
     pub denied: u64,
 }
 

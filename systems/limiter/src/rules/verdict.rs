@@ -1,4 +1,4 @@
-//! The response to the check of a proxy.
+//! The answer to a proxy's check.
 
 use http::header::{CACHE_CONTROL, WWW_AUTHENTICATE};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -8,10 +8,11 @@ use voussoir::tower::HeaderStyle;
 /// Whether a proxy may forward a request, and the headers for its client.
 #[derive(Debug)]
 pub struct Verdict {
-    /// 200 if the request is allowed, and 429 if it exceeds a limit. 401 if it lacks a key, and 400
-    /// if it is invalid or its path is ambiguous.
+    /// The status: 200 if the request is allowed, 429 if it exceeds a limit, 401 if a required key
+    /// is missing, and 400 if the request is invalid or its path is ambiguous.
     pub status: StatusCode,
-    /// The headers of the strictest limit, and those of a refusal.
+    /// The rate limit headers for the strictest limit. A refusal also has `Cache-Control`, and a
+    /// 401 has `WWW-Authenticate`.
     pub headers: HeaderMap,
 }
 
@@ -38,11 +39,12 @@ impl Verdict {
 
         let mut headers = HeaderMap::new();
         if status == StatusCode::UNAUTHORIZED {
-            // RFC 9110 §15.5.2 requires a challenge. There is no registered one for keys.
+            // RFC 9110 §15.5.2 requires a challenge with status 401. No scheme is registered for
+            // API keys, so we use the informal `ApiKey`.
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("ApiKey"));
         }
         if status != StatusCode::OK {
-            // A refusal is meant for one request.
+            // A refusal applies only to this one request, so no cache must store it.
             headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
         if let Some((decision, plan)) = limit {

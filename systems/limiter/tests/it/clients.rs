@@ -1,11 +1,11 @@
-//! Third-party clients.
+//! Tests the service with real third-party clients.
 
 use testing::{client, program, python};
 
 use crate::node::{EXAMPLE_RULES, Node};
 
 #[tokio::test]
-async fn redis_cli_and_redis_benchmark() {
+async fn redis_cli_and_redis_benchmark_can_use_the_service() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     let run = |name, arguments: &str| {
         program(
@@ -15,6 +15,7 @@ async fn redis_cli_and_redis_benchmark() {
     };
 
     let Some(reply) = run("redis-cli", "CL.THROTTLE ada 4 5 60") else { return };
+    // Allowed, a limit of 5, 4 remaining, no retry needed, and 12 s until the one token is back.
     assert_eq!(reply, "0\n5\n4\n-1\n12\n");
 
     let command = r"*5\r\n$11\r\nCL.THROTTLE\r\n$1\r\nx\r\n$1\r\n0\r\n$1\r\n1\r\n$1\r\n9\r\n";
@@ -27,14 +28,14 @@ async fn redis_cli_and_redis_benchmark() {
 }
 
 #[tokio::test]
-async fn ioredis_and_redis_py() {
+async fn ioredis_and_redis_py_can_use_the_service() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     client("limiter.mjs", &[&node.resp]);
     python("limiter.py", &["redis"], &[&node.resp]);
 }
 
 #[tokio::test]
-async fn chromium() {
+async fn the_web_page_works_in_chromium_while_redis_is_down() {
     let rules = EXAMPLE_RULES.replace("1/s burst 5", "5/day");
     let node = Node::start(&rules, "--redis redis://127.0.0.1:1").await;
     client("limiter-page.mjs", &[&node.program.url("/"), "--redis-is-down"]);

@@ -1,4 +1,5 @@
-//! The limiter's routes, its commands, and its probe, for the conformance suite.
+//! Describes the limiter's routes, commands, and probe to the conformance suite, and runs the
+//! suite.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -10,7 +11,8 @@ use testing::ensure;
 
 use crate::node::PROGRAM;
 
-/// An example of each command. `QUIT` and `MULTI` are missing, because they only close the connection.
+/// An example of each command. `QUIT` and `MULTI` are left out, because they only close the
+/// connection.
 const COMMANDS: [&str; 9] = [
     "CL.THROTTLE {unique}{text} 4 5 86400",
     "CL.THROTTLE popular 4 5 60",
@@ -25,7 +27,8 @@ const COMMANDS: [&str; 9] = [
 
 #[test]
 fn passes_the_suite() {
-    // A lost connection that is replaced immediately is no outage, so `redis_available` does not show it.
+    // Detect Redis faults by the fallback counter instead of `redis_available`. A lost connection
+    // that is replaced immediately does not count as an outage, so that gauge would not show it.
     conformance::check(&Limiter { redis_metric: "redis_fallback_decisions_total" });
 }
 
@@ -39,11 +42,13 @@ struct Limiter {
 }
 
 impl System for Limiter {
-    /// Nodes do not know each other, so a peer is no dependency.
+    /// Describes the service. Redis is its only dependency, because nodes do not talk to each
+    /// other.
     fn describe(&self) -> Description {
         Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7300)
             .port("--resp", 7310)
-            // The attackers are trusted too, or they could do nothing. A busy machine must not look like an outage.
+            // Trust the suite's attackers too, or the limiter would simply reject them. Use a long
+            // Redis timeout, so that a busy machine does not look like an outage.
             .options(&["--trust", "127.0.0.0/8", "--redis-timeout", "5s"])
             .depends_on(Dependency::Redis, self.redis_metric)
             .routes(conformance::monitoring_routes())
@@ -58,12 +63,13 @@ impl System for Limiter {
             .routes(COMMANDS.map(command).map(Route::public))
     }
 
-    /// The service has no accounts. It trusts networks.
+    /// Does nothing, because the service has no accounts. It grants access by network instead.
     async fn sign_up(&self, _: &mut Client, _: Role) -> Result {
         Ok(())
     }
 
-    /// Asks as a proxy. Then uses up a limit on one node, which the next node must know.
+    /// Sends a check as a proxy would. Then uses up a limit on one node, and verifies that the next
+    /// node denies the same key.
     async fn probe(&self, client: &Client) -> Result {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         client.ok(question("POST", "/orders")).await?;

@@ -1,4 +1,4 @@
-//! Two nodes with wrong clocks, crashes, and a Redis that fails.
+//! Tests nodes that share Redis while things go wrong: clock skew, crashes, and Redis outages.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
@@ -8,7 +8,8 @@ use testing::{FakeClock, is_long, until};
 use crate::node::{Node, allowed, rules};
 use crate::servers::Server;
 
-/// A token bucket for 100 requests per day that takes the time from its caller.
+/// A naive Lua token bucket for 100 requests per day, for comparison. It takes the time from its
+/// caller, so it is affected by clock skew.
 const NAIVE: &str = "
 local state, now = redis.call('HMGET', KEYS[1], 'tokens', 'time'), tonumber(ARGV[1])
 local tokens = math.min(100, (state[1] or 100) + math.max(0, now - (state[2] or now)) * 100 / 86400)
@@ -16,7 +17,7 @@ local allowed = tokens >= 1 and 1 or 0
 redis.call('HSET', KEYS[1], 'tokens', tokens - allowed, 'time', now)
 return allowed";
 
-/// Asks about a request. Returns whether it is allowed, and the time of the node in seconds.
+/// Sends a check for `client`. Returns whether it is allowed, and the node's clock in Unix seconds.
 async fn ask(node: &Node, client: u8) -> (bool, u64) {
     let answer = node.question(client, "/").send().await.unwrap();
     let time = httpdate::parse_http_date(answer.headers()["date"].to_str().unwrap()).unwrap();
@@ -24,7 +25,7 @@ async fn ask(node: &Node, client: u8) -> (bool, u64) {
 }
 
 #[tokio::test]
-async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
+async fn two_nodes_allow_exactly_the_limit_despite_clock_skew() {
     let (Some(redis), Some(clock)) = (Server::redis().await, FakeClock::new("+0")) else { return };
     let file = rules(&["100/day"]);
     let options = redis.options();
@@ -47,6 +48,7 @@ async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
 
         println!("clocks {seconds} s apart: ours admits {ours} of 400, the naive script {naive}");
         assert_eq!(ours, 100);
+        // The naive script allows exactly 100 if the clocks agree, and more if they do not.
         assert_eq!(naive.cmp(&100), seconds.cmp(&0));
         assert_eq!(allowed(&nodes, 10 + client, 200).await, 100, "with concurrent requests");
     }
@@ -57,9 +59,10 @@ async fn two_nodes_admit_exactly_the_limit_whatever_their_clocks_say() {
 }
 
 #[tokio::test]
-async fn a_node_that_is_killed_forgets_nothing() {
+async fn counts_in_redis_survive_when_a_node_is_killed() {
     let Some(redis) = Server::redis().await else { return };
     let file = rules(&["100/day"]);
+    // Each new node gets 60 requests, and the three nodes together allow only the limit of 100.
     for expected in [60, 40, 0] {
         let mut nodes = [Node::start(&file, &redis.options()).await];
         assert_eq!(allowed(&nodes, 1, 60).await, expected);
@@ -67,16 +70,18 @@ async fn a_node_that_is_killed_forgets_nothing() {
     }
 }
 
-/// `scale` measures the times with the default of 50 ms, which needs a quiet machine.
+/// This test uses a generous timeout of 2 s. The `scale` benchmark measures the delays with the
+/// default of 50 ms, which needs a quiet machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_redis_a_request_waits_once_and_when_down_decides() {
+async fn in_a_redis_outage_a_request_waits_one_timeout_and_follows_when_down() {
     const TIMEOUT: Duration = Duration::from_secs(2);
     let faults: &[_] = if is_long() { &["-KILL", "-STOP", "slow"] } else { &["-STOP"] };
     for &fault in faults {
         let Some(redis) = Server::redis().await else { return };
         let address = redis.slowed(2 * TIMEOUT * u32::from(fault == "slow")).await;
 
-        // One after another: a start blocks this task, so a node would close the idle connection of an earlier one.
+        // Start the nodes one after another. Starting a node blocks this task, so if the starts
+        // were interleaved, a node that is already running could close our idle connection to it.
         let mut cases = Vec::new();
         for (choice, expected) in [("allow", 30), ("deny", 0), ("local:2", 10), ("local:1", 20)] {
             let options =
@@ -106,14 +111,14 @@ async fn without_redis_a_request_waits_once_and_when_down_decides() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
+async fn pipelined_commands_wait_for_a_slow_redis_concurrently() {
     const DELAY: Duration = Duration::from_secs(2);
     let Some(redis) = Server::redis().await else { return };
     let options = redis.options().replace(&redis.address, &redis.slowed(DELAY).await);
     let node = Node::start(&rules(&[]), &options).await;
     let mut pipeline = redis::pipe();
 
-    // Redis learns the script.
+    // Run one command first, so that Redis has loaded the script before the measurement starts.
     node.throttle::<()>("ada 0 1 60").unwrap();
     for caller in 0..100 {
         pipeline.cmd("CL.THROTTLE").arg((caller, 99, 1, 3600, caller));
@@ -125,9 +130,11 @@ async fn callers_that_share_a_connection_wait_for_a_slow_redis_together() {
     assert!(replies.iter().map(|it| 100 - it[2]).eq(0..100));
 }
 
-/// The burst arrives while Redis is stopped, so all of it is there before the command of the other connection.
+/// Redis is paused while the burst is sent, so the whole burst arrives before the other
+/// connection's command. The burst alone exceeds the limit of 4,000, so that command is only
+/// allowed if it does not have to wait behind the whole burst.
 #[tokio::test]
-async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
+async fn a_burst_neither_starves_another_connection_nor_exceeds_the_limit() {
     const DEPTH: usize = 256;
     let Some(redis) = Server::redis().await else { return };
     let node = Node::start(&rules(&[]), &redis.options()).await;
@@ -139,7 +146,7 @@ async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
     for connection in &mut *burst {
         connection.send_packed_command(&command.repeat(DEPTH)).unwrap();
     }
-    // A node without backpressure uses this time to queue the whole burst.
+    // Give the node time to read the burst. Without backpressure, it would queue all of it now.
     tokio::time::sleep(Duration::from_millis(500)).await;
     other.send_packed_command(&command).unwrap();
     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -156,7 +163,7 @@ async fn a_burst_neither_passes_another_connection_nor_exceeds_the_limit() {
 }
 
 #[tokio::test]
-async fn an_idle_node_shows_when_redis_is_silent_and_when_it_is_back() {
+async fn an_idle_node_reports_a_redis_outage_and_its_end() {
     let Some(redis) = Server::redis().await else { return };
     let node = Node::start(&rules(&[]), &format!("--redis redis://{}", redis.address)).await;
     let shows = async |is_available: bool| {

@@ -1,4 +1,4 @@
-//! Tests of the program over sockets, and of its rules.
+//! Tests of the running service over real sockets, and of its rules as a library.
 
 mod clients;
 mod conformance;

@@ -8,7 +8,7 @@ use testing::{Data, FakeClock, Program, until};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_limiter");
 pub(crate) const EXAMPLE_RULES: &str = include_str!("../../rules.toml");
 
-/// Returns a file with one rule for each limit. All of them count each client.
+/// Returns a rule file with one per-client rule for each limit. A request must pass all of them.
 pub(crate) fn rules(limits: &[&str]) -> String {
     let rule = |(name, limit)| format!("{{ name = '{name}', limit = '{limit}', key = 'client' }}");
     let rules: Vec<_> = limits.iter().enumerate().map(rule).collect();
@@ -45,7 +45,8 @@ impl Node {
         Self { program, resp, http, data }
     }
 
-    /// Prepares the check of a proxy for a `POST` of the client `10.0.0.CLIENT`.
+    /// Builds the `/check` request with which a proxy would ask about a `POST` to `path` from the
+    /// address `10.0.0.CLIENT`.
     pub(crate) fn question(&self, client: u8, path: &str) -> reqwest::RequestBuilder {
         let question =
             self.http.get(self.program.url("/check")).header("x-forwarded-uri", path.as_bytes());
@@ -74,7 +75,8 @@ impl Node {
         self.http.get(self.program.url("/rules")).send().await.unwrap().json().await.unwrap()
     }
 
-    /// Replaces the file, and waits until the status of the node contains a string.
+    /// Replaces the rule file, sends SIGHUP, and waits until the node's `/rules` response contains
+    /// `expected`.
     pub(crate) async fn reload(&self, rules: &str, expected: &str) {
         std::fs::write(self.data.directory().join("rules.toml"), rules).unwrap();
         self.program.signal("-HUP");
@@ -82,7 +84,8 @@ impl Node {
     }
 }
 
-/// Sends requests of a client to the nodes in turn, 8 at a time, and returns how many are allowed.
+/// Sends `requests` checks for one client, rotating through the nodes with 8 in flight at a time.
+/// Returns how many are allowed.
 pub(crate) async fn allowed(nodes: &[Node], client: u8, requests: usize) -> usize {
     let answers = nodes.iter().cycle().take(requests).map(|node| node.allows(client));
     stream::iter(answers).buffer_unordered(8).fold(0, async |sum, it| sum + usize::from(it)).await

@@ -1,4 +1,5 @@
-//! The configurations that come with the service, in the real proxies.
+//! Tests the `Caddyfile` and the `nginx.conf` that come with the service, in real Caddy and nginx
+//! processes.
 
 use http::HeaderMap;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -9,13 +10,15 @@ use crate::servers::Server;
 
 const NGINX: &str = "nginx -e stderr -p . -c config";
 
-/// Some servers or frameworks route each of these to `POST /login`.
+/// The parts of different spellings of a login request. Some server or framework routes each of
+/// them to `POST /login`.
 const METHODS: [&str; 2] = ["POST", "post"];
 const PREFIXES: [&str; 7] = ["/", "//", "/%2f", "/./", "/x/../", "/x/%2e%2e%2F", "http://a/"];
 const NAMES: [&str; 3] = ["login", "LOGIN", "%6cogin"];
 const SUFFIXES: [&str; 4] = ["", "/", "?deny=403", ";x=1"];
 
-/// Each of them lies about the client or the request, or asks the proxy to drop what it tells the limiter.
+/// Headers with which a client could try to fool the limiter. Each one either misstates the client
+/// or the request, or asks the proxy to drop a header that it sends to the limiter.
 const LIES: [&str; 7] = [
     "X-Forwarded-For: 10.0.0.1",
     "X-Real-IP: 10.0.0.2",
@@ -26,7 +29,8 @@ const LIES: [&str; 7] = [
     "Connection: X-Forwarded-Uri, X-Forwarded-Method",
 ];
 
-/// With each of them, some service would route a different request than the limiter has seen.
+/// Headers that the proxy must remove. With each of them, some service would handle a different
+/// request than the one that the limiter has checked.
 const OVERRIDES: [(&str, &str); 10] = [
     ("script_name", "/x"),
     ("x_api_key", "key"),
@@ -43,18 +47,19 @@ const OVERRIDES: [(&str, &str); 10] = [
 #[tokio::test]
 async fn no_request_evades_the_caddyfile() {
     let command = "caddy run --adapter caddyfile --config config";
-    // Caddy escapes this character, and so the service accepts it.
+    // Expect 200 for the path `/a<b`, because Caddy escapes the `<`, so the service accepts it.
     cannot_be_evaded(command, include_str!("../../Caddyfile"), 200).await;
 }
 
 #[tokio::test]
 async fn no_request_evades_the_nginx_conf() {
-    // If the limiter rejected the path, nginx would respond with 429 or 500.
+    // Expect 400 for the path `/a<b`. That status comes from the service, because nginx would
+    // respond with 429 or 500 if the limiter had rejected the path.
     cannot_be_evaded(NGINX, &nginx_conf(), 400).await;
 }
 
 #[tokio::test]
-async fn an_untrusted_nginx_reports_an_error_and_not_a_limit() {
+async fn an_untrusted_nginx_responds_with_500_instead_of_429() {
     let node = Node::start(EXAMPLE_RULES, "--trust 10.0.0.0/8").await;
     let Some(proxy) = start_proxy(&node, NGINX, &nginx_conf()).await else { return };
     assert_eq!(send(&proxy, "GET /", "").await, 500);
@@ -67,9 +72,11 @@ fn nginx_conf() -> String {
     format!("daemon off; master_process off; pid pid; events {{}} http {{ {http} }}")
 }
 
-/// `odd_status` is the answer of the service to the path `/a<b`.
+/// Checks that no request gets past the login limit behind this proxy. `odd_status` is the status
+/// that the service is expected to return for the path `/a<b`.
 async fn cannot_be_evaded(command: &str, config: &str, odd_status: u16) {
-    // Only the limit for logins can deny, and it does not refill during the test.
+    // Change the example rules so that only the login limit can deny a request, and so that it does
+    // not refill during the test.
     let rules = EXAMPLE_RULES.replace("log 5/min", "log 5/day").replace("20/s burst 100", "9999/s");
     let node = Node::start(&rules, "").await;
     let Some(proxy) = start_proxy(&node, command, config).await else { return };
@@ -89,7 +96,7 @@ async fn cannot_be_evaded(command: &str, config: &str, odd_status: u16) {
             let line = format!("{method} {target}");
             let forged = forgeries.next().unwrap();
             let status = send(&proxy, &line, &format!("{forged}\r\n")).await;
-            // nginx rejects a method in lower case.
+            // Also accept 400 for `post`, because nginx itself rejects a lowercase method.
             assert!(
                 status == 429 || (status, method) == (400, "post"),
                 "{line}, {forged}: {status}"
@@ -127,7 +134,8 @@ async fn start_proxy(node: &Node, command: &str, config: &str) -> Option<Server>
     Server::start(command, &config).await
 }
 
-/// Sends the method and the target as they are, which reqwest does not. Returns the status.
+/// Sends a request with exactly this method and target, and returns the status. reqwest cannot be
+/// used here, because it would normalize the target.
 async fn send(proxy: &Server, line: &str, headers: &str) -> u16 {
     let mut stream = TcpStream::connect(&proxy.address).await.unwrap();
     let request = format!("{line} HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n{headers}\r\n");

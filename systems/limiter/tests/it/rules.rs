@@ -1,4 +1,5 @@
-//! The checks of proxies, and the rule file. The modules test the rules without the program.
+//! Tests `/check` and the rule file with a running service. The submodules test the rules directly,
+//! without starting the service.
 
 mod format;
 mod leaky_queue;
@@ -22,7 +23,7 @@ use crate::node::{EXAMPLE_RULES, Node, PROGRAM, allowed, rules};
 use crate::servers::Server;
 
 #[tokio::test]
-async fn rules_count_by_endpoint_user_and_key_and_a_shadow_rule_only_counts() {
+async fn rules_limit_by_endpoint_user_and_api_key_and_a_shadow_rule_only_counts() {
     let file = ["log 5/min", "1000/h burst 100", "sliding 600/min", "1/s burst 5"]
         .into_iter()
         .fold(EXAMPLE_RULES.to_owned(), |file, limit| file.replace(limit, "1/day"));
@@ -59,18 +60,19 @@ async fn untrusted_clients_and_cross_site_pages_cannot_check_limits() {
     tokio::net::TcpStream::connect(address).await.unwrap().read_exact(&mut reply).await.unwrap();
     assert_eq!(&reply, b"-DENIED");
 
-    // A page of another site cannot set headers.
+    // A page on another site cannot set the `X-Forwarded-*` headers. Without them, a check is
+    // rejected and counts nothing.
     let node = Node::start(EXAMPLE_RULES, "").await;
     assert_eq!(node.http.get(node.program.url("/check")).send().await.unwrap().status(), 400);
     assert_eq!(node.status().await["counts"]["addresses"], json!([0, 0]));
 }
 
 #[tokio::test]
-async fn a_node_without_a_file_survives_a_hangup() {
+async fn a_node_without_a_rule_file_survives_sighup() {
     let node = Program::start(PROGRAM, &Data::without_options(), &["--resp", "127.0.0.1:0"]);
     node.signal("-HUP");
 
-    // A node that stops for the signal ends within milliseconds.
+    // Keep asking for 300 ms. If the signal stopped the node, it would exit within milliseconds.
     for _ in 0..10 {
         tokio::time::sleep(Duration::from_millis(30)).await;
         assert_eq!(reqwest::get(node.url("/rules")).await.unwrap().status(), 200);
@@ -78,7 +80,7 @@ async fn a_node_without_a_file_survives_a_hangup() {
 }
 
 #[tokio::test]
-async fn the_lanes_refuse_invalid_clicks() {
+async fn the_lanes_endpoint_rejects_invalid_click_times() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     for clicks in [vec![2, 1], vec![-1], vec![0; 501]] {
         let answer = node.http.post(node.program.url("/lanes")).json(&clicks).send().await;
@@ -86,7 +88,8 @@ async fn the_lanes_refuse_invalid_clicks() {
     }
 }
 
-/// Returns how many requests of one client pass while the limit changes.
+/// Sends requests from one client while the nodes are reloaded with each of the `limits` in turn,
+/// and returns how many are allowed in total.
 async fn allowed_during_reloads(nodes: &[Node], limits: [&str; 3]) -> usize {
     let mut sum = allowed(nodes, 1, 30).await;
     let is_done = Cell::new(false);
@@ -111,7 +114,7 @@ async fn allowed_during_reloads(nodes: &[Node], limits: [&str; 3]) -> usize {
 }
 
 #[tokio::test]
-async fn a_new_file_under_load_gives_nobody_a_second_burst() {
+async fn reloading_the_rules_under_load_does_not_reset_any_limit() {
     let first = rules(&["50/day"]);
     let alone = [Node::start(&first, "").await];
     assert_eq!(allowed_during_reloads(&alone, ["1/h burst 50", "log 55/day", "60/day"]).await, 60);
@@ -133,7 +136,7 @@ async fn an_invalid_file_keeps_the_old_rules() {
     let files = [
         (rules(&["9/dya"]), "invalid period `dya`"),
         ("[[rules".into(), "line 1"),
-        // An editor may have just emptied the file.
+        // An empty file must be rejected too, because an editor may have truncated it while saving.
         (String::new(), "missing field `rules`"),
     ];
 

@@ -46,7 +46,8 @@ async fn speed() {
     }
 }
 
-/// Measures `/check` with three rules for 10 clients, each of which may send 20 requests.
+/// Measures the latency of `/check` while Redis is in the given `state`. There are three rules and
+/// 10 clients, and each client's limit is 20 requests.
 async fn outage(state: &str, is_overloaded: bool) {
     let redis = Server::redis().await.unwrap();
     let address = match state.strip_suffix(" ms slow") {

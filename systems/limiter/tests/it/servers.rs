@@ -1,4 +1,5 @@
-//! Third-party servers: Redis, which tests can break, and proxies.
+//! Runs third-party servers for the tests: proxies, and a Redis server that tests can pause, kill,
+//! or slow down.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -18,7 +19,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Runs a command in a directory with the file `config`, in which port 7380 is replaced.
+    /// Runs `command` in a temporary directory that contains `config` as a file of that name, with
+    /// port 7380 replaced by a free port. Returns `None` if the program is not installed.
     pub(crate) async fn start(command: &str, config: &str) -> Option<Self> {
         let (name, arguments) = command.split_once(' ').unwrap();
         let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
@@ -41,7 +43,8 @@ impl Server {
         Self::start("redis-server config", "bind 127.0.0.1\nport 7380\nsave ''").await
     }
 
-    /// Returns the options of a node for this Redis, with a timeout that a busy machine does not reach.
+    /// Returns the options with which a node uses this Redis server. The timeout is long enough
+    /// that even a busy machine does not reach it.
     pub(crate) fn options(&self) -> String {
         format!("--redis redis://{} --redis-timeout 10s", self.address)
     }
@@ -51,7 +54,8 @@ impl Server {
         assert!(Command::new("kill").args([signal, &id]).status().unwrap().success());
     }
 
-    /// Returns an address at which scripts reach the server only after a delay.
+    /// Starts a TCP proxy for this server that delays each script call by `delay`, and returns the
+    /// proxy's address.
     pub(crate) async fn slowed(&self, delay: Duration) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();

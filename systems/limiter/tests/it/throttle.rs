@@ -1,4 +1,4 @@
-//! `CL.THROTTLE`, and clients that send something else.
+//! Tests `CL.THROTTLE`, and how the service treats malformed commands and misbehaving clients.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,9 +9,13 @@ use crate::servers::Server;
 
 type Numbers = [i64; 5];
 
-/// Checks single commands, and returns the remaining tokens after each command of a pipeline for two keys.
+/// Checks the replies to a few single commands. Then sends a pipeline that alternates between two
+/// keys, and returns the remaining tokens from each reply.
 fn check_numbers(node: &Node) -> Vec<i64> {
     let throttle = |arguments| node.throttle::<Numbers>(arguments).unwrap();
+    // The arguments are `key max_burst count period [quantity]`. The reply is: 1 if denied, the
+    // limit, the remaining tokens, the seconds until a retry (or -1), and the seconds until the
+    // bucket is full.
     assert_eq!(throttle("ada 4 1 1000 0"), [0, 5, 5, -1, 0]);
     assert_eq!(throttle("ada 4 1 1000 6"), [1, 5, 5, -1, 0]);
     assert_eq!(throttle("ada 4 1 1000 4"), [0, 5, 1, -1, 4000]);
@@ -28,13 +32,14 @@ fn check_numbers(node: &Node) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn the_numbers_are_the_same_with_and_without_redis() {
+async fn replies_are_the_same_with_and_without_redis() {
     let expected: Vec<_> = (0..1000).rev().map(|index| index / 2).collect();
     assert_eq!(check_numbers(&Node::start(EXAMPLE_RULES, "").await), expected);
 
     let Some(redis) = Server::redis().await else { return };
     let mut remaining = check_numbers(&Node::start(EXAMPLE_RULES, &redis.options()).await);
-    // Commands that wait for Redis together can overtake each other.
+    // Sort the results, because commands that are sent to Redis concurrently can overtake each
+    // other.
     remaining.sort_by_key(|tokens| -tokens);
     assert_eq!(remaining, expected);
 }
@@ -50,7 +55,8 @@ fn check_changing_limits(node: &Node) {
     assert_eq!(removed, 1);
     assert!(is_allowed("ada 6 7 3600 7"));
 
-    // A node remembers this denial. It would repeat it to a check that does not wait for the `DEL` before it.
+    // Get a denial, which the node caches. If a check in the pipeline below did not wait for the
+    // `DEL` before it, it would wrongly get this cached denial.
     assert!(!is_allowed("ada 0 1 3600"));
     let mut resets = redis::pipe();
     for _ in 0..20 {
@@ -70,7 +76,7 @@ fn check_changing_limits(node: &Node) {
 }
 
 #[tokio::test]
-async fn each_key_has_one_count_under_any_number_of_limits() {
+async fn a_key_keeps_its_count_when_its_limit_changes() {
     check_changing_limits(&Node::start(EXAMPLE_RULES, "").await);
     let Some(redis) = Server::redis().await else { return };
     check_changing_limits(&Node::start(EXAMPLE_RULES, &redis.options()).await);
@@ -112,7 +118,7 @@ async fn malformed_commands_get_an_error_and_count_nothing() {
 }
 
 #[tokio::test]
-async fn clients_that_neither_read_nor_finish_block_only_themselves() {
+async fn a_client_that_stops_reading_or_sending_does_not_block_others() {
     let node = Node::start(EXAMPLE_RULES, "").await;
     let mut silent = connect(&node);
     let mut deaf = connect(&node);

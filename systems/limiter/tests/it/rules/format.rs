@@ -1,11 +1,11 @@
-//! Rules in configuration files.
+//! Tests the format of rules in configuration files.
 
 use limiter::rules::RuleSet;
 use serde_json::json;
 
 use super::support::{ALL_MATCH, FIRST_MATCH, rule, rule_set};
 
-/// Returns the example in the documentation of the module.
+/// Returns the TOML example from the documentation of `RuleSet`.
 fn documented() -> String {
     let page = include_str!("../../../src/rules/set.rs").lines();
     let toml = page.skip_while(|line| *line != "/// ```toml").skip(1);
@@ -27,12 +27,12 @@ fn documented_set() -> RuleSet {
 }
 
 #[test]
-fn the_documented_configuration_is_read() {
+fn the_example_in_the_documentation_parses() {
     assert_eq!(toml::from_str::<RuleSet>(&documented()).expect("documented"), documented_set());
 }
 
 #[test]
-fn rules_are_shown_without_the_conditions_that_they_lack() {
+fn serialized_rules_omit_unset_conditions() {
     let set = documented_set();
     let expected = json!([
         {
@@ -49,7 +49,7 @@ fn rules_are_shown_without_the_conditions_that_they_lack() {
 }
 
 #[test]
-fn the_order_is_optional() {
+fn the_order_defaults_to_first_match() {
     let set: RuleSet = toml::from_str("rules = []").expect("no rules");
     assert_eq!(set, rule_set(FIRST_MATCH, []).unwrap());
     let set: RuleSet = toml::from_str("order = \"all_match\"\nrules = []").expect("no rules");

@@ -1,4 +1,4 @@
-//! Requests that wait for a leaky bucket, and whose clients disconnect.
+//! Tests what happens when clients disconnect while their requests wait in a leaky bucket's queue.
 
 use std::time::Duration;
 
@@ -17,15 +17,16 @@ fn spaced() -> RuleFields {
     rule("spaced", "leaky 1/s queue 10", "segment:id").path("/{id}/*")
 }
 
-/// Returns rules that let each path pass once per second, with a queue of 10. `/a/denied` has the
-/// key of `/a`, but a further rule denies it.
+/// Returns rules that allow one request per second for each first path segment, with a queue of 10.
+/// `/a/denied` has the same key as `/a`, but a second rule always denies it.
 fn rules() -> Rules {
     let denied = rule("denied", "blocked", "all").path("/a/denied");
     let set = rule_set(ALL_MATCH, [spaced(), denied]).unwrap();
     Rules::new(set, |rule| Ok(RateLimiter::new(rule.plan()))).unwrap()
 }
 
-/// Returns the status, or `None` if the client disconnects first.
+/// Sends a request, and returns its status. Returns `None` if the client gives up first, which it
+/// does after `patience`.
 async fn request(rules: &Rules, path: &str, patience: Duration) -> Option<StatusCode> {
     timeout(patience, to(path).send(rules)).await.ok().map(|verdict| verdict.status)
 }
@@ -46,7 +47,7 @@ async fn disconnected_clients_delay_nobody_even_after_a_reload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slot_stays_with_its_key() {
+async fn abandoned_slots_of_one_key_do_not_delay_another_key() {
     let rules = rules();
     fill_and_abandon(&rules, "/a").await;
     assert_eq!(request(&rules, "/b", SECOND / 100).await, Some(StatusCode::OK));
@@ -65,18 +66,19 @@ async fn a_request_that_another_rule_denies_neither_uses_nor_frees_a_slot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rule_that_a_reload_makes_a_shadow_delays_nobody() {
+async fn a_rule_stops_delaying_requests_when_a_reload_makes_it_a_shadow_rule() {
     let rules = rules();
     rules.reconfigure(rule_set(ALL_MATCH, [spaced().shadow()]).unwrap()).unwrap();
     for _ in 0..20 {
         assert_eq!(request(&rules, "/a", SECOND / 100).await, Some(StatusCode::OK));
     }
+    // The rule would have allowed one request and queued 10, and denied the other 9.
     assert_eq!(rules.stats()[0].denied, 9);
 }
 
 proptest! {
     #[test]
-    fn requests_start_a_second_apart_whoever_disconnects(
+    fn requests_stay_a_second_apart_no_matter_which_clients_disconnect(
         clients in prop::collection::vec((0..5_000_u64, 1..12_000_u64), 1..40),
     ) {
         let mut runtime = tokio::runtime::Builder::new_current_thread();

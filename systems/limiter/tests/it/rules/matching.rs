@@ -1,4 +1,4 @@
-//! Rules: which of them apply, what they count, and what a reload keeps.
+//! Tests which rules apply to a request, what they count, and what a reload keeps.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use voussoir::time::{ManualClock, Nanos};
 
 use super::support::{ALL_MATCH, FIRST_MATCH, Request, RuleFields, rule, rule_set, to};
 
-/// Sends requests to these rules.
+/// A wrapper around `Rules` that checks requests synchronously, by default with a frozen clock.
 struct Limiter(Rules);
 
 impl Limiter {
@@ -30,7 +30,7 @@ impl Limiter {
         Self(Rules::new(set, limiter).unwrap())
     }
 
-    /// Records the remaining requests of each rule in `left`.
+    /// Creates rules whose limiters record their remaining tokens in `left` after each check.
     fn recording(set: RuleSet, left: &Left) -> Self {
         let left = Arc::clone(left);
         Self::new(set, move |builder| Ok(Recording(builder.build()?, Arc::clone(&left))))
@@ -40,8 +40,8 @@ impl Limiter {
         Reply(request.send_now(&self.0))
     }
 
-    /// Returns the remaining requests of each [`recording`](Self::recording) rule for a request,
-    /// which takes no tokens.
+    /// Returns how many tokens each rule has left for a request, without taking any. This requires
+    /// a limiter from [`recording`](Self::recording).
     fn peek(&self, request: &Request<'_>, left: &Left) -> BTreeMap<String, u32> {
         left.is_peeking.store(true, Ordering::Relaxed);
         assert!(self.check(request).is_allowed());
@@ -79,7 +79,7 @@ fn client(text: &str) -> IpAddr {
     text.parse().expect(text)
 }
 
-/// Returns how many of ten requests are allowed.
+/// Sends the request ten times, and returns how many of them are allowed.
 fn passing(limiter: &Limiter, request: &Request<'_>) -> usize {
     (0..10).filter(|_| limiter.check(request).is_allowed()).count()
 }
@@ -106,7 +106,7 @@ fn a_request_without_a_rule_is_allowed() {
 }
 
 #[test]
-fn if_one_of_all_rules_denies_a_request_no_rule_counts_it() {
+fn with_all_match_a_denied_request_takes_no_tokens_from_any_rule() {
     for flip in [false, true] {
         let mut rules = [rule("5", "5/h", "client"), rule("2", "2/h", "client").path("/a")];
         if flip {
@@ -123,7 +123,7 @@ fn if_one_of_all_rules_denies_a_request_no_rule_counts_it() {
 }
 
 #[test]
-fn a_limit_that_allows_nothing_is_the_strictest_denial() {
+fn if_several_rules_deny_a_blocked_rule_is_the_one_reported() {
     let rules = [rule("1/h", "1/h", "all"), rule("blocked", "blocked", "all").path("/a")];
     let limiter = limiter(ALL_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());
@@ -133,7 +133,7 @@ fn a_limit_that_allows_nothing_is_the_strictest_denial() {
 }
 
 #[test]
-fn the_longest_wait_is_the_strictest_denial() {
+fn if_several_rules_deny_the_longest_wait_is_reported() {
     let rules = ["1/s", "1/h", "1/min"].map(|limit| rule(limit, limit, "all"));
     let limiter = limiter(ALL_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());
@@ -161,7 +161,7 @@ fn shadow_rules_report_and_never_deny() {
 }
 
 #[test]
-fn each_kind_of_key_separates_its_values() {
+fn each_kind_of_key_gives_different_values_separate_limits() {
     let limiter = |key| limiter(FIRST_MATCH, [rule("r", "1/h", key).path("/{id}/*")]);
     let plain = Request { headers: &[("X-Key", "a"), ("tenant", "a")], ..to("/a/1") };
     let other_client = Request { client: client("203.0.113.8"), ..plain };
@@ -202,7 +202,7 @@ fn segments_are_found_by_their_names() {
 }
 
 #[test]
-fn parts_of_a_key_do_not_run_into_each_other() {
+fn composite_keys_with_the_same_concatenation_do_not_collide() {
     let limiter = limiter(FIRST_MATCH, [rule("r", "1/h", "header:a+header:b")]);
     for headers in [[("a", "xy"), ("b", "z")], [("a", "x"), ("b", "yz")], [("a", "xyz"), ("b", "")]]
     {
@@ -247,7 +247,7 @@ fn escaping_a_path_neither_evades_a_rule_nor_gives_a_new_key() {
 }
 
 #[test]
-fn a_missing_key_is_shared_refused_or_skipped_as_asked() {
+fn the_missing_option_decides_what_happens_to_a_request_without_the_key() {
     let special = rule("special", "2/h", "header:x-key");
     let shared = limiter(FIRST_MATCH, [special.clone()]);
     assert_eq!(passing(&shared, &to("/")), 2);
@@ -273,7 +273,7 @@ fn a_missing_key_is_shared_refused_or_skipped_as_asked() {
 }
 
 #[test]
-fn headers_are_conditions() {
+fn a_rule_applies_only_if_all_of_its_headers_match() {
     let limiter = limiter(
         FIRST_MATCH,
         [rule("free", "1/h", "all").header("x-plan", "free").header("region", "eu")],
@@ -286,7 +286,7 @@ fn headers_are_conditions() {
 }
 
 #[test]
-fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
+fn a_reload_keeps_the_counts_of_rules_with_the_same_name_and_key() {
     for order in [FIRST_MATCH, ALL_MATCH] {
         let before = [
             rule("kept", "10/h", "client").path("/kept"),
@@ -311,6 +311,8 @@ fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
         let restarted: Vec<_> = restarted.into_iter().map(|limit| limit.plan).collect();
         assert_eq!(restarted, ["new", "by another key", "moved"]);
         let left = paths.map(|path| limiter.check(&to(path)).remaining());
+        // `kept` has used 7 + 1 of its new limit of 20. The other rules have started from scratch,
+        // and have used 1 of 10, 10, and 5.
         assert_eq!(left, [12, 9, 9, 4], "{order:?}");
         let other = Request { client: client("203.0.113.8"), ..to("/kept") };
         assert_eq!(limiter.check(&other).remaining(), 19);
@@ -321,8 +323,9 @@ fn a_new_rule_takes_over_the_states_of_the_same_name_and_key() {
     }
 }
 
-/// Returns how many rules for all requests a set can contain.
-fn asked(order: &str) -> usize {
+/// Returns how many rules without conditions a set with this order can contain. With `first_match`,
+/// a second one could never be reached.
+fn max_unconditional_rules(order: &str) -> usize {
     if order == FIRST_MATCH { 1 } else { usize::MAX }
 }
 
@@ -332,7 +335,8 @@ fn a_clock_set_back_locks_nobody_out() {
         let clock = ManualClock::new();
         clock.set(Nanos::from_secs(100_000));
         let rules = ["2/s", "3/s"].map(|limit| rule(limit, limit, "client"));
-        let set = rule_set(order, rules.into_iter().take(asked(order))).expect("valid");
+        let set =
+            rule_set(order, rules.into_iter().take(max_unconditional_rules(order))).expect("valid");
         let same = clock.clone();
         let limiter = Limiter::new(set, move |builder| builder.clock(&same).build());
         assert_eq!(passing(&limiter, &to("/")), 2);
@@ -345,11 +349,11 @@ fn a_clock_set_back_locks_nobody_out() {
 }
 
 #[test]
-fn threads_are_allowed_exactly_the_lowest_limit() {
+fn concurrent_threads_together_get_exactly_the_lowest_limit() {
     for threads in [2, 4, 8, 16] {
         for order in [FIRST_MATCH, ALL_MATCH] {
             let rules = ["100/h", "1000/h"].map(|limit| rule(limit, limit, "all"));
-            let limiter = limiter(order, rules.into_iter().take(asked(order)));
+            let limiter = limiter(order, rules.into_iter().take(max_unconditional_rules(order)));
             let admitted = on_threads(threads, |_| {
                 (0..500).filter(|_| limiter.check(&to("/")).is_allowed()).count()
             });
@@ -358,7 +362,8 @@ fn threads_are_allowed_exactly_the_lowest_limit() {
     }
 }
 
-/// Runs `work` on threads that start together, with their numbers, and returns the sum of the results.
+/// Calls `work` on several threads that start at the same time, passing each thread its number.
+/// Returns the sum of the results.
 fn on_threads(threads: usize, work: impl Fn(usize) -> usize + Sync) -> usize {
     let work = &work;
     let start = &std::sync::Barrier::new(threads);
@@ -378,9 +383,9 @@ type Left = Arc<Remaining>;
 
 #[derive(Default)]
 struct Remaining {
-    /// The remaining requests of each rule at its last check.
+    /// The tokens that each rule had left at its last check, by the rule's name.
     by_rule: Mutex<BTreeMap<String, u32>>,
-    /// Whether checks take no tokens.
+    /// While this is set, checks take no tokens.
     is_peeking: AtomicBool,
 }
 
@@ -392,7 +397,7 @@ impl RateLimit for Recording {
         let answer = RateLimit::check_n(&self.0, key, n).into_future();
         let (decision, plan) = answer.now_or_never().unwrap();
         self.1.by_rule.lock().unwrap().insert(plan.name().to_owned(), decision.remaining());
-        // Let other threads run between two rules.
+        // Sleep briefly, so that other threads get to run between the checks of two rules.
         std::thread::sleep(Duration::from_micros(1));
         Answer::Now((decision, plan))
     }
@@ -422,7 +427,8 @@ impl RateLimit for Recording {
     }
 }
 
-/// Clients share some keys and not others. Each rule must count exactly the allowed requests.
+/// Concurrent requests share their key in some rules, but not in others. Even so, each rule must
+/// end up counting exactly the requests that were allowed.
 #[test]
 fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
     for round in 0..rounds() {
@@ -474,7 +480,8 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
             assert_eq!(left["by both"], by_both, "{threads} threads");
         }
 
-        // No request was denied too early: each has one limit that is used up.
+        // Check that no request was denied unnecessarily: for each client and tenant, at least one
+        // of the limits must be used up.
         for (of, [by_client, by_tenant, by_both]) in expected {
             let all = 90 - (a1 + b1 + a2 + b2);
             let least = by_client.min(by_tenant).min(by_both).min(all);
@@ -483,8 +490,9 @@ fn rules_with_shared_keys_count_exactly_the_allowed_requests() {
     }
 }
 
-/// One client sends three requests, of which its own limit allows one. If the denied ones took tokens
-/// from the shared limit for a moment, the other client would sometimes be denied.
+/// One client sends three requests at once, of which its own limit allows one. If its denied
+/// requests took tokens from the shared limit even for a moment, the other client would sometimes
+/// be denied.
 #[test]
 fn denied_requests_never_take_tokens_of_later_rules() {
     for round in 0..20 * rounds() {
@@ -504,7 +512,7 @@ fn rounds() -> usize {
 }
 
 #[test]
-fn invalid_rules_are_rejected_by_name() {
+fn the_error_for_an_invalid_rule_names_the_rule() {
     for (rules, message) in [
         (vec![rule("", "1/s", "all")], "invalid name \"\" in rule ``: expected 1 to 128 printable"),
         (
@@ -586,7 +594,7 @@ fn a_rule_that_is_never_reached_is_refused() {
 }
 
 #[test]
-fn rules_count_their_decisions_also_across_a_reload() {
+fn rule_stats_count_decisions_and_survive_a_reload() {
     let counts = |limiter: &Limiter| -> Vec<String> {
         let stats = limiter.0.stats().into_iter();
         stats.map(|rule| format!("{} {}/{}", rule.name, rule.allowed, rule.denied)).collect()
@@ -599,7 +607,8 @@ fn rules_count_their_decisions_also_across_a_reload() {
     ];
     let limiter = limiter(ALL_MATCH, rules);
 
-    // This path has two keys in the rule for users.
+    // This path has two keys in the `users` rule (`a/b` and `a`), but each request must be counted
+    // only once.
     assert_eq!(passing(&limiter, &to("/users/a%2Fb")), 3);
     assert_eq!(counts(&limiter), ["all 3/0", "users 3/7", "shadow 1/9", "unused 0/0"]);
 
@@ -612,7 +621,7 @@ fn rules_count_their_decisions_also_across_a_reload() {
 }
 
 #[test]
-fn a_key_can_be_read_from_its_text() {
+fn rule_keys_round_trip_through_text_and_invalid_ones_are_rejected() {
     for text in ["all", "client", "header:x-api-key", "header:a:b", "client+segment:id"] {
         assert_eq!(text.parse::<RuleKey>().expect(text).to_string(), text);
     }
@@ -633,7 +642,8 @@ fn a_key_can_be_read_from_its_text() {
     }
 }
 
-/// Most servers answer `HEAD` with the handler for `GET`, so clients could evade the limit.
+/// Most servers answer `HEAD` with their `GET` handler, so clients could otherwise evade the limit
+/// by sending `HEAD`.
 #[test]
 fn a_rule_for_get_includes_head() {
     let rules = [rule("search", "1/h", "all").method("GET"), rule("rest", "5/h", "all")];
@@ -664,7 +674,8 @@ fn a_refused_request_takes_no_tokens_of_other_rules() {
     assert_eq!(passing(&limiter, &to("/")), 9);
 }
 
-/// If the check of each rule contained those of the later ones, the stack would overflow.
+/// Guards against nesting each rule's check inside the previous one, which would overflow the stack
+/// with this many rules.
 #[test]
 fn a_request_can_count_in_a_thousand_rules() {
     let rules = (0..1000).map(|number| rule(&number.to_string(), "2/h", "client"));

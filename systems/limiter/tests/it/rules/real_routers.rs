@@ -1,5 +1,6 @@
-//! Random spellings of paths, sent as raw bytes to Flask and Express. The servers say which handler they reach, so no
-//! model of ours decides what a path means.
+//! Sends random spellings of paths as raw bytes to real Flask and Express servers, and checks that
+//! the rules count each request that reaches a handler. The servers report which handler ran, so
+//! the test does not rely on our own model of what a path means.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -37,7 +38,8 @@ fn no_spelling_reaches_a_handler_of_express_uncounted() {
     }
 }
 
-/// The rule of each handler has its name. `health` is exempt, and `other` is the handler of all other paths.
+/// The sites' routes: the name of the handler (and of its rule), its pattern, and a normal path to
+/// it. `health` is exempt from limits. All other paths go to a handler named `other`.
 const ROUTES: [(&str, &str, &str); 5] = [
     ("login", "/login", "/login"),
     ("tasks", "/tasks/{id}", "/tasks/caf%C3%A9"),
@@ -62,17 +64,17 @@ fn try_spellings(command: &str) {
 
     let cases = if is_long() { 10_000 } else { 600 };
     for server in [&site].into_iter().chain(&nginx) {
-        let teeth = Mutex::new(Teeth::default());
+        let coverage = Mutex::new(Coverage::default());
         let config = Config { cases, failure_persistence: None, ..Config::default() };
         let random = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
 
         let requests = (select(&["GET", "GET", "HEAD"][..]), spelling());
         let result = TestRunner::new_with_rng(config, random).run(&requests, |(method, target)| {
-            try_spelling(server, method, &target, &mut teeth.lock().unwrap())
+            try_spelling(server, method, &target, &mut coverage.lock().unwrap())
         });
         result.unwrap_or_else(|error| panic!("{}: {error}", server.socket.display()));
 
-        let Teeth { reached, unusual } = teeth.into_inner().unwrap();
+        let Coverage { reached, unusual } = coverage.into_inner().unwrap();
         let reached = reached.len();
         let unusual = unusual.len();
         println!(
@@ -83,11 +85,12 @@ fn try_spellings(command: &str) {
     }
 }
 
-/// The spellings that have reached a limited handler.
+/// The unusual spellings that have reached a rate-limited handler. The test fails if there are too
+/// few, because it would then prove nothing.
 #[derive(Default)]
-struct Teeth {
+struct Coverage {
     reached: BTreeSet<Vec<u8>>,
-    /// Those that the normalization of RFC 3986 does not recognize.
+    /// The spellings in `reached` that normalization according to RFC 3986 would not recognize.
     unusual: BTreeSet<Vec<u8>>,
 }
 
@@ -95,13 +98,15 @@ fn try_spelling(
     server: &Server,
     method: &str,
     target: &[u8],
-    teeth: &mut Teeth,
+    coverage: &mut Coverage,
 ) -> Result<(), TestCaseError> {
-    // With forward authentication, the limiter and the server both get the bytes of the client.
+    // Send the same bytes to the server and to the rules. With forward auth, both get the path
+    // exactly as the client sent it.
     let Some(handled) = server.send(method, target) else { return Ok(()) };
-    teeth.add(&handled, target);
+    coverage.add(&handled, target);
 
-    // The request takes the token of its handler and id, unless it is refused.
+    // Unless the rules refuse the request with 400, it must take the only token for its handler and
+    // id. We check that below, by seeing whether the normal path is then denied.
     let rules = rules();
     let request = Request { method, ..to(target) };
     if request.send_now(&rules).status == 400 {
@@ -120,7 +125,7 @@ fn try_spelling(
     Ok(())
 }
 
-impl Teeth {
+impl Coverage {
     fn add(&mut self, handled: &Handled, target: &[u8]) {
         let route = ROUTES.iter().find(|(name, ..)| *name == handled.handler && *name != "health");
         let Some((_, pattern, canonical)) = route else { return };
@@ -273,7 +278,7 @@ impl Change {
     }
 }
 
-/// The handler that has answered, and the escaped value of its parameter.
+/// The handler that answered a request, and the percent-encoded value of its path parameter.
 struct Handled {
     handler: String,
     id: String,
@@ -286,7 +291,7 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a site with a command that lacks only its address.
+    /// Starts a site by running `command` with a socket address appended.
     fn site(command: &str, directory: &Path) -> Self {
         let socket = directory.join("site");
         let mut words = command.split(' ');
@@ -295,7 +300,8 @@ impl Server {
         Self::start(command, socket)
     }
 
-    /// Starts a proxy with a common mistake: it passes on the decoded path, which the site decodes again.
+    /// Starts nginx with a common configuration mistake: it forwards the decoded path, which the
+    /// site then decodes a second time.
     fn nginx(site: &Self, directory: &Path) -> Self {
         let socket = directory.join("nginx");
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
@@ -349,7 +355,8 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // With SIGKILL, the workers of gunicorn would stay.
+        // Send SIGTERM instead of calling `Child::kill`, whose SIGKILL would leave gunicorn's
+        // workers running.
         let _ = Command::new("kill").arg(self.process.id().to_string()).status();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! Rules that count in Redis.
+//! Tests rules that keep their counts in Redis.
 
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -16,7 +16,8 @@ fn set(everybody: &str, user: &str) -> RuleSet {
     rule_set(ALL_MATCH, rules).unwrap()
 }
 
-/// Connects as another process would, with a timeout that a busy machine does not reach.
+/// Opens a separate connection, as another process would. Its timeout is long enough that even a
+/// busy machine does not reach it.
 fn connect(server: &Server) -> Redis {
     let redis = Redis::connect_lazy(&format!("redis://{}", server.address)).unwrap();
     redis.with_timeout(Duration::from_secs(10))
@@ -49,7 +50,7 @@ async fn processes_share_rules_and_a_denied_request_counts_in_none() {
 }
 
 #[tokio::test]
-async fn new_rules_apply_with_their_headers_and_give_no_second_burst() {
+async fn a_reload_applies_new_limits_and_headers_without_resetting_counts() {
     let Some(server) = Server::redis().await else { return };
     let rules = process(&server, set("99/h", "1/h"));
     assert_eq!(send(&rules, "ada").await.status, 200);
@@ -66,7 +67,7 @@ async fn new_rules_apply_with_their_headers_and_give_no_second_burst() {
 }
 
 #[tokio::test]
-async fn rules_that_count_nothing_need_no_redis() {
+async fn unlimited_rules_work_without_redis() {
     let Some(server) = Server::redis().await else { return };
     let rules = process(&server, set("unlimited", "unlimited"));
     drop(server);
@@ -96,7 +97,7 @@ async fn observers_see_one_decision_per_rule_and_request() {
 }
 
 #[tokio::test]
-async fn the_rules_of_a_request_wait_once_for_a_server_that_hangs() {
+async fn a_request_with_several_rules_waits_one_timeout_if_redis_hangs() {
     let Some(server) = Server::redis().await else { return };
     let redis = connect(&server);
     let timeout = Duration::from_secs(1);
@@ -107,15 +108,17 @@ async fn the_rules_of_a_request_wait_once_for_a_server_that_hangs() {
 
     server.signal("-STOP");
     let start = Instant::now();
-    // Two checks and a refund.
+    // This request needs Redis three times: for two checks and a refund. It must wait for only one
+    // timeout.
     assert_eq!(send(&rules, "ada").await.status, 429);
     assert!((timeout..2 * timeout).contains(&start.elapsed()), "{:?}", start.elapsed());
 }
 
-/// The checks wait for connection attempts, each of which is refused.
+/// Each check waits for a connection attempt, and every attempt fails. The waits of the ten rules
+/// must not add up.
 #[cfg(unix)]
 #[tokio::test(start_paused = true)]
-async fn the_rules_of_a_request_wait_for_one_timeout_at_most_if_the_server_is_dead() {
+async fn a_request_with_several_rules_waits_at_most_one_timeout_if_redis_is_down() {
     let timeout = Duration::from_millis(50);
     let redis = Redis::connect_lazy("unix:///nonexistent").unwrap().with_timeout(timeout);
     let rule = |number: u32| rule(&number.to_string(), "9/h", "all");

@@ -1,4 +1,5 @@
-//! No spelling of a request evades a rule, reaches a more generous rule, or gets a new key. Other requests are unharmed.
+//! Checks that no alternative spelling of a request evades a rule, reaches a more generous rule, or
+//! gets a new key, and that unrelated requests are not affected.
 
 use limiter::rules::Rules;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -23,7 +24,8 @@ fn status(rules: &Rules, target: &str) -> u16 {
     status_of(rules, to(target))
 }
 
-/// Sends each spelling, and then `path`, which must find its only token taken.
+/// Asserts that each spelling counts against the same limit as `path`. With a limit of one request,
+/// sending the spelling first must cause `path` to be denied.
 fn assert_counted_like(pattern: &str, key: &str, path: &str, spellings: &str) {
     for spelling in spellings.split_whitespace() {
         let rules = first_match([rule(pattern, "1/h", key)]);
@@ -46,7 +48,7 @@ fn no_spelling_evades_a_rule() {
         /login/%20 /x/.%09./login /%u006Cogin /%C1%ACogin /%C0%AFlogin /x/%C0%AE%E0%80%AE/login /login%FF /login/%A0";
     assert_counted_like("/login", "all", "/login", spellings);
 
-    // Many servers resolve nothing.
+    // These must count for `/api/*` too, because many servers do not resolve `..` segments.
     let spellings =
         "/api/.. /api/../x /api/%2e%2e/x /API/../x /%61pi/../x /x/../api/%2e%2e /api%2F../x";
     assert_counted_like("/api/*", "all", "/api", spellings);
@@ -80,7 +82,7 @@ fn no_spelling_gets_a_new_key() {
 }
 
 #[test]
-fn no_spelling_reaches_an_exemption_alone() {
+fn an_unusual_spelling_of_an_exempt_path_still_counts_in_later_rules() {
     let exempt = ["/health", "/static/*", "/hooks/{id}", "/café", "/Status.JSON"];
     let rules = || {
         let exempt = exempt.map(|path| rule(path, "unlimited", "all"));
@@ -103,7 +105,7 @@ fn no_spelling_reaches_an_exemption_alone() {
 }
 
 #[test]
-fn other_paths_are_neither_counted_nor_refused() {
+fn unrelated_paths_are_neither_counted_nor_refused() {
     let rules = first_match(["/login", "/admin/*"].map(|path| rule(path, "blocked", "all")));
     let paths = "/ * /logins /login/x /login.css /x/login /x%2Flogin /x/admin/a;b /x?/../login /100% /a<b>
         /@shop%2Fcart /wiki/%E4%B8%AD%E6%96%87%EF%BC%9F /matrix;a=1/b;c=2//d/ /dav/C%3A%5Cusers%5Ca%20b%5C
@@ -115,7 +117,7 @@ fn other_paths_are_neither_counted_nor_refused() {
 }
 
 #[test]
-fn other_values_have_their_own_keys() {
+fn different_segment_values_get_different_keys() {
     let rules = first_match([rule("/users/{id}", "1/h", "segment:id")]);
     for id in "7 70 0 a a.b a.c a-b a%20b ab a%2Fb a%2Fc á 10.0.0.1 10.0.0.2 中 文 a@b.c".split(' ')
     {
@@ -131,7 +133,7 @@ fn a_request_counts_once_however_many_readings_it_has() {
 }
 
 #[test]
-fn a_path_with_too_many_readings_or_keys_is_counted_and_refused_if_a_rule_needs_its_key() {
+fn a_too_ambiguous_path_is_counted_and_refused_if_a_rule_needs_its_segment() {
     let many_readings = format!("/%{}6Cogin", "25".repeat(100));
     let long_readings = format!("/{}/..%252F;a", "a".repeat(30_000));
     let many_keys = format!("/%{}61", "25".repeat(20));
@@ -148,13 +150,14 @@ fn a_path_with_too_many_readings_or_keys_is_counted_and_refused_if_a_rule_needs_
 }
 
 #[test]
-fn a_costly_path_counts_under_each_rule_and_reaches_no_exemption() {
+fn a_path_too_costly_to_analyze_counts_under_every_pattern() {
     let costly = [
         format!("/%2541/%5Cb;c/%3Fd/%23e/{}%20", "a/".repeat(1500)),
         format!("/{}%2541;c/%3Fd%20", "한".repeat(1000)),
         format!("/{}%2541;c/%3Fd%20", "%EF%B7%BA".repeat(200)),
         format!("/a{}", "\u{301}\u{316}".repeat(3000)),
-        // These have few readings, but are costly to fold.
+        // The last two paths have few readings, but normalizing (folding) their characters is
+        // expensive.
         format!("/{}", "한".repeat(1500)),
         format!("/{}", "+".repeat(40_000)),
     ];
@@ -249,7 +252,8 @@ fn a_repeated_header_neither_evades_a_rule_nor_gets_a_new_key() {
 }
 
 proptest! {
-    /// The budget can end at any step of the search, or while a segment is folded.
+    /// The work budget can run out at any step of the search for readings, or while a segment is
+    /// normalized. The rule must apply wherever that happens.
     #[test]
     fn no_padding_evades_a_rule(
         padding in r"(%20|%2520|%09|%C2%A0|%EF%BB%BF|\+|\.|．){1,3}",
@@ -262,7 +266,7 @@ proptest! {
     }
 
     #[test]
-    fn no_target_panics(target in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'%'), Just(b'/')], 0..24)) {
+    fn no_request_target_causes_a_panic(target in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'%'), Just(b'/')], 0..24)) {
         let rules = first_match([rule("/{id}/*", "1/h", "segment:id")]);
         let status = status_of(&rules, to(&[b"/", &target[..]].concat()));
         prop_assert!(matches!(status, 200 | 400));

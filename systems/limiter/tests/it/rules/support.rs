@@ -1,4 +1,4 @@
-//! Writes rules as a file would contain them, and sends requests to them.
+//! Helpers that build rules in the same form as in a rule file, and send requests to them.
 
 use std::net::IpAddr;
 
@@ -86,7 +86,7 @@ impl Request<'_> {
         rules.check(&request).await
     }
 
-    /// Sends a request that must not wait.
+    /// Sends a request, and panics if the check does not finish immediately.
     pub(super) fn send_now(self, rules: &Rules) -> Verdict {
         self.send(rules).now_or_never().expect("the request does not wait")
     }

@@ -1,4 +1,4 @@
-//! The status and the headers with which rules answer.
+//! Tests the status and the headers with which the rules answer a check.
 
 use futures_util::FutureExt;
 use proptest::prelude::*;
@@ -9,7 +9,8 @@ use voussoir::tower::{RateLimitLayer, RequestHead};
 use super::support::{FIRST_MATCH, Request, frozen, rule, to};
 
 proptest! {
-    /// The requests are allowed, denied, invalid, or without a key.
+    /// A single rule must give the same status and headers as `RateLimitLayer`, whether a request
+    /// is allowed, denied, invalid, or missing its key.
     #[test]
     fn a_rule_answers_like_the_middleware(
         limit in select(&["2/h", "blocked", "unlimited"][..]),
@@ -40,7 +41,7 @@ proptest! {
 }
 
 #[test]
-fn the_refusal_of_an_ambiguous_path_shows_its_limit_and_is_not_stored() {
+fn an_ambiguous_path_gets_400_with_rate_limit_headers_and_no_store() {
     let rules = frozen(FIRST_MATCH, [rule("ids", "2/h", "segment:id").path("/{id}")]);
     let verdict = to(&format!("/%{}61", "25".repeat(100))).send_now(&rules);
 
