@@ -8,10 +8,10 @@ use common::ServerOptions;
 use voussoir::duration;
 use voussoir::redis::WhenDown;
 
-const TRUST: &str =
-    "Networks of the proxies and services that may ask, and whose X-Forwarded-For counts";
+const TRUST: &str = "Networks of the proxies and services that may check limits, and whose \
+    X-Forwarded-For header is trusted";
 
-const CONNECTIONS: &str = "Connections of one machine, to both ports together";
+const CONNECTIONS: &str = "Maximum number of connections from one machine, to both ports together";
 
 /// A rate limiter for proxies and Redis clients.
 #[derive(Clone, Debug, clap::Parser)]
@@ -19,25 +19,26 @@ const CONNECTIONS: &str = "Connections of one machine, to both ports together";
 #[command(mut_arg("trust", |trust| trust.default_values(["127.0.0.1/32", "::1/128"]).help(TRUST)))]
 #[command(mut_arg("client_connections", |count| count.default_value("16384").help(CONNECTIONS)))]
 pub struct Options {
-    /// Address for proxies and the page
+    /// Address to listen on for HTTP requests from proxies, and for the web page
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7300")]
     pub listen: SocketAddr,
-    /// Address for Redis clients
+    /// Address to listen on for Redis clients
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7310")]
     pub resp: SocketAddr,
-    /// Rules in TOML, which SIGHUP reloads [default: example rules]
+    /// Path of the TOML file with the rules, which SIGHUP reloads [default: example rules]
     #[arg(long, value_name = "FILE")]
     pub rules: Option<PathBuf>,
-    /// Redis, through which several nodes share their limits, such as `redis://host`
+    /// URL of a Redis server through which several nodes share their limits, such as `redis://host`
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
-    /// How long a check waits for Redis
+    /// How long a check waits for Redis, such as `50ms` or `2s`
     #[arg(long, value_name = "DURATION", default_value = "50ms", value_parser = duration::parse)]
     pub redis_timeout: Duration,
-    /// If Redis does not respond: `allow`, `deny`, or `local:N` to allow one Nth of each limit
+    /// What to do if Redis does not respond: `allow`, `deny`, or `local:N` to count locally and
+    /// allow one Nth of each limit
     #[arg(long, value_name = "CHOICE", default_value = "local:1", value_parser = when_down)]
     pub when_down: WhenDown,
-    /// The limits of clients.
+    /// The per-client limits that all systems have.
     #[command(flatten)]
     pub server: ServerOptions,
 }
