@@ -54,7 +54,12 @@ pub(crate) async fn take_samples(state: Arc<State>) {
             let id = &route.config.name;
             let metrics = &route.metrics;
             let breaker = route.policy.breaker().map(|breaker| breaker.state().name());
-            json!({ "id": id, "breaker": breaker, "in_flight": metrics.in_flight.get(), "calls": metrics.counts() })
+            json!({
+                "id": id,
+                "breaker": breaker,
+                "in_flight": metrics.in_flight.get(),
+                "calls": metrics.counts(),
+            })
         });
 
         let sample = json!({

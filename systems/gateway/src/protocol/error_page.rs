@@ -22,9 +22,13 @@ pub(crate) fn show<B: From<Bytes>>(response: &mut Response<B>, problem: Problem)
     });
 
     let page = format!(
-        "<!doctype html>\n<html lang=\"en\">\n<meta name=\"viewport\" content=\"width=device-width\">\n\
-         <meta name=\"color-scheme\" content=\"light dark\">\n<link rel=\"icon\" href=\"data:,\">\n<title>{title}</title>\n\
-         <body style=\"max-width: 36em; margin: 14vh auto; padding: 0 1em; background: Canvas; font: 16px/1.5 system-ui\">\n\
+        "<!doctype html>\n<html lang=\"en\">\n\
+         <meta name=\"viewport\" content=\"width=device-width\">\n\
+         <meta name=\"color-scheme\" content=\"light dark\">\n\
+         <link rel=\"icon\" href=\"data:,\">\n\
+         <title>{title}</title>\n\
+         <body style=\"max-width: 36em; margin: 14vh auto; padding: 0 1em; \
+         background: Canvas; font: 16px/1.5 system-ui\">\n\
          <h1>{title}</h1>\n<p>{detail}</p>\n{way_back}"
     );
     *response.body_mut() = Bytes::from(page).into();

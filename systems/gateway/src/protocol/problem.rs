@@ -58,7 +58,8 @@ pub(crate) enum Problem {
     #[error("The upstream did not accept a connection in time. The request was not sent.")]
     ConnectTimeout,
     #[error(
-        "The upstream closed the connection or sent an invalid response. It may have processed the request."
+        "The upstream closed the connection or sent an invalid response. \
+         It may have processed the request."
     )]
     BadResponse,
     #[error("The upstream did not respond in time. It may have processed the request.")]

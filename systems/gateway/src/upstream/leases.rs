@@ -146,7 +146,8 @@ impl Leases {
             } else if !lease.is_overdue {
                 let id = &lease.server.id;
                 tracing::warn!(
-                    "the lease of `{id}` has ended: it stays while it is among the last healthy servers"
+                    "the lease of `{id}` has ended: \
+                     it stays while it is among the last healthy servers"
                 );
                 self.0[index].is_overdue = true;
             }

@@ -152,7 +152,8 @@ async fn sticky_sessions_keep_a_browser_on_one_upstream_per_cluster() {
     let one = Upstream::named("one").await;
     let two = Upstream::named("two").await;
     let options = format!(
-        "[balance]\nalgorithm = 'round_robin'\ncookie = 'server'\n[client]\ntrusted_proxies = ['127.0.0.1/32']\n\
+        "[balance]\nalgorithm = 'round_robin'\ncookie = 'server'\n\
+         [client]\ntrusted_proxies = ['127.0.0.1/32']\n\
          [[route]]\nname = 'api'\npath = '/api'\nto = 'api'\n[[route]]\nname = 'pages'\n\
          [[upstream]]\nid = 'c'\ncluster = 'api'\nurl = 'http://{}'\n\
          [[upstream]]\nid = 'd'\ncluster = 'api'\nurl = 'http://{}'\n",

@@ -217,8 +217,14 @@ async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool 
 
     let mut client = Client::default();
     let response = tokio::select! {
-        response = client.send(gateway.address(), case.is_http2, case.request(Arc::clone(&is_sent))) => response,
-        () = sleep(Duration::from_millis(30)), if case.client == Behavior::DisconnectsInUpload => return true,
+        response = client.send(
+            gateway.address(),
+            case.is_http2,
+            case.request(Arc::clone(&is_sent)),
+        ) => response,
+        () = sleep(Duration::from_millis(30)), if case.client == Behavior::DisconnectsInUpload => {
+            return true;
+        }
         () = watch_upload => unreachable!(),
     };
     // Status 200 alone does not mean success, because a gRPC client gets its rejections with status

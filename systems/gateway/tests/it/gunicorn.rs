@@ -64,7 +64,8 @@ pub(crate) async fn nginx_with_zones(
          events {{ worker_connections 12000; }}
          http {{
              access_log off; client_max_body_size 0; proxy_http_version 1.1; {zones}
-             client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; uwsgi_temp_path d; scgi_temp_path e;
+             client_body_temp_path a; proxy_temp_path b; fastcgi_temp_path c; \
+             uwsgi_temp_path d; scgi_temp_path e;
              server {{ listen {address} {protocol}; location / {{ {location} }} }}
          }}"
     );

@@ -88,7 +88,11 @@ async fn tokens_of_keycloak_entra_auth0_and_google_are_accepted() {
     let keycloak = (
         "/realms/shop",
         vec![json!({ "kid": "enc", "use": "enc", "alg": "RSA-OAEP" }), usual()],
-        json!({ "aud": ["api", "account"], "scope": "openid write", "realm_access": { "roles": ["admin"] } }),
+        json!({
+            "aud": ["api", "account"],
+            "scope": "openid write",
+            "realm_access": { "roles": ["admin"] },
+        }),
         "'write', 'role:admin'",
     );
     let entra = (

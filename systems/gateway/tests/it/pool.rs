@@ -101,7 +101,9 @@ async fn a_client_that_cancels_many_requests_does_not_fail_those_of_other_client
         until(&gateway, "a", "in_flight", 1).await;
         for _ in 0..rounds {
             tokio::select! {
-                _ = join_all((0..concurrency).map(|_| send(&gateway, post()))) => unreachable!("the server pauses"),
+                _ = join_all((0..concurrency).map(|_| send(&gateway, post()))) => {
+                    unreachable!("the server pauses")
+                }
                 () = until(&gateway, "a", "in_flight", 1 + concurrency) => {}
             }
             until(&gateway, "a", "in_flight", 1).await;
@@ -288,7 +290,8 @@ async fn a_connection_with_ntlm_or_negotiate_credentials_is_never_reused() {
         })
         .await;
         let options = format!(
-            "[health]\ntype = 'off'\n[[upstream]]\nid = 'a'\nhttp2 = {is_http2}\nurl = 'http://{server}'"
+            "[health]\ntype = 'off'\n\
+             [[upstream]]\nid = 'a'\nhttp2 = {is_http2}\nurl = 'http://{server}'"
         );
 
         for (credentials, is_reused) in [

@@ -139,7 +139,8 @@ async fn attempt_timeouts_eject_a_hanging_upstream() {
     let silent = Upstream::start(|_| async { std::future::pending().await }).await;
     let healthy = Upstream::named("healthy").await;
     let options = format!(
-        "[health]\ninterval = '1h'\n[policy]\nattempt_timeout = '300ms'\nretry = {{ backoff = '1ms' }}\n{NO_PROBES}"
+        "[health]\ninterval = '1h'\n\
+         [policy]\nattempt_timeout = '300ms'\nretry = {{ backoff = '1ms' }}\n{NO_PROBES}"
     );
     let gateway = gateway(&options, &[silent.address, healthy.address]).await;
 
@@ -247,7 +248,8 @@ async fn stalled_uploads_eject_no_upstream() {
     })
     .await;
     let options = format!(
-        "{STRICT}[[route]]\nbuffer_requests = false\n[timeouts]\nresponse = '50ms'\nrequest_body = '100ms'\n"
+        "{STRICT}[[route]]\nbuffer_requests = false\n\
+         [timeouts]\nresponse = '50ms'\nrequest_body = '100ms'\n"
     );
     let gateway = gateway(&options, &[reader.address]).await;
 

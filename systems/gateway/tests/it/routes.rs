@@ -379,7 +379,8 @@ async fn a_cookie_keeps_a_browser_at_its_upstream() {
 async fn standbys_are_used_only_if_the_others_are_down() {
     let standby = Upstream::named("standby").await;
     let text = format!(
-        "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n[health]\ninterval = \"20ms\"\n\
+        "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n\
+         [health]\ninterval = \"20ms\"\n\
          [[upstream]]\nid = \"first\"\nurl = \"http://{}\"\n\
          [[upstream]]\nid = \"standby\"\nurl = \"http://{}\"\npriority = 1\n",
         closed_port(),

@@ -32,12 +32,14 @@ pub(crate) fn config(directory: &Path, names: &[&str], upstream: SocketAddr) -> 
         let file = directory.join(name.replace('*', "any"));
         let file = file.display();
         format!(
-            "[[tls.certificate]]\nnames = [{name:?}]\nchain = \"{file}.pem\"\nkey = \"{file}.key\"\n"
+            "[[tls.certificate]]\nnames = [{name:?}]\n\
+             chain = \"{file}.pem\"\nkey = \"{file}.key\"\n"
         )
     };
     let certificates: String = names.iter().map(certificate).collect();
     format!(
-        "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n[tls]\nlisten = \"127.0.0.1:0\"\n\
+        "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n\
+         [tls]\nlisten = \"127.0.0.1:0\"\n\
          {certificates}[[upstream]]\nid = \"a\"\nurl = \"http://{upstream}\"\n"
     )
 }
@@ -245,7 +247,8 @@ async fn upstreams_can_use_tls_with_http1_and_http2() {
     {
         let issuers = directory.path().join(issuer).with_extension("pem");
         let front = format!(
-            "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n[[upstream]]\nid = \"a\"\n\
+            "listen = \"127.0.0.1:0\"\n[console]\nlisten = \"127.0.0.1:0\"\n\
+             [[upstream]]\nid = \"a\"\n\
              url = \"https://localhost:{port}\"\nissuers = {issuers:?}\nhttp2 = {http2}\n"
         );
         let front = Gateway::start(Config::parse("test.toml", &front).unwrap()).await.unwrap();

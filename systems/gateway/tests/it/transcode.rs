@@ -176,7 +176,10 @@ async fn a_body_is_the_whole_message_or_one_field() {
         // The generated mask includes fields that are set to their default values. It names lists,
         // maps, and well-known types as a whole, without their contents.
         (
-            r#"PATCH /items/a {"isNew": false, "child": {"count": 0, "child": {}}, "tags": [], "sizes": {}, "extra": {"a": 1}}"#,
+            concat!(
+                r#"PATCH /items/a {"isNew": false, "child": {"count": 0, "child": {}}, "#,
+                r#""tags": [], "sizes": {}, "extra": {"a": 1}}"#,
+            ),
             json!({
                 "child": { "name": "a", "child": { "child": {} }, "extra": { "a": 1.0 } },
                 "mask": "child.child,child.count,extra,isNew,sizes,tags",
@@ -397,7 +400,8 @@ async fn neither_a_verb_nor_grpc_evades_a_protected_path() {
         return;
     };
     let public = format!(
-        "name = 'secret'\npath = '/items/secret/*'\nauth = true\n[[route]]\ntranscode.descriptor_set = '{}'\n{KEY}",
+        "name = 'secret'\npath = '/items/secret/*'\nauth = true\n\
+         [[route]]\ntranscode.descriptor_set = '{}'\n{KEY}",
         file.display()
     );
     let Some(echo) = Echo::start("", &public).await else { return };

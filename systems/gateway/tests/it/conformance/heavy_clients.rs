@@ -140,7 +140,8 @@ async fn a_heavy_client_is_served_as_well_as_through_nginx() {
 
             let Load { name, requests, .. } = load;
             println!(
-                "{name} {protocol}: of {requests}, {} fail through the gateway ({our_time:.1?}) and {} through nginx ({their_time:.1?})",
+                "{name} {protocol}: of {requests}, {} fail through the gateway ({our_time:.1?}) \
+                 and {} through nginx ({their_time:.1?})",
                 ours.len(),
                 theirs.len(),
             );

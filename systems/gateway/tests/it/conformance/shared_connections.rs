@@ -130,7 +130,8 @@ async fn a_post_runs_only_once_when_a_browser_cancels_requests_on_a_stalled_link
     let shop = Shop::start().await;
     let listen = free_address(49);
     let options = format!(
-        "[tls]\nlisten = '{listen}'\ncertificate = [{{ chain = 'localhost.pem', key = 'localhost.key' }}]"
+        "[tls]\nlisten = '{listen}'\n\
+         certificate = [{{ chain = 'localhost.pem', key = 'localhost.key' }}]"
     );
     let _gateway = Process::start(&[], directory.path(), &options, shop.server.address);
     assert_eq!(shop.orders_through(listen), 1);
