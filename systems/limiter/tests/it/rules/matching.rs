@@ -570,7 +570,8 @@ fn a_rule_that_is_never_reached_is_refused() {
         let error = rule_set(FIRST_MATCH, rules()).unwrap_err().to_string();
         assert_eq!(
             error,
-            "invalid position 2 in rule `a`: expected a position before `before`, which always decides",
+            "invalid position 2 in rule `a`: \
+             expected a position before `before`, which always decides",
         );
         assert!(rule_set(ALL_MATCH, rules()).is_ok());
     }

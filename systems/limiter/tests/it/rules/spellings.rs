@@ -266,7 +266,9 @@ proptest! {
     }
 
     #[test]
-    fn no_request_target_causes_a_panic(target in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'%'), Just(b'/')], 0..24)) {
+    fn no_request_target_causes_a_panic(
+        target in prop::collection::vec(prop_oneof![any::<u8>(), Just(b'%'), Just(b'/')], 0..24),
+    ) {
         let rules = first_match([rule("/{id}/*", "1/h", "segment:id")]);
         let status = status_of(&rules, to(&[b"/", &target[..]].concat()));
         prop_assert!(matches!(status, 200 | 400));
