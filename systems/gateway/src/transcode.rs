@@ -180,8 +180,8 @@ pub(crate) fn repeat_like_rest(policy: PolicyLayer) -> PolicyLayer {
 }
 
 /// Rewrites an `earlier` error, such as the rate limiter's, in the JSON format of the API's other
-/// errors. If the response is one of the gateway's own errors, from either source, returns its
-/// problem.
+/// errors. Returns the problem if the response is one of the gateway's own errors, whether that is
+/// `earlier` or an error from the transcoder.
 pub(crate) fn explain<B: From<Bytes>>(
     response: &mut Response<B>,
     earlier: Option<Problem>,

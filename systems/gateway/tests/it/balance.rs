@@ -35,16 +35,15 @@ async fn every_algorithm_soon_avoids_a_failing_upstream() {
         let options = NO_PROBES.replace("round_robin", algorithm);
         let gateway = gateway(&options, &[a.address, b.address]).await;
 
-        // There is only one client, so the balancer does not count its failures at `a` until one of
-        // its requests has succeeded at `b`. Wait for that.
+        // Start counting failures only after `b` has answered a request.
         while get(&gateway, "/").await.body != "b" {}
         let mut failures = 0;
         for _ in 0..200 {
             failures += u32::from(get(&gateway, "/").await.status.is_server_error());
         }
-        // Upstream `a` repeats three failures and two successes, and is ejected once its failures
-        // lead by 5. That takes 13 calls with 9 failures, after up to 2 failures that remain from
-        // the current run of three.
+        // Upstream `a` repeats a pattern of three failures and two successes. Each failure adds 1
+        // to its score, each success subtracts 1, and it is ejected at 5. That takes 13 calls with
+        // 9 failures, plus up to 2 failures if the count starts in the middle of the pattern.
         assert!(failures <= 11, "{algorithm}: {failures} requests failed");
     }
 }

@@ -102,7 +102,7 @@ async fn cors_and_compression_apply_per_client_to_cached_responses() {
 }
 
 #[tokio::test]
-async fn rejections_are_no_store_even_if_the_route_sets_cache_control() {
+async fn rejections_are_not_cacheable_even_if_the_route_sets_cache_control() {
     let server = files().await;
     let route = "[[route]]\nlimit.rate = '1/h'\nresponse_headers.cache-control = 'max-age=9'";
     let gateway = gateway(route, &[server.address]).await;

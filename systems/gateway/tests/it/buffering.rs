@@ -199,7 +199,8 @@ impl Client {
 /// is wrong or incomplete.
 ///
 /// Pass `server` only if no other case runs at the same time. This function then also checks that
-/// the server never has to wait for the client.
+/// the server gets the request only after the upload is complete, and with `ReadsLate`, that it
+/// finishes its response before the client reads.
 async fn play(gateway: &Gateway, case: Case, server: Option<&Upstream>) -> bool {
     let is_sent = Arc::new(AtomicBool::new(false));
     let earlier = server.map(Upstream::requests);

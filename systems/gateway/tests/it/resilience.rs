@@ -56,8 +56,8 @@ async fn a_client_cannot_eject_the_upstream_that_its_cookie_names() {
         read(send(&gateway, attack).await).await;
     }
 
-    // All ten requests must reach `a`. The exception is a test run that takes a second or more,
-    // because an upstream with no success for a second is ejected no matter who sends the requests.
+    // All ten requests must reach `a`, unless they took a second or more. Once an upstream has had
+    // no success for that long, even repeated failures with the same cookie can eject it.
     assert!(a.requests() == 10 || start.elapsed() >= Duration::from_secs(1), "{}", a.requests());
 }
 

@@ -115,7 +115,7 @@ async fn a_restart_loses_no_request() {
         tokio::spawn(async move {
             while !is_done.load(Ordering::Relaxed) {
                 // Limit the requests per connection. After the last restart, no response asks to
-                // close the connection, so this task would never finish.
+                // close the connection, so without a limit, this task would never finish.
                 let count = count.min(200);
                 let sent = send_over_one_connection(address, count, Duration::from_millis(pause));
                 total.fetch_add(sent.await, Ordering::Relaxed);

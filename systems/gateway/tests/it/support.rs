@@ -30,8 +30,8 @@ pub(crate) const ONLY_CALLS: &str = "[health]\ninterval = \"1h\"\n[ejection]\nma
 pub(crate) const NO_PROBES: &str =
     "[balance]\nalgorithm = 'round_robin'\n[ejection]\nbase_duration = '1h'\nmax_duration = '1h'\n";
 
-/// Options with which the first failure ejects an upstream. Ejection needs a second upstream in the
-/// cluster, so they also add a standby.
+/// Options with which the first failure ejects an upstream. They include a standby, because the
+/// only upstream of a cluster is never ejected.
 pub(crate) const STRICT: &str = "[health]\ntype = 'off'\n[ejection]\nfailures = 1\n\
     [[upstream]]\nid = 'standby'\npriority = 1\nurl = 'http://127.0.0.1:1'\n";
 

@@ -26,8 +26,8 @@ struct Echo {
 }
 
 impl Echo {
-    /// Starts both, or returns `None` if `protoc` or googleapis is missing. `options` go into the
-    /// route's `transcode` table, and `more` is appended after the route.
+    /// Starts the server and the gateway, or returns `None` if `protoc` or googleapis is missing.
+    /// `options` go into the route's `transcode` table, and `more` is appended after the route.
     async fn start(options: &str, more: &str) -> Option<Self> {
         let directory = TempDir::new().unwrap();
         let files = ["--include_imports", "echo.proto", "google/rpc/error_details.proto"];

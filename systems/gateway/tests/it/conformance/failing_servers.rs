@@ -83,7 +83,7 @@ async fn with_one_of_three_servers_broken_at_most_2_percent_of_requests_fail() {
 
 #[tokio::test]
 #[ignore = "it judges time, so run it alone"]
-async fn an_ejection_by_canceled_long_polls_fails_no_request_and_ends_in_15_seconds() {
+async fn an_ejection_due_to_canceled_long_polls_fails_no_request_and_ends_within_15_s() {
     let _alone = ALONE.lock().await;
     let durations: &[u32] = if testing::is_long() { &[1, 5, 15, 30] } else { &[1] };
 
