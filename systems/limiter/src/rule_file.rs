@@ -1,8 +1,9 @@
 //! Design 2: the rules for proxies come from a file, and reloading the file does not reset anyone's
 //! limit.
 //!
-//! A rule keeps its counts across a reload as long as it keeps its name and its key. If the new
-//! file is invalid, or would make a rule lose its counts in Redis, the whole file is rejected.
+//! A rule keeps its counts across a reload as long as it keeps its name and its key (and its path,
+//! if the key uses a path segment). If the new file is invalid, or changes a limit in a way that
+//! would lose its counts in Redis, the whole file is rejected.
 
 use std::path::{Path, PathBuf};
 

@@ -40,8 +40,8 @@ impl Command {
     }
 
     /// Returns whether the command must run strictly in order with the connection's other commands.
-    /// That is the case for `DEL`: a check that overtook an earlier `DEL` would be denied based on
-    /// the count that the client has just asked to reset.
+    /// That is the case for `DEL`. A check that overtook an earlier `DEL` could be denied because
+    /// of the old count, and the `DEL` would then erase whatever the check had counted.
     pub(super) fn is_barrier(&self) -> bool {
         self.name == "DEL"
     }

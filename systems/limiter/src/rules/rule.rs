@@ -131,8 +131,8 @@ impl Rule {
         })
     }
 
-    /// Returns whether this rule decides every request that `other` applies to. With `first_match`,
-    /// `other` could then never be reached after this rule.
+    /// Returns whether this rule decides every request that `other` applies to. If so,
+    /// `first_match` never reaches `other` when it comes after this rule.
     pub(super) fn covers(&self, other: &Self) -> bool {
         let can_skip = self.missing == MissingKey::Skip && !self.key.is_all();
         let has_method = |method: &String| self.has_method(method);

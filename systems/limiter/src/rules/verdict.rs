@@ -44,7 +44,7 @@ impl Verdict {
             headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("ApiKey"));
         }
         if status != StatusCode::OK {
-            // A refusal applies only to this one request, so no cache must store it.
+            // A refusal applies only to this one request, so caches must not store it.
             headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         }
         if let Some((decision, plan)) = limit {

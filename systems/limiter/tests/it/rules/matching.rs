@@ -123,7 +123,7 @@ fn with_all_match_a_denied_request_takes_no_tokens_from_any_rule() {
 }
 
 #[test]
-fn if_several_rules_deny_a_blocked_rule_is_the_one_reported() {
+fn a_blocked_rule_is_reported_in_preference_to_other_denials() {
     let rules = [rule("1/h", "1/h", "all"), rule("blocked", "blocked", "all").path("/a")];
     let limiter = limiter(ALL_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());
@@ -133,7 +133,7 @@ fn if_several_rules_deny_a_blocked_rule_is_the_one_reported() {
 }
 
 #[test]
-fn if_several_rules_deny_the_longest_wait_is_reported() {
+fn the_longest_wait_is_reported_if_several_rules_deny() {
     let rules = ["1/s", "1/h", "1/min"].map(|limit| rule(limit, limit, "all"));
     let limiter = limiter(ALL_MATCH, rules);
     assert!(limiter.check(&to("/")).is_allowed());

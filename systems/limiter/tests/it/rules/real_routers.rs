@@ -85,8 +85,8 @@ fn try_spellings(command: &str) {
     }
 }
 
-/// The unusual spellings that have reached a rate-limited handler. The test fails if there are too
-/// few, because it would then prove nothing.
+/// The spellings, other than the normal paths, that have reached a rate-limited handler. The test
+/// fails if there are too few, because it would then prove nothing.
 #[derive(Default)]
 struct Coverage {
     reached: BTreeSet<Vec<u8>>,
