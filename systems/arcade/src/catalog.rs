@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-/// The route and the cluster of the arcade's own page.
+/// The name of the gateway route and the cluster that serve the arcade's own page.
 pub(crate) const PAGE: &str = "arcade";
 
 /// The description of a system.
 #[derive(Debug)]
 pub(crate) struct Entry {
-    /// Also the name of its host, its cluster, and its directory.
+    /// The system's name, which also names its host, its cluster, and its data directory.
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
     /// The port that the system also uses when it runs alone.
@@ -18,7 +18,7 @@ pub(crate) struct Entry {
     pub(crate) main: fn() -> ExitCode,
 }
 
-/// The systems that call another one, each with the system that it calls.
+/// The calls between systems, as `(caller, callee)` pairs.
 pub(crate) const CALLS: &[(&str, &str)] = &[("chat", "notify"), ("video", "feed")];
 
 /// The systems in which users sign in.

@@ -15,12 +15,14 @@ use crate::{child, routing};
 
 pub(crate) struct Launch {
     program: PathBuf,
-    /// Each is `OPTION=VALUE` or `OPTION`.
+    /// The command-line options without their leading `--`, each as `OPTION=VALUE` or `OPTION`.
     options: Vec<String>,
-    /// The secrets are here, because every user of the machine can read a command line.
+    /// The environment variables. Secrets are passed this way, because every user of the machine
+    /// can read a process's command line.
     environment: Vec<(String, String)>,
-    /// The variables that name the servers of a system that runs alone. If it inherited them here,
-    /// it would write demo data to those servers.
+    /// The names of the variables that select the system's database and Redis, such as
+    /// `CHAT_STORE`. They are removed from the environment, so that the system does not write demo
+    /// data to the servers that it uses outside the arcade.
     server_variables: [String; 2],
 }
 
@@ -49,7 +51,7 @@ impl Launch {
             environment.push((child::TICKET_TOKEN.to_owned(), token.clone()));
         }
 
-        // `limiter` has no data.
+        // `limiter` stores nothing on disk, so it gets no data directory.
         if *name != "limiter" {
             defaults.push(format!("data={}", options.directory().join(name).display()));
         }
@@ -80,16 +82,19 @@ impl Launch {
         }
 
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // Ctrl-C then only reaches the arcade, which stops the systems before the gateway.
+        // Give the system its own process group, so that Ctrl-C reaches only the arcade. The arcade
+        // can then stop the systems before it stops the gateway.
         #[cfg(unix)]
         command.process_group(0);
         command
     }
 
-    /// Returns the option that moves the address in an error such as `cannot listen on 127.0.0.1:7100: …`.
+    /// Returns the name of the option that sets the address in an error such as
+    /// `cannot listen on 127.0.0.1:7100: …`, or `None` for any other error.
     pub(crate) fn option_of(&self, error: &str) -> Option<&'static str> {
         let (address, _) = error.strip_prefix("cannot listen on ")?.split_once(": ")?;
-        // All other ports belong to Redis clients, or follow from theirs.
+        // Apart from its HTTP port, a system only listens on its `--resp` port for Redis clients,
+        // and on ports that are derived from that one.
         Some(if self.options.contains(&format!("listen={address}")) { "listen" } else { "resp" })
     }
 }

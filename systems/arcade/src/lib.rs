@@ -1,7 +1,7 @@
 //! All example systems behind one gateway.
 //!
-//! This program contains all systems. It runs the gateway itself, and starts a copy of itself for each of the
-//! others, so that a system can crash alone.
+//! This program contains all systems. It runs the gateway in its own process, and starts a copy of
+//! itself for each of the other systems, so that one system can crash without affecting the rest.
 //!
 //! | module | task |
 //! |---|---|
@@ -71,7 +71,8 @@ async fn run(options: &Options) -> Result<(), Error> {
     let secrets = Secrets::open(&options.directory().join("secrets"))?;
     let gateway = routing::start(options, &secrets).await?;
 
-    // For the gateway's own pages.
+    // The gateway runs in this process, so join the arcade here to make the gateway's pages link
+    // back to it.
     common::arcade::join(common::arcade::Arcade { address: gateway.address(), ticket_token: None });
 
     let mut systems = Vec::new();
@@ -90,7 +91,8 @@ async fn run(options: &Options) -> Result<(), Error> {
     let page = Server::new(&limits).start(address, arcade.routes(&shutdown), shutdown).await?;
     let page = page.register(routing::page_registration(&gateway, &secrets)?).await;
 
-    // Before the systems, because the first start of `feed` takes seconds. The page shows which ones are starting.
+    // Print the link before the systems start, because the first start of `feed` takes seconds.
+    // Meanwhile, the page shows which systems are still starting.
     welcome(&gateway, &secrets);
 
     let start = async {
@@ -106,14 +108,15 @@ async fn run(options: &Options) -> Result<(), Error> {
         _ = signal() => Ok(()),
     };
 
-    // First the page, so that nobody starts a system again.
+    // Stop the page first, so that nobody can press Start while the systems are stopping.
     page.stop().await;
     join_all(systems.iter().map(|system| system.stop())).await;
     gateway.stop().await;
     result
 }
 
-/// Locks the directory against other arcades, until the file is dropped or the process exits.
+/// Locks the directory, so that no other arcade can use it until the returned file is dropped or
+/// the process exits.
 fn lock(directory: &Path) -> Result<File, Error> {
     let file = fs::create_dir_all(directory).and_then(|()| File::create(directory.join("lock")));
 
@@ -132,6 +135,7 @@ fn lock(directory: &Path) -> Result<File, Error> {
 fn welcome(gateway: &Gateway, secrets: &Secrets) {
     println!("password of ada and bob: {}", secrets.password);
     println!("API key of shortener and suggest: {}", secrets.api_key);
-    // Browsers do not send a fragment, so the token stays out of the logs.
+    // Put the token in the URL's fragment, which browsers do not send, so that it stays out of the
+    // logs.
     println!("open http://{}/#token={}", gateway.address(), secrets.operator);
 }

@@ -11,19 +11,20 @@ const RATE_SAMPLES: usize = 2;
 const LATENCY_SAMPLES: usize = 10;
 const BUDGET_SAMPLES: usize = 60;
 
-/// The share of requests that may fail.
+/// The error budget, as the fraction of requests that are allowed to fail.
 const BUDGET: f64 = 0.01;
 
-/// The recent counters of a system, the newest first.
+/// Recent samples of a system's request counters, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct Window(VecDeque<(Instant, RequestCounts)>);
 
 #[derive(Debug, PartialEq, Serialize)]
 pub(crate) struct Metrics {
     rate: f64,
-    /// The upper bound of the histogram bucket, in milliseconds. `None` without requests.
+    /// The P99 latency in milliseconds, rounded up to the bound of its histogram bucket. `None` if
+    /// there were no requests.
     p99: Option<f64>,
-    /// The share of the budget that is left.
+    /// The fraction of the error budget that is left.
     budget: f64,
 }
 
@@ -45,7 +46,8 @@ impl Window {
         };
         let (seconds, recent) = since(RATE_SAMPLES);
         let (_, RequestCounts { requests, failures, canceled, .. }) = since(BUDGET_SAMPLES);
-        // A user who leaves a page cancels its long poll, which is no fault of the system.
+        // Do not count canceled requests as failures. A user who leaves a page cancels its long
+        // poll, which is not the system's fault.
         let failures = failures.saturating_sub(canceled);
 
         Metrics {
@@ -87,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_metrics_follow_the_recent_requests() {
+    fn rate_p99_and_budget_cover_only_recent_requests() {
         let start = Instant::now();
         let mut window = Window::default();
         let mut push = |second, counts| {
@@ -99,8 +101,10 @@ mod tests {
 
         let mut counts =
             RequestCounts { requests: 200, failures: 4, canceled: 3, ..RequestCounts::default() };
-        // Up to 1 ms, 10 ms, and 1 s.
+        // These three buckets count the latencies up to 1 ms, 10 ms, and 1 s.
         [counts.latencies[0], counts.latencies[7], counts.latencies[21]] = [197, 1, 2];
+        // `push` passes these counts for two routes. Each has 1 failure that was not a
+        // cancellation, which is half of the 2 failures that a 1% budget allows in 200 requests.
         assert_eq!(push(1, counts), Metrics { rate: 400.0, p99: Some(10.0), budget: 0.5 });
 
         for second in 2..60 {

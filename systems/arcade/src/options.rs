@@ -9,25 +9,27 @@ use crate::catalog;
 #[derive(Debug, clap::Parser)]
 #[command(version)]
 pub(crate) struct Options {
-    /// Address of the gateway and the page
+    /// Loopback address on which the gateway serves the arcade's page and all systems
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = local)]
     pub(crate) listen: SocketAddr,
-    /// Address of the console of the gateway
+    /// Loopback address of the gateway's console
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:9090", value_parser = local)]
     pub(crate) console: SocketAddr,
-    /// Directory for the data
+    /// Directory in which the arcade creates its own data directory, named arcade
     #[arg(long, value_name = "DIRECTORY", default_value = "data")]
     data: PathBuf,
-    /// Option of one system, such as chat.listen=127.0.0.1:7801 or feed.no-demo. Can be repeated
+    /// Option to pass to one system, such as chat.listen=127.0.0.1:7801 or feed.no-demo. Can be
+    /// repeated
     #[arg(long, value_name = "SYSTEM.OPTION=VALUE", value_parser = setting)]
     set: Vec<(&'static str, String)>,
-    /// File that gets one line of JSON for each request, with the id of its trace
+    /// File to which the gateway logs each request as one line of JSON, including its trace id
     #[arg(long, value_name = "FILE")]
     pub(crate) log_requests: Option<String>,
 }
 
 impl Options {
-    /// Returns the directory of the arcade. It shares no file with systems that run alone.
+    /// Returns the arcade's own data directory, which shares no files with systems that run outside
+    /// the arcade.
     pub(crate) fn directory(&self) -> PathBuf {
         self.data.join("arcade")
     }
@@ -38,7 +40,8 @@ impl Options {
     }
 }
 
-/// Parses a loopback address. Rejects others, because the page of the key-value store has no password.
+/// Parses an IPv4 loopback address. Other addresses are rejected, because the key-value store's
+/// page has no password.
 fn local(text: &str) -> Result<SocketAddr, &'static str> {
     let address = text.parse().ok().filter(|address: &SocketAddrV4| address.ip().is_loopback());
     address

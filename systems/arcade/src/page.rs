@@ -22,7 +22,7 @@ use crate::system::{self, System};
 use crate::tickets::Tickets;
 use crate::traffic::Traffic;
 
-/// The number of samples that a new page gets.
+/// The number of past samples that a newly opened page receives.
 const SAMPLES: usize = 40;
 
 pub(crate) struct Arcade {
@@ -30,7 +30,7 @@ pub(crate) struct Arcade {
     traffic: Traffic,
     tickets: Tickets,
     history: History,
-    /// The `Authorization` header that the buttons need.
+    /// The `Authorization` header value that the page's buttons must send.
     authorization: String,
 }
 
@@ -73,7 +73,8 @@ impl Arcade {
         guard::console(routes, &[]).with_state(Arc::clone(self))
     }
 
-    /// Sends a sample to the pages every second, and never returns.
+    /// Sends the state and the metrics of all systems to the open pages every second. Never
+    /// returns.
     pub(crate) async fn watch(&self, gateway: &Gateway) {
         let mut windows: Vec<_> = self.systems.iter().map(|_| Window::default()).collect();
         let mut of_all = Window::default();
@@ -84,7 +85,8 @@ impl Arcade {
             routes.retain(|(name, _)| name != PAGE);
 
             for (system, window) in shown.iter_mut().zip(&mut windows) {
-                // A second route of a system has a name such as `notify/path`.
+                // A system can have a second route, with a name such as `notify/path`, so compare
+                // only the part before the slash.
                 let own =
                     routes.iter().filter(|it| it.0.split('/').next() == system["name"].as_str());
                 system["figures"] = json!(window.push(now, own.map(|(_, calls)| *calls)));

@@ -1,4 +1,5 @@
-//! The gateway. It has a host and a cluster for each system, but no upstreams: the systems register themselves.
+//! Configures and starts the gateway. It has a host and a cluster for each system, but no
+//! upstreams, because the systems register themselves.
 
 use std::fmt::Write;
 
@@ -12,7 +13,7 @@ use crate::secrets::Secrets;
 /// The address from which the gateway connects to the systems, which must trust it as their proxy.
 pub(crate) const GATEWAY_NETWORK: &str = "127.0.0.1/32";
 
-/// The options that differ from the defaults.
+/// The gateway settings that differ from the defaults.
 const COMMON: &str = "
     # The default would refuse clients of WebDAV and video players.
     limit.rate = '20000/s'
@@ -20,7 +21,8 @@ const COMMON: &str = "
     client.trusted_proxies = ['127.0.0.1/32']
 ";
 
-/// The systems whose uploads are not buffered, because they can exceed a client's disk quota, or are resumable.
+/// The systems whose uploads the gateway streams instead of buffering, because they can exceed a
+/// client's disk quota or are resumable.
 const STREAMS_UPLOADS: [&str; 2] = ["files", "video"];
 
 pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gateway, Error> {
@@ -45,7 +47,8 @@ pub(crate) async fn start(options: &Options, secrets: &Secrets) -> Result<Gatewa
     config.log.requests.clone_from(&options.log_requests);
 
     Gateway::start(config).await.map_err(|error| {
-        // The gateway names the options of its file.
+        // The gateway's errors name the keys of its configuration file. Replace them with the
+        // arcade's command-line options.
         let error = error.to_string().replace("`console.listen`", "--console");
         format!("cannot start gateway: {}", error.replace("`listen`", "--listen")).into()
     })
@@ -56,7 +59,8 @@ pub(crate) fn cluster_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/services/{name}", gateway.console_address())
 }
 
-/// Returns the URL at which other systems call a system, because they cannot resolve `NAME.localhost`.
+/// Returns the URL at which other systems call the system `name`. It selects the system by path,
+/// because the callers cannot resolve `NAME.localhost`.
 pub(crate) fn path_url(gateway: &Gateway, name: &str) -> String {
     format!("http://{}/{name}", gateway.address())
 }

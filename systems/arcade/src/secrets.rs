@@ -1,5 +1,5 @@
-//! The password and the tokens. Each is a file that the first start creates, because the systems remember some
-//! of them.
+//! The demo password and the tokens. The first start stores each of them in a file, because the
+//! systems persist some of them, so they must stay the same after a restart.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -15,13 +15,14 @@ use crate::catalog::{CALLS, CATALOG, PAGE, WITH_ACCOUNTS};
 pub(crate) struct Secrets {
     /// The password of the accounts `ada` and `bob` in all systems.
     pub(crate) password: String,
-    /// The key for the systems that have no accounts.
+    /// The API key for the systems that have no accounts.
     pub(crate) api_key: String,
-    /// The token for the buttons of the page, and for the console of the gateway.
+    /// The token for the page's buttons and the gateway's console.
     pub(crate) operator: String,
-    /// The token with which a system calls another one, by the name of the caller.
+    /// The tokens with which one system calls another, keyed by the caller's name.
     pub(crate) callers: BTreeMap<&'static str, String>,
-    /// The token of each cluster. With one for all, a system could take the requests of another.
+    /// The registration token for each cluster. If all clusters shared one token, a system could
+    /// register in another system's cluster and receive its requests.
     pub(crate) clusters: BTreeMap<&'static str, String>,
     /// The token with which the arcade asks for tickets, for each system that has accounts.
     pub(crate) tickets: BTreeMap<&'static str, String>,
@@ -56,7 +57,8 @@ impl Secrets {
 fn read_or_create(directory: &Path, path: &Path) -> io::Result<String> {
     if !path.exists() {
         fs::create_dir_all(directory)?;
-        // Only its owner can read a temporary file.
+        // `NamedTempFile` creates a file that only its owner can read, which is what a secret
+        // needs.
         let mut file = NamedTempFile::new_in(directory)?;
         file.write_all(Alphanumeric.sample_string(&mut rand::rng(), 20).as_bytes())?;
         file.as_file().sync_all()?;

@@ -1,4 +1,5 @@
-//! The source files to which the header of each page links. They are part of the program, so they match what runs.
+//! Serves the source files that each page's header links to. They are embedded in the program, so
+//! they always match the running code.
 
 use axum::extract::Path;
 use common::Problem;

@@ -17,13 +17,15 @@ use tokio::time::timeout;
 use crate::catalog::Entry;
 use crate::launch::Launch;
 
-/// The time after which a system that does not stop is killed. `kv` may wait 20 seconds for its nodes.
+/// How long a system gets to stop before it is killed. It is long because `kv` can wait 20 seconds
+/// for its nodes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// How long to wait for the rest of the log after a process has exited.
 const LAST_LINES: Duration = Duration::from_secs(5);
 
-/// The address of a node of `kv` is its name in the ring.
+/// An extra hint for port conflicts in `kv`. A node's address is its name in the hash ring, so an
+/// existing store cannot change its ports.
 const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, so also start a new one with --set kv.data=DIRECTORY";
 
 pub(crate) struct System {
@@ -57,7 +59,7 @@ impl System {
         self.state.borrow().clone()
     }
 
-    /// Starts the system unless it has a process, and waits until it is ready.
+    /// Starts the system unless its process already exists, and waits until it is ready.
     pub(crate) async fn start(self: &Arc<Self>) -> Result<(), String> {
         if self.change(|state| !state.has_process(), State::Starting) {
             tokio::spawn(Arc::clone(self).supervise());
@@ -82,8 +84,9 @@ impl System {
         self.until(|state| *state != State::Stopping).await;
     }
 
-    /// Deregisters each process that has ended, because one that crashes cannot do so itself. Another program could take its
-    /// port, and would get the cookies of its users.
+    /// Deregisters the system from the gateway whenever its process ends, because a process that
+    /// crashes cannot do so itself. Otherwise, another program could take over the port, and would
+    /// receive requests with the users' cookies.
     pub(crate) async fn deregister_after_each_exit(&self, gateway: &Gateway) {
         while let running @ State::Running { address, .. } =
             self.until(|state| matches!(state, State::Running { .. })).await
@@ -95,7 +98,8 @@ impl System {
         }
     }
 
-    /// Sets the state if it meets a condition, and returns whether it does.
+    /// Sets the state to `new` if the current state meets `condition`, and returns whether it did
+    /// so.
     fn change(&self, condition: impl Fn(&State) -> bool, new: State) -> bool {
         self.state.send_if_modified(|state| condition(state).then(|| *state = new).is_some())
     }
@@ -104,7 +108,8 @@ impl System {
         self.state.subscribe().wait_for(condition).await.expect("`self` has the sender").clone()
     }
 
-    /// Runs the process. Only this task sets a state without a process, so there are never two.
+    /// Runs the system's process until it ends. Only this task sets the state to `Stopped` or
+    /// `Failed`, so a second process cannot start while the first one is still running.
     async fn supervise(self: Arc<Self>) {
         let reason = match self.launch.command().spawn() {
             Ok(child) => self.follow(child).await,
@@ -127,14 +132,16 @@ impl System {
         let status = self.wait(child).await;
         output.abort();
 
-        // A program that the system has started can keep the pipe open.
+        // Limit the wait for the end of the log, because a program that the system has started can
+        // keep the pipe open.
         if let Ok(Ok(Some(error))) = timeout(LAST_LINES, log).await {
             return self.with_hint(error);
         }
         status.map_or_else(|error| error.to_string(), |status| status.to_string())
     }
 
-    /// Waits until the process ends. Closes its standard input if it should stop.
+    /// Waits until the process ends. If the state becomes `Stopping`, closes the process's standard
+    /// input, and kills the process if it has not exited after `STOP_TIMEOUT`.
     async fn wait(&self, mut child: Child) -> io::Result<ExitStatus> {
         let input = child.stdin.take();
         tokio::select! {
@@ -148,7 +155,8 @@ impl System {
         child.wait().await
     }
 
-    /// Notices when the system is ready. Drops its other output, whose links would bypass the gateway.
+    /// Watches the system's standard output for the line that says it is ready. The rest of the
+    /// output is discarded, because the links in it would bypass the gateway.
     async fn read_output(self: Arc<Self>, output: ChildStdout, process: Option<u32>) {
         let mut lines = BufReader::new(output).lines();
         while let Ok(Some(line)) = lines.next_line().await {
@@ -180,7 +188,8 @@ async fn pass_on_log(name: &'static str, log: ChildStderr) -> Option<String> {
         let line = String::from_utf8_lossy(&line);
         error = error.or_else(|| line.strip_prefix("error: ").map(String::from));
 
-        // If nobody reads this output, the system drops lines, and the gateway keeps running.
+        // Write on a blocking thread. If nobody reads the arcade's standard error, the system then
+        // drops log lines, but the gateway in this process keeps running.
         let line = format!("{name:>9} | {line}\n");
         let _ = spawn_blocking(move || io::stderr().write_all(line.as_bytes())).await;
     }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::secrets::Secrets;
 
-/// The account that a ticket opens.
+/// The account that a ticket signs in to.
 const ACCOUNT: &str = "ada";
 
 pub(crate) struct Tickets {

@@ -1,4 +1,5 @@
-//! Requests that give the page something to show. Without a page that asks for them, all systems are idle.
+//! Demo traffic, which gives the page some metrics to show. Requests are only sent when an open
+//! page asks for them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use tokio::sync::watch;
 use crate::catalog::Entry;
 use crate::system::System;
 
-/// A client for each system, so that a system that hangs delays no other.
+/// The demo traffic generator. It runs one client task per system, so that a system that hangs does
+/// not delay the traffic to the others.
 pub(crate) struct Traffic(watch::Sender<()>);
 
 impl Traffic {
@@ -31,9 +33,10 @@ impl Traffic {
             let mut rounds = rounds.subscribe();
             shutdown.spawn(async move {
                 while rounds.changed().await.is_ok() {
-                    // A start must not use up the error budget.
+                    // Wait while the system is starting, so that failed requests during startup do
+                    // not use up its error budget.
                     system.after_start().await;
-                    // The gateway counts the failures.
+                    // Ignore errors, because the gateway already counts the failures for the page.
                     let _ = visit(&client, gateway, system.entry).await;
                 }
             });
@@ -42,7 +45,7 @@ impl Traffic {
         Ok(Self(rounds))
     }
 
-    /// Lets each client send a few requests.
+    /// Makes each client send a few requests to its system.
     pub(crate) fn send(&self) {
         self.0.send_replace(());
     }

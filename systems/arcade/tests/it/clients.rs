@@ -1,4 +1,4 @@
-//! Third-party clients pass through a gateway, and a browser uses the page.
+//! Tests that third-party clients work through a gateway, and that the pages work in a browser.
 
 use gateway::{Config, Gateway};
 use serde_json::{Value, json};
@@ -6,9 +6,11 @@ use testing::{client, eventually, has_clients, has_python, installed, ok, progra
 
 use crate::support::{Arcade, PASSWORD};
 
-/// Starts a gateway with one route for everything, for clients that cannot resolve `SYSTEM.localhost`. Returns its URL.
+/// Starts a separate gateway that forwards all requests to `system`, and returns its URL. This is
+/// for clients that cannot resolve `SYSTEM.localhost`.
 async fn gateway_to(arcade: &Arcade, system: &str) -> String {
-    // An upload with tus can only resume if the server gets the part that has arrived.
+    // Do not buffer requests to `video`. An interrupted tus upload can only resume if the server
+    // has received the part that was already sent.
     let buffers = system != "video";
     let config = format!(
         "listen = '127.0.0.1:0'\nconsole.listen = '127.0.0.1:0'\nlimit.rate = '20000/s'\n\
@@ -21,7 +23,7 @@ async fn gateway_to(arcade: &Arcade, system: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sdk_of_shlink_manages_links_through_a_gateway() {
+async fn the_shlink_sdk_manages_links_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
     client("shlink.mjs", &[&gateway_to(&arcade, "shortener").await, &arcade.secret("api-key")]);
 }
@@ -39,15 +41,16 @@ async fn mastodon_py_uses_the_feed_through_a_gateway() {
 }
 
 #[tokio::test]
-async fn a_browser_uses_the_page_of_the_limiter_under_its_host() {
+async fn the_limiter_page_works_in_a_browser_through_the_gateway() {
     let arcade = Arcade::start(&[]).await;
     client("limiter-page.mjs", &[&arcade.host("limiter")]);
 }
 
 #[tokio::test]
-async fn a_browser_uses_the_page_of_kv_under_its_host() {
+async fn the_kv_page_works_in_a_browser_through_the_gateway() {
     let arcade = Arcade::start(&[]).await;
-    // The page answers before the nodes have found each other, and the script expects that no command has failed.
+    // The page is served before the nodes have found each other. Wait for them, because the script
+    // expects that no command has failed.
     until("all nodes of kv see each other", async || is_kv_ready(&arcade).await).await;
 
     let port = arcade.ports.kv.to_string();
@@ -56,7 +59,8 @@ async fn a_browser_uses_the_page_of_kv_under_its_host() {
     }
 }
 
-/// Reads the next sample of the page of `kv`, and returns whether all nodes are up and reach the others.
+/// Reads the next sample from the `kv` page's event stream, and returns whether all nodes are up
+/// and can reach each other.
 async fn is_kv_ready(arcade: &Arcade) -> bool {
     let mut events = arcade.request("kv", "GET /events").send().await.unwrap();
     let mut text = String::new();
@@ -75,7 +79,7 @@ async fn is_kv_ready(arcade: &Arcade) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn centrifuge_recovers_through_a_gateway() {
+async fn the_centrifuge_client_recovers_messages_through_a_gateway() {
     let arcade = Arcade::start(&[]).await;
     let url = gateway_to(&arcade, "chat").await;
     let ada = arcade.token("chat").await;
@@ -111,7 +115,7 @@ async fn litmus_and_rclone_store_files_through_a_gateway() {
 
     let in_home =
         |command: &[&str]| program("env", &[&["-C", home.to_str().unwrap()], command].concat());
-    // It fails if one of its tests does.
+    // litmus exits with an error if any of its tests fails, which fails this test.
     if installed("litmus") {
         in_home(&["litmus", &url, "ada", PASSWORD]);
     }
@@ -128,7 +132,8 @@ async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     let arcade = Arcade::start(&[]).await;
     let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
 
-    // A box that players skip makes the file large enough for the script to cut its connection.
+    // Append a 10 MB `free` box, which players skip, so that the upload takes long enough for the
+    // script to interrupt it.
     let path = arcade.path("large.mp4");
     let size = 10_000_000_u32;
     clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
@@ -167,7 +172,8 @@ async fn a_chat_message_reaches_notify_with_one_trace_in_all_logs() {
     until("Bob has a push message", async || deliveries().await.contains("\"sent\"")).await;
     assert!(deliveries().await.contains("Are you there?"));
 
-    // The client has sent no trace, so the gateway has started it.
+    // The client sent no trace header, so the gateway started the trace. Read its id from the
+    // gateway's request log.
     let trace = |path: &str| {
         let requests = arcade.read("requests");
         let line = requests.lines().find(|line| line.contains(path))?;

@@ -1,4 +1,4 @@
-//! A second node of a system comes and goes.
+//! Tests service discovery with a second shortener node that starts, stops, and crashes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -18,7 +18,8 @@ async fn upstream(arcade: &Arcade, node: &str) -> Option<Value> {
         .cloned()
 }
 
-/// Waits until a node that has just started answers requests, and returns its id.
+/// Waits until a node that has just started answers requests from the gateway, and returns its
+/// upstream id.
 async fn gets_requests(arcade: &Arcade, node: &Program) -> Value {
     let start = Instant::now();
     let url = node.url("");
@@ -35,7 +36,8 @@ async fn gets_requests(arcade: &Arcade, node: &Program) -> Value {
     upstream(arcade, &url).await.unwrap()["id"].take()
 }
 
-/// Returns the README's command for a second node, with the directory, the program, and the ports of this test.
+/// Returns the README's command for starting a second node, adapted to this test's directory,
+/// program, and ports.
 fn readme_command(arcade: &Arcade) -> String {
     let (_, section) = include_str!("../../README.md").split_once("## Several nodes").unwrap();
     let block = section.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
@@ -49,7 +51,7 @@ fn readme_command(arcade: &Arcade) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_node_starts_stops_and_crashes_and_no_get_fails() {
+async fn no_get_fails_while_a_second_node_starts_stops_and_crashes() {
     let arcade = Arc::new(Arcade::start(&[]).await);
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;

@@ -23,7 +23,7 @@ async fn each_system_stops_and_starts_while_the_others_answer() {
             assert_eq!(arcade.answers(name).await, name != stopped, "{name} without {stopped}");
         }
 
-        // Two users press the button concurrently.
+        // Press Start twice concurrently, as two users might. This must start only one process.
         let button = format!("{stopped}/start");
         join_all([arcade.press(&button), arcade.press(&button)]).await;
         arcade.until_all_answer().await;
@@ -38,7 +38,7 @@ async fn each_system_stops_and_starts_while_the_others_answer() {
 }
 
 #[tokio::test]
-async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
+async fn a_crash_affects_only_one_system_and_no_process_outlives_the_arcade() {
     let mut arcade = Arcade::start(&[]).await;
     let shorten = arcade.request("shortener", "POST /shorten");
     let link = ok(shorten.json(&json!({ "url": "https://example.com/" }))).await;
@@ -51,7 +51,8 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
     until("the crash is shown", async || arcade.state("shortener").await["state"] == "failed")
         .await;
 
-    // Until its lease of 15 s ends, whoever takes the port would get the requests.
+    // The arcade must deregister the crashed system before its 15 s lease ends. Otherwise, any
+    // program that took over the port would receive the system's requests.
     let is_gone = async || {
         let upstreams = ok(arcade.http.get(arcade.console("/upstreams"))).await;
         upstreams.as_array().unwrap().iter().all(|upstream| upstream["cluster"] != "shortener")
@@ -74,7 +75,7 @@ async fn a_system_crashes_alone_and_no_process_outlives_the_arcade() {
 }
 
 #[tokio::test]
-async fn unauthorized_clients_stop_no_system_and_take_over_no_cluster() {
+async fn unauthorized_clients_cannot_stop_a_system_or_join_its_cluster() {
     let arcade = Arcade::start(&[]).await;
     let operator = arcade.secret("operator");
     let of_feed = arcade.secret("register-feed");
@@ -110,7 +111,7 @@ async fn unauthorized_clients_stop_no_system_and_take_over_no_cluster() {
     assert!(status == 404 && problem.to_string().contains("one of shortener"), "{problem}");
 }
 
-/// Starts an arcade in which one option differs, and returns its error.
+/// Runs an arcade with `option` set to `value`, expects it to fail, and returns its error message.
 fn error_with(option: &str, value: &str) -> String {
     let data = Data::local();
     let mut options = Ports::free().options();
@@ -128,7 +129,7 @@ fn error_with(option: &str, value: &str) -> String {
 }
 
 #[test]
-fn a_port_in_use_names_the_system_and_the_option() {
+fn a_port_conflict_error_names_the_system_and_the_option() {
     let used = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = used.local_addr().unwrap().to_string();
     for (system, option) in [
@@ -144,7 +145,7 @@ fn a_port_in_use_names_the_system_and_the_option() {
 }
 
 #[test]
-fn a_port_of_a_node_of_kv_in_use_names_both_options() {
+fn a_kv_node_port_conflict_suggests_the_resp_and_data_options() {
     let first = Ports::free().kv;
     let _used = TcpListener::bind(("127.0.0.1", first + 2)).unwrap();
     let error = error_with("--set=kv.resp", &format!("127.0.0.1:{first}"));

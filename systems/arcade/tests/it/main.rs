@@ -1,4 +1,4 @@
-//! Tests of the whole arcade, as a program.
+//! End-to-end tests that run the arcade's program.
 
 mod clients;
 mod discovery;

@@ -1,4 +1,5 @@
-//! A long run with mixed load. It needs `VOUSSOIR_LONG=1`, and `ARCADE_SECONDS` changes its 20 minutes.
+//! A soak test with mixed load. It only runs with `VOUSSOIR_LONG=1`, and takes 20 minutes unless
+//! you set `ARCADE_SECONDS`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,11 +15,11 @@ use tokio::time::sleep;
 use crate::support::{Arcade, SYSTEMS};
 use crate::usage::{cpu, family, megabytes, open_files};
 
-/// The pause between two rounds of a client.
+/// How long a client pauses between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(50);
 const SAMPLES: u32 = 40;
 
-/// Megabytes, open files, and tasks of each system.
+/// The megabytes of memory, the number of open files, and the number of tasks of each system.
 type Sample = BTreeMap<&'static str, [u64; 3]>;
 
 #[tokio::test]
@@ -32,7 +33,8 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     let limits =
         ["shortener", "chat", "feed", "video"].map(|it| format!("--set={it}.limit=unlimited"));
     let mut options: Vec<_> = limits.iter().map(String::as_str).collect();
-    // This load would fill the default of 128 MB only in the last quarter.
+    // Use a small cache. Under this load, the default cache of 128 MB would keep growing until the
+    // last quarter of the run, which would look like a leak.
     options.push("--set=files.cache=16MB");
 
     let arcade = Arcade::start(&options).await;
@@ -58,7 +60,8 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
         });
         let quarters: Vec<_> = quarters.collect();
         println!("{system:>9} {quarters:?}");
-        // The first quarter fills caches and pools.
+        // Compare the last quarter with the second, because caches and pools are still filling up
+        // during the first.
         if (0..3).any(|at| quarters[3][at] > quarters[1][at] * 11 / 10 + 10) {
             growing.push(system);
         }
@@ -74,9 +77,10 @@ async fn memory_files_and_tasks_level_off_under_mixed_load() {
     }
 }
 
-/// Returns the megabytes and the percent of a core that all processes use without requests.
+/// Returns the memory (in megabytes) and the CPU usage (in percent of one core) of all processes
+/// together while there are no requests.
 async fn idle(arcade: &Arcade, duration: Duration) -> (u64, f64) {
-    // Lets the work of the start or of the load end.
+    // First wait for the work left over from startup or from the load to finish.
     sleep(duration).await;
 
     let all = family(arcade.program.id());
@@ -100,7 +104,8 @@ async fn sample(arcade: &Arcade) -> Sample {
             _ => vec![format!("http://{}", state["address"].as_str().unwrap())],
         };
         let process = state["process"].as_u64().unwrap() as u32;
-        // The children of `video` are runs of ffmpeg, which only some samples meet.
+        // Leave out the child processes of `video`. They are short-lived ffmpeg runs, which would
+        // appear in only some of the samples.
         places.push((name, if *name == "video" { vec![process] } else { family(process) }, urls));
     }
 
@@ -118,7 +123,7 @@ async fn tasks(arcade: &Arcade, url: &str) -> u64 {
     metrics.lines().find_map(|line| line.strip_prefix("process_tasks ")?.parse().ok()).unwrap()
 }
 
-/// Writes to a system and reads from it.
+/// Sends rounds of writes and reads to a system until `end`.
 async fn use_until(arcade: &Arcade, system: &str, end: Instant) {
     let has_accounts = !["shortener", "suggest", "limiter", "kv"].contains(&system);
     let token = if has_accounts { arcade.token(system).await } else { String::new() };
@@ -170,7 +175,7 @@ async fn round(arcade: &Arcade, system: &str, token: &str, number: u32) {
         "chat" if number == 0 => arcade.create_chat_with_bob(token).await,
         "chat" => {
             arcade.write_to_bob(token, &text).await;
-            // A user may send 20 commands per second.
+            // Pause once more, because chat limits each user to 20 commands per second.
             sleep(PAUSE).await;
         }
         "feed" => {

@@ -1,4 +1,4 @@
-//! An arcade on free ports, and requests through its gateway.
+//! Test support for starting an arcade on free ports, and for sending requests through its gateway.
 
 use std::fs;
 use std::net::TcpListener;
@@ -16,19 +16,19 @@ use tokio_tungstenite::client_async;
 pub(crate) const ARCADE: &str = env!("CARGO_BIN_EXE_arcade");
 pub(crate) const SYSTEMS: &[&str] =
     &["shortener", "suggest", "limiter", "notify", "kv", "chat", "feed", "video", "files"];
-/// The scripts of the clients know this password.
+/// The demo password, which is hard-coded in the client scripts.
 pub(crate) const PASSWORD: &str = "secret";
 
 pub(crate) struct Arcade {
     pub(crate) program: Program,
     pub(crate) ports: Ports,
-    /// Comes before `data`, whose drop deletes the file.
+    /// Declared before `data`, so that the log is printed before dropping `data` deletes the file.
     _log: Log,
     data: Data,
     pub(crate) http: Client,
 }
 
-/// The ports that cannot be 0, because the tests must know them.
+/// The ports that the tests must know in advance, so the operating system cannot choose them.
 #[derive(Clone, Copy)]
 pub(crate) struct Ports {
     pub(crate) console: u16,
@@ -37,7 +37,8 @@ pub(crate) struct Ports {
 }
 
 impl Ports {
-    /// Finds ports below those of outgoing connections, and above those of the tests of `kv`.
+    /// Finds free ports below the ephemeral port range, and above the ports that the `kv` tests
+    /// use.
     pub(crate) fn free() -> Self {
         static NEXT: AtomicU16 = AtomicU16::new(0);
         let first = std::process::id() as u16 % 5;
@@ -51,7 +52,8 @@ impl Ports {
         }
     }
 
-    /// Returns the options of an arcade with these ports, and with little data for the demo.
+    /// Returns the options for an arcade that uses these ports. Except in long runs, they also
+    /// shrink the demo data.
     pub(crate) fn options(self) -> Vec<String> {
         let mut options = vec![
             format!("--console=127.0.0.1:{}", self.console),
@@ -76,7 +78,8 @@ impl Arcade {
 
         let log = Log(data.directory().join("log"));
         let options = ports.options();
-        // The chat would not start if it inherited this database.
+        // Set `CHAT_STORE` to an unreachable database. If the arcade passed this variable on, chat
+        // would fail to start.
         let script = r#"cd "${0%/*}"; unset RUST_LOG; export CHAT_STORE=postgres://127.0.0.1:1/none
             exec "$@" 2>>"$0""#;
         let command = ["sh", "-c", script, log.0.to_str().unwrap(), ARCADE];
@@ -96,7 +99,7 @@ impl Arcade {
         }
     }
 
-    /// Returns a path in the directory of the test, in which the arcade runs.
+    /// Returns a path inside the test's directory, which is also the arcade's working directory.
     pub(crate) fn path(&self, path: &str) -> PathBuf {
         self.data.directory().join(path)
     }
@@ -118,7 +121,7 @@ impl Arcade {
         self.program.url("").replace("127.0.0.1", &format!("{system}.localhost"))
     }
 
-    /// Begins a request such as `GET /`, which goes through the gateway.
+    /// Builds a request to `system` through the gateway, from a request line such as `GET /`.
     pub(crate) fn request(&self, system: &str, line: &str) -> RequestBuilder {
         let (method, path) = line.split_once(' ').unwrap();
         let request = self.http.request(method.parse().unwrap(), self.program.url(path));
@@ -126,12 +129,13 @@ impl Arcade {
     }
 
     pub(crate) async fn answers(&self, system: &str) -> bool {
-        // The shortener would count a visit of its home page.
+        // Avoid the shortener's home page, because the shortener would count the request as a
+        // visit.
         let line = if system == "shortener" { "GET /robots.txt" } else { "GET /" };
         status(self.request(system, line)).await == 200
     }
 
-    /// Returns a token of `ada`.
+    /// Returns a new token for `ada`.
     pub(crate) async fn token(&self, system: &str) -> String {
         let request = self.request(system, "POST /account/tokens");
         ok(request.basic_auth("ada", Some(PASSWORD))).await["token"].as_str().unwrap().to_owned()

@@ -1,4 +1,5 @@
-//! Single sign-on opens all systems, and each page links to the code and back.
+//! Tests single sign-on to all systems, and the links from each page to its source code and back to
+//! the arcade.
 
 use reqwest::{RequestBuilder, Response};
 use serde_json::{Value, json};
@@ -32,7 +33,8 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
         let Some(text) = ticket.as_str() else { continue };
         let proof = json!({ "ticket": ticket });
 
-        // It is neither a token nor the code of a link, and no other system accepts it.
+        // The ticket does not work as a token or as a sign-in link's code, and no other system
+        // accepts it.
         assert_eq!(status(arcade.request(system, "GET /account").bearer_auth(text)).await, 401);
         assert_eq!(status(sign_in(&arcade, system, &json!({ "code": ticket }))).await, 401);
         for other in WITH_ACCOUNTS.iter().filter(|other| *other != system) {
@@ -45,7 +47,7 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
         assert_eq!(account().await["name"], "ada");
         assert_eq!(status(sign_in(&arcade, system, &proof)).await, 401, "{system} twice");
 
-        // A revocation ends the session, and the tickets that are not used yet.
+        // Revoking the account's tokens ends the session, and also invalidates unused tickets.
         let unused = json!({ "ticket": self::ticket(&arcade, system).await });
         let revoke = arcade.request(system, "DELETE /account/tokens");
         ok(revoke.basic_auth("ada", Some(PASSWORD))).await;
@@ -53,7 +55,7 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
         assert_eq!(status(sign_in(&arcade, system, &unused)).await, 401);
     }
 
-    // Only the arcade gets tickets.
+    // Only the arcade's ticket token for this system can request tickets.
     let others =
         [arcade.secret("tickets-feed"), arcade.secret("register-chat"), arcade.token("chat").await];
     for token in others.iter().map(String::as_str).chain([""]) {
@@ -71,7 +73,7 @@ async fn a_ticket_opens_one_revocable_session_in_one_system() {
 }
 
 #[tokio::test]
-async fn each_header_links_to_files_that_use_its_primitives() {
+async fn page_headers_link_to_source_files_that_use_the_named_types() {
     let arcade = Arcade::start(&[]).await;
     let pages = SYSTEMS.iter().map(|system| (*system, arcade.request(system, "GET /")));
 
@@ -92,7 +94,7 @@ async fn each_header_links_to_files_that_use_its_primitives() {
     }
 }
 
-/// With `SCREENSHOTS=DIRECTORY`, it saves a screenshot of each page.
+/// With `SCREENSHOTS=DIRECTORY`, this test saves a screenshot of each page.
 #[tokio::test]
 async fn a_user_signs_in_once_and_uses_each_system_on_a_desktop_and_on_a_phone() {
     let arcade = Arcade::start(&[]).await;

@@ -1,9 +1,10 @@
-//! The memory, time, and files that processes use, from `/proc`.
+//! Reads the memory usage, CPU time, and open files of processes from `/proc`.
 
 use std::fs;
 use std::time::Duration;
 
-/// Returns the fields of `stat` that follow the name of the program, or `None` if the process has ended.
+/// Returns the fields of `/proc/PID/stat` that follow the program name, or `None` if the process
+/// has ended.
 fn stat(process: u32) -> Option<Vec<u64>> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let (_, fields) = stat.rsplit_once(") ").filter(|(_, fields)| !fields.starts_with('Z'))?;
@@ -28,7 +29,8 @@ pub(crate) fn cpu(processes: &[u32]) -> Duration {
     Duration::from_millis(10 * ticks.sum::<u64>())
 }
 
-/// Returns the memory in use. The code that the processes share counts for each of them.
+/// Returns the total resident memory of the processes. Code that they share is counted once for
+/// each process.
 pub(crate) fn megabytes(processes: &[u32]) -> u64 {
     let kib = processes.iter().filter_map(|process| {
         let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
