@@ -1,11 +1,13 @@
-//! Runs third-party clients. If one is missing, the test says that it is skipped, and fails in CI.
+//! Runs third-party clients. If a client is not installed, the test is reported as skipped, or
+//! fails in CI.
 
 use std::io::{Write, stderr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, thread};
 
-/// Runs a script of `systems/testing/clients` with Node.js. The script must print `passed` at its end.
+/// Runs a script from `systems/testing/clients` with Node.js. The script must print `passed` at its
+/// end.
 pub fn client(script: &str, arguments: &[&str]) {
     if has_clients() {
         run_script("node", script, arguments);
@@ -18,14 +20,16 @@ pub fn has_clients() -> bool {
     installed("node") && require(directory().join("node_modules").is_dir(), hint)
 }
 
-/// Runs a script of `systems/testing/clients` with Python. The script must print `passed` at its end.
+/// Runs a script from `systems/testing/clients` with Python, if `modules` are installed. The script
+/// must print `passed` at its end.
 pub fn python(script: &str, modules: &[&str], arguments: &[&str]) {
     if has_python(modules) {
         run_script("python3", script, arguments);
     }
 }
 
-/// Runs a program, checks that it succeeds, and returns its output. Returns `None` if it is missing.
+/// Runs a program, checks that it succeeds, and returns its output. Returns `None` if the program
+/// is not installed.
 pub fn program(name: &str, arguments: &[&str]) -> Option<String> {
     installed(name).then(|| output(Command::new(name).args(arguments)))
 }
@@ -47,7 +51,8 @@ pub fn has_python(modules: &[&str]) -> bool {
     require(found.is_ok_and(|found| found.status.success()), &hint)
 }
 
-/// Returns `is_there`. If it is false, says why the test is skipped, or panics in CI.
+/// Returns `is_there`. If that is false, also reports the test as skipped with the reason
+/// `otherwise`, or panics in CI.
 pub fn require(is_there: bool, otherwise: &str) -> bool {
     if !is_there {
         assert!(env::var_os("CI").is_none(), "CI skips no test, but: {otherwise}");
@@ -56,10 +61,12 @@ pub fn require(is_there: bool, otherwise: &str) -> bool {
     is_there
 }
 
-/// Prints the name of the running test, and why it checks nothing or less than usual.
+/// Prints `SKIPPED` with the name of the running test, and the reason why it skips some or all of
+/// its checks.
 pub fn skip(reason: &str) {
     let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    // `cargo test` hides the output of `eprintln!` if a test passes.
+    // Write to stderr directly, because `cargo test` hides the output of `eprintln!` if a test
+    // passes.
     _ = stderr().write_all(line.as_bytes());
 }
 

@@ -1,11 +1,13 @@
-//! One suite that attacks every system: isolation, recovery, access, and documentation.
+//! The conformance suite, which tests every system for isolation, recovery, access control, and
+//! correct documentation.
 //!
-//! A system implements [`System`], and calls [`check`] in a test. The README of this package lists what the scenes
-//! demand, and shows how a system joins. The suite needs Linux.
+//! A system implements [`System`], and calls [`check`] in a test. This package's README lists what
+//! the suite requires, and shows how to add a system. The suite only runs on Linux.
 //!
-//! A *scene* is one test scenario. It starts a *deployment* of its own, which is a single node or a cluster with its
-//! servers. It then does one thing to it, such as attacking a route or freezing PostgreSQL, while a *probe* does what
-//! a well-behaved user does.
+//! A *scene* is one test scenario. It starts its own *deployment*, which is either a single node,
+//! or a cluster with its servers. The scene then does one thing to the deployment, such as
+//! attacking a route or freezing PostgreSQL, while a client called the *probe* behaves like an
+//! ordinary user.
 
 /// Returns an error with a formatted message unless a condition holds.
 #[macro_export]
@@ -18,7 +20,7 @@ macro_rules! ensure {
     };
 }
 
-// What a system describes.
+// The types with which a system describes itself.
 pub mod accounts;
 mod client;
 mod request;
@@ -33,7 +35,7 @@ mod recovery;
 mod routes;
 mod scene;
 
-// What the scenes use.
+// The infrastructure that the scenes use.
 mod attack;
 mod background;
 mod connection;
@@ -45,7 +47,7 @@ mod proxy;
 mod readme;
 mod server;
 
-// A separate test, which uses the same description.
+// The TLS test, which is not a scene, but uses the same description of the system.
 mod tls;
 
 use std::env;

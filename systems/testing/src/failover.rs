@@ -1,4 +1,4 @@
-//! Fault injection: a PostgreSQL server fails over to a standby that lacks its last commits.
+//! Fault injection: a PostgreSQL server fails over to a standby that is missing its last commits.
 
 use std::net::SocketAddr;
 use std::process::{Command, Output};
@@ -11,7 +11,8 @@ use crate::clients::skip;
 use crate::program::{Data, reserve_port};
 use crate::until;
 
-/// The server has no Unix socket, because the standby would inherit its lock file.
+/// The command that starts the server. It turns off the Unix socket, because the standby would
+/// inherit the socket's lock file.
 const START: &str =
     "pg_ctl start --log log --options '-h 127.0.0.1 -k \"\" -c fsync=off -c shared_buffers=16MB'";
 
@@ -22,13 +23,13 @@ const CRASH: &str = "pg_ctl stop --mode immediate";
 pub struct Postgres {
     directory: TempDir,
     address: SocketAddr,
-    /// Keeps the port during a failover.
+    /// Keeps the port reserved during a failover.
     _reservation: Option<TcpSocket>,
 }
 
 impl Postgres {
-    /// Starts an empty server. Returns `None`, and says that the test is skipped, unless the tests
-    /// run with servers.
+    /// Starts an empty server. Unless the tests run with servers (`TEST_STORE` is set), reports the
+    /// test as skipped and returns `None`.
     pub fn start() -> Option<Self> {
         if env::var_os("TEST_STORE").is_none() {
             skip("run it with .ci/with-servers");
@@ -66,7 +67,8 @@ impl Postgres {
 
     /// Waits until a node that has kept running during the failover can use the new primary.
     pub async fn until_node_reconnects(&self) {
-        // For half a second, the node's pool may still hand out connections to the old primary.
+        // Wait until the node's new health check connection is a second old, because for the first
+        // half second, its pool may still hand out connections to the old primary.
         let select = "select count(*) > 0 from pg_stat_activity
                       where application_name = 'health check' and now() - backend_start > '1 s'";
         let script = format!(r#"psql --no-psqlrc --no-align --tuples-only --command "{select}""#);
@@ -81,7 +83,8 @@ impl Postgres {
         assert!(output.status.success(), "`{script}` failed:\n{errors}\n{}", log());
     }
 
-    /// Runs a script in the directory, with PostgreSQL's programs, which refuse to run as root.
+    /// Runs a shell script in the server's directory, with PostgreSQL's programs in `PATH`. They
+    /// refuse to run as root, so in that case, the script runs as the `postgres` user.
     fn try_run(&self, script: &str) -> Output {
         let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
             if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi
@@ -101,8 +104,8 @@ impl Drop for Postgres {
     }
 }
 
-/// Returns the option or the SQL that the table "Failovers" in the README of `common` prints for a
-/// system, so that a test runs what an operator would copy.
+/// Returns the option or the SQL statement that the "Failovers" table in the `common` README gives
+/// for a system, so that a test runs exactly what an operator would copy.
 pub fn documented_failover_step(system: &str) -> String {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../common/README.md");
     let readme = fs::read_to_string(path).unwrap();

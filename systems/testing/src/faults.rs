@@ -1,4 +1,5 @@
-//! Fault injection: clock skew and a full disk, for programs that know nothing about the test.
+//! Fault injection: clock skew and a full disk. The program under test needs no special support for
+//! either.
 
 use std::fs::{self, File};
 use std::io;
@@ -33,7 +34,7 @@ impl FakeClock {
 
     /// Changes the offset immediately.
     pub fn set(&self, offset: &str) {
-        // The program must never read half a file.
+        // Write a new file and rename it, so that the program never reads a half-written offset.
         let next = self.directory.path().join("next");
         fs::write(&next, offset).unwrap();
         fs::rename(next, self.directory.path().join("offset")).unwrap();
@@ -46,7 +47,7 @@ impl FakeClock {
         Program::start_command(&command, data, options)
     }
 
-    /// Returns the words to put before a program, so that it reads this clock.
+    /// Returns the command prefix that makes a program use this clock.
     pub fn command(&self) -> Vec<String> {
         vec![
             "env".into(),

@@ -45,8 +45,8 @@ impl fmt::Display for Load {
     }
 }
 
-/// Sends requests over some connections, each as fast as the program responds. `request` returns
-/// the method, the path, and the body of a request from its number.
+/// Sends requests for `duration` over the given number of connections, each as fast as the program
+/// responds. `request` gets a request's number, and returns its method, path, and body.
 pub async fn load(
     program: &Program,
     connections: usize,

@@ -21,12 +21,14 @@ pub struct Data {
 }
 
 impl Data {
-    /// Creates empty storage, on the servers that the environment names.
+    /// Creates empty storage. It uses the servers in `TEST_STORE` and `TEST_REDIS`, if those are
+    /// set.
     pub fn new() -> Self {
         let Self { directory, mut options, has_client_limits } = Self::local();
 
         if let Ok(server) = std::env::var("TEST_STORE") {
-            // The name of the directory is unique, but contains a dot.
+            // Name the database after the temporary directory, whose name is unique, but replace
+            // the dot in it.
             let name =
                 directory.path().file_name().unwrap().to_str().unwrap().replace('.', "test_");
             let create = format!("create database \"{name}\"");
@@ -56,8 +58,9 @@ impl Data {
         Self { options: Vec::new(), ..Self::local() }
     }
 
-    /// Keeps the default limits of each client. Otherwise, programs start with `NO_CLIENT_LIMITS=true`, because a test
-    /// sends the load of many users from one address. To run any test with limits, set that variable to `false`.
+    /// Runs programs with their default limits for each client. Without this, they start with
+    /// `NO_CLIENT_LIMITS=true`, because a test sends the load of many users from one address. To
+    /// run any test with limits, set that variable to `false`.
     #[must_use]
     pub fn with_client_limits(self) -> Self {
         Self { has_client_limits: true, ..self }
@@ -131,11 +134,11 @@ impl Default for Data {
 pub struct Program {
     command: Vec<String>,
     options: Vec<String>,
-    /// Keeps the directory.
+    /// Keeps the temporary data directory from being deleted.
     data: Data,
     process: Child,
     pub(crate) address: SocketAddr,
-    /// Keeps the port while the program is down.
+    /// Keeps the port reserved while the program is down.
     _reservation: Option<TcpSocket>,
 }
 
@@ -153,7 +156,8 @@ impl Program {
         (0..count).map(|_| Self::start(path, data, options)).collect()
     }
 
-    /// Like `start`, but with a command that becomes the program, such as `["env", "TZ=UTC", path]`.
+    /// Like `start`, but with a wrapper command that execs the program, such as
+    /// `["env", "TZ=UTC", path]`.
     pub fn start_command(command: &[&str], data: &Data, options: &[&str]) -> Self {
         let command: Vec<_> = command.iter().map(ToString::to_string).collect();
         let options = options.iter().map(ToString::to_string);
@@ -184,7 +188,7 @@ impl Program {
     /// Returns the CPU time that the program has used on all cores.
     pub fn cpu(&self) -> Duration {
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id())).unwrap();
-        // The name of the program, in parentheses, may contain spaces.
+        // Skip past the program's name, which is in parentheses and may contain spaces.
         let fields = stat.rsplit(") ").next().unwrap().split(' ');
         let ticks: u64 = fields.skip(11).take(2).map(|ticks| ticks.parse::<u64>().unwrap()).sum();
         Duration::from_millis(10 * ticks)
@@ -221,7 +225,8 @@ impl Drop for Program {
     }
 }
 
-/// Returns a free address, and a socket that keeps the system from giving its port to anybody else.
+/// Returns a free address, and a socket that keeps the operating system from giving its port to
+/// anyone else.
 ///
 /// Without it, another test or an outgoing connection could take the port between a kill and a restart. The socket
 /// does not listen, so the program can bind the port, and connections are refused while the program is down. Only
@@ -252,7 +257,8 @@ fn start(
         command.env("NO_CLIENT_LIMITS", "true");
     }
 
-    // A program that watches its input then ends with the test, even if the test is killed.
+    // Give the program a pipe as its standard input. If it exits when that is closed, it then ends
+    // with the test, even if the test is killed.
     command.stdin(Stdio::piped());
 
     let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));

@@ -10,7 +10,8 @@ pub fn is_optimized() -> bool {
     !cfg!(debug_assertions) || env::var_os("VOUSSOIR_RELEASE").is_some()
 }
 
-/// Returns the path of the program to run: the one of the same name in the directory `VOUSSOIR_RELEASE`, or else `path`.
+/// Returns the path of the program to run. If `VOUSSOIR_RELEASE` names a directory, this is the
+/// program of the same name in that directory, and otherwise it is `path`.
 pub fn executable(path: &str) -> String {
     let Some(directory) = env::var_os("VOUSSOIR_RELEASE") else {
         return path.to_owned();

@@ -3,18 +3,19 @@
 use reqwest::RequestBuilder;
 use serde_json::Value;
 
-/// Returns the status.
+/// Sends a request, and returns the response's status.
 pub async fn status(request: RequestBuilder) -> u16 {
     request.send().await.unwrap().status().as_u16()
 }
 
-/// Returns the status and the JSON, which is `null` for any other body.
+/// Sends a request, and returns the response's status and JSON body. A body that is not JSON
+/// becomes `null`.
 pub async fn answer(request: RequestBuilder) -> (u16, Value) {
     let response = request.send().await.unwrap();
     (response.status().as_u16(), response.json().await.unwrap_or_default())
 }
 
-/// Checks that the request succeeds, and returns the JSON.
+/// Sends a request, checks that its status is 2xx, and returns the JSON body.
 pub async fn ok(request: RequestBuilder) -> Value {
     let (status, body) = answer(request).await;
     assert!((200..300).contains(&status), "{status} {body}");

@@ -1,4 +1,5 @@
-//! Access: each route is tried anonymously, with another user's ids, and with revoked credentials.
+//! The access scene, which tries each route anonymously, with another user's ids, and with revoked
+//! credentials.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use super::system::System;
 const REVOCATION: Duration = Duration::from_secs(1);
 
 pub(super) async fn play(deployment: &Deployment<'_, impl System>) -> Result<String> {
-    // An operator has the most permissions that could outlive a revocation.
+    // Revoke an operator's credentials, because they would give access to the most routes if the
+    // revocation failed.
     let mut former = deployment.operator().await?;
     former.is_patient = true;
     let revoked = deployment.system.revoke(former).await?;
@@ -41,7 +43,7 @@ async fn try_route(
     route: &Route,
     revoked: &[Client],
 ) -> Result {
-    // Each route gets new users, because it may delete what they have.
+    // Create new users for each route, because a request to the route may delete their data.
     let mut owner = deployment.user_of(node, route).await?;
     owner.is_patient = true;
     let is_public = route.access == Access::Public;
@@ -57,7 +59,8 @@ async fn try_route(
     for client in revoked {
         let mut client = client.clone();
         for _ in &deployment.nodes {
-            // Each attempt has a new address, so that a limit for wrong credentials hides nothing.
+            // Use a new address for each attempt, so that a rate limit on wrong credentials cannot
+            // mask the real response.
             client = client.moved().on_next_node();
             let client = if is_public { client.with_ids_of(&owner) } else { client.clone() };
             try_as("a client with revoked credentials", &client, route, !is_public, &owner).await?;
@@ -72,7 +75,8 @@ async fn try_route(
         return Ok(());
     }
 
-    // Without this, an example with a typo would pass all the checks above.
+    // Finally, check that the request works for the owner. Otherwise, an example request with a
+    // typo would pass all the checks above.
     let probed = deployment.system.probe(&owner).await;
     probed.map_err(|error| format!("after these attempts, the owner's probe failed: {error}"))?;
     let response = owner.send(route.request.clone()).await?;
@@ -89,7 +93,7 @@ async fn try_as(
 ) -> Result {
     let response = client.send(route.request.clone()).await?;
     if must_fail {
-        // With 404, a system hides that the thing exists.
+        // 404 is also acceptable, because a system may hide that the resource exists.
         ensure!(matches!(response.status, 401 | 403 | 404), "{who} got {response}");
     } else {
         ensure!(response.status < 500 || route.is_success(response.status), "{who} got {response}");

@@ -1,4 +1,4 @@
-//! The description of the accounts of `common`, which all systems with accounts share.
+//! Describes the account routes from `common` to the suite, for all systems that have accounts.
 //!
 //! Start the system with [`ENV`], add [`routes`], and call [`sign_up`] and [`revoke`] from the methods of
 //! [`System`](super::System) that have the same names.
@@ -49,7 +49,8 @@ pub async fn sign_up(client: &mut Client, role: Role) -> Result {
         account["role"] = "operator".into();
     }
 
-    // A node hashes a password again for each new address.
+    // Always send the operator's requests from the same address, because a node would hash the
+    // password again for each new address.
     let ada = with_password(&client.at_admin_address(), "ada", ENV.1);
     let token = ada.ok(Request::new("POST /accounts").json(&account)).await?.field("/token")?;
     client.authenticate("authorization", &format!("Bearer {token}"));
@@ -57,8 +58,11 @@ pub async fn sign_up(client: &mut Client, role: Role) -> Result {
     Ok(())
 }
 
-/// Derives a second token and a cookie, and uses each credential on two nodes, so that they cache it. Then changes the
-/// password, and revokes all tokens. Returns clients with the two tokens, the cookie, and the old password.
+/// Creates several kinds of credentials, and then revokes them. Returns one client for each: the
+/// original token, a second token, a session cookie, and the old password.
+///
+/// Each credential is first used on two nodes, in case they cache it. The function then changes the
+/// password, and revokes all tokens.
 ///
 /// # Errors
 ///

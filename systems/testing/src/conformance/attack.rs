@@ -1,4 +1,4 @@
-//! The ways in which one client misbehaves.
+//! The attacks, in each of which one client misbehaves in a particular way.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -20,14 +20,15 @@ use super::connection::{Connection, Opened, encode, send_http2, write};
 use super::deployment::MAX_FILES;
 use super::request::{Protocol, Request};
 
-/// The connections of an attack. That is far more than the database connections or the permits of any system.
+/// The number of connections that an attack uses. This is far more than any system has database
+/// connections or permits.
 const CONNECTIONS: usize = 200;
 
-/// The concurrent streams on an HTTP/2 connection that reads its responses.
+/// The number of concurrent streams on each HTTP/2 connection of a flood.
 const STREAMS: usize = 4;
 
-/// The maximum number of requests that a client sends on one connection without reading a response, and how many at a
-/// time.
+/// The number of requests that the `NeverRead` attack sends on one connection (`UNREAD`), and how
+/// many of them it sends at a time (`BATCH`).
 const UNREAD: usize = 200;
 const BATCH: usize = 20;
 
@@ -41,11 +42,12 @@ pub(super) enum Attack {
     Flood,
     /// Sends a request, and closes the connection, or resets the stream, within a few milliseconds.
     Disconnect,
-    /// Sends most of a body, which the server must keep, and then one byte at a time (slow POST).
+    /// Sends most of a body, which the server has to buffer, and then the rest one byte at a time
+    /// (slow POST).
     Trickle,
     /// Sends requests, and reads no response.
     NeverRead,
-    /// Opens as many connections as the server may have files, and keeps them alive.
+    /// Opens as many connections as the server's open file limit, and keeps them alive.
     Hoard,
 }
 
@@ -72,10 +74,11 @@ struct Shared {
     attack: Attack,
     client: Client,
     request: Request,
-    /// How many of the connections have been tried.
+    /// How many of the attack's connection tasks have started.
     started: AtomicUsize,
     answers: AtomicUsize,
-    /// The first response that no client may get.
+    /// The first response that broke the suite's rules, which is a 500, or a 429 or 503 without
+    /// `Retry-After`.
     violation: Mutex<Option<String>>,
 }
 
@@ -95,8 +98,9 @@ impl Attacker {
         let thread = Background::start(async move {
             for index in 0..connections {
                 tokio::spawn(Arc::clone(&for_tasks).run(random.fork()));
-                // If all connected together, they would overflow the listener's backlog. The probe would then wait
-                // a second for the kernel, however well the system behaves.
+                // Connect in groups. Connecting all at once would overflow the listener's backlog,
+                // and the probe would then wait a second for a TCP retransmission, however well the
+                // system behaves.
                 if index % 32 == 31 {
                     sleep(Duration::from_millis(20)).await;
                 }
@@ -133,10 +137,12 @@ impl Shared {
     async fn use_connection(&self, random: &mut Rng) -> io::Result<()> {
         let socket = TcpSocket::new_v4()?;
         if self.attack == Attack::NeverRead {
-            // Otherwise, the client's kernel would read megabytes for it.
+            // Shrink the receive buffer, or the client's kernel would accept megabytes of responses
+            // on its behalf.
             socket.set_recv_buffer_size(1)?;
         }
-        // A server sees a reset differently from an orderly close.
+        // Close with a TCP reset. For `Disconnect`, do that only half of the time, because a server
+        // handles a reset differently from an orderly close.
         if self.attack != Attack::Disconnect || random.bool() {
             socket.set_zero_linger()?;
         }
@@ -185,7 +191,8 @@ impl Shared {
                 if message.is_endless && response.status == 200 {
                     return copy(reader, &mut sink()).await.map(drop);
                 }
-                // After an early response, the rest of the body may not have been sent.
+                // If a large request is rejected early, part of its body may not have been sent, so
+                // the connection cannot be reused.
                 if response.status >= 400 && message.body.iter().any(|part| part.len() > 1 << 15) {
                     return Ok(());
                 }
@@ -271,7 +278,7 @@ impl Shared {
     }
 }
 
-/// Removes and returns the last bytes of some parts.
+/// Removes the last `count` bytes from `parts`, and returns them.
 fn split_off_end(parts: &mut [Bytes], count: usize) -> Vec<u8> {
     let mut end = Vec::new();
     for part in parts.iter_mut().rev() {

@@ -1,4 +1,5 @@
-//! Work on another thread, so that it neither delays the probe nor waits for a scene that blocks.
+//! Runs work on a separate thread, so that it does not delay the probe, and keeps running while a
+//! scene blocks.
 
 use std::thread::{self, JoinHandle};
 

@@ -1,4 +1,4 @@
-//! One user, with an address, credentials, and ids of its own.
+//! A simulated user, with its own address, credentials, and ids.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,38 +15,41 @@ use super::Result;
 use super::connection::{Connection, Opened};
 use super::request::{Message, Request};
 
-/// The extra time for a response that the server sends at its deadline, even on a busy machine.
+/// How much longer than the server's deadline a client waits, so that it receives a response that
+/// is sent at the deadline, even on a busy machine.
 const GRACE: Duration = Duration::from_secs(5);
 
 /// How long a patient client retries a request that gets 429 or 503.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The addresses of a node, by the options that set them.
+/// A node's addresses, keyed by the command-line option that sets each of them.
 pub(super) type Ports = BTreeMap<&'static str, SocketAddr>;
 
 /// A client of the system. It has its own loopback address, and opens a connection for each request.
 #[derive(Clone, Debug)]
 pub struct Client {
     address: Ipv4Addr,
-    /// The first one gets the requests.
+    /// The nodes that this client knows. Its requests go to the first one.
     nodes: Vec<Ports>,
     deadline: Duration,
     credentials: Option<(String, String)>,
     values: BTreeMap<String, String>,
-    /// The examples that it signs up for.
+    /// The example requests that this client will send.
     pub(super) examples: Vec<Request>,
-    /// Whether it waits and retries a request after 429 and 503, as it does to prepare a scene.
+    /// Whether the client waits and retries after a 429 or 503, as it does while it prepares a
+    /// scene.
     pub(super) is_patient: bool,
-    /// Shared with its clones.
+    /// The completed requests of this client and its clones.
     log: Arc<Mutex<Vec<Exchange>>>,
 }
 
-/// A request that has ended.
+/// A completed request.
 #[derive(Clone, Debug)]
 pub(super) struct Exchange {
     pub(super) line: String,
     pub(super) latency: Duration,
-    /// What the server must not do even during a fault.
+    /// Describes the problem if the server broke a rule that applies even during a fault, for
+    /// example by not responding in time.
     pub(super) violation: Option<String>,
 }
 
@@ -64,7 +67,7 @@ impl Client {
         }
     }
 
-    /// Sends this header with each request, instead of the earlier credentials.
+    /// Sends this header with each request from now on, replacing any earlier credentials.
     pub fn authenticate(&mut self, header: &str, value: &str) {
         self.credentials = Some((header.to_ascii_lowercase(), value.to_owned()));
     }
@@ -79,8 +82,9 @@ impl Client {
         self.values.get(name).map(String::as_str)
     }
 
-    /// Returns whether the examples that this client will send have a placeholder. With it,
-    /// [`sign_up`](super::System::sign_up) can skip expensive work, such as hashing a password or transcoding a video.
+    /// Returns whether any example request that this client will send contains the placeholder
+    /// `name`. If not, [`sign_up`](super::System::sign_up) can skip the expensive work for it, such
+    /// as hashing a password or transcoding a video.
     pub fn needs(&self, name: &str) -> bool {
         self.examples.iter().any(|example| example.contains(&format!("{name}}}")))
     }
@@ -165,14 +169,16 @@ impl Client {
         Ok(stream)
     }
 
-    /// Replaces the placeholders of a request, and adds the headers that it lacks.
+    /// Replaces the placeholders in a request, and adds the default headers that it does not set
+    /// itself.
     pub(super) fn fill(&self, request: &Request) -> Message {
         let token = self.credentials.as_ref().and_then(|(_, value)| value.rsplit(' ').next());
         let mut values = self.values.clone();
         values.insert("token".to_owned(), token.unwrap_or("none").to_owned());
         let mut message = request.fill(values);
 
-        // Systems leave the requests of bots out of their statistics, which would spare them work.
+        // Pretend to be a browser. Systems leave bots out of their statistics, so a request from a
+        // bot would cause them less work.
         let agent = ("user-agent".to_owned(), "Mozilla/5.0 Firefox/140.0".to_owned());
         let host = ("host".to_owned(), self.server(request).to_string());
         let credentials = self.credentials.clone().filter(|_| !request.is_anonymous);
@@ -185,7 +191,7 @@ impl Client {
         message
     }
 
-    /// Returns the same user at a new address, which no limit has counted yet.
+    /// Returns the same user at a new address, which no rate limit has seen yet.
     pub(super) fn moved(&self) -> Self {
         Self { address: next_address(), ..self.clone() }
     }
@@ -195,7 +201,8 @@ impl Client {
         Self { address: Ipv4Addr::new(127, 0, 0, 2), ..self.clone() }
     }
 
-    /// Returns a client with these credentials that uses the ids of another user.
+    /// Returns a client at a new address that has this client's credentials, but uses the ids of
+    /// `other`.
     pub(super) fn with_ids_of(&self, other: &Self) -> Self {
         Self { values: other.values.clone(), ..self.moved() }
     }
@@ -205,7 +212,7 @@ impl Client {
         Self { nodes: self.nodes[..1].to_vec(), ..self.clone() }
     }
 
-    /// Removes and returns the requests that have ended.
+    /// Removes and returns the log of completed requests.
     pub(super) fn take_log(&self) -> Vec<Exchange> {
         std::mem::take(&mut self.log.lock().unwrap())
     }

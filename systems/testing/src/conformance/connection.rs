@@ -1,4 +1,5 @@
-//! The wire protocols. Ordinary client libraries refuse to misbehave, so attacks need their own.
+//! Minimal clients for the wire protocols. The attacks need these because ordinary client libraries
+//! refuse to misbehave.
 
 use std::fmt::Write as _;
 use std::io::{self, ErrorKind};
@@ -24,12 +25,14 @@ pub(super) enum Connection {
 
 pub(super) enum Opened {
     Ready(Connection),
-    /// The server has rejected the upgrade, or a message before the last one.
+    /// The server has rejected the WebSocket upgrade, or one of the opening messages that precede
+    /// the request.
     Refused(Response),
 }
 
 impl Connection {
-    /// Does all that comes before the request itself.
+    /// Prepares a connection for a request, by performing the handshake or upgrade, and sending the
+    /// opening messages.
     pub(super) async fn open(stream: TcpStream, message: &Message) -> io::Result<Opened> {
         if message.protocol == Protocol::Http2 {
             return Ok(Opened::Ready(Self::http2(stream, 1 << 20).await?));
@@ -58,7 +61,8 @@ impl Connection {
         Ok(Opened::Ready(Self::Serial(reader, writer)))
     }
 
-    /// Starts HTTP/2. The server may send `window` bytes of each response before the client reads them.
+    /// Performs the HTTP/2 handshake. `window` is the number of bytes of each response that the
+    /// server can send before the client reads them.
     pub(super) async fn http2(stream: TcpStream, window: u32) -> io::Result<Self> {
         let handshake = h2::client::Builder::new().initial_window_size(window).handshake(stream);
         let (sender, driver) = handshake.await.map_err(io::Error::other)?;
@@ -70,7 +74,8 @@ impl Connection {
     pub(super) async fn exchange(&mut self, message: &Message) -> io::Result<Response> {
         match self {
             Self::Serial(reader, writer) => {
-                // A server may respond, and even close the connection, before it has the whole request.
+                // Read while writing, because a server may respond, and even close the connection,
+                // before it has received the whole request.
                 let parts = encode(message);
                 let mut response = pin!(read(reader, message));
                 tokio::select! {
@@ -132,7 +137,7 @@ fn frame(protocol: Protocol, payload: &[u8]) -> Vec<u8> {
         length @ ..65_536 => [&[0xfe][..], &(length as u16).to_be_bytes()].concat(),
         length => [&[0xff][..], &(length as u64).to_be_bytes()].concat(),
     };
-    // A mask of zeros leaves the payload as it is.
+    // Clients must mask their frames. Use a mask of zeros, which leaves the payload unchanged.
     [&[0x81], &length[..], &[0; 4], payload].concat()
 }
 
@@ -193,7 +198,7 @@ async fn read_websocket(reader: &mut Reader, refusal: Option<&str>) -> io::Resul
         if opcode == CLOSE || refusal.is_some_and(|part| response.text().contains(part)) {
             response.status = 403;
         }
-        // The higher opcodes are pings and pongs.
+        // Skip pings and pongs, whose opcodes are higher than `CLOSE`.
         if opcode <= CLOSE {
             return Ok(response);
         }

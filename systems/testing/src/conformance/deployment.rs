@@ -17,7 +17,8 @@ use super::scene::Stage;
 use super::server::Server;
 use super::system::{Dependency, Description, Role, System};
 
-/// A node's limit of open files. It is low enough for one client to exhaust it, unless the node prevents that.
+/// The open file limit for each node. It is low enough that one client could exhaust it, unless the
+/// node prevents that.
 pub(super) const MAX_FILES: usize = 2_048;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,17 +39,18 @@ pub(super) struct Deployment<'a, S> {
     pub(super) system: &'a S,
     pub(super) description: &'a Description,
     pub(super) nodes: Vec<Node>,
-    /// The servers that no other scene uses.
+    /// The servers that were started for this scene alone.
     pub(super) own_servers: BTreeMap<Dependency, Server>,
     shared_servers: &'a BTreeMap<Dependency, Server>,
-    /// The database and the prefix of the bucket.
+    /// The names of this scene's PostgreSQL database and of its prefix in the S3 bucket.
     namespaces: BTreeMap<Dependency, String>,
     directory: TempDir,
 }
 
 pub(super) struct Node {
     process: Option<Process>,
-    /// The proxies between it and the servers, and under `Peer` the one through which other nodes reach it.
+    /// The proxies between this node and the servers. The entry for `Peer` is the proxy through
+    /// which other nodes reach this one.
     pub(super) proxies: BTreeMap<Dependency, Proxy>,
     ports: Ports,
     directory: PathBuf,
@@ -56,7 +58,8 @@ pub(super) struct Node {
 }
 
 impl<'a, S: System> Deployment<'a, S> {
-    /// Starts nodes without data. The dependency `disturbed` gets a server of its own, and proxies.
+    /// Starts nodes with empty storage. `disturbed` is the dependency that the scene will make
+    /// fail. It gets its own server, and the nodes reach it through proxies.
     pub(super) fn start(
         stage: &'a Stage<'a, S>,
         layout: Layout,
@@ -103,12 +106,12 @@ impl<'a, S: System> Deployment<'a, S> {
         self.sign_up(node, Role::User, &[]).await
     }
 
-    /// Returns a new user who can also send the example of a route.
+    /// Returns a new user who can also send the route's example request.
     pub(super) async fn user_of(&self, node: usize, route: &Route) -> Result<Client> {
         self.sign_up(node, route.role(), slice::from_ref(route)).await
     }
 
-    /// Returns a new operator, who can send all examples.
+    /// Returns a new operator, who can send the example requests of all routes.
     pub(super) async fn operator(&self) -> Result<Client> {
         self.sign_up(0, Role::Operator, &self.description.routes).await
     }
@@ -125,7 +128,7 @@ impl<'a, S: System> Deployment<'a, S> {
         Ok(client)
     }
 
-    /// Stops the nodes gracefully, so that they store what they still have in memory.
+    /// Stops the nodes gracefully, so that they write out what they still have in memory.
     pub(super) fn stop_nodes(&mut self) -> Result {
         self.nodes.iter_mut().try_for_each(|node| node.process_mut().stop())
     }
@@ -140,7 +143,7 @@ impl<'a, S: System> Deployment<'a, S> {
     /// Returns the bytes in the nodes' own and shared directories, in PostgreSQL, and in S3.
     pub(super) fn stored(&self) -> Result<u64> {
         let paths = fs::read_dir(&self.directory)?.flatten().map(|entry| entry.path());
-        // The files beside the directories are logs.
+        // Count only the directories, because the files next to them are logs.
         let mut total = paths.filter(|path| path.is_dir()).map(|path| size(&path)).sum();
         for (&kind, namespace) in &self.namespaces {
             total += self.server(kind).stored(namespace)?;

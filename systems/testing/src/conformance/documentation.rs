@@ -1,4 +1,5 @@
-//! Documentation: the commands of the README run in their order, with only binaries, hosts, and ports substituted.
+//! The documentation scene, which runs the README's commands in order. It only substitutes
+//! binaries, hosts, and ports.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -17,14 +18,14 @@ use super::server::{Server, s3_env};
 use super::system::{Dependency, Description};
 use crate::skip;
 
-/// How the READMEs name each server.
+/// The placeholder URL that the READMEs use for each server.
 const SERVERS: [(Dependency, &str); 3] = [
     (Dependency::Postgres, "postgres://user:password@host"),
     (Dependency::Redis, "redis://host"),
     (Dependency::S3, "s3://bucket"),
 ];
 
-/// With these options, a program does one thing and exits.
+/// The options that make a program do one task and exit, instead of serving requests.
 const TASKS: [&str; 3] = ["--backup", "--check", "--explain"];
 
 pub(super) fn play(description: &Description) -> Result<String> {
@@ -45,13 +46,14 @@ pub(super) fn play(description: &Description) -> Result<String> {
     Ok(format!("{} steps", steps.len()))
 }
 
-/// A reader who types the commands.
+/// A simulated reader of the README, who types in its commands.
 struct Reader<'a> {
     description: &'a Description,
-    /// The running programs, by the address of `--listen`.
+    /// The running programs, keyed by their `--listen` address.
     nodes: BTreeMap<SocketAddr, Process>,
     servers: BTreeMap<Dependency, Server>,
-    /// For each default port, the ports that replace it and the following ones.
+    /// For each default port, the range of free ports that replaces that port and the ones after
+    /// it.
     ports: Vec<(u16, PortRange)>,
     directory: TempDir,
 }
@@ -117,7 +119,8 @@ impl<'a> Reader<'a> {
         Ok(is_other)
     }
 
-    /// Checks that the package, the features, and the tests exist. A test cannot afford to run Cargo.
+    /// Checks that the package, the features, and the tests that a `cargo` command names exist.
+    /// Actually running Cargo would take too long for a test.
     fn check_cargo(&self, subcommand: &str, arguments: &[&str]) -> Result {
         let manifest = fs::read_to_string(self.description.directory.join("Cargo.toml"))?;
         let has_name = |name| manifest.contains(&format!("name = \"{name}\""));
@@ -142,8 +145,8 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Replaces hosts and ports, and starts the servers that the script names. Returns `None` if the description lacks
-    /// one of them.
+    /// Replaces the hosts and ports in a script, and starts the servers that it uses. Returns
+    /// `None` if one of these servers is not a dependency in the system's description.
     fn substitute(&mut self, script: &str) -> Result<Option<String>> {
         let replace_port = |port| self.address(port).map(|address| address.port());
         let mut script =
@@ -168,7 +171,8 @@ impl<'a> Reader<'a> {
         Ok(Some(script))
     }
 
-    /// Returns the address that replaces a port of the README.
+    /// Returns the address that replaces a port from the README, or `None` if the number is not in
+    /// any replaced range.
     fn address(&self, port: u16) -> Option<SocketAddr> {
         let offsets = self
             .ports
@@ -209,7 +213,8 @@ impl<'a> Reader<'a> {
     }
 
     fn run_script(&self, script: &str, shown: &str) -> Result {
-        // By default, curl succeeds with any status. That is right only where the README is about the status.
+        // Make curl fail on an error status, which it does not do by default. The exception is a
+        // command whose purpose is to show the status.
         let shows_errors = script.contains("http_code") || shown.starts_with("HTTP/1.1 4");
         let settings = if shows_errors { "silent" } else { "silent\nshow-error\nfail" };
         fs::write(self.directory.path().join(".curlrc"), settings)?;
@@ -218,7 +223,8 @@ impl<'a> Reader<'a> {
         let status = process.wait(|| false)?.expect("it has ended");
         ensure!(status.success(), "it failed with {status}\n{}", process.tail());
 
-        // Values such as ids differ in each run, but the names of the JSON fields must not.
+        // Check only that the output has the JSON field names that the README shows, because values
+        // such as ids differ in each run.
         let printed = process.output();
         let fields = shown
             .split_inclusive("\":")
@@ -237,7 +243,8 @@ impl<'a> Reader<'a> {
         let home = self.directory.path();
         let mut command = Process::command(home);
         command.args(["bash", "-e", "-o", "pipefail", "-c", script]);
-        // Clients such as rclone write their settings there.
+        // Use the temporary directory as `HOME`, because clients such as rclone write their
+        // settings there.
         command.env("HOME", home).env("CURL_HOME", home).envs(self.description.env.clone());
         if let Some(server) = self.servers.get(&Dependency::S3) {
             command.envs(s3_env(server.address()));

@@ -1,4 +1,5 @@
-//! Isolation: while one client attacks a route, the probe never fails and stays fast, and memory and disk stay bounded.
+//! The isolation scenes. While one client attacks a route, the probe must never fail and must stay
+//! fast, and memory and disk usage must stay bounded.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -14,17 +15,18 @@ use super::route::{Access, Route};
 use super::system::System;
 use super::{Result, largest};
 
-/// The threshold for the probe's median latency without optimization, where it only detects a probe that starves. Such a
-/// build is about ten times slower, and on a busy machine, even the requests within a client's rate limit take all of
-/// its CPU time.
+/// The threshold for the probe's median latency in an unoptimized build. It is so high that it only
+/// detects a starving probe. Such a build is about ten times slower, and on a busy machine, even
+/// the requests that a client's rate limit allows can take all of its CPU time.
 const UNOPTIMIZED_LATENCY: Duration = Duration::from_secs(10);
 
 /// The minimum number of times that the probe runs during an attack, and the pause after each.
 const ROUNDS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(150);
 
-/// A flood lasts until it has this many responses, so that a slow machine does not make it harmless, but at most
-/// `FLOOD_TIME`. That uses up the default burst of a client.
+/// A flood continues until it has received this many responses, which is enough to use up a
+/// client's default burst. Counting responses keeps a slow machine from making the flood harmless.
+/// After `FLOOD_TIME`, the suite stops waiting for them.
 const FLOOD_ANSWERS: usize = 1_200;
 const FLOOD_TIME: Duration = Duration::from_secs(4);
 
@@ -38,7 +40,8 @@ pub(super) async fn play(
     let mut latency = Duration::ZERO;
 
     let memory = Memory::of(deployment, route.cache)?;
-    // Small requests make the most work per second, and large ones hold the most memory.
+    // Use the ordinary request for the attacks on CPU time, because small requests cause the most
+    // work per second. Use the largest request for the attacks on memory.
     let attacks = [
         (Attack::Flood, &route.request),
         (Attack::Disconnect, &route.request),
@@ -55,7 +58,8 @@ pub(super) async fn play(
 
     let growth = memory.growth(deployment)?;
 
-    // Only a node that has stopped has stored everything, and has merged SQLite's write-ahead log into its file.
+    // Stop the nodes before measuring their storage. Only then have they written everything out,
+    // and merged SQLite's write-ahead log into the database file.
     deployment.stop_nodes()?;
     let before = deployment.stored()?;
     deployment.start_nodes(&[])?;
@@ -109,12 +113,13 @@ pub(super) async fn hoard_connections(deployment: &Deployment<'_, impl System>) 
 }
 
 struct Outcome {
-    /// The median of the probe's slowest request.
+    /// The highest median latency among the different requests that the probe sends.
     latency: Duration,
     answers: usize,
 }
 
-/// Runs the probe during an attack. Both are new users of the first node, with all of their limits left.
+/// Runs the probe during an attack. The probe and the attacker are both new users of the first
+/// node, so they start with their full allowances.
 async fn withstand(
     deployment: &Deployment<'_, impl System>,
     attack: Attack,
@@ -146,17 +151,18 @@ async fn withstand(
     }
 
     let description = &deployment.description;
-    let bar = if description.is_optimized { description.latency } else { UNOPTIMIZED_LATENCY };
+    let limit = if description.is_optimized { description.latency } else { UNOPTIMIZED_LATENCY };
     let (latency, line) = slowest_median(probe.take_log()).ok_or("the probe sent no request")?;
     ensure!(
-        latency < bar,
-        "the probe's `{line}` has a median latency of {latency:.0?}: expected {bar:?}"
+        latency < limit,
+        "the probe's `{line}` has a median latency of {latency:.0?}: expected {limit:?}"
     );
 
     Ok(Outcome { latency, answers: attacker.answers() })
 }
 
-/// One median of all requests would let fast reads hide slow writes.
+/// Computes the median latency of each distinct request, and returns the highest one with its
+/// request line. A single median over all requests would let fast reads hide slow writes.
 fn slowest_median(log: Vec<Exchange>) -> Option<(Duration, String)> {
     let mut latencies = BTreeMap::<_, Vec<_>>::new();
     for exchange in log {
@@ -170,29 +176,31 @@ fn slowest_median(log: Vec<Exchange>) -> Option<(Duration, String)> {
     medians.max()
 }
 
-/// The memory of each node before the attacks, and by how much it may grow.
+/// The memory usage of each node before the attacks, and the limit on its growth.
 struct Memory {
     before: Vec<u64>,
-    bar: u64,
+    limit: u64,
 }
 
 impl Memory {
-    /// `cache` is the size of a cache that only the attacked route fills.
+    /// Measures the nodes' current memory usage. `cache` is the size of a cache that only the
+    /// attacked route fills, which is added to the limit.
     fn of(deployment: &Deployment<'_, impl System>, cache: u64) -> Result<Self> {
         let before = deployment.nodes.iter().map(|node| node.process().memory("VmRSS"));
-        let bar = deployment.description.memory + deployment.description.caches + cache;
-        Ok(Self { before: before.collect::<Result<_>>()?, bar })
+        let limit = deployment.description.memory + deployment.description.caches + cache;
+        Ok(Self { before: before.collect::<Result<_>>()?, limit })
     }
 
-    /// Returns by how much the peak of a node exceeds it, or an error if that is too much.
+    /// Returns the most by which any node's peak memory exceeds its usage before the attacks, or an
+    /// error if that reaches the limit.
     fn growth(&self, deployment: &Deployment<'_, impl System>) -> Result<u64> {
         let mut growth = 0;
         for (node, before) in deployment.nodes.iter().zip(&self.before) {
             growth = growth.max(node.process().memory("VmHWM")?.saturating_sub(*before));
         }
 
-        let bar = self.bar;
-        ensure!(growth < bar, "memory grew by {growth} bytes: expected less than {bar}");
+        let limit = self.limit;
+        ensure!(growth < limit, "memory grew by {growth} bytes: expected less than {limit}");
         Ok(growth)
     }
 }

@@ -1,12 +1,12 @@
-//! Finds the largest fields that a route accepts. The suite asks the server, because a description would only know the
-//! bounds that its author has thought of.
+//! Finds the largest fields that a route accepts. The suite finds them by trying requests, because
+//! a description would only list the limits that its author has thought of.
 
 use super::Result;
 use super::client::Client;
 use super::request::{MAX_TEXT, ORDINARY_TEXT, Protocol, Request};
 use super::route::Route;
 
-/// Lengths just below the usual bounds.
+/// The lengths to try, most of which are just below commonly used limits.
 const LENGTHS: [usize; 15] = [
     ORDINARY_TEXT,
     48,
@@ -25,10 +25,12 @@ const LENGTHS: [usize; 15] = [
     MAX_TEXT,
 ];
 
-/// No DNS name with a port is as long, and systems copy `Host` into each URL of a response.
+/// The longest `Host` that a server is allowed to accept. No DNS name with a port is this long, and
+/// the limit matters because systems copy `Host` into each URL in a response.
 const MAX_HOST: usize = 300;
 
-/// Returns the example of a route with its own fields, the query, and the usual headers as large as possible.
+/// Returns the route's example request, with its `{text}` fields, its query, and the usual headers
+/// as large as the server accepts.
 pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
     let mut request = route.request.clone();
     while request.with_text(ORDINARY_TEXT).is_some() {
@@ -41,7 +43,7 @@ pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
         return Ok(request);
     }
 
-    // Zeros before the port make `Host` longer, but it still names this server.
+    // Pad the port with leading zeros, which makes `Host` longer while it still names this server.
     let server = scout.server(&request);
     let host = |length: usize| format!("{}:{}{}", server.ip(), "0".repeat(length), server.port());
     let with_host = |length| request.clone().header("host", &host(length));
@@ -71,7 +73,7 @@ pub(super) async fn request(scout: &Client, route: &Route) -> Result<Request> {
     Ok(request)
 }
 
-/// Returns the greatest length that the server accepts.
+/// Returns the greatest of the `LENGTHS` that the server accepts, by binary search.
 async fn longest(
     scout: &Client,
     route: &Route,
@@ -94,11 +96,13 @@ async fn longest(
 
 async fn is_accepted(scout: &Client, route: &Route, request: Request) -> Result<bool> {
     let is_http = matches!(request.protocol, Protocol::Http1 | Protocol::Http2);
-    // A server may close the connection instead of responding. New addresses avoid the limits for anonymous clients.
+    // Send each attempt from a new address, to avoid the limits for anonymous clients. If the
+    // server closes the connection instead of responding, that counts as a rejection.
     let Ok(response) = scout.moved().send(request).await else { return Ok(false) };
     ensure!(response.status != 500, "a large field got {response}");
 
-    // An earlier attempt may have deleted the thing, or revoked the credentials.
+    // These statuses also count as accepting the size, because an earlier attempt may have deleted
+    // the resource, created it, or revoked the credentials.
     let is_used_up = is_http && matches!(response.status, 401 | 404 | 409 | 410);
     Ok(route.is_success(response.status) || is_used_up)
 }

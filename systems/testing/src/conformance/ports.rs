@@ -1,4 +1,4 @@
-//! Free ports that stay free while their server is down.
+//! Reserves free ports, so that no other scene takes them even while their server is down.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
@@ -7,13 +7,13 @@ use super::Result;
 /// Ranges consist of blocks with this many ports.
 pub(super) const BLOCK: u16 = 20;
 
-/// Consecutive ports, below Linux's ephemeral ports.
+/// A range of consecutive ports, below Linux's ephemeral port range.
 #[derive(Debug)]
 pub(super) struct PortRange {
     first: u16,
     count: u16,
-    /// The UDP ports with the first number of each block. They tell other scenes, also in other processes, that the
-    /// block is taken.
+    /// UDP sockets that are bound to the first port number of each block. They act as locks, which
+    /// tell other scenes that the block is taken, even across processes.
     _claims: Vec<UdpSocket>,
 }
 

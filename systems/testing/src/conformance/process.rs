@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use super::Result;
 
-/// The timeout for starting or stopping, on a busy machine.
+/// How long a process can take to start or stop. It is generous, to allow for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A process with its children. It is killed when this value is dropped, or when the thread that has started it
@@ -22,10 +22,12 @@ pub(super) struct Process {
 }
 
 impl Process {
-    /// Returns a command that runs in `directory`. Add the program and its arguments, or first options of `setpriv`.
+    /// Returns a `setpriv` command that runs in `directory`. Append any further `setpriv` options,
+    /// and then the program and its arguments.
     pub(super) fn command(directory: &Path) -> Command {
         let mut command = Command::new("setpriv");
-        // Otherwise, a test that is killed would leave its processes behind.
+        // Have the kernel kill the process when its parent dies. Otherwise, a test that is killed
+        // would leave its processes behind.
         command.args(["--pdeathsig", "KILL"]).current_dir(directory);
         command
     }
@@ -33,7 +35,7 @@ impl Process {
     /// Starts a command, whose output goes to the file `log`.
     pub(super) fn start(mut command: Command, log: PathBuf) -> Result<Self> {
         let file = File::create(&log)?;
-        // Some programs end when their input does.
+        // Keep standard input open with a pipe, because some programs exit when it is closed.
         command.stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file);
         Ok(Self { child: command.spawn()?, command, log })
     }
@@ -76,7 +78,8 @@ impl Process {
     }
 
     pub(super) fn kill(&mut self) {
-        // The id of a process that has ended may belong to another one.
+        // Only send the signal if the process is still running. Once it has ended, its id may
+        // belong to another process.
         if let Ok(None) = self.child.try_wait() {
             signal("-KILL", &self.freeze());
             _ = self.child.wait();
@@ -85,7 +88,7 @@ impl Process {
 
     /// Freezes the process and its children, and returns their ids.
     pub(super) fn freeze(&self) -> Vec<u32> {
-        // The parent comes first, so that it starts no more children.
+        // Stop the parent first, so that it cannot start more children while we list them.
         signal("-STOP", &[self.child.id()]);
         let family = family(self.child.id());
         signal("-STOP", &family);
@@ -135,12 +138,12 @@ pub(super) fn output(command: &mut Command) -> Result<String> {
 }
 
 fn signal(name: &str, ids: &[u32]) {
-    // It fails if a child has ended in the meantime.
+    // Ignore failures, which happen if a child has exited in the meantime.
     _ = Command::new("kill").arg(name).args(ids.iter().map(u32::to_string)).output();
 }
 
-/// Returns a process and its descendants. Those of PostgreSQL leave their process group, so a signal to the group
-/// would miss them.
+/// Returns the ids of a process and all its descendants. Signaling the process group would not be
+/// enough, because PostgreSQL's children leave their group.
 fn family(root: u32) -> Vec<u32> {
     let parent_of = |id: u32| -> Option<u32> {
         let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;

@@ -1,4 +1,5 @@
-//! A TCP proxy that fails as networks do: silently, without a reset to either side.
+//! A TCP proxy that simulates network failures, in which connections go silent without a reset to
+//! either side.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -13,7 +14,8 @@ use super::background::Background;
 #[derive(Debug)]
 pub(super) struct Proxy {
     address: SocketAddr,
-    /// Whether new connections work. Each change silences the existing ones.
+    /// Whether new connections are forwarded. Any update to this value silences the existing
+    /// connections.
     is_open: watch::Sender<bool>,
     _thread: Background,
 }
@@ -48,8 +50,8 @@ impl Proxy {
         self.is_open.send_replace(true);
     }
 
-    /// Silences all connections permanently, including new ones, until the next call of
-    /// [`drop_connections`](Self::drop_connections).
+    /// Silences all existing connections permanently. New connections are silent, too, until the
+    /// next call to [`drop_connections`](Self::drop_connections).
     pub(super) fn partition(&self) {
         self.is_open.send_replace(false);
     }
@@ -66,7 +68,8 @@ async fn forward(mut client: TcpStream, server: SocketAddr, mut state: watch::Re
 
     tokio::select! {
         biased;
-        // Both sockets stay open, so the server keeps the locks of this connection, too.
+        // Stop forwarding, but keep both sockets open, so that the server also keeps this
+        // connection's locks.
         _ = state.changed() => pending().await,
         _ = copy_bidirectional(&mut client, &mut server) => {}
     }

@@ -8,7 +8,8 @@ pub(super) struct Step {
     pub(super) output: String,
 }
 
-/// Returns the commands of the blocks `sh` and `console`, and inline code that calls curl, in their order.
+/// Returns the commands in `sh` and `console` code blocks, and the inline code that starts with
+/// `curl`, in the order in which they appear.
 ///
 /// Each command that starts with `cargo` or with the name of the program is a step of its own.
 pub(super) fn steps(readme: &str, program: &str) -> Vec<Step> {
@@ -45,7 +46,7 @@ pub(super) fn steps(readme: &str, program: &str) -> Vec<Step> {
 
 fn split<'a>(commands: impl Iterator<Item = &'a str>, program: &str) -> Vec<Step> {
     let stands_alone = |command: &str| {
-        // Assignments of environment variables may come first.
+        // Skip any environment variable assignments before the command's name.
         let name = command.split_whitespace().find(|word| !word.contains('='));
         name == Some("cargo") || name == Some(program)
     };

@@ -1,5 +1,5 @@
-//! Recovery: a dependency fails, every request still gets a response, `/metrics` shows the fault, and the probe works
-//! soon after it.
+//! The recovery scenes. While a dependency fails, every request must still get a response, and
+//! `/metrics` must show the fault. The probe must work again soon after the fault ends.
 
 use std::fmt;
 use std::sync::Arc;
@@ -26,19 +26,21 @@ const RECOVERY: Duration = Duration::from_secs(15);
 /// The time within which `/metrics` must show a fault.
 const VISIBLE: Duration = Duration::from_secs(45);
 
-/// The users of the load. They act together once per second, which fills the pools with connections.
+/// The number of users that generate load. They all run the probe at the same time once per
+/// `PERIOD`, which fills the nodes' connection pools.
 const USERS: usize = 16;
 const PERIOD: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// SIGKILL, and a restart.
+    /// Kills the process with SIGKILL, and restarts it when the fault ends.
     Kill,
-    /// SIGSTOP, and SIGCONT.
+    /// Stops the process with SIGSTOP, and resumes it with SIGCONT when the fault ends.
     Freeze,
     /// The existing connections stay silent permanently, but new ones work.
     Disconnect,
-    /// All connections stay silent permanently. New ones work again when the fault ends.
+    /// All existing connections go silent permanently. New ones are silent, too, until the fault
+    /// ends.
     Partition,
 }
 
@@ -82,7 +84,8 @@ pub(super) async fn play<S: System>(
     probed.map_err(|error| format!("before the fault, the probe failed: {error}"))?;
 
     let monitor = Monitor::start(deployment, outage.metric).await?;
-    // A balancer would send nobody from a healthy node to a broken one.
+    // If a peer fails, pin each user to its own node, because a load balancer would not send users
+    // from a healthy node to the broken one.
     let is_peer = outage.dependency == Dependency::Peer;
     let load: Vec<_> =
         users.iter().map(|user| if is_peer { user.pinned() } else { user.clone() }).collect();
@@ -99,7 +102,8 @@ pub(super) async fn play<S: System>(
     let (failures, recovery) = tokio::join!(loading, disturbing);
     let recovery = recovery?;
 
-    // Nobody can expect a response from a node that is dead or frozen.
+    // Leave out the users of the last node if it was killed or frozen, because they cannot expect a
+    // response.
     let is_down = is_peer && matches!(outage.fault, Fault::Kill | Fault::Freeze);
     let nodes = deployment.nodes.len();
     let served =
@@ -113,11 +117,13 @@ pub(super) async fn play<S: System>(
         slowest = slowest.max(exchange.latency);
     }
 
-    // A node may replace silent connections before anybody notices. Then there is nothing to show.
+    // Require `/metrics` to show the fault only if a request has failed. A node may replace its
+    // silent connections before any user notices, and then there is nothing to show.
     let failures: usize = failures.iter().sum();
     let is_noticed = failures > 0 && !is_peer;
     if is_noticed && !monitor.has_seen_fault() {
-        // The only failures can be the timeouts that have just ended the load, after the last scrape.
+        // Give the monitor time for another scrape. The only failures may be timeouts that happened
+        // just now, after its last scrape.
         sleep(2 * PERIOD).await;
     }
     ensure!(!is_noticed || monitor.has_seen_fault(), "{}", invisible(outage));
@@ -125,7 +131,8 @@ pub(super) async fn play<S: System>(
     Ok(format!("{failures} failures, slowest answer {slowest:.1?}, recovered after {recovery:.1?}"))
 }
 
-/// Injects the fault, and ends it. Returns the time from its end until the probe has worked.
+/// Injects the fault, and ends it later. Returns how long the probe took to work again after the
+/// fault's end.
 async fn disturb(
     deployment: &mut Deployment<'_, impl System>,
     outage: Outage,
@@ -134,7 +141,7 @@ async fn disturb(
     monitor: &Monitor,
 ) -> Result<Duration> {
     let system = deployment.system;
-    let bar = RECOVERY + deployment.description.lease;
+    let limit = RECOVERY + deployment.description.lease;
     let first = users[0].pinned();
 
     begin(deployment, outage);
@@ -142,7 +149,8 @@ async fn disturb(
         let start = Instant::now();
         sleep(hold).await;
 
-        // An idle node may learn of a fault only from a request.
+        // Send requests until `/metrics` shows the fault, because an idle node may only notice it
+        // through a request.
         while !monitor.has_seen_fault() {
             ensure!(start.elapsed() < VISIBLE, "{}", invisible(outage));
             _ = system.probe(&first).await;
@@ -150,27 +158,28 @@ async fn disturb(
         }
 
         if outage.dependency == Dependency::Peer {
-            let worked = first_success(system, &first, Instant::now(), bar).await;
+            let worked = first_success(system, &first, Instant::now(), limit).await;
             worked.map_err(|error| format!("while the peer is down, {error}"))?;
         } else if outage.is_busy {
-            // The fault lasts until this has its response, so that the end of the fault cannot hide a missing
-            // deadline.
+            // Keep the fault going until this probe has finished. Otherwise, the end of the fault
+            // could unblock a request that has no deadline, and hide that bug.
             _ = system.probe(&first).await;
         }
         end(deployment, outage).await?;
     }
 
-    // One user comes first, because a crowd would help the node to find all of its dead connections.
+    // Measure the recovery with a single user first, because many users at once would help the node
+    // to find all its dead connections.
     let ended = Instant::now();
     let after_fault = |error| format!("after the fault, {error}");
-    let recovery = first_success(system, &users[0], ended, bar).await.map_err(after_fault)?;
+    let recovery = first_success(system, &users[0], ended, limit).await.map_err(after_fault)?;
     loop {
-        let is_last_chance = ended.elapsed() > bar;
+        let is_last_chance = ended.elapsed() > limit;
         match probe_together(system, users).await {
             Ok(()) => return Ok(recovery),
             Err(error) if is_last_chance => {
                 return Err(
-                    format!("{bar:?} after the fault, some users still fail: {error}").into()
+                    format!("{limit:?} after the fault, some users still fail: {error}").into()
                 );
             }
             Err(_) => sleep(PERIOD).await,
@@ -178,7 +187,7 @@ async fn disturb(
     }
 }
 
-/// Disturbs a server, or else the last node.
+/// Starts the fault in the dependency's server, or in the last node if the dependency is a peer.
 fn begin(deployment: &mut Deployment<'_, impl System>, outage: Outage) {
     match outage.fault {
         Fault::Kill => process(deployment, outage).kill(),
@@ -232,17 +241,20 @@ fn invisible(outage: Outage) -> String {
 }
 
 async fn probe_together(system: &impl System, users: &[Client]) -> Result {
-    // All run to completion, so that each request is judged by its deadline.
+    // Let all probes finish even if one fails, so that every request is checked against its
+    // deadline.
     join_all(users.iter().map(|user| system.probe(user))).await.into_iter().collect()
 }
 
-/// Runs the probe of a user as long as there is load. Returns how often it has failed.
+/// Runs a user's probe once per `PERIOD` while `is_loaded` is true, and returns how often it
+/// failed.
 async fn keep_probing(
     system: &impl System,
     user: &Client,
     is_loaded: watch::Receiver<bool>,
 ) -> usize {
-    // From another address, so that the load does not use up the limits of the users who check the recovery.
+    // Send the load from another address, so that it does not use up the rate limits of the users
+    // who check the recovery.
     let user = user.moved();
     let mut ticks = interval(PERIOD);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -260,7 +272,7 @@ async fn first_success(
     system: &impl System,
     user: &Client,
     start: Instant,
-    bar: Duration,
+    limit: Duration,
 ) -> Result<Duration> {
     let mut last_error = "its first request has no answer yet".to_owned();
     let attempts = async {
@@ -270,8 +282,8 @@ async fn first_success(
         }
     };
 
-    let is_in_time = timeout(bar.saturating_sub(start.elapsed()), attempts).await.is_ok();
-    ensure!(is_in_time, "the probe does not work within {bar:?}: {last_error}");
+    let is_in_time = timeout(limit.saturating_sub(start.elapsed()), attempts).await.is_ok();
+    ensure!(is_in_time, "the probe does not work within {limit:?}: {last_error}");
     Ok(start.elapsed())
 }
 
@@ -287,7 +299,8 @@ impl Monitor {
         let request = Request::new("GET /metrics").port(deployment.description.metrics_port());
         let read = move || sum(client.clone(), request.clone(), metric);
 
-        // A gauge may need a moment after the start, and its first change would look like the fault.
+        // Wait until two consecutive readings agree. A gauge may take a moment to settle after
+        // startup, and that change would look like the fault.
         let mut healthy = read().await?;
         for _ in 0..10 {
             sleep(2 * PERIOD).await;

@@ -17,7 +17,8 @@ pub(super) const MAX_TEXT: usize = 4 << 20;
 /// The length of a `{text}` in an ordinary request.
 pub(super) const ORDINARY_TEXT: usize = 16;
 
-/// Random letters, so that the server cannot compress them away.
+/// The content for `{text}` placeholders. The letters are random, so that the server cannot
+/// compress them away.
 static LETTERS: LazyLock<Bytes> = LazyLock::new(|| {
     let mut random = fastrand::Rng::with_seed(0);
     let block: Vec<u8> = iter::repeat_with(|| random.u8(b'a'..=b'z')).take(MAX_TEXT / 16).collect();
@@ -27,7 +28,7 @@ static LETTERS: LazyLock<Bytes> = LazyLock::new(|| {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
     Http1,
-    /// Without TLS, with prior knowledge.
+    /// HTTP/2 without TLS, with prior knowledge (h2c).
     Http2,
     WebSocket,
     Resp,
@@ -51,9 +52,10 @@ pub struct Request {
     pub(super) method: String,
     pub(super) target: String,
     pub(super) headers: Vec<(String, String)>,
-    /// The HTTP body, or the last message, which attacks repeat.
+    /// The HTTP body, or the last message of a WebSocket or RESP session. This is the part that
+    /// attacks repeat.
     body: Vec<u8>,
-    /// The messages before the last one.
+    /// The messages that are sent before the last one, for example to authenticate.
     opening: Vec<Vec<u8>>,
     is_endless: bool,
     pub(super) is_anonymous: bool,
@@ -78,14 +80,16 @@ impl Request {
         }
     }
 
-    /// Creates a WebSocket that sends these text messages, and waits for one reply to each.
+    /// Creates a request that opens a WebSocket, sends these text messages, and waits for one reply
+    /// to each.
     ///
     /// The last reply is the body of the response. Its status is 200, or 403 if the server closes the socket.
     pub fn websocket(target: &str, messages: &[&str]) -> Self {
         Self::session(Protocol::WebSocket, &format!("GET {target}"), messages)
     }
 
-    /// Creates commands in the Redis protocol, such as `["AUTH {token}", "GET {key}"]`. Spaces separate arguments.
+    /// Creates a request that sends commands in the Redis protocol, such as
+    /// `["AUTH {token}", "GET {key}"]`. Spaces separate the arguments.
     ///
     /// The last reply is the body of the response. Its status is 200, 401 for `NOAUTH` and `WRONGPASS`, 403 for
     /// `NOPERM`, or 400 for other errors. The name of the route is `RESP` and the last command, such as `RESP GET`.
@@ -117,19 +121,21 @@ impl Request {
         self.header("content-type", "application/json").body(body.to_string())
     }
 
-    /// Leaves out the credentials of the client, for work that a system does only for anonymous requests.
+    /// Sends the request without the client's credentials. Use this for work that a system does
+    /// only for anonymous requests.
     pub fn anonymous(mut self) -> Self {
         self.is_anonymous = true;
         self
     }
 
-    /// Says that a successful response never ends, as with server-sent events. Clients then wait only for its headers.
+    /// Declares that a successful response never ends, as with server-sent events. Clients then
+    /// wait only for its headers.
     pub fn endless(mut self) -> Self {
         self.is_endless = true;
         self
     }
 
-    /// Gives the status 403 to a WebSocket reply that contains this string.
+    /// Treats a WebSocket reply that contains this string as a refusal, with status 403.
     pub fn refused_with(mut self, part: &'static str) -> Self {
         self.refusal = Some(part);
         self
@@ -204,14 +210,14 @@ impl From<&str> for Request {
     }
 }
 
-/// A request without placeholders.
+/// A request whose placeholders have been replaced.
 #[derive(Clone, Debug)]
 pub(super) struct Message {
     pub(super) protocol: Protocol,
     pub(super) method: String,
     pub(super) target: String,
     pub(super) headers: Vec<(String, String)>,
-    /// In parts, so that hundreds of large bodies share their memory.
+    /// The body, split into parts, so that hundreds of large bodies can share the same memory.
     pub(super) body: Vec<Bytes>,
     pub(super) opening: Vec<Vec<u8>>,
     pub(super) is_endless: bool,
@@ -232,7 +238,8 @@ fn fill(mut template: &[u8], values: &BTreeMap<String, String>) -> Vec<Bytes> {
             Some((start, value)) => {
                 parts.extend([Bytes::copy_from_slice(&template[..start]), value]);
             }
-            // Other braces belong to JSON or to a binary file.
+            // These braces are not a placeholder, so keep them. They may belong to JSON or to a
+            // binary file.
             None => parts.push(Bytes::copy_from_slice(&template[..=end])),
         }
         template = &template[end + 1..];

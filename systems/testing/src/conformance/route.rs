@@ -12,7 +12,8 @@ pub(super) enum Access {
     Operator,
 }
 
-/// A route: who may use it, and an example request that succeeds for them.
+/// The description of a route: who is allowed to use it, and an example request that succeeds for
+/// them.
 ///
 /// Describe a route several times if it does different kinds of work.
 #[derive(Clone, Debug)]
@@ -39,7 +40,7 @@ impl Route {
         Self::new(Access::User, example.into())
     }
 
-    /// Describes a route for the user who owns what the example names.
+    /// Describes a route that only the owner of the resource in the example request can use.
     pub fn owner(example: impl Into<Request>) -> Self {
         Self::new(Access::Owner, example.into())
     }
@@ -55,7 +56,8 @@ impl Route {
         self
     }
 
-    /// Sets the status that the example gets. By default, every status below 400 is a success.
+    /// Sets the status that the example request is expected to get. By default, every status below
+    /// 400 is a success.
     pub fn status(mut self, status: u16) -> Self {
         self.status = Some(status);
         self
@@ -75,7 +77,7 @@ impl Route {
         self
     }
 
-    /// Says that the route opts out of the rate limit. The suite still floods it.
+    /// Declares that the route opts out of the rate limit. The suite still floods it.
     pub fn unlimited(mut self) -> Self {
         self.is_unlimited = true;
         self

@@ -1,4 +1,5 @@
-//! No route escapes: the description has all that the system reports, and each has a rate limit.
+//! The route scenes, which check that the description lists every route that the system reports,
+//! and that each route has a rate limit.
 
 use futures_util::future::{join_all, try_join_all};
 use serde_json::Value;
@@ -10,16 +11,17 @@ use super::request::Protocol;
 use super::route::Route;
 use super::system::System;
 
-/// More requests than the [low rate limit](super::Description::low_rate_limit) allows.
+/// The number of requests to send to each route, which is more than the [low rate
+/// limit](super::Description::low_rate_limit) allows.
 const TOO_MANY: usize = 24;
 
-/// Returns the routes that the server of `common` adds to every system.
+/// Returns the routes that the `common` server adds to every system.
 pub fn monitoring_routes() -> Vec<Route> {
     let lines = ["GET /healthz", "GET /readyz", "GET /metrics", "GET /.well-known/routes"];
     lines.map(Route::public).into()
 }
 
-/// Returns the routes that the server of `common` reports.
+/// Returns the routes that the `common` server reports at `/.well-known/routes`.
 ///
 /// # Errors
 ///
@@ -63,7 +65,8 @@ pub(super) async fn are_limited(deployment: &mut Deployment<'_, impl System>) ->
     deployment.stop_nodes()?;
     deployment.start_nodes(&deployment.description.low_rate_limit)?;
 
-    // RESP has no status for this, so a server slows its client down instead.
+    // Skip RESP routes. That protocol has no equivalent of status 429, so a server slows its client
+    // down instead.
     let routes = deployment.description.routes.iter();
     let routes =
         routes.filter(|route| !route.is_unlimited && route.request.protocol != Protocol::Resp);
@@ -72,7 +75,8 @@ pub(super) async fn are_limited(deployment: &mut Deployment<'_, impl System>) ->
     let is_limited = async |route: &&Route| -> Result {
         let client = deployment.anonymous(0).with_ids_of(&owner);
         let requests = (0..TOO_MANY).map(|_| client.send(route.request.clone()));
-        // A server may close the connection of a rejected upload before the client has read the status.
+        // Ignore connection errors, because a server may close the connection of a rejected upload
+        // before the client has read the status.
         let responses = join_all(requests).await;
         let has_429 = responses.iter().flatten().any(|response| response.status == 429);
 

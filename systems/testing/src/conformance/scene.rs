@@ -19,7 +19,8 @@ use super::server::Server;
 use super::system::{Dependency, Description, System};
 use super::{Result, access, documentation, isolation, recovery, routes};
 
-/// How many scenes that mostly wait run concurrently.
+/// The number of scenes other than attacks that run concurrently. These scenes spend most of their
+/// time waiting.
 const WAITING_LANES: usize = 5;
 
 /// A scene that has failed.
@@ -44,7 +45,8 @@ impl fmt::Display for Failure {
 pub(super) struct Stage<'a, S> {
     pub(super) system: &'a S,
     pub(super) description: Description,
-    /// Servers for the scenes that do not disturb them, because a start takes seconds.
+    /// The servers that are shared by all scenes that do not disturb them, because starting a
+    /// server takes seconds.
     pub(super) servers: BTreeMap<Dependency, Server>,
     seed: u64,
 }
@@ -84,7 +86,9 @@ pub(super) fn play(system: &impl System, filter: Option<&str>) -> Vec<Failure> {
     let servers = shared.map(|kind| (kind, Server::start(kind).unwrap())).collect();
 
     println!("{}: playing {} scenes with seed {seed}", description.name, scenes.len());
-    // An attack over HTTP/2 and its target fill two cores. Next to a second one, the probe would measure the machine.
+    // Run two attacks at a time only if there is a filter and no HTTP/2. An HTTP/2 attack and its
+    // target already fill two cores, so with a second attack, the probe would measure the
+    // overloaded machine rather than the system.
     let attacking_lanes = if filter.is_some() && description.http2_port.is_none() { 2 } else { 1 };
     Stage { system, description, servers, seed }.play_all(scenes, attacking_lanes)
 }
@@ -130,7 +134,7 @@ fn sample(mut scenes: Vec<Scene>, random: &mut Rng) -> Vec<Scene> {
         _ => true,
     });
 
-    // These take longest, so they start first.
+    // Start the recovery scenes first, because they take longest.
     scenes.sort_by_key(|scene| !matches!(scene, Scene::Recovery(_)));
     scenes
 }
@@ -158,7 +162,7 @@ impl<S: System> Stage<'_, S> {
 
         thread::scope(|scope| {
             for queue in queues {
-                // A note about a skipped step names its thread.
+                // Name the thread after the test, because `skip` prints the current thread's name.
                 let thread = thread::Builder::new().name(test.clone());
                 thread.spawn_scoped(scope, || lane(queue)).unwrap();
             }
@@ -191,7 +195,7 @@ impl<S: System> Stage<'_, S> {
         Some(Failure { scene: name, problem, seed: self.seed, replay })
     }
 
-    /// Returns what the scene has measured.
+    /// Runs a scene, and returns a summary of its measurements.
     async fn play(&self, scene: &Scene, mut random: Rng) -> Result<String> {
         let mut deployment = match scene {
             Scene::Documentation => return documentation::play(&self.description),

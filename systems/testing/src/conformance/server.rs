@@ -1,4 +1,5 @@
-//! PostgreSQL, Redis, and S3. The suite starts its own, so that its faults disturb no other test.
+//! Runs PostgreSQL, Redis, and S3 servers. The suite starts its own, so that its faults do not
+//! disturb other tests.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,7 +16,7 @@ use super::request::unique;
 use super::system::Dependency;
 use crate::{installed, require};
 
-/// The user of PostgreSQL and the bucket of S3, as the READMEs name them.
+/// The PostgreSQL user and (below) the S3 bucket, with the names that the READMEs use.
 pub(super) const USER: &str = "user";
 const BUCKET: &str = "bucket";
 
@@ -31,7 +32,8 @@ pub(super) struct Server {
 }
 
 impl Server {
-    /// Returns whether the programs for a dependency are installed. If not, says so, or fails in CI.
+    /// Returns whether the programs for a dependency are installed. If not, also prints `SKIPPED`,
+    /// or panics in CI.
     pub(super) fn is_installed(kind: Dependency) -> bool {
         match kind {
             Dependency::Postgres => require(postgres().is_some(), "PostgreSQL is not installed"),
@@ -96,12 +98,15 @@ impl Server {
 
     /// Starts the server after a kill. PostgreSQL and S3 keep their data, and Redis loses it.
     ///
-    /// It must not block the thread, on which the users of a scene run. A node would close the connection of a user who has
-    /// connected and then stays silent for the 15 s that S3 needs.
+    /// This must not block the thread, because the scene's users run on it. Restarting S3 takes 15
+    /// s, and a node would close the connection of a user who has connected and then stays silent
+    /// for that long.
     pub(super) async fn restart(mut self) -> Result<Self> {
-        // PostgreSQL refuses to start while a process of its predecessor still exists.
+        // Retry, because PostgreSQL refuses to start while a process of the previous instance still
+        // exists.
         for _ in 0..20 {
-            // The process ends with the thread that starts it, so only the wait moves to another one.
+            // Start the process on this thread, because it is killed when the thread that started
+            // it exits. Only the wait moves to a blocking thread.
             self.process.restart()?;
             let wait = move || (self.wait_until_ready().is_ok(), self);
             let is_ready;
@@ -120,7 +125,8 @@ impl Server {
         self.ports.address(0)
     }
 
-    /// Creates an empty database or prefix of the bucket, and returns its name.
+    /// Creates an empty namespace, and returns its name. This is a database in PostgreSQL, and a
+    /// key prefix in S3.
     pub(super) fn create_namespace(&self) -> Result<String> {
         let name = unique();
         if self.kind == Dependency::Postgres {
@@ -133,7 +139,8 @@ impl Server {
         sql(self.address(), "postgres", &format!("create database \"{name}\"")).map(drop)
     }
 
-    /// Adds what a node needs to use a namespace of this server at `address`, which may be that of a proxy.
+    /// Adds the options with which a node uses a namespace of this server. `address` is the
+    /// server's own address, or that of a proxy in front of it.
     pub(super) fn configure(&self, node: &mut Command, address: SocketAddr, namespace: &str) {
         match self.kind {
             Dependency::Postgres => {
@@ -147,7 +154,8 @@ impl Server {
         };
     }
 
-    /// Returns the bytes that a namespace stores permanently. Those of dead rows do not count.
+    /// Returns the number of bytes that are stored in a namespace, not counting PostgreSQL's dead
+    /// rows.
     pub(super) fn stored(&self, namespace: &str) -> Result<u64> {
         match self.kind {
             Dependency::Postgres => {
@@ -185,7 +193,7 @@ impl Server {
         let works = || match kind {
             Dependency::Postgres => sql(address, "postgres", "select 1").is_ok(),
             Dependency::S3 => {
-                // This fails if the bucket exists.
+                // Create the bucket. Ignore the error if it already exists.
                 _ = s3(address, "PUT", "");
                 ["/ready", "/still/ready"].iter().all(|path| s3(address, "PUT", path).is_ok())
             }
@@ -215,7 +223,7 @@ fn postgres() -> Option<PathBuf> {
 
 fn prepare_postgres(directory: &Path, ports: &PortRange) -> Result<Command> {
     let programs = postgres().ok_or("PostgreSQL is not installed")?;
-    // PostgreSQL refuses to run as root.
+    // PostgreSQL refuses to run as root, so switch to the `postgres` user in that case.
     let is_root = directory.metadata()?.uid() == 0;
     if is_root {
         output(Command::new("chown").arg("postgres").arg(directory))?;
@@ -235,7 +243,8 @@ fn prepare_postgres(directory: &Path, ports: &PortRange) -> Result<Command> {
 
     let mut server = command("postgres");
     server.args(["-h", "127.0.0.1", "-p", &ports.address(0).port().to_string(), "-k", ""]);
-    // A killed process loses nothing without `fsync`. After a kill, shared memory of the other kinds would stay.
+    // `fsync` is not needed, because killing a process does not lose the kernel's page cache. Use
+    // `mmap` for shared memory, because the other kinds would be left behind after a kill.
     server.args(["--fsync=off", "--max_connections=500", "--dynamic_shared_memory_type=mmap"]);
     Ok(server)
 }
@@ -251,7 +260,8 @@ fn prepare_s3(directory: &Path, ports: &PortRange) -> Command {
     let mut command = Process::command(directory);
     command.args(["weed", "server", "-dir=.", "-ip=127.0.0.1", "-s3", "-s3.port.iceberg=0"]);
     command.args(["-master.peers=none", "-master.volumeSizeLimitMB=1000", "-volume.max=100"]);
-    // By default, the first write makes it create seven volumes, which blocks other writes for 15 s after a start.
+    // Make SeaweedFS create one volume at a time. By default, the first write creates seven, which
+    // blocks other writes for 15 s after startup.
     command.env("WEED_MASTER_VOLUME_GROWTH_COPY_1", "1");
 
     for (index, part) in (0..).step_by(2).zip(["s3", "master", "volume", "filer"]) {

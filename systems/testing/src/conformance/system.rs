@@ -16,15 +16,17 @@ pub trait System: Sync {
     /// Returns how to start the system, and its routes.
     fn describe(&self) -> Description;
 
-    /// Gives a new client its own account and credentials, and creates what the examples of the routes name.
+    /// Gives a new client its own account and credentials, and creates the resources that the
+    /// routes' example requests refer to.
     ///
-    /// If the client stores a value as `secret`, no other client may ever get it in a response.
+    /// If you store a placeholder named `secret` in the client, the suite checks that no other
+    /// client ever gets its value in a response.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result;
 
-    /// Does once what a well-behaved user does, and checks the responses.
+    /// Performs one round of a well-behaved user's requests, and checks the responses.
     ///
-    /// The probe should need each dependency, so that it notices one that has not recovered. It runs up to five times
-    /// per second, for up to ten seconds.
+    /// The probe should use every dependency, so that it fails if one of them has not recovered. It
+    /// runs up to five times per second, for up to ten seconds.
     async fn probe(&self, client: &Client) -> Result;
 
     /// Revokes the credentials of a client. Returns a client for each kind of credential that must not work anymore.
@@ -132,8 +134,9 @@ impl Description {
         self
     }
 
-    /// Sets the options with which a client may send at most 20 requests per minute. The default is `--client-rate` of
-    /// `common`. With them, the suite checks that each route has a rate limit, however slow the machine is.
+    /// Sets the options that limit a client to at most 20 requests per minute. The suite uses this
+    /// low limit to check that each route is rate limited, however slow the machine is. The default
+    /// is a low value for the `--client-rate` option from `common`.
     pub fn low_rate_limit(mut self, options: &[&str]) -> Self {
         self.low_rate_limit = options.iter().map(ToString::to_string).collect();
         self
@@ -145,13 +148,15 @@ impl Description {
         self
     }
 
-    /// Adds a port, given the option that takes its address, such as `--resp`, and its default.
+    /// Adds a port, given the option that sets its address (such as `--resp`) and its default
+    /// number.
     pub fn port(mut self, option: &'static str, default: u16) -> Self {
         self.ports.push((option, default));
         self
     }
 
-    /// Sets the size of a cluster whose nodes talk to each other, and the option that takes their address for that.
+    /// Declares a cluster whose nodes talk to each other, given the number of nodes, and the option
+    /// that sets the address on which a node listens for its peers.
     ///
     /// Each node gets a proxy in front of this port. In the [options](Self::options), `{peer}` becomes the address of
     /// the node's own proxy, and `{peers}` the addresses of all, separated by commas.
@@ -161,14 +166,15 @@ impl Description {
         self
     }
 
-    /// Says that a single node cannot work, so that every scene starts a cluster.
+    /// Declares that a single node cannot work alone, so that every scene starts a cluster.
     pub fn only_cluster(mut self) -> Self {
         self.runs_alone = false;
         self
     }
 
-    /// Adds a dependency of the cluster, and the metric that shows its faults. The suite adds up all series of
-    /// `/metrics` that contain `metric`. During a fault, the sum must differ from that before it.
+    /// Adds a dependency of the cluster, and the metric that shows its faults. The suite adds up
+    /// all series in `/metrics` whose line contains `metric`, and requires that sum to change
+    /// during a fault.
     ///
     /// Without dependencies, the suite tests only a single node.
     pub fn depends_on(mut self, dependency: Dependency, metric: &'static str) -> Self {
@@ -182,8 +188,8 @@ impl Description {
         self
     }
 
-    /// Says that the port that this option sets, such as `--listen`, also speaks HTTP/2 without TLS. The suite attacks its
-    /// HTTP routes with both versions.
+    /// Declares that the port from this option, such as `--listen`, also speaks HTTP/2 without TLS.
+    /// The suite then attacks the port's HTTP routes with both versions.
     pub fn http2(mut self, option: &'static str) -> Self {
         self.http2_port = Some(option);
         self
@@ -195,7 +201,8 @@ impl Description {
         self
     }
 
-    /// Sets the documented wait for a lease, which a recovery may take in addition to its 15 s.
+    /// Sets how long the system documents that it may wait for a lease to expire. A recovery can
+    /// take this long in addition to the usual 15 s.
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
         self
@@ -203,19 +210,21 @@ impl Description {
 
     /// Sets the threshold for the median latency of each request of the probe during an attack. The default is 300 ms.
     ///
-    /// It applies only to optimized programs. For the others, the threshold is 10 s.
+    /// It applies only to optimized builds. For unoptimized ones, the threshold is 10 s.
     pub fn latency(mut self, latency: Duration) -> Self {
         self.latency = latency;
         self
     }
 
-    /// Sets by how many bytes one client may raise the memory of a node, beyond its caches. The default is 100 MB.
+    /// Sets by how many bytes one client is allowed to increase a node's memory usage, not counting
+    /// its caches. The default is 100 MB.
     pub fn memory(mut self, bytes: u64) -> Self {
         self.memory = bytes;
         self
     }
 
-    /// Sets the size of the configured caches in bytes, by which memory may grow in addition.
+    /// Sets the total size in bytes of the system's caches. Memory usage is allowed to grow by this
+    /// much on top of the usual limit.
     pub fn caches(mut self, bytes: u64) -> Self {
         self.caches = bytes;
         self
@@ -233,7 +242,8 @@ impl Description {
         self
     }
 
-    /// Says that the commands of the README use `count` ports from a default port on, instead of 20.
+    /// Declares that the README's commands use `count` consecutive ports, starting at the port
+    /// `default`. Otherwise, the suite assumes 20.
     pub fn readme_ports(mut self, default: u16, count: u16) -> Self {
         self.readme_ports.push((default, count));
         self

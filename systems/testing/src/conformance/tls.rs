@@ -1,4 +1,4 @@
-//! PostgreSQL and Redis as providers offer them: only with TLS.
+//! Tests a system against PostgreSQL and Redis servers that require TLS, as hosted ones do.
 
 use std::fs;
 use std::path::Path;
@@ -26,8 +26,8 @@ const RIGHT: Trust = Trust { host: "127.0.0.1", authority: "ours.crt" };
 const WRONG: [Trust; 2] =
     [Trust { host: "localhost", ..RIGHT }, Trust { authority: "foreign.crt", ..RIGHT }];
 
-/// Checks that the probe works if the system's PostgreSQL and Redis require TLS, and that a node does not start if a
-/// certificate has another name or authority. Panics otherwise.
+/// Checks that the probe works if the system's PostgreSQL and Redis require TLS, and that a node
+/// refuses to start if a certificate has the wrong host name or authority. Panics if a check fails.
 pub fn check_tls(system: &impl System) {
     let mut description = system.describe();
     description
@@ -46,7 +46,8 @@ pub fn check_tls(system: &impl System) {
 }
 
 fn play(system: &impl System, description: &Description) -> Result {
-    // As in a deployment, a description may name a directory beside that of the node.
+    // Run the node in a subdirectory, as a `Deployment` does, because a description's options may
+    // refer to a directory next to the node's own.
     let parent = TempDir::new()?;
     let directory = &parent.path().join("node");
     fs::create_dir(directory)?;
@@ -94,7 +95,8 @@ async fn use_node(system: &impl System, description: &Description, mut client: C
     system.sign_up(&mut client, Role::User).await?;
     system.probe(&client).await?;
 
-    // A single node also passes its probe without Redis.
+    // Also check the metrics for each dependency, because a single node would pass the probe even
+    // without reaching Redis.
     let metrics = description.routes.iter().find(|route| route.request.line() == "GET /metrics");
     let metrics = &metrics.ok_or("the description has no `GET /metrics`")?.request;
     for (_, metric) in &description.dependencies {
