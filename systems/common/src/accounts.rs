@@ -51,11 +51,13 @@
 //!
 //! # Revocation
 //!
-//! After a revocation, no node accepts a new request with an earlier token, and a running request cannot create one.
-//! Sockets, uploads, and long polls end within 10 s.
+//! After a revocation, no node accepts a new request with a token that was issued before it, and
+//! requests that are already running cannot create new tokens. Open sockets, uploads, and long
+//! polls end within 10 s.
 //!
-//! A revocation does not undo what an account has done, such as sharing a file or adding an account, and does not
-//! interrupt a download. The next start with the same `--service-token` adds that token again.
+//! A revocation does not undo what an account has done, such as sharing a file or adding an
+//! account, and does not interrupt a download. A revoked service token becomes valid again the next
+//! time that a node starts with the same `--service-token`.
 
 mod account;
 mod brute_force;
@@ -83,12 +85,13 @@ pub use tokens::random_token;
 
 use crate::db::Schema;
 
-/// The tables of this module. Add them to the schema of the system.
+/// The tables that this module needs. Add them to your system's schema.
 pub const SCHEMA: Schema = Schema::new("accounts", &[include_str!("accounts/migrations/1.sql")]);
 
-/// Tags for [`Page::with_head`](crate::Page::with_head) that ask for name and password if necessary, and add
-/// buttons for changing the password and for signing out to the `<header>`. In the script of the page, `await signedIn`
-/// returns `{ name, role }`.
+/// HTML for [`Page::with_head`](crate::Page::with_head) that shows a sign-in form if necessary, and
+/// adds buttons for changing the password and signing out to the `<header>`. In the page's script,
+/// `await signedIn` returns `{ name, role }`.
 ///
-/// If the page has a `<button id="ask-sign-in" hidden>`, guests see the page, and the form waits for that button.
+/// If the page has a `<button id="ask-sign-in" hidden>`, guests can see the page, and the form only
+/// appears when they press that button.
 pub const SIGN_IN: &str = include_str!("accounts/sign_in.html");

@@ -1,4 +1,4 @@
-//! The one credential of a system without accounts.
+//! The API key, which is the only credential in a system without accounts.
 
 use subtle::ConstantTimeEq;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
@@ -6,7 +6,8 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use crate::problem::within_limit;
 use crate::{ClientInfo, Problem};
 
-/// Enough for an operator with a wrong key in a script, and far too few to find a key.
+/// The number of wrong keys that a network can send per minute. This tolerates an operator's script
+/// with a wrong key, but is far too few to guess a key.
 const GUESSES_PER_MINUTE: u32 = 30;
 
 /// An API key, with brute-force protection: a node accepts 30 wrong keys per minute from each network.
@@ -18,7 +19,8 @@ pub struct ApiKey {
 }
 
 impl ApiKey {
-    /// Creates the key of `account`, which is the name under which its holders share their limits.
+    /// Creates an API key. Everyone who uses the key shares the limits of one account, whose name
+    /// is `account`.
     pub fn new(account: &'static str, key: &str) -> Self {
         Self {
             account,
@@ -27,13 +29,15 @@ impl ApiKey {
         }
     }
 
-    /// Returns whether `given` is the key. It must come from `Authorization` or `X-Api-Key`, because the request then
-    /// [counts against the account](ClientInfo::verified).
+    /// Returns whether `given` is the key. `given` must come from the `Authorization` or
+    /// `X-Api-Key` header, because a match makes the request [count against the
+    /// account](ClientInfo::verified).
     ///
     /// # Errors
     ///
-    /// Returns status 429 after too many wrong keys, even for the right one. Otherwise, the response would still tell a
-    /// client that its guess is right.
+    /// Returns status 429 after too many wrong keys, even if `given` is correct. Otherwise, a
+    /// client that is over the limit could still tell from the response that it has guessed the
+    /// key.
     pub fn verify(&self, given: &[u8], client: &ClientInfo) -> Result<bool, Problem> {
         if !bool::from(given.ct_eq(self.key.as_bytes())) {
             within_limit(self.guesses.check(client.network()), "wrong keys")?;

@@ -1,7 +1,8 @@
-//! What changes for a system that runs in the arcade: its pages link back, and it accepts tickets for signing in.
+//! Support for running a system inside the arcade, where its pages link back to the arcade, and it
+//! accepts sign-in tickets.
 //!
-//! No option or environment variable of a system turns this on. Only the program of the arcade calls [`join`], so a
-//! system that runs alone accepts no tickets.
+//! A system has no option or environment variable that turns this on. Only the arcade's program
+//! calls [`join`], so a system that runs alone accepts no tickets.
 
 use std::net::SocketAddr;
 use std::sync::OnceLock;

@@ -1,9 +1,11 @@
-//! The option `--backup`: a copy of the database and the files, made while the system may be running.
+//! The `--backup` option, which copies the database and the files, even while the system is
+//! running.
 //!
-//! * **It is atomic.** The copy is written to `TARGET.incomplete`, with which no system starts, and is renamed at the
-//!   end.
-//! * **It checks itself.** The copy of the database must be intact, and each object that it refers to must be there.
-//!   To name those objects, a system creates the view `referenced_objects(name)`. A name may also be a prefix.
+//! * **It is atomic.** The copy is written to `TARGET.incomplete`, and is renamed at the end. A
+//!   system refuses to start from an incomplete copy.
+//! * **It checks itself.** The copy of the database must be intact, and each object that it refers
+//!   to must be there. A system lists those objects in the SQL view `referenced_objects(name)`,
+//!   where a name can also be a prefix.
 //! * **It says what it leaves out**, in its output and in the file `BACKUP.txt`.
 
 mod database;
@@ -30,19 +32,20 @@ const DATABASE_FILES: [&str; 4] = ["db", "db-wal", "db-shm", "db-nodes"];
 pub struct Source {
     /// The name of the system, such as `files`.
     pub system: String,
-    /// The option `--data`.
+    /// The value of `--data`.
     pub data: PathBuf,
-    /// The option `--store`.
+    /// The value of `--store`.
     pub store: Option<String>,
-    /// The option `--objects`.
+    /// The value of `--objects`.
     pub objects: Option<String>,
 }
 
-/// What a backup has found out about itself.
+/// The report on what a backup contains and leaves out.
 #[derive(Default)]
 struct Report {
     text: String,
-    /// The number of objects that the running system needs, and does not have either.
+    /// The number of objects that the live database refers to, but that are missing from the source
+    /// as well.
     lost: usize,
 }
 
@@ -51,8 +54,9 @@ impl Source {
     ///
     /// # Errors
     ///
-    /// Returns an error, and creates no `target`, if it exists, if there is no database, or if a copy fails or is
-    /// damaged. If objects are missing in the source itself, it keeps the backup of the rest, and returns an error too.
+    /// Returns an error without creating `target` if `target` already exists, if there is no
+    /// database, or if a copy fails or is damaged. If objects are missing from the source itself,
+    /// this also returns an error, but keeps the backup of everything else.
     pub async fn back_up(&self, target: &Path) -> Result<String, Error> {
         let write = async {
             let incomplete = Incomplete::create(target, &self.directories())?;
@@ -78,7 +82,8 @@ impl Source {
         let mut report = Report::default();
         writeln!(report.text, "database: {}, checked", copy.name)?;
 
-        // After the database, because systems store an object before the row that refers to it.
+        // Copy the objects after the database. Systems store an object before the row that refers
+        // to it, so the objects that the database copy refers to have all been stored by now.
         let objects = target.join(self.objects_name());
         self.copy_files(&database, target, &objects, &mut report)?;
 
@@ -123,7 +128,8 @@ impl Source {
             }
 
             if is_database_file(&path) {
-                // Another database in the directory must not go missing silently.
+                // Database files cannot safely be copied as plain files. Report any other database
+                // in the directory, so that it is not left out silently.
                 if path.extension().is_some_and(|it| it == "db") {
                     left_out.push((path, "a database that these options do not use"));
                 }

@@ -3,7 +3,8 @@
 use http::HeaderMap;
 use http::header::USER_AGENT;
 
-/// Parts of the names of crawlers, of tools, and of programs that show a preview of a link.
+/// Substrings that identify the `User-Agent` of crawlers, command-line tools, and link preview
+/// services.
 const NAMES: &str = "bot crawl spider preview facebookexternalhit whatsapp slack embedly headless \
                      curl/ wget/ python go-http-client";
 
@@ -12,7 +13,7 @@ const NAMES: &str = "bot crawl spider preview facebookexternalhit whatsapp slack
 /// Clients can lie in both directions, so never base a limit or a permission on the result.
 pub fn is_automatic(headers: &HeaderMap) -> bool {
     let agent = headers.get(USER_AGENT).map(|agent| String::from_utf8_lossy(agent.as_bytes()));
-    // CUBOT makes phones.
+    // Remove "cubot" first. CUBOT is a phone brand, whose name would otherwise match "bot".
     let agent = agent.unwrap_or_default().to_ascii_lowercase().replace("cubot", "");
     headers.contains_key("purpose")
         || headers.contains_key("sec-purpose")

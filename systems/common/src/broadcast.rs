@@ -1,7 +1,8 @@
 //! Pub/sub hints that wake readers on all nodes, so that they need not poll the database.
 //!
-//! The database holds the data, and a hint only says where to look. So a write never waits for Redis, equal hints are
-//! coalesced, and a node that may have missed some wakes all its readers. Without Redis, hints stay on this node.
+//! The database holds the data, and a hint only tells a reader where to look. A write therefore
+//! never has to wait for Redis, equal hints can be coalesced, and a node that may have missed hints
+//! simply wakes all its readers. Without Redis, hints stay on this node.
 //!
 //! ```
 //! use common::Shutdown;
@@ -21,11 +22,12 @@
 //! # Ok(()) }
 //! ```
 //!
-//! Nobody notices the loss if a node crashes between its commit and its hint. So a reader should also poll after a long
-//! timeout, such as that of its keepalive.
+//! If a node crashes after its commit but before it sends the hint, the hint is lost without anyone
+//! noticing. A reader should therefore also poll the database after a long timeout, such as its
+//! keepalive interval.
 //!
-//! The gauge `broadcast_up` is 0 while a node receives no messages from the others. A Redis user with an ACL needs
-//! `&broadcast:* +publish +subscribe`.
+//! The `broadcast_up` gauge is 0 while a node cannot receive messages from the other nodes. If
+//! Redis has ACLs, the user needs the permissions `&broadcast:* +publish +subscribe`.
 
 #[cfg(feature = "redis")]
 mod relay;
@@ -68,10 +70,11 @@ pub enum Event<T> {
     Remote {
         /// The hint.
         hint: T,
-        /// A random number that the sender keeps until it restarts.
+        /// The sender's random id, which stays the same until that node restarts.
         node: u64,
     },
-    /// Hints may have been lost, so anything may have changed. It also follows the first connection to Redis.
+    /// Hints may have been lost, so anything may have changed. This event is also sent after the
+    /// first connection to Redis.
     Lost,
 }
 
@@ -79,7 +82,7 @@ impl<T: Hint> Broadcast<T> {
     /// Creates a broadcast that reaches all nodes with the same `name`, or only this node if `redis` is `None`. Use a
     /// name such as `inboxes:EPOCH`, so that installations can share a Redis server. Metrics show the part before the colon.
     ///
-    /// Accepts each URL of `voussoir::redis`, and connects in the background.
+    /// Accepts every URL that `voussoir::redis` does, and connects in the background.
     ///
     /// # Errors
     ///
@@ -104,7 +107,8 @@ impl<T: Hint> Broadcast<T> {
 
     /// Wakes the readers of this node immediately, and those of the other nodes soon.
     ///
-    /// Hints arrive in the order in which they were sent. Of equal hints that wait for Redis, only the last one is kept.
+    /// Hints arrive in the order in which they were sent. If several equal hints are waiting to be
+    /// published to Redis, only the last one is kept.
     pub fn send(&self, hint: T) {
         #[cfg(feature = "redis")]
         if let Some(outbox) = &self.outbox {
@@ -131,7 +135,7 @@ impl<T: Hint> Broadcast<T> {
     }
 }
 
-/// A reader's interest in one hint. Dropping it frees its memory.
+/// A watch for one particular hint. Dropping it frees its memory.
 #[derive(Debug)]
 pub struct Watch<T: Hint> {
     changes: watch::Receiver<()>,
@@ -140,10 +144,11 @@ pub struct Watch<T: Hint> {
 }
 
 impl<T: Hint> Watch<T> {
-    /// Waits until the hint has been sent or may have been lost since the last call. While Redis is down, it returns
-    /// every two seconds, so that the reader polls. If you drop the future, no hint is lost.
+    /// Waits until the hint has been sent, or may have been lost, since the last call. While Redis
+    /// is down, this returns every two seconds, so that the reader polls the database. It is cancel
+    /// safe: dropping the future loses no hint.
     pub async fn changed(&mut self) {
-        // The sender lives as long as it has watches.
+        // This cannot fail, because the sender is only dropped together with its last `Watch`.
         let _ = self.changes.changed().await;
     }
 }
@@ -176,7 +181,7 @@ impl<T: Hint> Subscription<T> {
 /// The readers of this node.
 #[derive(Debug)]
 struct Readers<T> {
-    /// The signal for each watched hint, and the number of its watches.
+    /// For each watched hint, the channel that wakes its watches, and the number of those watches.
     watches: Mutex<HashMap<T, (watch::Sender<()>, usize)>>,
     events: broadcast::Sender<Event<T>>,
 }
@@ -192,7 +197,7 @@ impl<T: Hint> Readers<T> {
             Event::Lost => self.wake_all(),
         }
 
-        // Fails if there is no subscription.
+        // Sending only fails if there is no subscription, which is fine.
         let _ = self.events.send(event);
     }
 

@@ -1,7 +1,8 @@
 //! The client on whose behalf a task works.
 //!
-//! Shared resources, such as the database, give each client a fair share. They ask for [`Client::current`], so no
-//! handler has to pass it on: the server sets it for each request, and a worker for each job.
+//! Shared resources, such as the database, give each client a fair share. They get the client from
+//! the task-local [`Client::current`], so handlers need not pass it around. The server sets it for
+//! each request, and a worker sets it for each job.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,7 +36,8 @@ impl Client {
         Self(format!("network:{network}").into())
     }
 
-    /// Returns the client for the requests of one network that have the same relation to an account.
+    /// Returns a separate client for those requests from `network` that are linked to `account`.
+    /// `tie` names the kind of link.
     pub(crate) fn within(network: &str, tie: &str, account: &str) -> Self {
         Self(format!("network:{network} {tie}:{account}").into())
     }
@@ -50,7 +52,8 @@ impl Client {
         CURRENT.try_with(Clone::clone).ok().flatten()
     }
 
-    /// Runs `work` on behalf of this client. Tasks that it spawns need [`inherit`].
+    /// Runs `work` on behalf of this client. If `work` spawns tasks, wrap them in [`inherit`] to
+    /// keep the client.
     pub fn scope<F: Future>(self, work: F) -> impl Future<Output = F::Output> {
         CURRENT.scope(Some(self), work)
     }
@@ -67,8 +70,8 @@ impl fmt::Display for Client {
     }
 }
 
-/// Makes `work` keep the current client when another task runs it, as after `tokio::spawn`. It also keeps the
-/// access to the [reserve of disk space](crate::disk).
+/// Makes `work` keep the current client when it runs in another task, as with `tokio::spawn`.
+/// `work` also keeps the current task's access to the [disk reserve](crate::disk).
 pub fn inherit<F: Future>(work: F) -> impl Future<Output = F::Output> {
     CURRENT.scope(Client::current(), crate::disk::inherit(work))
 }

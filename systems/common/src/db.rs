@@ -51,20 +51,23 @@
 //!
 //! # Fairness
 //!
-//! Reads and writes have separate shares of the connections, so writes that wait for a lock delay no read. Each share is a
-//! fair [`Bulkhead`], whose key is the [current client](crate::client): the client that
-//! has used the connections for the least time goes next. A statement runs in a task that holds the permit, so a
-//! client that disconnects still pays for the work that it has started.
+//! Reads and writes have separate shares of the connections, so writes that wait for a lock do not
+//! delay reads. Each share is a fair [`Bulkhead`], keyed by the [current client](crate::client):
+//! the client that has used the connections for the least time goes next. A statement runs in its
+//! own task, which holds the permit, so a client that disconnects is still charged for the work
+//! that it has started.
 //!
 //! | | reads | writes |
 //! |---|---|---|
 //! | SQLite | 4 connections | 1 connection, with group commit |
 //! | PostgreSQL | half of `--store-connections`: 8 by default | the other half |
 //!
-//! If PostgreSQL has no free connection, reads and writes wait in one line for those that the pool already has. So do not
-//! use the `Db` while you hold a [`Tx`]. The pool closes connections that were idle for 30 s, except for one.
+//! If PostgreSQL refuses new connections, reads and writes wait in a single queue for the
+//! connections that the pool already has. Do not use the `Db` while you hold a [`Tx`], because you
+//! could end up waiting for your own connection. The pool closes connections that have been idle
+//! for 30 s, but always keeps one.
 //!
-//! With SQLite, writes that grow the file leave a [reserve](crate::disk) of disk space.
+//! With SQLite, writes that grow the file must leave a [reserve](crate::disk) of free disk space.
 //!
 //! # Deadlines
 //!
@@ -77,14 +80,17 @@
 //! | for a lock | 2 s (SQLite: 4 s) | [`DbError::Timeout`] |
 //! | between the statements of a transaction | 5 s | the database rolls it back |
 //!
-//! The lock timeout is shorter than the timeout of an idle transaction. So if a node freezes, its waiting transactions
-//! end before the one that has the lock, and the other nodes wait for one timeout instead of one per transaction.
+//! The lock timeout is shorter than the timeout for an idle transaction. This matters if a node
+//! freezes while several of its transactions want the same lock. Those that are waiting time out
+//! before the one that holds the lock, so none of them gets the lock next, and the other nodes wait
+//! for one timeout instead of one per transaction.
 //!
 //! # Query plans
 //!
-//! Each connection to PostgreSQL sets `enable_seqscan = off`, because a statement that was planned for an empty job queue
-//! would otherwise read all rows of a full one. That is a crude remedy. It suits these systems, whose frequent queries all
-//! have an index, but do not copy it into a service that runs reports.
+//! Each PostgreSQL connection sets `enable_seqscan = off`. Otherwise, a statement that was planned
+//! while the job queue was empty would keep scanning the whole table once the queue is full. This
+//! is a crude remedy. It suits these systems, whose frequent queries all have an index, but do not
+//! copy it into a service that runs reports.
 //!
 //! # Metrics
 //!
@@ -146,8 +152,9 @@ pub(crate) const POOL_SIZE: u16 = 16;
 
 /// A database. Cloning is cheap.
 ///
-/// A single statement needs no transaction, and takes one round trip. Reads see every write that has returned, and a
-/// write returns when it is durable. If you drop the future of a write, the write happens completely or not at all.
+/// A single statement needs no transaction, and takes one round trip. A write returns once it is
+/// durable, and all later reads see it. If you drop the future of a write, the write happens either
+/// completely or not at all.
 #[derive(Clone)]
 pub struct Db {
     shared: Arc<Shared>,
@@ -171,7 +178,7 @@ enum Writes {
     Postgres(Bulkhead),
 }
 
-/// The options of one handle.
+/// The settings that can differ between the clones of a `Db`.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     timeout: Duration,
@@ -184,8 +191,8 @@ impl Db {
     ///
     /// # Errors
     ///
-    /// Returns an error if the database is not available within 10 s, rejects a step, is newer than a schema, or has
-    /// another format.
+    /// Returns an error if the database is not available within 10 s, if it rejects a step, or if
+    /// it was written by a program with a newer schema or a different format.
     pub async fn open(url: &str, schemas: &[Schema]) -> Result<Self, DbError> {
         Self::open_with_pool_size(url, schemas, POOL_SIZE).await
     }
@@ -230,7 +237,8 @@ impl Db {
         let limits = Limits { timeout: TIMEOUT, disk_reserve };
         let db = Self { shared: Arc::new(shared), limits };
 
-        // A node must be able to start on a nearly full disk, or nobody could make space.
+        // Let the setup use the disk reserve. If a node could not start on a nearly full disk,
+        // nobody could delete anything to make space.
         let setup = db.with_disk_reserve(0);
         schema::migrate(&setup, &[&[identity::SCHEMA], schemas].concat()).await?;
         *db.shared.identity.lock() = identity::load(&setup).await?;
@@ -238,7 +246,8 @@ impl Db {
         Ok(db)
     }
 
-    /// Returns whether [`open`](Self::open) has created this database before. Creates nothing.
+    /// Returns whether [`open`](Self::open) has already created this database, without creating
+    /// anything.
     ///
     /// # Errors
     ///
@@ -253,18 +262,19 @@ impl Db {
         connection.ask(schema::has_versions(connector.dialect())).await
     }
 
-    /// Returns the same database with a different statement timeout, from 10 ms to a day. Use it for bulk work.
+    /// Returns a handle to the same database with a different statement timeout, which is clamped
+    /// to between 10 ms and a day. Use it for bulk work.
     ///
-    /// A transaction may be idle for as long between two statements, but at most for a minute. With PostgreSQL, a
-    /// statement waits for a lock for two fifths of the timeout.
+    /// The timeout also limits how long a transaction can be idle between two statements, up to a
+    /// maximum of one minute. With PostgreSQL, the lock timeout is two fifths of it.
     #[must_use]
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         let timeout = timeout.clamp(Duration::from_millis(10), Duration::from_hours(24));
         Self { limits: Limits { timeout, ..self.limits }, ..self.clone() }
     }
 
-    /// Returns the same database, whose writes leave this many bytes free instead of [`disk::RESERVE`]. Only SQLite
-    /// has a reserve.
+    /// Returns a handle to the same database whose writes leave `bytes` of disk space free, instead
+    /// of [`disk::RESERVE`]. This only affects SQLite.
     #[must_use]
     pub fn with_disk_reserve(&self, bytes: u64) -> Self {
         Self { limits: Limits { disk_reserve: bytes, ..self.limits }, ..self.clone() }
@@ -281,7 +291,8 @@ impl Db {
 
     /// Runs two independent writes atomically. With PostgreSQL, that takes one round trip instead of four.
     ///
-    /// Neither write may read or change a row that the other one changes, because PostgreSQL runs them as one statement.
+    /// Neither write is allowed to read or change a row that the other one changes, because
+    /// PostgreSQL runs them as one statement.
     ///
     /// # Errors
     ///
@@ -365,12 +376,14 @@ impl Db {
         Ok(())
     }
 
-    /// Makes sure that all nodes of this database have Redis, or that this is the only one. Call it at startup if
-    /// two nodes without Redis would lose data.
+    /// Makes sure that either all nodes that use this database have Redis, or this node is the only
+    /// one. Call it at startup if running two nodes without Redis would lose data.
     ///
-    /// Only the option counts, so an unreachable Redis does not prevent a start. Neither does a crashed node, because
-    /// its claim is a lock that ends with its process, or 5 s after its machine has gone silent. If such a node comes
-    /// back and finds its place taken, it rejects writes from its next check on, which runs each second.
+    /// Only `has_redis` matters, so an unreachable Redis does not prevent a start. Neither does a
+    /// crashed node, because a node's claim is a lock that is released when its process ends, or 5
+    /// s after its machine has gone silent. If a silent node comes back and finds that a
+    /// conflicting node has taken the lock, it starts to reject writes. It checks for this once per
+    /// second.
     ///
     /// # Errors
     ///
@@ -416,7 +429,7 @@ impl fmt::Debug for Db {
     }
 }
 
-/// For the macros.
+/// Re-exports that the macros need.
 #[doc(hidden)]
 pub mod __private {
     pub use serde;

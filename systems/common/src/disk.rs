@@ -1,12 +1,14 @@
 //! The reserve of free disk space.
 //!
-//! Even a deletion writes to the disk first. So on a full disk, nobody could sign in or free space. To prevent that,
-//! ordinary writes stop before the disk is full, and only work within [`with_reserve`] may use the rest.
+//! Even a deletion has to write to the disk first, so on a completely full disk, nobody could sign
+//! in or free up space. To prevent that, ordinary writes stop before the disk is full, and only
+//! work inside [`with_reserve`] can use the remaining space.
 
 use std::io;
 use std::path::Path;
 
-/// The bytes that ordinary database writes leave free. On a disk below 1 GiB, they leave a sixteenth of it.
+/// The number of bytes that ordinary database writes leave free. On a disk smaller than 1 GiB, they
+/// leave a sixteenth of the disk instead.
 pub const RESERVE: u64 = 64 << 20;
 
 tokio::task_local! {

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 /// The number of events that a slow page may lag behind before it misses some.
 const BUFFER: usize = 16;
 
-/// The recent events as JSON, and the pages that wait for the next one.
+/// The recent events as JSON, and the channel that sends new events to the open pages.
 #[derive(Debug)]
 pub struct History {
     events: Mutex<VecDeque<Arc<str>>>,
@@ -38,14 +38,15 @@ impl History {
 
         events.push_back(Arc::clone(&event));
 
-        // Fails if no page is open.
+        // Sending only fails if no page is open, which is fine.
         let _ = self.next.send(event);
     }
 
-    /// Responds with an event `history` that contains all recent events, followed by an event `sample`
-    /// for each new one. The response ends when the shutdown begins.
+    /// Returns a stream that starts with a `history` event containing all recent events, followed
+    /// by a `sample` event for each new one. The stream ends when the shutdown begins.
     pub fn response(&self, draining: CancellationToken) -> impl IntoResponse + use<> {
-        // Keep the lock until the subscription, so that no event is lost in between.
+        // Hold the lock while subscribing and copying the history, so that an event that is pushed
+        // in between is neither lost nor sent twice.
         let events = self.events.lock();
         let next = self.next.subscribe();
         let history = events.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(",");
@@ -53,7 +54,7 @@ impl History {
 
         let history = Event::default().event("history").data(format!("[{history}]"));
 
-        // Pages that are too slow miss events.
+        // If a page reads too slowly, ignore the lag error, and let it miss some events.
         let live = BroadcastStream::new(next).filter_map(async |event| event.ok());
         let live = live.map(|event| Event::default().event("sample").data(&*event));
 

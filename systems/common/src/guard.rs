@@ -10,7 +10,8 @@ use http::header::UPGRADE;
 
 use crate::{Problem, Routes, origin};
 
-/// Rejects changes and WebSocket connections that pages of other origins ask for. Links still work.
+/// Rejects state-changing requests and WebSocket connections that come from pages on other origins.
+/// Following a link still works.
 pub fn same_origin<S: Clone + Send + Sync + 'static>(routes: Routes<S>) -> Routes<S> {
     routes.layer(map_request(async |request: Request| {
         let acts = !request.method().is_safe() || request.headers().contains_key(UPGRADE);

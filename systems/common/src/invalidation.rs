@@ -16,11 +16,11 @@ use voussoir::redis::CacheInvalidator;
 
 use crate::{Db, Error, OptionalRedis};
 
-/// How long a node that stops tries to deliver its last removals.
+/// How long a stopping node keeps trying to send its last invalidations to Redis.
 #[cfg(feature = "redis")]
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Removes keys from a cache on all nodes, or without Redis only on this one.
+/// A handle that removes keys from a cache on all nodes, or only on this node if there is no Redis.
 #[derive(Clone, Debug)]
 pub struct Invalidator<K, V> {
     cache: Cache<K, V>,
@@ -42,7 +42,7 @@ where
     ///
     /// # Errors
     ///
-    /// Returns an error if `max_staleness` is not 200 ms to a day.
+    /// Returns an error if `max_staleness` is not between 200 ms and a day.
     pub fn start(
         redis: &OptionalRedis,
         db: &Db,
@@ -78,7 +78,8 @@ where
         self.cache.remove(key);
     }
 
-    /// Waits until Redis has the last removals, for at most 2 s. Call it when the node stops.
+    /// Waits for up to 2 s until the pending removals have reached Redis. Call it when the node
+    /// stops.
     pub async fn flush(&self) {
         #[cfg(feature = "redis")]
         if let Some(shared) = self.shared.as_ref().filter(|shared| shared.stats().pending > 0)
@@ -88,7 +89,8 @@ where
         }
     }
 
-    /// Adds the statistics of the library, if there is a Redis. Their names start with `cache_NAME_invalidation`.
+    /// Registers the `CacheInvalidator`'s statistics, if Redis is in use. The metric names start
+    /// with `cache_NAME_invalidation`.
     pub fn register_metrics(&self, registry: &mut Registry) {
         #[cfg(feature = "redis")]
         if let Some(shared) = self.shared.clone() {

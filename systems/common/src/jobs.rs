@@ -43,14 +43,16 @@
 //! 4. After its last attempt, it is a *dead letter*, which an operator can [list](Jobs::dead_letters),
 //!    [retry](Jobs::retry_dead), or [delete](Jobs::delete_dead).
 //!
-//! If a worker crashes, its leases expire and another worker takes its jobs, so a job runs *at least once*. If its
-//! effect is a write, call [`Attempt::finish`] in that transaction, and the effect happens exactly once. A graceful
-//! shutdown repeats nothing that ends within [`QueueOptions::stop_timeout`]. After an outage of the database, workers
-//! get the time of one lease to renew theirs.
+//! If a worker crashes, its leases expire and another worker takes over its jobs, so a job runs *at
+//! least once*. If the job's effect is a database write, call [`Attempt::finish`] in the same
+//! transaction, and the effect happens exactly once. A graceful shutdown only causes a job to be
+//! repeated if its attempt does not end within [`QueueOptions::stop_timeout`]. After a database
+//! outage, workers get one lease period to renew their leases before others take over their jobs.
 //!
 //! # Metrics
 //!
-//! Each has the label `queue`. The gauges count the jobs of all nodes, and are a few seconds old.
+//! Each metric has a `queue` label. The gauges count the jobs of all nodes, and are a few seconds
+//! old.
 //!
 //! | Metric | Meaning |
 //! |---|---|
@@ -84,23 +86,26 @@ use self::worker::Worker;
 use crate::db::{Db, Schema};
 use crate::{Shutdown, disk};
 
-/// The tables of this module. Add them to the schema of the system.
+/// The tables that this module needs. Add them to your system's schema.
 pub const SCHEMA: Schema = Schema::new("jobs", &[include_str!("jobs/migrations/1.sql")]);
 
-/// A kind of work. It is stored as JSON, so a new version of the type must still read the old form.
+/// A type of job. Jobs are stored as JSON, so a new version of the type must still be able to
+/// deserialize the old form.
 pub trait Job: Serialize + DeserializeOwned + Send + 'static {
     /// The name of the queue. No other type may use it.
     const QUEUE: &'static str;
 
-    /// Returns a job to enqueue when this one dies or expires, in the same transaction. Use it to undo work: unlike the
-    /// handler, it also learns of a last attempt that crashed or timed out.
+    /// Returns a follow-up job to enqueue if this one becomes a dead letter or expires. Both happen
+    /// in the same transaction. Use it to undo work: unlike cleanup in the handler, it also runs if
+    /// the last attempt crashed or timed out.
     fn on_give_up(self, error: &str) -> Option<NewJob> {
         let _ = error;
         None
     }
 
-    /// Returns whether the job deletes data. Only then may its handler use the [reserve](crate::disk) of the disk, and
-    /// in a batch only if that is true of all jobs. Other handlers get [`DiskFull`](crate::db::DbError::DiskFull).
+    /// Returns whether the job deletes data, which allows its handler to use the [disk
+    /// reserve](crate::disk). A batch can only use the reserve if this is true for all its jobs.
+    /// Other handlers get [`DiskFull`](crate::db::DbError::DiskFull) when only the reserve is left.
     fn frees_space(&self) -> bool {
         false
     }
@@ -114,7 +119,8 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Starts to keep the metrics of a database whose schema contains [`SCHEMA`].
+    /// Creates a handle to the job queues, and starts the background task that updates their
+    /// metrics. The database's schema must include [`SCHEMA`].
     pub fn start(db: &Db, shutdown: &Shutdown) -> Self {
         let jobs = Self { db: db.clone(), shutdown: shutdown.clone() };
         shutdown.spawn(disk::with_reserve(jobs.clone().monitor()));
@@ -142,7 +148,8 @@ impl Jobs {
     /// Like [`spawn`](Self::spawn), but the handler gets 1 to `size` jobs, so that it can read and
     /// [finish](finish_all) them together. It never waits for a batch to fill.
     ///
-    /// The result applies to each job that the handler has neither finished nor [failed](Attempt::fail).
+    /// The handler's result applies to each job that it has neither finished nor
+    /// [failed](Attempt::fail) individually.
     pub fn spawn_batches<J, F>(
         &self,
         options: QueueOptions,
@@ -155,7 +162,8 @@ impl Jobs {
         let handler = Box::new(move |batch| handler(batch).boxed());
         let worker = Worker::new(self, options, size, handler);
 
-        // Unlike `Shutdown::spawn`, this makes the shutdown wait for the worker.
+        // Spawn the worker on the connection tracker rather than with `Shutdown::spawn`, so that
+        // the shutdown waits for it.
         let run = self.shutdown.canceled.clone().run_until_cancelled_owned(worker.run());
         self.shutdown.connections.spawn(disk::with_reserve(run));
     }

@@ -1,4 +1,5 @@
-//! The connection to Redis for the limits, ids, and idempotency keys that several nodes share, and the metrics of limits.
+//! The Redis connection through which nodes share rate limits, ids, and idempotency keys, and the
+//! metrics for rate limiters.
 
 use std::fmt;
 
@@ -14,7 +15,8 @@ use voussoir::redis::{Redis, RedisError};
 use crate::Error;
 use crate::metrics::register;
 
-/// The metric `ratelimit_forgotten_keys_total`, which grows when a limiter has more clients than it can track.
+/// The `ratelimit_forgotten_keys_total` metric, which grows when a limiter has more clients than it
+/// can track.
 #[derive(Clone, Debug)]
 pub struct ForgottenKeys(Counter);
 
@@ -29,7 +31,8 @@ impl ForgottenKeys {
     pub fn observer(&self) -> impl Fn(&LimiterEvent<'_>) + Send + Sync + use<> {
         let counter = self.0.clone();
         move |event| {
-            // Even adding 0 would make all threads write to the same cache line.
+            // Skip the usual case of 0, because even adding 0 would make all threads contend for
+            // the counter's cache line.
             if event.forgotten_keys > 0 {
                 counter.inc_by(event.forgotten_keys as u64);
             }
@@ -37,10 +40,11 @@ impl ForgottenKeys {
     }
 }
 
-/// Connects to Redis, or later if it is down.
+/// Connects to Redis. If Redis is down, returns a handle that connects later.
 ///
-/// The library logs the start and the end of each outage. This adds at most one failed call per second while Redis is
-/// available, such as one for a key of another type.
+/// The library logs the start and the end of each outage. In addition, this logs calls that fail
+/// while Redis is available, for example because a key has the wrong type. It logs at most one of
+/// those per second.
 ///
 /// # Errors
 ///
@@ -66,7 +70,7 @@ pub async fn connect(url: &str) -> Result<Redis, Error> {
     }))
 }
 
-/// Adds the metrics of a connection. Their names start with `redis`.
+/// Registers the metrics of a Redis connection. Their names start with `redis`.
 pub fn register_metrics(all: &mut Registry, redis: &Redis) {
     all.sub_registry_with_prefix("redis").register_collector(Box::new(Stats(redis.clone())));
 }

@@ -10,24 +10,26 @@ use tracing_appender::non_blocking::{ErrorCounter, NonBlockingBuilder, WorkerGua
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::{fmt, prelude::*, registry};
 
-/// The number of lines that can wait for the output. Further lines are counted and dropped.
+/// The number of lines that can be buffered. If the buffer is full, further lines are dropped and
+/// counted.
 const CAPACITY: usize = 10_000;
 
 static DROPPED: OnceLock<ErrorCounter> = OnceLock::new();
 
-/// Starts to write the log to an output. The environment variable `RUST_LOG` sets what is logged, for
-/// example `info,hyper=debug`.
+/// Starts writing the log to `output`. The `RUST_LOG` environment variable selects what is logged,
+/// as in `info,hyper=debug`.
 pub fn start_log(output: impl IsTerminal + Write + Send + 'static) -> Log {
     let default = Targets::new()
         .with_default(LevelFilter::INFO)
-        // sqlx warns of each statement that takes a second, which is normal for bulk work. `RUST_LOG=info` shows them.
+        // Hide sqlx's warnings about statements that take over a second, which is normal for bulk
+        // work. `RUST_LOG=info` shows them.
         .with_target("sqlx::query", LevelFilter::ERROR)
-        // PostgreSQL notes that a table exists already.
+        // Hide PostgreSQL's notices, such as that a table already exists.
         .with_target("sqlx::postgres::notice", LevelFilter::WARN);
 
     let levels = env::var("RUST_LOG").ok().and_then(|levels| levels.parse().ok());
 
-    // Colors do not belong in files.
+    // Only use colors on a terminal, so that log files contain no escape codes.
     let has_colors = output.is_terminal() && env::var_os("NO_COLOR").is_none();
 
     let (writer, guard) =
@@ -51,7 +53,8 @@ pub struct Log(Option<WorkerGuard>);
 
 impl Drop for Log {
     fn drop(&mut self) {
-        // With a full queue, the guard prints to the standard output, which blocks forever if nobody reads that.
+        // Drop the guard on another thread, and limit the wait for it. If the buffer is full, the
+        // guard prints a message to standard output, which blocks forever if nobody reads that.
         let guard = self.0.take();
         let (done, flushed) = mpsc::channel();
         thread::spawn(move || {

@@ -30,9 +30,9 @@ type Labels<const N: usize> = [(&'static str, String); N];
 /// A service level objective: the fraction of requests that succeed in time.
 #[derive(Clone, Copy, Debug)]
 pub struct Objective {
-    /// The fraction, such as 0.999.
+    /// The fraction of requests that should succeed in time, such as 0.999.
     pub target: f64,
-    /// The longest latency, until the response starts.
+    /// The highest latency that counts as in time, measured until the response starts.
     pub within: Duration,
 }
 
@@ -60,7 +60,8 @@ struct Inner {
 }
 
 impl Metrics {
-    /// Creates the metrics. Their names start with the name of the system, next to those of the process.
+    /// Creates a system's metrics, with `system` as the prefix of their names. The process's
+    /// metrics are included, too.
     pub fn new(system: &str, objective: Objective) -> Self {
         Self::with_registry(crate::process::registry(), system, objective)
     }
@@ -86,8 +87,8 @@ impl Metrics {
         }))
     }
 
-    /// Counts `work` as a request, such as a command on a WebSocket. Each `route` stays in memory, so
-    /// clients must not choose it.
+    /// Runs `work` and measures it like a request. Use it for a command on a WebSocket, for
+    /// example. Each distinct `route` label stays in memory, so it must not come from the client.
     pub async fn measure<T>(
         &self,
         route: &str,
@@ -133,13 +134,13 @@ impl Metrics {
     }
 }
 
-/// Says how well the system has met its objective since it started.
+/// Writes a summary of how well the system has met its objective since it started.
 impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Inner { objective: Objective { target, within }, requests, met, .. } = &*self.0;
         let met = met.get();
         let all = requests.get();
-        // A request may have ended in between.
+        // The two counters are not updated together, so `met` can briefly exceed `all`.
         let missed = all.saturating_sub(met) as f64 / all.max(1) as f64;
         let budget = (1.0 - missed / (1.0 - target)).max(0.0);
 
@@ -154,7 +155,7 @@ impl fmt::Display for Metrics {
     }
 }
 
-/// Counts a request when it ends, even if it is canceled.
+/// A guard that counts a request when it ends, even if it is canceled.
 struct InFlight<'a>(&'a Inner);
 
 impl Drop for InFlight<'_> {

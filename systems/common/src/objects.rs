@@ -1,12 +1,12 @@
 //! Images, videos, and other large values, in a directory or in S3.
 //!
-//! An object has a name such as `videos/7/1.m4s`. It is visible only when it is complete and on the disk.
-//! A prefix consists of whole parts of a name: `videos/7` does not contain `videos/70/1.m4s`.
+//! An object has a name such as `videos/7/1.m4s`, and only becomes visible once it is complete and
+//! on disk. Prefixes match whole path segments, so `videos/7` does not contain `videos/70/1.m4s`.
 //!
 //! # Ownership
 //!
-//! A location has a [mark](MARK) that names its database. Only that database deletes objects, and only those whose
-//! names fit the system's [`Layout`].
+//! Each storage location has a marker file, the [mark](MARK), that names the database that owns it.
+//! Only that database deletes objects, and only those whose names fit the system's [`Layout`].
 //!
 //! | The location | [`Options::open`] |
 //! |---|---|
@@ -17,15 +17,16 @@
 //! | belongs to the database of which this one is a restored backup or a copy | reads and adds objects, but deletes and replaces none |
 //! | is the copy within a backup | marks it |
 //!
-//! The error or the warning names the value of `--take-over-objects` that makes this database the owner. The former
-//! owner then stops deleting, even if it is running.
+//! The error or warning tells you which value to pass to `--take-over-objects` to make this
+//! database the owner. The former owner then stops deleting objects, even if it is still running.
 //!
 //! # Timeouts and disk space
 //!
 //! Each call has a timeout, and so does each chunk of a stream. After five timeouts or failed connections in a row, a
 //! circuit breaker makes calls fail fast. The metrics are `objects_up`, `objects_owned`, and `objects_calls_total`.
 //!
-//! A [client](crate::client) makes up to eight calls concurrently. Further ones wait for at most one more timeout.
+//! Each [client](crate::client) can make up to eight calls concurrently. Further calls wait for a
+//! turn, for at most the duration of the timeout.
 //!
 //! In a directory, a write fails if it would leave less than `--keep-free` on the disk. For a limit per account, see
 //! [`quota`](crate::quota).
@@ -81,15 +82,17 @@ struct Shared {
     /// `None` for S3.
     directory: Option<PathBuf>,
     layout: Layout,
-    /// What the mark must say. `None` if it is ignored.
+    /// The owner that the mark must name for this database to own the objects. `None` if the mark
+    /// is ignored.
     owner: Option<Owner>,
-    /// What it said when it was last read.
+    /// Whether the mark named this owner when it was last read.
     is_owned: AtomicBool,
     reserve: Reserve,
     calls: Calls,
 }
 
-/// The names that a system gives to its objects. It can write and delete no others.
+/// The pattern of a system's object names. The system cannot write or delete objects with any other
+/// name.
 ///
 /// ```
 /// use common::objects::{Layout, is_hex};
@@ -103,7 +106,7 @@ struct Shared {
 pub struct Layout {
     /// The name of the system.
     pub system: &'static str,
-    /// Returns whether the system may have chosen a name, which is split at each `/`.
+    /// Returns whether the system could have chosen this name. It gets the name split at each `/`.
     pub is_own: fn(&[&str]) -> bool,
 }
 
@@ -135,16 +138,17 @@ impl From<ObjectMeta> for Entry {
     }
 }
 
-// `ObjectError` describes the errors, which are the same for all operations.
+// All operations have the same errors, so `ObjectError` documents them once.
 #[allow(clippy::missing_errors_doc)]
 impl Objects {
-    /// Creates or replaces an object of a few megabytes.
+    /// Creates or replaces an object. Use this for objects of up to a few megabytes.
     pub async fn put(&self, name: &str, content: Bytes) -> Result<()> {
         let path = self.writable(name).await?;
         self.put_whole(&path, content.into()).await
     }
 
-    /// Like `put`, but for any size. Holds about 5 MiB in memory, and returns the size.
+    /// Like `put`, but for objects of any size. Buffers about 5 MiB at a time, and returns the
+    /// object's size.
     ///
     /// If the stream fails, nothing is stored, and its error is returned. The time that the stream takes does not count
     /// toward the timeout.
@@ -177,20 +181,22 @@ impl Objects {
 
         let result = send.await;
         if result.is_err() {
-            // In a task, so that a storage that hangs does not cost the caller a second timeout.
+            // Abort the upload in a separate task, so that a hanging storage does not make the
+            // caller wait for a second timeout.
             let objects = self.clone();
             tokio::spawn(async move { objects.0.calls.run("delete", upload.abort()).await });
         }
         result
     }
 
-    /// Returns the content of an object of a few megabytes.
+    /// Returns the whole content of an object. Use this for objects of up to a few megabytes.
     pub async fn get(&self, name: &str) -> Result<Bytes> {
         let path = path(name)?;
         self.0.calls.run("get", async { self.0.store.get(&path).await?.bytes().await }).await
     }
 
-    /// Returns a range of an object, and the size of the whole object. The range may end after the object.
+    /// Returns a range of an object, and the size of the whole object. The range can extend past
+    /// the end of the object.
     pub async fn get_range(&self, name: &str, range: Range<u64>) -> Result<(Bytes, u64)> {
         let path = path(name)?;
         let read = async {
@@ -223,7 +229,7 @@ impl Objects {
         Ok(self.head(&path(name)?).await?.into())
     }
 
-    /// Responds to a request for an object that is never replaced: see [`Download`].
+    /// Responds to a download request for an object whose content never changes. See [`Download`].
     pub async fn respond(
         &self,
         name: &str,
@@ -271,7 +277,7 @@ impl Objects {
             return calls.run("delete", delete).await;
         }
 
-        // S3 deletes up to 1,000 objects in one call.
+        // Work in pages of 1,000 objects, which is the most that S3 deletes in one call.
         let mut pages = self.list(prefix.as_ref()).try_chunks(1000);
         while let Some(mut page) = pages.try_next().await.map_err(|error| error.1)? {
             page.retain(|entry| layout.contains(&entry.name));
@@ -281,10 +287,11 @@ impl Objects {
         Ok(())
     }
 
-    /// Deletes all half-written files that have not changed for some time. It visits each file, so it has no timeout:
-    /// call it only in the background.
+    /// Deletes all half-written files that have not changed for `unchanged_for`. This visits every
+    /// file and has no timeout, so only call it in the background.
     ///
-    /// Does nothing in S3, where the bucket's rule `AbortIncompleteMultipartUpload` has this task.
+    /// Does nothing in S3, where the bucket's `AbortIncompleteMultipartUpload` lifecycle rule
+    /// should do this job.
     pub async fn delete_unfinished(&self, unchanged_for: Duration) -> Result<()> {
         let Some(root) = self.0.directory.clone() else { return Ok(()) };
         let layout = self.0.layout;
@@ -312,7 +319,9 @@ impl Objects {
             .ok_or_else(|| ObjectError::Foreign(name.into()))
     }
 
-    /// Replacing an object destroys it too, so only the owner may do that.
+    /// Returns the path for `name` if this database is allowed to write it. A database that is not
+    /// the owner can only add new objects, because replacing an object destroys it just as deleting
+    /// does.
     async fn writable(&self, name: &str) -> Result<Path> {
         let path = self.own_path(name)?;
         self.check_mounted().await?;
@@ -334,7 +343,7 @@ impl Objects {
     async fn put_whole(&self, path: &Path, content: PutPayload) -> Result<()> {
         let size = content.content_length();
         self.write(size, self.0.store.put(path, content)).await?;
-        // The disk may have gone since the upload began.
+        // Check again, because the disk may have been unmounted since the upload began.
         self.check_mounted().await
     }
 
@@ -342,7 +351,7 @@ impl Objects {
         self.write(part.content_length(), async { upload.put_part(part).await }).await
     }
 
-    /// Runs a write of `size` bytes, unless it would use the reserve of the disk.
+    /// Runs a write of `size` bytes, unless it would use up the disk space that must stay free.
     async fn write<T>(
         &self,
         size: usize,
@@ -358,7 +367,8 @@ impl Objects {
         self.0.calls.run("put", write).await
     }
 
-    /// Ends a stream with an error if it stalls. The time that its reader takes does not count.
+    /// Wraps a stream so that it ends with an error if the storage stalls. Time spent waiting for
+    /// the stream's reader does not count.
     fn with_deadlines<T: Send + 'static>(
         &self,
         operation: &'static str,
@@ -380,7 +390,8 @@ struct Parts<S> {
 }
 
 impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
-    /// Returns a shorter part at the end, and then empty ones.
+    /// Returns the next part. The last part can be shorter than `PART`, and all parts after it are
+    /// empty.
     async fn next(&mut self) -> Result<PutPayload, E> {
         let mut part = PutPayloadMut::new().with_block_size(64 << 10);
         while part.content_length() < PART {
@@ -390,7 +401,8 @@ impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
                 self.rest = piece;
             }
 
-            // Copies the bytes, since a short slice can keep a large buffer of the connection alive.
+            // Copy the bytes, because even a short slice can keep a large read buffer of the
+            // connection alive.
             let length = self.rest.len().min(PART - part.content_length());
             part.extend_from_slice(&self.rest.split_to(length));
         }
@@ -398,7 +410,8 @@ impl<E, S: Stream<Item = Result<Bytes, E>> + Unpin> Parts<S> {
     }
 }
 
-/// Accepts only names that mean the same in all file systems and in S3, and that stay in the directory.
+/// Validates an object name. Only accepts names that mean the same in all file systems and in S3,
+/// and that cannot escape the directory.
 fn path(name: &str) -> Result<Path> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-".contains(&byte);
     let is_valid = name.len() <= 240 && name.bytes().all(is_plain);

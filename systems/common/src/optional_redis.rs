@@ -1,4 +1,4 @@
-//! The connection to Redis of a system that also runs without one.
+//! The Redis connection of a system that can also run without Redis.
 
 use prometheus_client::registry::Registry;
 #[cfg(feature = "redis")]
@@ -15,7 +15,7 @@ pub struct OptionalRedis {
 }
 
 impl OptionalRedis {
-    /// Connects if there is a URL, or later if Redis is down.
+    /// Connects to Redis if there is a URL. If Redis is down, the connection is made later.
     ///
     /// # Errors
     ///
@@ -35,8 +35,8 @@ impl OptionalRedis {
         }
     }
 
-    /// Finds a wrong setup at startup. It is for a system that only has a [`Broadcast`](crate::Broadcast), which connects in
-    /// the background.
+    /// Connects once, only to detect a wrong setup at startup. This is for a system that uses Redis
+    /// only through a [`Broadcast`](crate::Broadcast), which connects in the background.
     ///
     /// # Errors
     ///

@@ -16,37 +16,42 @@ use crate::{Error, Registration, Running, server, start_log};
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(skip)]
 pub struct Options {
-    /// Address for clients [default: a port of 127.0.0.1]
+    /// Address on which to listen for clients [default: the system's usual port on 127.0.0.1]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<SocketAddr>,
-    /// Directory for the data
+    /// Directory in which to store the data
     #[arg(long, value_name = "DIRECTORY", default_value = "data")]
     pub data: PathBuf,
-    /// Database, such as `postgres://user@host/name?sslmode=verify-full` [default: a SQLite file]
+    /// URL of the database, such as `postgres://user@host/name?sslmode=verify-full` [default: a
+    /// SQLite file]
     #[arg(long, value_name = "URL")]
     pub store: Option<String>,
-    /// Size of this node's pool of connections to PostgreSQL. A node needs up to two more [default: 16]
+    /// Maximum number of pooled connections to PostgreSQL. A node opens up to two more outside the
+    /// pool [default: 16]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u16).range(2..))]
     pub store_connections: Option<u16>,
-    /// Redis, which connects several nodes, such as `redis://host`, or `rediss://host` for TLS
+    /// URL of the Redis server that connects several nodes, such as `redis://host`, or
+    /// `rediss://host` for TLS
     #[arg(long, value_name = "URL")]
     pub redis: Option<String>,
-    /// Copy the data to a new directory and exit. The system may be running
+    /// Copy the data to this new directory and exit. This is safe while the system is running
     #[cfg(feature = "store")]
     #[arg(long, value_name = "DIRECTORY")]
     pub backup: Option<PathBuf>,
-    /// The limits of clients.
+    /// The limits for each client.
     #[command(flatten)]
     pub server: ServerOptions,
 }
 
 impl Options {
-    /// Returns the address for clients: the given one, or this port of 127.0.0.1.
+    /// Returns the address to listen on: the value of `--listen`, or else `default_port` on
+    /// 127.0.0.1.
     pub fn listen(&self, default_port: u16) -> SocketAddr {
         self.listen.unwrap_or_else(|| (Ipv4Addr::LOCALHOST, default_port).into())
     }
 
-    /// Opens the database: the given one, or the SQLite file `name.db` in the data directory, which it creates.
+    /// Opens the database from `--store`, or else the SQLite file `name.db` in the data directory.
+    /// The directory and the file are created if necessary.
     ///
     /// # Errors
     ///
@@ -63,8 +68,9 @@ impl Options {
         Ok(Db::open_with_pool_size(&self.store_url(name)?, schemas, size).await?)
     }
 
-    /// Fails unless the database exists, and creates nothing. Call it before a command that only inspects the data,
-    /// which would otherwise report success for a typo in an option.
+    /// Returns an error unless the database exists, without creating anything. Call it before a
+    /// command that only inspects the data. Otherwise, a typo in an option would make the command
+    /// inspect a new, empty database, and report success.
     ///
     /// # Errors
     ///
@@ -87,14 +93,15 @@ impl Options {
         let directory = self.data.display();
         let path = std::path::absolute(self.data.join(format!("{name}.db")))?;
 
-        // Encodes characters such as `?`.
+        // Build a file URL, so that characters such as `?` in the path are percent-encoded.
         let url = url::Url::from_file_path(path)
             .map_err(|()| format!("invalid directory {directory}"))?;
         Ok(format!("sqlite{}?mode=rwc", url.as_str().trim_start_matches("file")))
     }
 }
 
-/// Returns where a system keeps its data, and its option `--backup`, if it has a database.
+/// Returns where a system keeps its data, and the value of `--backup`. Returns `None` for a system
+/// without a database.
 #[cfg(feature = "store")]
 fn storage<O: Parser>(matches: &ArgMatches) -> Option<(crate::backup::Source, Option<PathBuf>)> {
     let command = O::command();
@@ -108,7 +115,8 @@ fn storage<O: Parser>(matches: &ArgMatches) -> Option<(crate::backup::Source, Op
 
 /// Reads the command line: the options of a system, and those of [`Registration`].
 fn command_line<O: Parser>() -> ArgMatches {
-    // Only the arguments, because `augment_args` would also replace the description of the system.
+    // Copy only the arguments of `Registration`. Calling `augment_args` on the system's own command
+    // would also replace its description.
     let shared = Registration::augment_args(Command::default().next_help_heading("Discovery"));
     let command = O::command().args(shared.get_arguments());
 
@@ -116,10 +124,11 @@ fn command_line<O: Parser>() -> ArgMatches {
     command.mut_args(|argument| for_system(argument, &system)).get_matches()
 }
 
-/// Gives a system its own data directory, and its own variables for URLs with passwords. Systems
-/// that start in one directory or one shell then share no data by accident.
+/// Adapts a shared option to one system. Each system gets its own default data directory, and its
+/// own environment variables for the URLs that can contain passwords. Systems that are started from
+/// the same directory or shell then do not share data by accident.
 fn for_system(argument: Arg, system: &str) -> Arg {
-    // clap takes static strings, and this runs only once.
+    // clap needs `'static` strings. Leaking them is fine, because this runs only once.
     let leak = |text: String| &*text.leak();
 
     match argument.get_id().as_str() {
@@ -132,7 +141,8 @@ fn for_system(argument: Arg, system: &str) -> Arg {
     }
 }
 
-/// Parses a number of bytes, for `value_parser`. Twice the result still fits into a column of the database.
+/// Parses a size such as `500MB` into bytes, for use as a `value_parser`. The maximum is low enough
+/// that twice the result still fits into a `bigint` column.
 ///
 /// # Errors
 ///
@@ -149,13 +159,13 @@ pub fn size(text: &str) -> Result<u64, &'static str> {
 /// Runs a system as the program of this process, until it receives SIGINT, SIGTERM, or SIGHUP (see
 /// [`Running::at_hangup`]).
 ///
-/// Prints `ready on http://ADDRESS` when the system serves requests. Adds the options of
-/// [`Registration`]. With the `store` feature, it also handles `--backup`, and leaves the SQLite
-/// database as one complete file. Both expect that the command has the name that the system gives
-/// to `Options::open_db`.
+/// Prints `ready on http://ADDRESS` once the system serves requests, and adds the options of
+/// [`Registration`] to the command line. With the `store` feature, it also handles `--backup`, and
+/// checkpoints a SQLite database at shutdown, so that its main file is complete. For both, the clap
+/// command must have the same name that the system passes to `Options::open_db`.
 ///
-/// That name also gives the default of `--data`, such as `data/chat`, and the variables for
-/// `--store` and `--redis`, such as `CHAT_STORE` and `CHAT_REDIS`.
+/// That name also determines the default for `--data`, such as `data/chat`, and the environment
+/// variables for `--store` and `--redis`, such as `CHAT_STORE` and `CHAT_REDIS`.
 pub fn main<O, F>(start: impl FnOnce(O) -> F) -> ExitCode
 where
     O: Parser,

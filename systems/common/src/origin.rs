@@ -1,6 +1,7 @@
 //! Checks the origin of a request, against cross-site request forgery (CSRF) and DNS rebinding.
 //!
-//! [`JsonBody`](crate::JsonBody) and the module [`guard`](crate::guard) reject requests with these checks.
+//! [`JsonBody`](crate::JsonBody) and the [`guard`](crate::guard) module use these checks to reject
+//! requests.
 
 use std::net::IpAddr;
 
@@ -8,26 +9,28 @@ use http::header::{HOST, ORIGIN, REFERER};
 use http::uri::Authority;
 use http::{HeaderMap, HeaderValue};
 
-/// Returns whether a browser has sent a request for a page of another origin.
+/// Returns whether a browser has sent this request on behalf of a page from another origin.
 ///
-/// Browsers send `Sec-Fetch-Site` only to HTTPS and `localhost`. Without it, `Origin` or else `Referer` must
-/// match `Host`. Other clients send none of the three. A page can also send a `GET` without any of them, so a
-/// `GET` must not change anything.
+/// Browsers only send `Sec-Fetch-Site` to HTTPS servers and to `localhost`. If it is missing,
+/// `Origin` (or else `Referer`) must match `Host`. Requests with none of these three headers are
+/// allowed, because other clients do not send them. A page can also send a `GET` without any of
+/// them, so a `GET` must never change anything.
 pub fn is_foreign(headers: &HeaderMap) -> bool {
     if let Some(site) = headers.get("sec-fetch-site") {
         return site != "same-origin" && site != "none";
     }
 
     let Some(page) = headers.get(ORIGIN).or_else(|| headers.get(REFERER)) else { return false };
-    // `Origin: null` has no authority.
+    // `Origin: null` has no authority, and thus counts as foreign.
     authority(page).is_none_or(|page| Some(page) != host(headers))
 }
 
-/// Returns whether `Host` is an IP address, a private name such as `localhost`, or one of these names.
+/// Returns whether `Host` is an IP address, a private name such as `localhost`, or one of `names`.
 ///
-/// A foreign website can point its own name to the address of a console (DNS rebinding). For a browser, both
-/// then have the same origin. IP addresses cannot be abused in this way, nor `*.localhost` and the names of
-/// Compose and Kubernetes, which nobody can register.
+/// A foreign website can point its own domain at the address of a console (DNS rebinding). The
+/// browser then treats the website and the console as the same origin. This attack does not work
+/// with IP addresses, with `*.localhost`, or with the internal names of Docker Compose and
+/// Kubernetes, because nobody can register those.
 pub fn has_known_host(headers: &HeaderMap, names: &[String]) -> bool {
     host(headers).is_some_and(|host| {
         let host = host.host().trim_matches(['[', ']']);

@@ -13,12 +13,13 @@ pub const STYLE: &str = include_str!("page/style.css");
 
 const HELPERS: &str = include_str!("page/shared.js");
 
-/// Makes browsers block anything that the page does not need. The hashes of its scripts follow.
+/// The content security policy, which makes browsers block anything that the page does not need.
+/// The hashes of the page's scripts are appended to it.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; connect-src 'self'; \
                       img-src 'self' data: blob:; media-src 'self' blob:; \
                       base-uri 'none'; frame-ancestors 'none'; script-src";
 
-/// The name of a type of voussoir, and a file that uses it.
+/// The name of a voussoir type, and the path of a file that uses it.
 type Primitive = (&'static str, &'static str);
 
 /// A page. Cloning it is cheap, so a route can be `get(async || page)`.
@@ -33,8 +34,9 @@ pub struct Page {
 }
 
 impl Page {
-    /// Creates a page from its title, a style that follows [`STYLE`], the content of `<body>`, and a
-    /// script. The script can use the helpers of `page/shared.js`, such as `$`, `element`, and `fetchJson`.
+    /// Creates a page from its title, its CSS (which is appended to [`STYLE`]), the content of
+    /// `<body>`, and a script. The script can use the helpers in `page/shared.js`, such as `$`,
+    /// `element`, and `fetchJson`.
     pub fn new(title: &str, style: &str, body: &str, script: &str) -> Self {
         let html = format!(
             "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
@@ -50,7 +52,8 @@ impl Page {
         page
     }
 
-    /// Adds tags to `<head>`, such as `<link rel="search" …>`. Their scripts may run, so they must be a constant.
+    /// Adds tags to `<head>`, such as `<link rel="search" …>`. Any scripts in them are allowed to
+    /// run, so `tags` must be a constant.
     #[must_use]
     pub fn with_head(mut self, tags: &'static str) -> Self {
         let html = String::from_utf8_lossy(&self.html);
@@ -66,9 +69,10 @@ impl Page {
         self
     }
 
-    /// Adds the header that all systems share. It names the primitives that the page shows, each with the file in
-    /// `systems` that uses it, such as `("Cache", "shortener/src/cache.rs")`. In the arcade, it links to these
-    /// files, and back.
+    /// Adds the header that all systems share. It lists the voussoir types that the page
+    /// demonstrates, each with the file in `systems` that uses it, such as
+    /// `("Cache", "shortener/src/cache.rs")`. In the arcade, the header links to these files, and
+    /// back to the arcade's page.
     #[must_use]
     pub fn with_primitives(self, primitives: &'static [Primitive]) -> Self {
         Self { primitives, ..self }
@@ -91,7 +95,8 @@ impl Page {
     }
 
     fn allow(&mut self, script: &str) {
-        // Browsers normalize line breaks before they compute the hash, and Git may have converted ours.
+        // Hash the script with `\n` line breaks, as browsers do. Git may have converted them to
+        // `\r\n` at checkout.
         let hash = BASE64_STANDARD.encode(Sha256::digest(script.replace("\r\n", "\n")));
         self.policy.extend([" 'sha256-", &hash, "'"]);
     }
@@ -99,7 +104,8 @@ impl Page {
 
 impl IntoResponse for Page {
     fn into_response(mut self) -> Response {
-        // Not earlier, because the arcade only has an address after its gateway has created its page.
+        // Add the header now rather than when the page is created. The header links to the arcade,
+        // whose address is not known yet when the gateway creates its page.
         if !self.primitives.is_empty() {
             let start = format!("<body>\n{}", self.header());
             self.html = String::from_utf8_lossy(&self.html).replacen("<body>", &start, 1).into();

@@ -43,7 +43,8 @@ impl Problem {
         self
     }
 
-    /// Tells the client how many seconds to wait. Without it, the server sends 1 with status 429 and 503.
+    /// Sets `Retry-After` to this many seconds. If a 429 or 503 response has no such header, the
+    /// server adds one with the value 1.
     #[must_use]
     pub fn with_retry_after(self, seconds: u64) -> Self {
         self.with_header(RETRY_AFTER, seconds.into())
@@ -64,7 +65,8 @@ impl Problem {
 
     /// Creates the response.
     pub fn response(&self) -> Response<Bytes> {
-        // A flood consists of rejections, and `json!` would allocate for each field.
+        // Serialize a struct rather than use `json!`, which would allocate for each field. This
+        // path is hot during a flood, when most responses are rejections.
         #[derive(Serialize)]
         struct Body<'a> {
             detail: &'a str,
@@ -131,14 +133,15 @@ pub fn too_many(what: &str, seconds: u64) -> Problem {
     Problem::new(StatusCode::TOO_MANY_REQUESTS, "too-many", detail).with_retry_after(seconds)
 }
 
-/// Rejects a request that got no permit: with 429 if its client has too many, and otherwise with 503. `what` is a
-/// plural, such as `uploads`.
+/// Rejects a request that got no permit from a bulkhead. The status is 429 if the client has used
+/// up its share, and 503 otherwise. `what` is a plural noun, such as `uploads`.
 pub fn busy(what: &str, error: BulkheadError) -> Problem {
     if error == BulkheadError::ShareUsedUp {
         return too_many(&format!("{what} at the same time"), 1);
     }
 
-    // Metrics count these. A line in the log for each would add to the overload.
+    // Do not log this rejection, because a line for each one would add to the overload. The metrics
+    // count them.
     let detail = format!("The service has too many {what}. Try again later.");
     Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", detail).with_retry_after(1)
 }
@@ -155,13 +158,14 @@ pub fn within_limit(decision: Decision, what: &str) -> Result<(), Problem> {
 fn over_limit(what: &str, denied: Denied) -> Problem {
     match denied.retry_after_secs() {
         Some(seconds) => too_many(what, seconds),
-        // Clients retry after status 429, but this request can never be allowed.
+        // Respond with 403, because clients retry after a 429, and this request can never be
+        // allowed.
         None => forbidden(&format!("The limit on {what} is too low for this request.")),
     }
 }
 
-/// Extracts a JSON body, whatever its content type is, so that `curl -d` works without more options.
-/// Rejects requests that pages of other sites send through the browsers of their visitors.
+/// An extractor for a JSON body. It ignores the content type, so that `curl -d` works without
+/// further options, and it rejects cross-site requests (CSRF).
 #[derive(Clone, Copy, Debug)]
 pub struct JsonBody<T>(pub T);
 

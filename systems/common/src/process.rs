@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use tokio::runtime::Handle;
 
-/// The unit of the times in `/proc`.
+/// The number of clock ticks per second, which is the unit of CPU times in `/proc`.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 /// Returns a registry with the start time, the [usage](register_usage), and the metrics of this crate's modules.
@@ -33,7 +33,8 @@ pub fn registry() -> Registry {
     all
 }
 
-/// Adds the tasks, the dropped log lines, and, on Linux, the CPU time, memory, and open files.
+/// Registers the number of tokio tasks and of dropped log lines. On Linux, also registers the CPU
+/// time, memory usage, and open files.
 pub fn register_usage(all: &mut Registry) {
     all.sub_registry_with_prefix("process").register_collector(Box::new(Usage));
 }
@@ -64,7 +65,8 @@ impl Collector for Usage {
 
 fn read_usage() -> Option<(f64, u64, u64)> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program can contain spaces. `utime` and `stime` are the 12th and 13th field after it.
+    // Skip past the program's name, which can contain spaces. `utime` and `stime` are the 12th and
+    // 13th fields after it.
     let times = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     let ticks: f64 = times.filter_map(|ticks| ticks.parse::<f64>().ok()).sum();
 

@@ -1,7 +1,7 @@
 //! A limit for the bytes that each account stores.
 //!
-//! Charge and release in the transaction that adds or deletes the row of an object. The usage is then always the sum of
-//! these rows, on all nodes and after each crash.
+//! Call `charge` and `release` in the same transaction that adds or deletes an object's row. The
+//! usage then always matches these rows, on all nodes and even after a crash.
 //!
 //! ```no_run
 //! # async fn example(db: common::db::Db) -> Result<(), common::Problem> {
@@ -21,16 +21,17 @@ use http::StatusCode;
 use crate::Problem;
 use crate::db::{Db, DbError, Schema, Tx, sql};
 
-/// The table of this module. Add it to the schema of the system.
+/// The table that this module needs. Add it to your system's schema.
 pub const SCHEMA: Schema = Schema::new(
     "quota",
     &["create table storage_usage(account text primary key, bytes bigint not null)"],
 );
 
-/// The smallest charge. A file takes a block of the disk and a row, even if it is empty.
+/// The minimum size that is charged for an object. Even an empty file takes up a disk block and a
+/// database row.
 pub const MIN_SIZE: u64 = 4096;
 
-/// The bytes that one account may store.
+/// A limit on the number of bytes that each account can store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota {
     limit: u64,
@@ -53,7 +54,8 @@ pub enum QuotaError {
 // Apart from `QuotaError::Exceeded`, each method fails only if the database does.
 #[allow(clippy::missing_errors_doc)]
 impl Quota {
-    /// Creates a quota of at most 2^61 bytes. An account that already stores more can only release.
+    /// Creates a quota of `limit` bytes, capped at 2^61. An account that already stores more can
+    /// delete objects, but cannot add any.
     pub fn new(limit: u64) -> Self {
         Self { limit: limit.min(1 << 61) }
     }

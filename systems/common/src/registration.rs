@@ -17,23 +17,25 @@ use tokio_util::sync::CancellationToken;
 
 use crate::Error;
 
-/// The time between two renewals. It is much shorter than a lease, because a gateway that has restarted only
-/// knows the system after the next one.
+/// How often the registration is renewed. This is much shorter than a lease, because a gateway that
+/// has restarted does not know about the system until the next renewal.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for requests to the gateway.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The time for requests that the gateway sent just before the system deregistered.
+/// How long to keep serving after deregistering, for requests that the gateway has sent just
+/// before.
 const LAST_REQUESTS: Duration = Duration::from_millis(200);
 
 /// The options for service discovery, which [`main`](crate::main) adds to every system.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct Registration {
-    /// Cluster of a gateway to join, such as `http://127.0.0.1:9090/services/CLUSTER`
+    /// URL of the gateway cluster to register with, such as
+    /// `http://127.0.0.1:9090/services/CLUSTER`
     #[arg(long, value_name = "URL", value_parser = cluster, requires = "register_token")]
     pub register: Option<Uri>,
-    /// Token of this cluster
+    /// Token that the gateway requires for registering with this cluster
     #[arg(long, value_name = "TOKEN", env = "REGISTER_TOKEN", hide_env_values = true)]
     pub register_token: Option<String>,
 }
@@ -54,7 +56,8 @@ impl Registration {
         self,
         address: SocketAddr,
     ) -> Option<impl Future<Output = ()> + use<>> {
-        // With an id of its own, a new process does not inherit the failures of the one before it.
+        // Give each process a new id, so that the gateway does not hold the previous process's
+        // failures against it.
         let id = format!("{:08x}", RandomState::new().hash_one(address) as u32);
 
         let (cluster, token) = self.register.zip(self.register_token)?;
@@ -80,7 +83,8 @@ struct Lease {
 
 impl Lease {
     async fn keep(mut self, stop: CancellationToken) {
-        // A renewal is never canceled, because it could then arrive after the request to deregister.
+        // Only cancel the sleep, never a renewal. A canceled renewal could still reach the gateway
+        // after the `DELETE`, and register the system again.
         while stop.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
             self.renew().await;
         }
@@ -91,7 +95,7 @@ impl Lease {
         }
     }
 
-    /// Logs the result if it differs from the last one.
+    /// Renews the lease, and logs the result if it differs from the previous one.
     async fn renew(&mut self) {
         let result = self.send(Method::PUT).await.map_err(|error| error.to_string());
         match &result {
@@ -114,12 +118,14 @@ impl Lease {
         timeout(TIMEOUT, exchange).await.map_err(|_| format!("no answer within {TIMEOUT:?}"))?
     }
 
-    /// Connects from the address of the system, because the gateway sends its requests there.
+    /// Connects to the gateway from the IP address on which the system listens, because the gateway
+    /// sends its requests to the address that a registration comes from.
     async fn connect(&self) -> Result<TcpStream, Error> {
         let host = self.cluster.host().unwrap_or_default();
         let own = self.address.ip();
         let name = format!("{host}:{}", self.cluster.port_u16().unwrap_or(80));
-        // A listener on `[::]` also accepts IPv4.
+        // Choose a gateway address of the same IP version as the system's. Either version works for
+        // a system that listens on `[::]`, because that also accepts IPv4.
         let fits = |gateway: &SocketAddr| {
             gateway.is_ipv4() == own.is_ipv4() || own.is_ipv6() && own.is_unspecified()
         };

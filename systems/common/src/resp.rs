@@ -10,10 +10,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 /// The maximum length of a command with its arguments.
 const MAX_REQUEST: usize = 16 << 20;
 
-/// The maximum length of a line with a number.
+/// The maximum length of a header line, such as `*3` or `$5`.
 const MAX_HEADER: usize = 16;
 
-/// The reply to all other input, before the connection is closed.
+/// The error reply to invalid input, which is sent before the connection is closed.
 const INVALID: &str = "ERR Protocol error: expected an array of strings, with at most 16 MiB";
 
 /// The reply to a command.
@@ -44,7 +44,7 @@ impl Reply {
         Self::Bulk(text.to_string().into())
     }
 
-    /// Creates an integer from the number of some items.
+    /// Creates an integer reply from a count.
     pub fn count(count: usize) -> Self {
         Self::Integer(count.try_into().unwrap_or(i64::MAX))
     }
@@ -52,7 +52,7 @@ impl Reply {
     /// Appends the encoded reply to `output`.
     pub fn encode(&self, resp3: bool, output: &mut BytesMut) {
         let line = |output: &mut BytesMut, kind: char, text: &dyn Display| {
-            // Writing to memory does not fail.
+            // Writing to memory cannot fail.
             let _ = write!(output.writer(), "{kind}{text}\r\n");
         };
 
@@ -84,8 +84,8 @@ impl Reply {
     }
 }
 
-/// The parser of one connection. It keeps its position in an incomplete command, so that a client that sends
-/// single bytes cannot make it read megabytes again for each of them.
+/// The command parser for one connection. It remembers its position in an incomplete command, so
+/// that a client that sends one byte at a time cannot make it parse megabytes again for each byte.
 #[derive(Debug, Default)]
 pub struct Parser {
     /// The positions of the complete arguments in the input.
@@ -93,8 +93,8 @@ pub struct Parser {
 }
 
 impl Parser {
-    /// Takes the next command from `input`: its name and arguments. Returns `None` if it is incomplete.
-    /// Between two calls, only append to `input`.
+    /// Removes the next command from `input`, and returns its name and arguments, or `None` if it
+    /// is still incomplete. Between calls, you must not change `input`, except by appending to it.
     ///
     /// # Errors
     ///
@@ -107,8 +107,9 @@ impl Parser {
         let empty_lines = input.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();
         input.advance(empty_lines);
 
-        // Health checks and `redis-benchmark` send it. Other lines of text are rejected, because a page of any site
-        // could send them as the body of an HTTP request.
+        // Accept `PING` as an inline command, because health checks and `redis-benchmark` send it.
+        // Reject all other inline commands, because any website could send those in the body of an
+        // HTTP request.
         if input.starts_with(b"PING\r\n") {
             return Ok(Some(vec![input.split_to(6).freeze().slice(..4)]));
         }
@@ -125,7 +126,8 @@ impl Parser {
             }
         }
 
-        // Copy the arguments, because a stored one would otherwise keep the whole input in memory.
+        // Copy the arguments. If they were slices of the input, storing one would keep the whole
+        // input buffer in memory.
         let copy = |range| Bytes::copy_from_slice(&input[range]);
         let arguments = take(&mut self.arguments).into_iter().map(copy).collect();
         input.advance(end);

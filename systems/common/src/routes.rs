@@ -1,7 +1,9 @@
 //! The routes of a system, each with its limits.
 //!
-//! [`Routes`] is an axum `Router` that remembers what it contains. So the [`Server`](crate::Server) can limit each
-//! route, and list all of them at `/.well-known/routes`. A route cannot forget its limits: it can only change them.
+//! [`Routes`] is an axum `Router` that remembers which routes it contains. This lets the
+//! [`Server`](crate::Server) apply each route's limits, and list all routes at
+//! `/.well-known/routes`. Every route starts with default limits, so you can change them, but not
+//! forget them.
 //!
 //! ```
 //! use common::routes::{Routes, delete, get, put};
@@ -35,7 +37,7 @@ pub struct Routes<S = ()> {
     pub(crate) table: Table,
 }
 
-/// Middleware that fits around any route, as axum requires it.
+/// A tower layer that can wrap any route. This is shorthand for the bounds that axum requires.
 pub trait Middleware:
     Layer<
         axum::routing::Route,
@@ -113,7 +115,8 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
         self
     }
 
-    /// Wraps the routes that exist so far, and the fallback. The limits of the server apply first.
+    /// Wraps the routes that have been added so far, and the fallback, in middleware. The server's
+    /// limits are applied before it.
     pub fn layer(self, layer: impl Middleware) -> Self {
         Self { router: self.router.layer(layer), table: self.table }
     }
@@ -135,7 +138,8 @@ impl<S: Clone + Send + Sync + 'static> Default for Routes<S> {
     }
 }
 
-/// Gives all routes of a plain router the default limits. It cannot list them, so the list says that it is incomplete.
+/// Converts a plain axum router, whose routes all get the default limits. They cannot be listed, so
+/// `/.well-known/routes` reports that its list is incomplete.
 impl<S> From<Router<S>> for Routes<S> {
     fn from(router: Router<S>) -> Self {
         Self { router, table: Table::incomplete() }

@@ -1,7 +1,9 @@
-//! Serves HTTP with rate limits, bulkheads, and timeouts that no route can forget, and shuts down gracefully.
+//! Serves HTTP with rate limits, bulkheads, and timeouts that apply to every route by default, and
+//! shuts down gracefully.
 //!
-//! A *client* is a verified account, or else a network: an IPv4 address, or the /56 of an IPv6 address. Its request
-//! passes these steps, before any middleware of the system:
+//! A *client* is a verified account, or else a network: an IPv4 address, or the /56 of an IPv6
+//! address. Each request passes through these steps before it reaches any of the system's
+//! middleware:
 //!
 //! | Step | Default for each client | When exceeded |
 //! |---|---|---|
@@ -13,11 +15,13 @@
 //! | running handlers | 8 | waits for 10 s, then 429 |
 //! | deadline | 30 s until the response headers | 503 |
 //!
-//! Operators change the shares with [`ServerOptions`], and systems change the rest for each
-//! [`Route`](crate::routes::Route). Limits are per node. Every 429 and 503 has `Retry-After`.
+//! Operators change the clients' shares with [`ServerOptions`], and a system changes the other
+//! limits for each [`Route`](crate::routes::Route). Each node enforces the limits on its own. Every
+//! 429 and 503 response has a `Retry-After` header.
 //!
-//! A handler runs to completion even if its client disconnects, and keeps its permits until then. Otherwise, a client
-//! could start any amount of work. If work outlives the handler, move the `Extension<RequestPermit>` into it.
+//! A handler runs to completion even if its client disconnects, and keeps its permits until then.
+//! Otherwise, a client could start unlimited work by disconnecting after each request. If work
+//! outlives the handler, move the `Extension<RequestPermit>` into it.
 //!
 //! # Why not `BulkheadLayer` and `TimeoutLayer`?
 //!
@@ -77,7 +81,8 @@ use crate::{Error, Metrics, Problem, Routes};
 /// The path of the list of all routes.
 const ROUTE_LIST: &str = "/.well-known/routes";
 
-/// The name of a dependency without which a node is useless, and whether it is up.
+/// The name of a dependency that the node cannot work without, and a function that returns whether
+/// it is up.
 type Need = (&'static str, Box<dyn Fn() -> bool + Send + Sync>);
 
 /// A builder for the HTTP server of a system.
@@ -120,12 +125,13 @@ impl Server {
         Self { metrics: Some(metrics.clone()), ..self.rejections(metrics.rejections()) }
     }
 
-    /// Counts rejections here. It is for a system that serves `/metrics` itself.
+    /// Counts rejections in `rejections`. This is for a system that serves `/metrics` itself.
     pub fn rejections(self, rejections: &Rejections) -> Self {
         Self { rejections: rejections.clone(), ..self }
     }
 
-    /// Takes its connections from this bulkhead, which other listeners can share. By default, it has one of its own.
+    /// Uses this bulkhead for connections, so that it can be shared with other listeners. By
+    /// default, the server has its own.
     pub fn connections(self, connections: &Connections) -> Self {
         Self { connections: Some(connections.clone()), ..self }
     }
@@ -143,10 +149,11 @@ impl Server {
         Self { accounts: Some(accounts.clone()), ..self }
     }
 
-    /// Makes `/readyz` fail while `is_up` returns `false`. It must not block.
+    /// Makes `/readyz` fail while `is_up` returns `false`. `is_up` must not block.
     ///
-    /// Name only a dependency without which the node can serve nothing useful. Nodes usually share their dependencies,
-    /// so a load balancer would remove all of them, although they could still answer from their caches.
+    /// Only use this for a dependency without which the node can serve nothing useful. Nodes
+    /// usually share their dependencies, so during an outage, a load balancer would remove all of
+    /// them, even if they could still answer from their caches.
     pub fn needs(
         mut self,
         part: &'static str,
@@ -203,7 +210,7 @@ impl Server {
             shutdown: shutdown.clone(),
         });
 
-        // The limit of the route replaces axum's.
+        // Turn off axum's body limit, because the admission middleware enforces each route's own.
         let layers =
             (from_fn_with_state(admission, admission::respond), DefaultBodyLimit::disable());
         let http = Http1 {
@@ -243,7 +250,7 @@ impl Server {
         let needs: Arc<[Need]> = std::mem::take(&mut self.needs).into();
         routes = routes.route("/readyz", monitoring(async move || readiness(&needs)));
 
-        // The list contains itself.
+        // Add the list's own route to a copy of the table first, so that the list includes itself.
         let mut table = routes.table.clone();
         let limits = RouteLimits { kind: Kind::Monitoring, ..RouteLimits::default() };
         table.add(ROUTE_LIST, Some(Method::GET), limits);

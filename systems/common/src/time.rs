@@ -1,4 +1,4 @@
-//! The time of day, as the milliseconds that tables store.
+//! Wall-clock time in milliseconds, which is how the tables store it.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -9,7 +9,8 @@ pub fn now() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
 }
 
-/// Returns milliseconds that can be added to [`now`] or subtracted from it without an overflow.
+/// Converts a duration to milliseconds, capped so that adding it to [`now`] or subtracting it
+/// cannot overflow.
 pub fn millis(time: Duration) -> i64 {
     time.as_millis().min(1 << 62) as i64
 }

@@ -1,8 +1,9 @@
-//! The `traceparent` header ([W3C Trace Context](https://www.w3.org/TR/trace-context/)), whose id
-//! connects the lines that one request causes in the logs of all systems.
+//! The `traceparent` header ([W3C Trace Context](https://www.w3.org/TR/trace-context/)), whose
+//! trace id links the log lines of one request across all systems.
 //!
-//! The server runs each request [`within`] its trace. Send [`current`] along with outgoing requests. Work
-//! that outlives the request, such as a job or a WebSocket, keeps the string and calls `within` itself.
+//! The server runs each request [`within`] its trace. Send [`current`] along with outgoing
+//! requests. Work that outlives the request, such as a job or a WebSocket, must store that string
+//! and call `within` itself.
 
 use http::HeaderName;
 use tracing::Instrument;
@@ -19,13 +20,15 @@ pub fn current() -> Option<String> {
     CURRENT.try_with(String::clone).ok()
 }
 
-/// Runs `work`, and adds the id of the trace to its lines in the log. Ignores an invalid `traceparent`.
+/// Runs `work`, and adds the trace id to the lines that it logs. An invalid `traceparent` is
+/// ignored.
 pub async fn within<F: Future>(traceparent: Option<String>, work: F) -> F::Output {
     let Some(header) = traceparent.filter(|header| is_valid(header.as_bytes())) else {
         return work.await;
     };
 
-    // With a lower level, `RUST_LOG=warn` would remove the id from warnings.
+    // Use an error-level span, because `RUST_LOG=warn` would disable a lower-level span, and
+    // warnings would lose the id.
     let span = tracing::error_span!("trace", id = header.split('-').nth(1));
     CURRENT.scope(header, work.instrument(span)).await
 }

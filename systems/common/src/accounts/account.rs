@@ -5,11 +5,11 @@ use serde::{Deserialize, Serialize};
 use crate::db;
 
 /// The authenticated sender of a request. As an extractor, it accepts `Authorization: Bearer`,
-/// `Authorization: Basic`, and the cookie of the system. It rejects cross-origin writes and upgrades (CSRF
-/// protection).
+/// `Authorization: Basic`, and the system's session cookie. It rejects cross-origin writes and
+/// upgrades (CSRF protection).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Account {
-    /// The name, for which [`is_name`] holds.
+    /// The account's name, which always satisfies [`is_name`].
     pub name: String,
     /// The role, which determines the permissions.
     pub role: Role,
@@ -20,12 +20,13 @@ pub struct Account {
 }
 
 db::id!(
-    /// The number of revocations that an account had when it was authenticated. An older proof creates no
-    /// tokens.
+    /// How often an account's tokens had been revoked at the time when it was authenticated. If
+    /// there has been another revocation since then, the authenticated `Account` can no longer
+    /// create tokens.
     pub(super) Generation
 );
 
-/// The hash of a token, a code, or the cookie of a known browser.
+/// The hash of a token, a single-use code, or a device cookie.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct TokenHash(pub(super) String);
 db::newtype!(TokenHash(String));
@@ -33,15 +34,18 @@ db::newtype!(TokenHash(String));
 /// The credential that the sender has presented.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Proof {
-    /// The password, or the authority of the command line.
+    /// The password. Accounts that are used without authentication, as by the command line, also
+    /// have this proof.
     Password,
-    /// A cookie from signing in.
+    /// A session cookie.
     Session(TokenHash),
-    /// A token that does not depend on another one.
+    /// A token that has no parent token.
     Token(TokenHash),
-    /// A token that was created with another token or a session, and ends with it.
+    /// A token that was created with another token or a session, and is only valid as long as that
+    /// parent is.
     Derived(TokenHash),
-    /// A code that is now used up. What it creates ends with the token that has created the code.
+    /// A single-use code that has been redeemed. Tokens that are created with it inherit the code's
+    /// `parent`, and are only valid as long as that parent is.
     Code { parent: Option<TokenHash> },
 }
 
@@ -65,12 +69,12 @@ impl Account {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Acts only for itself.
+    /// Can act only on its own behalf.
     #[default]
     User,
-    /// Also acts for other accounts.
+    /// Can also act on behalf of other accounts.
     Service,
-    /// Also changes the system.
+    /// Can also administer the system.
     Operator,
 }
 

@@ -24,11 +24,13 @@ pub(super) const KNOWN_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The number of browsers, and of networks, that an account remembers.
 const MAX_KNOWN: i64 = 20;
 
-/// The keys that each limiter can hold. It takes about half as many new keys to make a full limiter forget an account
-/// again, which is 20,000 requests for each of the account's 100 guesses. Only recently used keys need memory.
+/// The number of keys that each limiter can hold. It is large so that an attacker cannot cheaply
+/// reset an account's limit by getting its key evicted. Each such eviction from a full limiter
+/// takes about 2 million new keys, or 20,000 requests for each of the 100 guesses that it gains.
+/// Only recently used keys need memory.
 const MAX_KEYS: usize = 4_000_000;
 
-/// What an account knows of a client.
+/// Whether a client's browser or network has signed in to the account before.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
     Stranger,
@@ -45,7 +47,7 @@ pub(super) struct Guesser {
     pub(super) standing: Standing,
 }
 
-/// The wrong passwords that this node has seen.
+/// The rate limiters that count wrong passwords on this node.
 pub(super) struct Guesses {
     pairs: RateLimiter,
     networks: RateLimiter,
@@ -61,11 +63,12 @@ impl Guesses {
         };
 
         Self {
-            // More typos than a user makes.
+            // Per client and account. Ten is more typos than a real user makes in a minute.
             pairs: limiter(10),
-            // An office shares one address.
+            // Per network. This limit is higher, because a whole office can share one address.
             networks: limiter(60),
-            // More than one network may guess, so it cannot lock an account alone.
+            // Per account. This exceeds the limit per network, so that a single network cannot lock
+            // an account.
             accounts: limiter(100),
             warnings: limiter(1),
         }
@@ -90,7 +93,8 @@ impl Guesses {
         Ok(())
     }
 
-    /// Refunds a guess that was not wrong.
+    /// Refunds a guess that `count` has counted, if the password was correct or could not be
+    /// checked.
     pub(super) fn refund(&self, Guesser { id, account, standing }: &Guesser) {
         self.pairs.refund(&(id, account), 1);
         if *standing != Standing::KnownBrowser {
@@ -117,7 +121,8 @@ fn allow(decision: Decision) -> Result<(), AccountError> {
 }
 
 impl Accounts {
-    /// Remembers the hash of a device cookie or of a network, and forgets the oldest one.
+    /// Records a browser or a network as known to the account, by its hash. If the account then has
+    /// more than `MAX_KNOWN` of that kind, the oldest one is forgotten.
     pub(super) async fn remember(
         &self,
         Account { name, generation, .. }: &Account,

@@ -1,7 +1,9 @@
 //! The device cookie, by which an account recognizes a browser.
 //!
-//! The database decides whether a browser is known. But the rate limit comes before any query, and must not reject
-//! the browser because others on its network guess passwords. So the cookie also has a signature, which selects a share.
+//! The database records which browsers are known. However, the rate limit is applied before any
+//! query, and it must not reject a known browser just because others on its network are guessing
+//! passwords. The cookie is therefore also signed, so that the server can give the browser a
+//! separate allowance without asking the database.
 
 use http::HeaderMap;
 use http::header::COOKIE;
@@ -14,16 +16,17 @@ use crate::db::sql;
 use crate::server::cookies;
 use crate::{ClientInfo, disk};
 
-/// The most signatures that one request makes the server check.
+/// The maximum number of cookie signatures that the server checks for one request.
 const MAX_CHECKED: usize = 8;
 
 impl Accounts {
-    /// Returns the name of the cookie.
+    /// Returns the name of the device cookie for `account`.
     pub(super) fn device_cookie(&self, account: &str) -> String {
         format!("{}_device_{account}", self.0.system)
     }
 
-    /// Returns the account of the first device cookie with a valid signature. The account may have forgotten it.
+    /// Returns the account name of the first device cookie with a valid signature. This does not
+    /// query the database, so the account may no longer know the browser.
     pub(crate) fn account_of_browser(&self, headers: &HeaderMap) -> Option<String> {
         let key = self.0.device_key.get()?;
         let prefix = self.device_cookie("");
@@ -35,8 +38,9 @@ impl Accounts {
             .map(|(account, _)| account.to_owned())
     }
 
-    /// Makes a browser known, and returns the value of its cookie. A known browser keeps its value, so that it does
-    /// not displace the other browsers of the account.
+    /// Records the client's browser as known, and returns the value for its device cookie. A
+    /// browser that is already known keeps its value, so that repeated sign-ins do not push out the
+    /// account's other browsers.
     pub(super) async fn remember_browser(
         &self,
         account: &Account,
@@ -66,12 +70,14 @@ impl Accounts {
         Ok(count > 0)
     }
 
-    /// Returns the key for signatures. The first node creates it.
+    /// Returns the key that signs device cookies. The first node that needs the key creates it in
+    /// the database.
     pub(super) async fn device_key(&self) -> Result<&str, AccountError> {
         let load = || async {
             let db = &self.0.db;
             let select = || sql!("select value from account_secrets where name = 'devices'");
-            // A read comes first, so that a node also starts while the database cannot write.
+            // Try to read the key before inserting one, so that a node can also start while the
+            // database rejects writes.
             if let Some(key) = db.optional(select()).await? {
                 return Ok::<String, AccountError>(key);
             }

@@ -18,7 +18,8 @@ pub struct Accounts(pub(super) Arc<Directory>);
 
 pub(super) struct Directory {
     pub(super) db: Db,
-    /// Cookies ignore ports, so their names start with that of the system.
+    /// The system's name, which prefixes the names of its cookies. Browsers do not separate cookies
+    /// by port, so systems on the same host would otherwise overwrite each other's cookies.
     pub(super) system: String,
     pub(super) passwords: Passwords,
     pub(super) rechecks: Rechecks,
@@ -27,11 +28,12 @@ pub(super) struct Directory {
 }
 
 impl Accounts {
-    /// Creates the accounts of a database whose schema contains [`SCHEMA`](super::SCHEMA). Call it within tokio.
+    /// Creates a handle to the accounts in a database whose schema includes
+    /// [`SCHEMA`](super::SCHEMA). Call it inside a tokio runtime.
     ///
     /// # Errors
     ///
-    /// Returns an error if the operating system has no random numbers.
+    /// Returns an error if the operating system cannot provide random numbers.
     pub fn new(db: Db, system: &str) -> Result<Self, Error> {
         let passwords = Passwords::new()?;
         Ok(Self(Arc::new(Directory {
@@ -43,7 +45,8 @@ impl Accounts {
         })))
     }
 
-    /// Adds an account, and returns it for [`issue`](Self::issue). Without a password, it can only use tokens.
+    /// Adds an account, and returns it so that you can pass it to [`issue`](Self::issue). An
+    /// account without a password can only authenticate with tokens.
     ///
     /// # Errors
     ///
@@ -86,8 +89,8 @@ impl Accounts {
         Ok(self.0.db.optional(sql!("select role from accounts where name = :name", name)).await?)
     }
 
-    /// Returns an account without authentication. It is for the command line, the arcade, and tests, never for the
-    /// request of a user.
+    /// Returns an account without checking any credentials. Use this only for the command line, the
+    /// arcade, and tests, never for a user's request.
     ///
     /// # Errors
     ///

@@ -8,7 +8,7 @@ use thiserror::Error;
 use crate::Problem;
 use crate::db::DbError;
 
-/// The error of finding or changing an account.
+/// An error from authenticating, looking up, or changing an account.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum AccountError {
     /// The password or the token is missing or wrong.
@@ -17,7 +17,7 @@ pub enum AccountError {
     /// There were too many wrong passwords. Contains the seconds to wait.
     #[error("There were too many wrong passwords. Try again in {0} s.")]
     TooManyGuesses(u64),
-    /// A page of another origin has sent the request.
+    /// The request came from a page on another origin.
     #[error("Pages of other sites cannot use this service.")]
     CrossSite,
     /// The account is not an operator.
@@ -38,10 +38,11 @@ pub enum AccountError {
     /// An operator has tried to disable their own account.
     #[error("Operators cannot disable their own account.")]
     OwnAccount,
-    /// A token that was created with another token or a session has tried to create one.
+    /// A derived token (one that was created with another token or a session) was used to create a
+    /// token.
     #[error("This token cannot create other tokens. Use the password.")]
     DerivedToken,
-    /// The database is not available, or too many passwords wait for their check.
+    /// The database is not available, or too many password checks are queued.
     #[error("cannot check or change an account: {}", .0.detail)]
     Unavailable(Problem),
 }

@@ -1,4 +1,4 @@
-//! Finds the account of a request.
+//! The extractors that authenticate a request.
 
 use axum::extract::{FromRequestParts, OptionalFromRequestParts};
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -23,7 +23,8 @@ impl<S: Sync> FromRequestParts<S> for Account {
     }
 }
 
-/// Extracts `None` for a request without a valid cookie. A wrong `Authorization` is still an error.
+/// Extracts `None` if the request has no `Authorization` header and no valid session cookie. A
+/// wrong `Authorization` header is still an error.
 impl<S: Sync> OptionalFromRequestParts<S> for Account {
     type Rejection = AccountError;
 
@@ -66,9 +67,10 @@ async fn account(request: &Parts) -> Result<Option<Account>, AccountError> {
     }
 }
 
-/// Tells the server the result of verifying the credentials in the headers of a request. The request then ends after
-/// a revocation, and the next ones use the share of the account. Call it if you verify a header without the
-/// extractors.
+/// Reports the result of verifying the credentials in a request's headers to the server. After a
+/// success, the server cancels the request if the credentials are revoked, and counts later
+/// requests with these credentials against the account's limits. Call this if you verify a header
+/// without the extractors.
 pub fn record(request: &Parts, outcome: &Result<Account, AccountError>) {
     let Some(info) = request.extensions.get::<ClientInfo>() else { return };
     match outcome {
@@ -87,7 +89,8 @@ fn not_served() -> AccountError {
     AccountError::unavailable("the server lacks `Server::accounts`")
 }
 
-/// Returns the context, unless a page of another origin tries to write or to open a socket.
+/// Returns the request's `Context`. Fails if a page on another origin tries to write or to open a
+/// socket (CSRF protection).
 fn context(request: &Parts) -> Result<&Context, AccountError> {
     let acts = !request.method.is_safe() || request.headers.contains_key(UPGRADE);
     if acts && crate::origin::is_foreign(&request.headers) {
@@ -97,8 +100,8 @@ fn context(request: &Parts) -> Result<&Context, AccountError> {
 }
 
 impl Accounts {
-    /// Returns the account for the value of an `Authorization` header. `Basic` without a name takes a token
-    /// as its password.
+    /// Returns the account for the value of an `Authorization` header. With `Basic` and an empty
+    /// user name, the password is treated as a token.
     ///
     /// # Errors
     ///

@@ -1,7 +1,8 @@
 //! Argon2 with a pool of reused memory.
 //!
-//! A hash needs 19 MiB. If each allocated its own, the allocator would keep freed memory for every thread that has ever
-//! hashed, and a few dozen sign-ins would add more than 100 MB to the process.
+//! Computing a hash needs 19 MiB. If each hash allocated its own memory, the allocator would keep
+//! the freed memory for every thread that has ever hashed, and a few dozen sign-ins would add more
+//! than 100 MB to the process.
 
 use argon2::password_hash::phc::{Output, ParamsString, Salt};
 use argon2::{Algorithm, Argon2, Block, Params, PasswordHash, Version};
@@ -9,7 +10,8 @@ use parking_lot::Mutex;
 
 use crate::Error;
 
-/// The memory of finished hashes. There are at most as many buffers as hashes have run concurrently.
+/// The buffers that finished hashes have returned for reuse. There are never more buffers than the
+/// largest number of hashes that have run concurrently.
 static FREE_MEMORY: Mutex<Vec<Vec<Block>>> = Mutex::new(Vec::new());
 
 /// Returns the hash of a password with a new salt, as a string in the PHC format.
@@ -27,7 +29,7 @@ pub(super) fn hash(password: &str) -> Result<String, Error> {
     Ok(hash.to_string())
 }
 
-/// Returns whether a password has this hash.
+/// Returns whether `password` matches the `stored` hash.
 pub(super) fn verify(password: &str, stored: &str) -> Result<bool, Error> {
     let stored = PasswordHash::new(stored)?;
     let salt = stored.salt.ok_or("the stored hash has no salt")?;
@@ -55,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn agrees_with_the_usual_functions_even_with_used_memory() {
+    fn hashing_with_reused_memory_is_compatible_with_the_argon2_crate() {
         let theirs = Argon2::default().hash_password(b"right").unwrap().to_string();
         assert!(!verify("wrong", &theirs).unwrap());
         assert!(verify("right", &theirs).unwrap());

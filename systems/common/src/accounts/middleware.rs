@@ -1,4 +1,5 @@
-//! Middleware that gives the extractors their accounts, and cancels long requests whose account is revoked.
+//! Middleware that makes `Accounts` available to the extractors, and cancels long requests whose
+//! credentials are revoked.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -15,10 +16,11 @@ use super::directory::Accounts;
 use super::error::AccountError;
 use super::revocation::RECHECK;
 
-/// A read that takes longer is checked again at its end, because a long poll returns what has happened meanwhile.
+/// If a read takes longer than this, its credentials are checked again before it responds.
+/// Otherwise, a long poll could return events that happened after a revocation.
 const LONG_READ: Duration = Duration::from_secs(1);
 
-/// The request extension through which the extractors work.
+/// The request extension that connects the extractors to this middleware.
 #[derive(Clone)]
 pub(super) struct Context {
     pub(super) accounts: Accounts,
@@ -53,7 +55,8 @@ pub(super) async fn provide(
     let context = Context { accounts, verified: Arc::default() };
     request.extensions_mut().insert(context.clone());
 
-    // Otherwise, a thief could begin an upload, and finish it hours after the revocation.
+    // Cancel the request if its credentials are revoked while it runs. Otherwise, a thief could
+    // begin an upload, and finish it hours after the revocation.
     let mut response = tokio::select! {
         biased;
         response = next.run(request) => response,
@@ -64,7 +67,8 @@ pub(super) async fn provide(
         response = AccountError::Unauthorized.into_response();
     }
 
-    // With `Basic`, the browser would cover the page with a dialog of its own.
+    // For requests from a page, replace the `Basic` challenge, which would make the browser cover
+    // the page with its own password dialog.
     if is_from_page && let Some(challenge) = response.headers_mut().get_mut(WWW_AUTHENTICATE) {
         *challenge = HeaderValue::from_static("Bearer");
     }

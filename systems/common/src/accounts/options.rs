@@ -1,4 +1,4 @@
-//! The command line of systems with accounts.
+//! The command-line options of systems that have accounts.
 
 use super::account::Role;
 
@@ -6,22 +6,24 @@ use super::account::Role;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(skip)]
 pub struct AccountOptions {
-    /// Start without the accounts ada (an operator) and bob
+    /// Do not create the demo accounts ada (an operator) and bob
     #[arg(long)]
     pub no_demo: bool,
-    /// Password for the accounts that this start creates or resets [default: random]
+    /// Password for the accounts that are created or reset at this startup [default: random]
     #[arg(long, value_name = "PASSWORD", env = "DEMO_PASSWORD", hide_env_values = true)]
     pub demo_password: Option<String>,
-    /// Add an account unless it exists, and print its password
+    /// Add an account with this name unless it exists, and print its password. Can be repeated
     #[arg(long, value_name = "NAME")]
     pub add_account: Vec<String>,
-    /// Role of the accounts of --add-account
+    /// Role of the accounts that --add-account creates
     #[arg(long, value_enum, default_value_t, requires = "add_account")]
     pub role: Role,
-    /// Print a new password for an account, enable it, and revoke its tokens
+    /// Reset the password of this account, print the new one, enable the account, and revoke its
+    /// tokens
     #[arg(long, value_name = "NAME")]
     pub reset_password: Vec<String>,
-    /// Add a service with this token of at least 16 characters, which replaces its other tokens
+    /// Add a service account with this name and token (at least 16 characters). The token replaces
+    /// the account's other tokens
     #[arg(long, value_name = "NAME=TOKEN", env = "SERVICE_TOKEN", hide_env_values = true)]
     pub service_token: Vec<String>,
 }

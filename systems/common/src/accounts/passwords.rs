@@ -16,27 +16,30 @@ use crate::client::Client;
 use crate::db::{self, sql};
 use crate::{ClientInfo, Error, problem};
 
-/// The time for which a correct password is not hashed again. WebDAV clients send it with each request.
+/// How long a correct password is cached, so that it need not be hashed again. WebDAV clients send
+/// the password with every request.
 const CACHED_FOR: Duration = Duration::from_secs(10);
 
 /// The longest wait for a hashing thread.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// Known clients have priority 0, so that strangers cannot crowd them out.
+/// The bulkhead priority for strangers and for hashing new passwords. Known clients have the higher
+/// priority 0, so that strangers cannot crowd them out.
 const LOW_PRIORITY: u8 = 1;
 
 pub(super) struct Passwords {
-    /// Each hash takes a core and 19 MiB.
+    /// Limits the number of concurrent hashes, because each takes a core and 19 MiB.
     threads: Bulkhead,
     guesses: Guesses,
-    /// The pairs of a password and a stored hash that match. It holds no permissions: a new password has a new
-    /// hash.
+    /// Caches which passwords match which stored hashes. An entry cannot keep an old password
+    /// valid, because changing the password changes the stored hash, and thus the cache key.
     matches: Cache<[u8; 32], ()>,
-    /// Keeps the keys of `matches` from being fast hashes of passwords.
+    /// A random value that is mixed into the keys of `matches`. Without it, the keys would be fast,
+    /// easily cracked hashes of passwords.
     secret: [u8; 32],
 }
 
-/// An enabled account with a password, and what it knows of the client.
+/// An enabled account that has a password, and whether it knows the client's browser and network.
 struct PasswordRow {
     role: Role,
     generation: Generation,
@@ -90,7 +93,8 @@ impl Accounts {
         let account = Account { name: name.to_owned(), role, generation, proof: Proof::Password };
 
         if known_networks == 0 {
-            // Reading must also work while the database cannot write. The next request tries again.
+            // Ignore a failure, because users must still be able to read while the database rejects
+            // writes. The next request tries again.
             let _ = self.remember(&account, &network, false).await;
         }
 
@@ -106,7 +110,8 @@ impl Accounts {
         stored: Option<String>,
     ) -> Result<(), AccountError> {
         let Passwords { guesses, matches, secret, .. } = &self.0.passwords;
-        // Otherwise, a client over its limit could go on guessing the passwords in the cache.
+        // Check the limit before looking in the cache. Otherwise, a client that is over its limit
+        // could keep guessing, and would succeed if the right password is cached.
         guesses.peek(&guesser)?;
 
         let pair = format!("{} {} {stored:?} {password}", guesser.id, guesser.account);
@@ -129,17 +134,20 @@ impl Passwords {
         getrandom::fill(&mut secret)?;
 
         Ok(Self {
-            // A hash occupies a core and megabytes of memory. One client gets only one of the two threads, and a longer
-            // queue would hardly drain within the wait.
+            // A hash occupies a core and megabytes of memory, so run only two at a time, and only
+            // one per client. A queue of more than 128 would be unlikely to drain within
+            // `MAX_WAIT`.
             threads: Bulkhead::builder(2).max_per_key(1).queue(128, MAX_WAIT).build(),
             guesses: Guesses::new(),
-            // More than two threads can hash before the first entry expires.
+            // The cache does not fill up, because two threads cannot compute 10,000 hashes before
+            // the first entry expires.
             matches: Cache::builder(10_000).ttl(CACHED_FOR).build()?,
             secret,
         })
     }
 
-    /// Hashes a new password, within the share of the current client.
+    /// Hashes a new password. The work counts against the current client's share of the hashing
+    /// threads.
     pub(super) async fn hash(&self, password: &str) -> Result<String, AccountError> {
         if !(1..=1024).contains(&password.len()) {
             return Err(AccountError::InvalidPassword);
@@ -159,7 +167,8 @@ impl Passwords {
     ) -> Result<(), AccountError> {
         self.guesses.count(guesser)?;
 
-        // All browsers of an account share a key, because its owner can create any number of them.
+        // Give all known browsers and networks of an account one bulkhead key. The owner can create
+        // any number of device cookies, and must not get a share for each of them.
         let share = match guesser.standing {
             Standing::Stranger => self.threads.for_key(&guesser.id).with_priority(LOW_PRIORITY),
             _ => self.threads.for_key(&guesser.account),
@@ -194,7 +203,7 @@ async fn run<T: Send + 'static>(
     let permit =
         permit.map_err(|error| AccountError::Unavailable(problem::busy("sign-ins", error)))?;
 
-    // The thread holds the permit, because it goes on if the request is canceled.
+    // The thread holds the permit, because it keeps running if the request is canceled.
     let work = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         work()

@@ -1,9 +1,11 @@
 //! Revokes the tokens and sessions of an account, on all nodes.
 //!
-//! A request checks its proof first, and creates a token later. So deleting the tokens is not enough: a thief who asks
-//! for new ones in a loop would keep the account. Each revocation therefore raises the *generation* of the account,
-//! each proof carries the generation in which it was checked, and an older proof creates nothing. No node caches a
-//! permission, so the next request is rejected everywhere.
+//! Deleting an account's tokens is not enough, because a request checks its credentials first and
+//! creates a token later. A thief who requests new tokens in a loop would have a request in flight
+//! during the deletion, and would keep the account. Each revocation therefore increments the
+//! account's *generation*. An authenticated `Account` carries the generation in which its
+//! credentials were checked, and cannot create tokens once that generation is out of date. No node
+//! caches permissions, so every node rejects the next request.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -17,10 +19,10 @@ use super::tokens::{FROM_VALID_TOKENS, hash};
 use crate::db::{self, Batcher, Db, DbError, Tx, sql};
 use crate::{ClientInfo, disk};
 
-/// The time between two checks of a long connection or request.
+/// How often a long-lived connection or request checks whether its credentials have been revoked.
 pub(super) const RECHECK: Duration = Duration::from_secs(10);
 
-/// Checks the open connections of a node.
+/// Batches the periodic revocation checks of a node's open connections.
 pub(super) struct Rechecks {
     start: Instant,
     batcher: Batcher<Account, bool>,
@@ -39,7 +41,7 @@ impl Rechecks {
 // All of these methods fail if the database is not available.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
-    /// Revokes a token, and those that were created with it.
+    /// Revokes a token, and the tokens that were created with it.
     pub async fn revoke(&self, token: &str) -> Result<(), AccountError> {
         self.revoke_hash(&hash(token)).await
     }
@@ -54,7 +56,7 @@ impl Accounts {
         .await
     }
 
-    /// Disables an account and revokes its tokens, or enables it again. Its data stays.
+    /// Disables an account and revokes its tokens, or enables it again. The account's data is kept.
     pub async fn set_disabled(&self, name: &str, disabled: bool) -> Result<(), AccountError> {
         self.role(name).await?.ok_or(AccountError::UnknownAccount)?;
 
@@ -75,7 +77,8 @@ impl Accounts {
 
     /// Replaces the password of an account, and revokes all of its tokens. Returns the account, newly authenticated.
     ///
-    /// It needs the current password, so that a stolen token cannot take the account from its owner.
+    /// The current password is required, so that someone with a stolen token cannot take the
+    /// account from its owner.
     pub async fn change_password(
         &self,
         name: &str,
@@ -93,12 +96,13 @@ impl Accounts {
     /// While the database is not available, the connection stays open (it fails open).
     pub async fn revoked(&self, account: &Account) {
         loop {
-            // All connections wake up together, so that they share their queries.
+            // Sleep until the next multiple of `RECHECK`, so that all connections wake up together
+            // and the batcher can combine their queries.
             let Rechecks { start, batcher } = &self.0.rechecks;
             let periods = start.elapsed().as_secs() / RECHECK.as_secs() + 1;
             sleep_until(*start + Duration::from_secs(periods * RECHECK.as_secs())).await;
 
-            // Boxed, so that idle connections stay small.
+            // Box the future, so that it takes up no memory while the connection is idle.
             if Box::pin(batcher.call(account.clone())).await.unwrap_or(false) {
                 return;
             }
@@ -137,7 +141,8 @@ impl Accounts {
             }
 
             revoke_all(&mut tx, name).await?;
-            // A thief who knew the old password must not keep extra guesses at the new one.
+            // Forget the known browsers and networks. Otherwise, a thief who signed in with the old
+            // password would stay exempt from the account's limit on guesses.
             tx.execute(sql!("delete from account_devices where account = :name", name)).await?;
             let generation =
                 tx.one(sql!("select generation from accounts where name = :name", name)).await?;

@@ -21,17 +21,19 @@ use super::{middleware, tickets};
 use crate::routes::{Routes, delete, get, patch, post, put};
 use crate::{ClientInfo, JsonBody, arcade, disk};
 
-/// The time for which a browser stays signed in.
+/// How long a browser stays signed in.
 const SESSION: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// The cost of a request that writes, and of one that also hashes a password.
+/// The rate limit cost of a request that writes (`WRITE`), and of one that also hashes a password
+/// (`HASH`).
 const WRITE: u32 = 5;
 const HASH: u32 = 20;
 
 type Answer = Result<Response, AccountError>;
 
 impl Accounts {
-    /// Makes the extractors work in all routes of a system, and adds those of this module.
+    /// Adds this module's routes to a system's routes, along with the middleware that the
+    /// extractors need.
     pub(crate) fn add_routes(&self, system: Routes) -> Routes {
         let me = async |account: Option<Account>| ([(CACHE_CONTROL, "no-store")], Json(account));
         let mut routes = Routes::new()
@@ -60,14 +62,15 @@ impl Accounts {
         format!("{}_session", self.0.system)
     }
 
-    /// Returns the cookies of a new session, which also make the browser known.
+    /// Starts a session, and returns the headers that set the session cookie and the device cookie.
     async fn start_session(
         &self,
         account: &Account,
         client: &ClientInfo,
         headers: &HeaderMap,
     ) -> Result<AppendHeaders<[(HeaderName, String); 2]>, AccountError> {
-        // Users must be able to sign in on a full disk, in order to delete something.
+        // Use the disk reserve, because users must be able to sign in and delete something when the
+        // disk is full.
         let session = disk::with_reserve(self.issue(account, Some(SESSION))).await?;
         let device = disk::with_reserve(self.remember_browser(account, client)).await?;
 
@@ -150,7 +153,8 @@ async fn change_password(
     let account =
         accounts.change_password(&name, &current_password, &new_password, &client).await?;
 
-    // The browser that has changed the password stays signed in.
+    // Changing the password has revoked all sessions. If the request came from a browser session,
+    // start a new one, so that this browser stays signed in.
     let cookies = match proof {
         Proof::Session(_) => Some(accounts.start_session(&account, &client, &headers).await?),
         _ => None,
@@ -188,7 +192,8 @@ async fn change(
     Path(name): Path<String>,
     JsonBody(Change { disabled }): JsonBody<Change>,
 ) -> Answer {
-    // There may be no other operator who could undo it.
+    // Do not let operators disable themselves, because there may be no other operator who could
+    // undo it.
     if disabled && name == operator.name {
         return Err(AccountError::OwnAccount);
     }

@@ -10,10 +10,10 @@ use super::tokens::{ACCESS, Grant, hash, random_token};
 use crate::Error;
 use crate::db::sql;
 
-/// The purpose of the code in a link that signs in.
+/// The `purpose` of the single-use code in a sign-in link.
 pub(super) const LINK: &str = "sign-in link";
 
-/// The names of new accounts, each with the code of a link that signs in.
+/// The names of the new accounts, each with the code for its sign-in link.
 #[derive(Debug)]
 #[must_use = "print the links when the address is known"]
 pub struct Welcome(Vec<(String, String)>);
@@ -25,21 +25,23 @@ impl Welcome {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
         for (name, code) in self.0 {
-            // Browsers do not send a fragment, so the code stays out of the logs of proxies.
+            // Put the code in the URL's fragment, which browsers do not send, so that it stays out
+            // of proxy logs.
             println!("sign in as {name}: http://{address}/#sign-in={code}");
         }
     }
 }
 
 impl Accounts {
-    /// Creates the accounts of the options, and prints their random passwords. Creates `ada` and `bob` only
-    /// in a database without accounts.
+    /// Creates the accounts that the options ask for, and prints their random passwords. The demo
+    /// accounts `ada` and `bob` are only created if the database has no accounts yet.
     ///
     /// # Errors
     ///
     /// Returns an error if an option is invalid or the database is not available.
     pub async fn set_up(&self, options: &AccountOptions) -> Result<Welcome, Error> {
-        // Known browsers must be recognized from the first request on.
+        // Load the signing key now, so that the rate limit recognizes device cookies from the first
+        // request on.
         self.device_key().await?;
 
         let any: Option<String> =
@@ -77,7 +79,8 @@ impl Accounts {
         Ok(Welcome(links))
     }
 
-    /// Prints a random password immediately, because the rest of the start may fail.
+    /// Prints the password if it is random, and returns the account's name and a sign-in code. The
+    /// password is printed right away, so that it is not lost if the rest of the startup fails.
     async fn announce(
         &self,
         account: Account,
@@ -92,7 +95,8 @@ impl Accounts {
         Ok((account.name, code))
     }
 
-    /// Also enables the account, so that the command line can always let an operator back in.
+    /// Sets a new password. This also enables the account, so that an operator can always regain
+    /// access from the command line.
     async fn reset(&self, name: &str, password: &str) -> Result<Account, Error> {
         let reset = async {
             self.set_disabled(name, false).await?;

@@ -19,7 +19,7 @@ use crate::{JsonBody, arcade, disk};
 
 const PURPOSE: &str = "arcade ticket";
 
-/// A ticket only has to last for one redirect.
+/// How long a ticket is valid. It only has to last for one redirect.
 const LIFETIME: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
@@ -46,7 +46,8 @@ pub(super) async fn issue(
 
 /// Uses up a ticket, and returns its account.
 pub(super) async fn redeem(accounts: &Accounts, ticket: &str) -> Result<Account, AccountError> {
-    // A system that runs alone may share its database with one in the arcade.
+    // Reject tickets outside the arcade. A system that runs alone could otherwise redeem the
+    // tickets of an arcade system that shares its database.
     arcade::ticket_token().ok_or(AccountError::Unauthorized)?;
 
     disk::with_reserve(accounts.redeem(ticket, PURPOSE)).await

@@ -11,13 +11,15 @@ use super::error::AccountError;
 use super::extract::Operator;
 use crate::db::{self, sql};
 
-/// The purpose of tokens. The purposes of codes are hashes, so a code is never a token.
+/// The `purpose` that is stored with ordinary tokens. A code stores a hash as its purpose, so it
+/// can never be used as a token.
 pub(super) const ACCESS: &str = "access";
 
 /// The lifetime of a code, as RFC 6749 recommends.
 const CODE_LIFETIME: Duration = Duration::from_secs(600);
 
-/// A token is valid unless it has expired, or its parent has ended, or its account is disabled.
+/// The SQL clauses that select valid tokens. A token is valid unless it has expired, its parent has
+/// expired or been revoked, or its account is disabled.
 pub(super) const FROM_VALID_TOKENS: &str = "
     from account_tokens token
     join accounts on name = token.account
@@ -31,7 +33,8 @@ pub(super) const FROM_VALID_TOKENS: &str = "
 ///
 /// # Panics
 ///
-/// Panics if the operating system has no random numbers. [`Accounts::new`] fails in that case.
+/// Panics if the operating system cannot provide random numbers. In that case, [`Accounts::new`]
+/// also fails.
 pub fn random_token() -> String {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).expect("the operating system has random numbers");
@@ -42,13 +45,15 @@ pub(super) fn hash(token: &str) -> TokenHash {
     TokenHash(BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(token)))
 }
 
-/// The terms of a new token.
+/// The properties of a token that is about to be issued.
 pub(super) struct Grant<'a> {
-    /// The account whose proof creates the token. Its revocation ends the token.
+    /// The authenticated account that creates the token. Revoking this account's tokens also
+    /// revokes the new token.
     grantor: &'a Account,
     /// The account that the token gives access to.
     account: &'a str,
-    /// The token with which the new one ends.
+    /// The token that the new one depends on. When the parent expires or is revoked, the new token
+    /// becomes invalid, too.
     parent: Option<&'a TokenHash>,
     purpose: &'a str,
     lifetime: Option<Duration>,
@@ -60,7 +65,8 @@ impl<'a> Grant<'a> {
             Proof::Password => None,
             Proof::Session(hash) | Proof::Token(hash) => Some(hash),
             Proof::Code { parent } => parent.as_ref(),
-            // Without chains, one query can tell whether a token is valid.
+            // A derived token cannot be a parent. This rules out chains of parents, so that a
+            // single join can tell whether a token is valid.
             Proof::Derived(_) => return Err(AccountError::DerivedToken),
         };
         Ok(Self { grantor, account: &grantor.name, parent, purpose, lifetime: None })
@@ -81,8 +87,9 @@ db::from_row!(TokenRow { name, role, generation, purpose, expires, parent });
 // All of these methods fail if the database is not available, and with `Unauthorized` after a revocation.
 #[allow(clippy::missing_errors_doc)]
 impl Accounts {
-    /// Returns a new token for an account. If a token or a session has authenticated the account, the new token
-    /// ends with it, and cannot create further tokens.
+    /// Returns a new token for an account. If the account was authenticated with a token or a
+    /// session, the new token is *derived*: it is only valid as long as that parent is, and it
+    /// cannot create further tokens.
     ///
     /// An account keeps its newest 1,000 tokens of each kind: with and without a lifetime, derived and not.
     pub async fn issue(
@@ -93,14 +100,16 @@ impl Accounts {
         self.insert(random_token(), Grant { lifetime, ..Grant::by(account, ACCESS)? }).await
     }
 
-    /// Returns a token with which an operator acts as another account. A revocation of either account ends it.
+    /// Returns a token with which an operator can act as another account. Revoking the tokens of
+    /// either account revokes it.
     pub async fn impersonate(
         &self,
         Operator(operator): &Operator,
         account: &str,
         lifetime: Duration,
     ) -> Result<String, AccountError> {
-        // Otherwise, the token would give access to an account that gets this name later.
+        // Check that the account exists. Otherwise, the token would give access to whichever
+        // account gets this name later.
         self.role(account).await?.ok_or(AccountError::UnknownAccount)?;
 
         let grant = Grant { account, lifetime: Some(lifetime), ..Grant::by(operator, ACCESS)? };
@@ -122,7 +131,8 @@ impl Accounts {
         self.insert(random_token(), Grant::by(account, &format!("app {scope}"))?).await
     }
 
-    /// Returns the account of an app's token. It has only the permissions of a user.
+    /// Returns the account for a token from `issue_to_app`. Whatever the account's role, the result
+    /// has only the permissions of a user.
     pub async fn by_app_token(&self, token: &str, scope: &str) -> Result<Account, AccountError> {
         let account = self.by_purpose(token, &format!("app {scope}")).await?;
         Ok(Account { role: Role::User, proof: Proof::Derived(hash(token)), ..account })
@@ -147,7 +157,8 @@ impl Accounts {
         let purpose = hash(purpose).0;
         let mut grant = Grant { lifetime: Some(lifetime), ..Grant::by(account, &purpose)? };
 
-        // Users sign in only to authorize an app, and expect it to keep working after they sign out.
+        // Do not tie the code to a session. Users sign in just to authorize an app, and expect the
+        // app to keep working after they sign out.
         if let Proof::Session(_) = account.proof {
             grant.parent = None;
         }
@@ -157,7 +168,8 @@ impl Accounts {
 
     /// Uses up a code. Returns its account, or [`AccountError::Unauthorized`].
     pub async fn redeem(&self, code: &str, purpose: &str) -> Result<Account, AccountError> {
-        // One statement, so that the generation is one in which the code was valid.
+        // Delete the code and read the generation in one statement, so that a revocation cannot
+        // come between them and leave us with a generation in which the code was no longer valid.
         let delete = sql!(
             "delete from account_tokens where hash = :code and purpose = :purpose and expires > now_ms()
              returning account, parent,
@@ -193,7 +205,8 @@ impl Accounts {
         Ok(self.0.db.optional(select).await?)
     }
 
-    /// Stores a token, unless its grantor was revoked after it was authenticated.
+    /// Stores a token. Fails if the grantor's tokens have been revoked since the grantor was
+    /// authenticated.
     pub(super) async fn insert(
         &self,
         token: String,
@@ -201,7 +214,9 @@ impl Accounts {
     ) -> Result<String, AccountError> {
         let mut tx = self.0.db.begin().await?;
 
-        // A revocation updates this row first. So it either comes before the lock, or sees the new token.
+        // Lock the grantor's row, which a revocation updates before it deletes the tokens. Either
+        // the revocation comes first and this check fails, or it waits for our commit and then
+        // deletes the new token, too.
         let is_current = sql!(
             "select generation from accounts where name = :name and generation = :generation and disabled = 0
              for share",

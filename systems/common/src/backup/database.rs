@@ -1,6 +1,7 @@
 //! Consistent copies of a database that is in use.
 //!
-//! SQLite keeps its newest writes in a second file, `NAME.db-wal`. So a plain copy of `NAME.db` lacks them.
+//! SQLite keeps its newest writes in a second file, `NAME.db-wal`, so a plain copy of `NAME.db`
+//! would miss them.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -19,7 +20,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 const REFERENCED_OBJECTS: &str = "select name from referenced_objects";
 
-/// Moves all writes into the main file of SQLite, so that a plain copy of a stopped system is complete.
+/// Moves all writes from SQLite's write-ahead log into its main file, so that a plain copy of a
+/// stopped system's database is complete.
 pub(crate) async fn checkpoint(source: &Source) -> Result<(), Error> {
     let Ok(Database::Sqlite(database)) = Database::find(source) else { return Ok(()) };
 
@@ -44,12 +46,13 @@ pub(super) enum Database {
 pub(super) struct Snapshot {
     /// The name of the file.
     pub(super) name: String,
-    /// The objects that the copy refers to, if the system names them.
+    /// The objects that the copy refers to, or `None` if the system has no `referenced_objects`
+    /// view.
     pub(super) objects: Option<Vec<String>>,
 }
 
 impl Database {
-    /// Returns the database of the options, and creates nothing.
+    /// Returns the database that the options in `source` select. A missing database is not created.
     pub(super) fn find(source: &Source) -> Result<Self, Error> {
         let options = match source.store.as_deref() {
             Some(url) if url.starts_with("postgres") => return Ok(Self::Postgres(url.to_owned())),
@@ -76,7 +79,8 @@ impl Database {
         matches!(ending, Some(b"" | b"-wal" | b"-shm" | b"-nodes"))
     }
 
-    /// Copies the database into `directory`, without its epoch, so that each restore begins its own.
+    /// Copies the database into `directory`. The copy leaves out the epoch, so that each database
+    /// restored from it starts a new epoch.
     pub(super) async fn copy_to(
         &self,
         directory: &Path,
@@ -109,7 +113,7 @@ impl Database {
     }
 }
 
-/// Returns the name of the file that a start without `--store` uses.
+/// Returns the name of the SQLite file that the system uses when `--store` is not set.
 fn sqlite_name(source: &Source) -> String {
     format!("{}.db", source.system)
 }
@@ -146,7 +150,8 @@ async fn has_table(connection: &mut SqliteConnection, name: &str) -> sqlx::Resul
 }
 
 async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Error> {
-    // The dump and the list of objects come from the same snapshot.
+    // Export this transaction's snapshot to `pg_dump`, so that the dump and the list of objects are
+    // consistent with each other.
     let mut connection = connect(url).await?;
     connection.execute("begin isolation level repeatable read read only").await?;
     let select = "select pg_export_snapshot(), to_regclass('schemas') is not null, \
@@ -158,7 +163,8 @@ async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Er
         return Err("the database of `--store` has no tables of this system".into());
     }
 
-    // Each user of the machine can read the arguments of a process, but not its environment.
+    // Pass the password in the environment, because every user of the machine can read a process's
+    // arguments.
     let (url, password) = split_password(url)?;
     let mut dump = Command::new("pg_dump");
     dump.envs(password.map(|password| ("PGPASSWORD", password)));
@@ -176,21 +182,23 @@ async fn dump_postgres(url: &str, file: &Path) -> Result<Option<Vec<String>>, Er
     Ok(Some(sqlx::query_scalar(REFERENCED_OBJECTS).fetch_all(&mut connection).await?))
 }
 
-/// Returns the URL without its password, and the password, which may also be a parameter.
+/// Splits a PostgreSQL URL into the URL without its password, and the password. The password can be
+/// in the userinfo or in a `password` query parameter.
 fn split_password(url: &str) -> Result<(String, Option<String>), Error> {
     let mut url = Url::parse(url)?;
     let query = url.query().unwrap_or_default().to_owned();
     let (passwords, others): (Vec<_>, Vec<_>) =
         query.split('&').partition(|pair| pair.starts_with("password="));
 
-    // Before the host, these two characters have no special meaning.
+    // Turn a password from the userinfo into a query parameter, so that both forms are decoded in
+    // the same way. `+` and `&` are literal in the userinfo, so escape them.
     let in_front =
         url.password().map(|it| format!("password={}", it.replace('+', "%2B").replace('&', "%26")));
     let pair = passwords.last().copied().or(in_front.as_deref()).unwrap_or_default();
 
     let password = form_urlencoded::parse(pair.as_bytes()).next().map(|(_, it)| it.into_owned());
 
-    // This fails only without a host, and then there is no password.
+    // `set_password` only fails if the URL has no host, and such a URL has no password to remove.
     url.set_password(None).ok();
     url.set_query(Some(others.join("&")).filter(|it| !it.is_empty()).as_deref());
     Ok((url.into(), password))
@@ -202,7 +210,7 @@ async fn connect(url: &str) -> Result<AnyConnection, Error> {
     Ok(connection.map_err(|_| "the database does not respond")??)
 }
 
-/// Looks for the comment with which `pg_dump` ends its output.
+/// Returns whether the file ends with the comment that `pg_dump` writes after a complete dump.
 fn is_complete_dump(path: &Path) -> std::io::Result<bool> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(1024)))?;
@@ -215,7 +223,7 @@ fn is_complete_dump(path: &Path) -> std::io::Result<bool> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_password_leaves_the_url() {
+    fn split_password_removes_the_password_from_the_url() {
         for (url, rest, password) in [
             ("postgres:///db?host=/run", "postgres:///db?host=/run", None),
             ("postgres://ada:a+b&c%40@host/db", "postgres://ada@host/db", Some("a+b&c@")),

@@ -1,4 +1,4 @@
-//! A directory that appears completely or not at all.
+//! Writes the backup directory atomically, so that it appears either complete or not at all.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind};
@@ -9,7 +9,7 @@ use crate::Error;
 /// The file that marks an unfinished backup. The running backup holds a lock on it.
 const MARK: &str = "INCOMPLETE";
 
-/// Keeps a system from starting with the remains of an interrupted backup.
+/// Returns an error if `data` is an unfinished backup, so that a system does not start from it.
 pub(crate) fn refuse_incomplete(data: &Path) -> Result<(), Error> {
     if data.join(MARK).exists() {
         return Err(format!("{} is an incomplete backup: use another one", data.display()).into());
@@ -42,14 +42,15 @@ impl Incomplete {
         }
 
         let path = target.with_added_extension("incomplete");
-        // Only the mark proves that the directory is left over from an earlier attempt.
+        // Remove the remains of an earlier attempt, but only if the directory has the marker file.
+        // Without the marker, it could hold someone else's data.
         if let Ok(mark) = File::open(path.join(MARK)) {
             mark.try_lock().map_err(|_| "another backup is writing to it")?;
             fs::remove_dir_all(&path)?;
         }
 
         let mut builder = DirBuilder::new();
-        // A backup contains keys.
+        // Make the directory private, because a backup contains secret keys.
         #[cfg(unix)]
         std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
         builder
@@ -103,7 +104,8 @@ pub(super) fn copy_tree(
     });
 
     match copied {
-        // The root of a disk has this directory, and only root may read it.
+        // The root of a file system has a `lost+found` directory that only root can read, so skip
+        // it instead of failing.
         Err(error)
             if error.kind() == ErrorKind::PermissionDenied && source.ends_with("lost+found") =>
         {
@@ -134,6 +136,6 @@ fn sync_tree(path: &Path) -> io::Result<()> {
 }
 
 fn sync(path: &Path) -> io::Result<()> {
-    // Other operating systems cannot open a directory.
+    // Only sync on Unix, because other operating systems cannot open a directory as a file.
     if cfg!(unix) { File::open(path)?.sync_all() } else { Ok(()) }
 }

@@ -1,7 +1,8 @@
 //! Relays hints between the nodes, through Redis pub/sub.
 //!
-//! Each node publishes a heartbeat at least once per second, and expects to receive it. This one test finds a
-//! frozen server, a silent connection, and a subscription that a failover has left on the old primary.
+//! Each node publishes a heartbeat at least once per second, and expects to receive its own
+//! heartbeat back. This single check detects a frozen server, a connection that has gone silent,
+//! and a subscription that a failover has left on the old primary.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -25,7 +26,8 @@ use crate::{Error, Shutdown};
 
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// The timeout for calls to Redis. No request waits for them, and a false alarm makes all readers poll, so it is long.
+/// The timeout for calls to Redis. It is generous, because no request waits for these calls, and a
+/// spurious timeout would make all readers poll.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The backoff after a failure.
@@ -34,7 +36,8 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// How often readers poll while the subscription is down.
 const POLL: Duration = Duration::from_secs(2);
 
-/// The number of different hints that may wait for Redis, which is also the size of the largest message.
+/// The maximum number of distinct hints that can wait to be published, and thus the most hints in
+/// one message.
 const MAX_WAITING: usize = 2048;
 
 static UP: LazyLock<Family<[(&str, String); 1], Gauge>> = LazyLock::new(Family::default);
@@ -64,7 +67,8 @@ pub(super) struct Outbox<T> {
 
 #[derive(Debug)]
 struct Waiting<T> {
-    /// The position of each hint in the order of sending.
+    /// The waiting hints, each with a sequence number that preserves the order in which they were
+    /// sent.
     positions: HashMap<T, u64>,
     next_position: u64,
     lost: bool,
@@ -118,7 +122,8 @@ pub(super) fn start<T: Hint>(
         gauge: UP.get_or_create(&[("name", label.to_owned())]).clone(),
     };
 
-    // Requests and jobs still write while the node drains, so the relay runs until they have ended.
+    // Requests and jobs still send hints while the node drains. Keep the relay running until then,
+    // and publish one last time after the connections have closed.
     let Shutdown { canceled, connections, .. } = shutdown.clone();
     shutdown.cleanup.spawn(async move {
         let run = async { tokio::join!(relay.publish(), relay.listen(), relay.poll()) };
@@ -141,7 +146,8 @@ struct Relay<T> {
 }
 
 impl<T: Hint> Relay<T> {
-    /// Publishes one message at a time. The hints that are sent meanwhile form the next one.
+    /// Publishes one message at a time. Hints that are sent in the meantime are batched into the
+    /// next message.
     async fn publish(&self) {
         loop {
             if self.publish_once().await {
@@ -180,7 +186,7 @@ impl<T: Hint> Relay<T> {
         let mut messages = self.redis.subscribe(&self.channel).await?.into_on_message();
         let mut deadline = Instant::now() + HEARTBEAT + TIMEOUT;
 
-        // Asks for a heartbeat.
+        // Wake the publisher, so that a heartbeat confirms the new subscription right away.
         self.outbox.added.notify_one();
 
         loop {
@@ -196,11 +202,12 @@ impl<T: Hint> Relay<T> {
                     }
                 }
                 Ok(message) => self.deliver(message),
-                // A node with another version of the program has sent hints that this one does not know.
+                // The message cannot be parsed, probably because it comes from a node with another
+                // version of the program. Treat its hints as lost.
                 Err(_) => self.readers.deliver(Event::Lost),
             }
 
-            // Subscriptions must get the chance to keep up.
+            // Yield after each message, so that subscribers can keep up with a burst of messages.
             tokio::task::yield_now().await;
         }
     }
@@ -214,7 +221,7 @@ impl<T: Hint> Relay<T> {
         }
     }
 
-    /// Returns the previous state.
+    /// Records whether the subscription works, and returns the previous state.
     fn set_is_up(&self, is_up: bool) -> bool {
         self.gauge.set(is_up.into());
         self.is_up.swap(is_up, Ordering::Relaxed)

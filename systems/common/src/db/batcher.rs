@@ -6,7 +6,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::DbError;
 
-/// How long the first call of a batch waits for others.
+/// How long the first call of a batch waits for more calls to arrive.
 const LINGER: Duration = Duration::from_millis(2);
 
 /// The largest number of calls in a batch.
@@ -17,9 +17,10 @@ type Call<I, O> = (I, oneshot::Sender<Result<O, DbError>>);
 /// Collects concurrent calls into batches, as a data loader does for reads, and a group commit for writes. Cloning is
 /// cheap.
 ///
-/// One batch of up to 500 calls runs at a time, so the round trips per call fall as the load rises. A call waits 2 ms
-/// for others. The queue holds one more batch, and further calls wait for capacity (backpressure). A batch belongs to no
-/// [client](crate::client), so use it for background work, such as jobs.
+/// Only one batch of up to 500 calls runs at a time, so there are fewer round trips per call as the
+/// load rises. Each batch waits 2 ms for more calls to arrive. The queue holds one more batch, and
+/// further calls wait until there is room (backpressure). A batch is not charged to any
+/// [client](crate::client), so use this for background work, such as jobs.
 ///
 /// ```
 /// # use std::collections::HashMap;
@@ -55,7 +56,7 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
                 let others = std::iter::from_fn(|| waiting.try_recv().ok()).take(MAX_SIZE - 1);
                 let (inputs, replies) = std::iter::once(first).chain(others).unzip();
 
-                // Runs in its own task, so that a panic fails only this batch.
+                // Run the batch in its own task, so that a panic fails only this batch.
                 let outputs = tokio::spawn(run(inputs)).await;
                 reply(replies, outputs.unwrap_or_else(|panic| Err(DbError::invalid(panic))));
             }
@@ -68,7 +69,7 @@ impl<I: Send + 'static, O: Send + 'static> Batcher<I, O> {
     ///
     /// # Errors
     ///
-    /// Returns the error of the batch, which all of its calls get.
+    /// If the batch fails, returns its error. All calls in the batch get the same error.
     pub async fn call(&self, input: I) -> Result<O, DbError> {
         let (reply, output) = oneshot::channel();
         self.calls.send((input, reply)).await.ok();

@@ -1,7 +1,7 @@
-//! One connection, on which every wait has a deadline.
+//! A database connection on which every wait has a deadline.
 //!
-//! The pool of sqlx does not fit: it pings each returned connection, which costs a round trip and has no deadline, and
-//! its queue is not fair.
+//! We do not use sqlx's pool, because its queue is not fair between clients, and because it pings
+//! each connection that is returned to it. That ping costs a round trip and has no deadline.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long startup waits for a database that is still starting.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The grace period after a statement timeout, in which the database must report the cancellation.
+/// How much longer than the statement timeout we wait for a response, so that the database has time
+/// to report that it has canceled the statement.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// The timeout of a trivial statement, such as a health check.
@@ -38,14 +39,14 @@ pub(crate) struct Statement {
 }
 
 pub(crate) enum Arguments {
-    /// The text is not prepared, and may have several statements.
+    /// No arguments. The text is sent without being prepared, so it can contain several statements.
     None,
     Typed(Vec<Argument>),
 }
 
 pub(crate) enum Argument {
     One(Type, Value),
-    /// Only for PostgreSQL.
+    /// An array of values, which only PostgreSQL supports.
     Array(Type, Vec<Value>),
 }
 
@@ -94,10 +95,11 @@ impl Output {
 /// Opens the connections to one database.
 pub(super) struct Connector {
     options: Options,
-    /// Records only connection attempts, so that the slow statements of one client cannot open it.
+    /// The breaker only records connection attempts, not statements, so that one client's slow
+    /// statements cannot open it.
     breaker: CircuitBreaker,
-    /// Increases when a connection breaks. The older ones have most likely broken too, as in a failover, so they are
-    /// closed instead of costing one timeout each.
+    /// Incremented when a connection breaks. Connections of older generations have most likely
+    /// broken too, as in a failover, so they are closed rather than left to time out one by one.
     generation: AtomicU64,
 }
 
@@ -127,11 +129,13 @@ impl Connector {
         };
 
         let breaker = CircuitBreaker::builder()
-            // A pool connects too rarely for a rule that needs many calls.
+            // Open after three failures in a row. A pool connects too rarely for a rule that needs
+            // many calls, such as a failure rate.
             .consecutive_failures(3)
-            // A probe is cheap, and each second of waiting prolongs the outage.
+            // Try again after only a second, because a probe is cheap, and any further wait
+            // prolongs the outage.
             .open_for(Duration::from_secs(1))
-            // One connection proves that the server is back.
+            // One successful connection is enough to show that the server is back.
             .half_open_calls(1)
             .build()
             .map_err(DbError::invalid)?;
@@ -142,7 +146,7 @@ impl Connector {
         if self.file().is_some() { Dialect::Sqlite } else { Dialect::Postgres }
     }
 
-    /// Returns the SQLite file.
+    /// Returns the path of the SQLite file, or `None` for PostgreSQL.
     #[cfg_attr(not(feature = "postgres"), allow(clippy::unnecessary_wraps))]
     pub(super) fn file(&self) -> Option<&Path> {
         match &self.options {
@@ -183,7 +187,8 @@ impl Connector {
         let mut connection = self.connect_anyway().await?;
         schema::check_format(&mut connection, self.dialect()).await?;
 
-        // After the check, because the mode is stored in the file.
+        // Switch to WAL mode only after the format check. The mode is stored in the file, and a
+        // database with the wrong format must be left unchanged.
         if self.dialect() == Dialect::Sqlite {
             connection.script("pragma journal_mode = wal").await?;
         }
@@ -229,8 +234,10 @@ impl Connector {
             Options::Postgres(options) => {
                 let mut connection = options.connect().await?;
 
-                // Otherwise, a statement that was planned for an empty queue reads all rows of a full one.
-                // A scan that has no index now looks expensive, which must not start the JIT compiler.
+                // Discourage sequential scans. Otherwise, a statement that was planned for an empty
+                // job queue would scan all rows of a full one. This makes unavoidable scans look
+                // very expensive to the planner, so also turn off the JIT compiler, which high
+                // costs would trigger.
                 let planner = "set enable_seqscan = off; set jit = off";
                 connection
                     .execute(AssertSqlSafe(format!("{planner}; {}", timeouts(TIMEOUT))))
@@ -243,7 +250,9 @@ impl Connector {
 
 /// Returns the settings with which PostgreSQL enforces the deadlines, even if this node freezes.
 fn timeouts(statement: Duration) -> String {
-    // A statement can wait twice for one row: for its place in the queue, and then for the holder.
+    // A statement can wait twice for one row: first for its place in the lock's queue, and then for
+    // the holder. With two fifths of the timeout each, both waits together still fit into the
+    // statement timeout.
     let lock = (statement * 2 / 5).as_millis();
     let idle = idle_timeout(statement).as_millis();
     format!(
@@ -292,7 +301,7 @@ impl Connection {
         self.timeout
     }
 
-    /// Sets the statement timeout. Call it outside of a transaction.
+    /// Sets the statement timeout. Do not call this inside a transaction.
     pub(super) async fn set_timeout(&mut self, timeout: Duration) -> Result<(), DbError> {
         if timeout != self.timeout && self.connector.dialect() == Dialect::Postgres {
             self.check(Statement::script(timeouts(timeout))).await?;
@@ -329,7 +338,8 @@ impl Connection {
         statement: Statement,
         time: Duration,
     ) -> Result<Output, DbError> {
-        // If this future is dropped, the connection closes instead of staying in an unknown state.
+        // Take the driver out while the statement runs. If this future is dropped, the connection
+        // then closes instead of staying in an unknown state.
         let Some(mut driver) = self.driver.take() else {
             return Err(DbError::unavailable("the connection is closed"));
         };
@@ -345,11 +355,14 @@ impl Connection {
                     error.as_database_error().and_then(DatabaseError::code).map(String::from);
                 let error = DbError::from(error);
 
-                // A client may be able to cause the first two, which must not close the connections of others.
+                // A client may be able to provoke the errors in the first two arms, so they must
+                // not close the connections that other clients use.
                 let damage = match (code.as_deref(), &error) {
-                    // A deadlock, or a conflict with another transaction.
+                    // A deadlock or a serialization failure, after which the connection still
+                    // works.
                     (Some("40P01" | "40001"), _) => Damage::None,
-                    // The server has ended a session whose transaction was idle.
+                    // The server has ended this session because its transaction was idle for too
+                    // long.
                     (Some("25P03"), _) => Damage::ThisConnection,
                     (_, DbError::Unavailable(_)) => Damage::AllConnections,
                     _ => Damage::None,
@@ -370,7 +383,7 @@ impl Connection {
     }
 }
 
-/// The connections that cannot be trusted after a statement.
+/// Which connections can no longer be trusted after a statement has run.
 enum Damage {
     None,
     ThisConnection,
@@ -411,7 +424,8 @@ impl Driver {
                 };
                 let arguments = arguments.transpose().map_err(sqlx::Error::Encode)?;
 
-                // Reads to the end, because a statement can still fail after its last row, when it commits.
+                // Read the stream to its end, because a statement can still fail after its last
+                // row, when it commits.
                 let mut results = connection.fetch_many((text, arguments));
                 let mut output = Output::default();
                 while let Some(result) = results.try_next().await? {
@@ -473,8 +487,8 @@ fn add_array(
     }
 }
 
-/// Fails if a file that the URL names cannot be opened. sqlx would report that like an outage of the
-/// server, and without the name of the file.
+/// Returns an error if a TLS file that the URL names cannot be opened. sqlx would report this as if
+/// the server were down, and without the file's name.
 #[cfg(feature = "postgres")]
 fn check_tls_files(url: &str) -> Result<(), DbError> {
     let url = url::Url::parse(url).map_err(DbError::invalid)?;

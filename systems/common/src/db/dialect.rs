@@ -1,4 +1,5 @@
-//! The translation of portable SQL for one database. It replaces tokens, and leaves strings and comments alone.
+//! Translates portable SQL into the dialect of SQLite or PostgreSQL. The translation replaces
+//! tokens, and never looks inside strings or comments.
 
 use std::fmt::Write;
 
@@ -52,7 +53,7 @@ struct Translation {
     dialect: Dialect,
     text: String,
     arguments: Vec<Argument>,
-    /// The SQL that closes each open parenthesis.
+    /// A stack with the SQL that will close each open parenthesis.
     closers: Vec<&'static str>,
 }
 
@@ -78,7 +79,8 @@ impl Translation {
         Ok(())
     }
 
-    /// Translates the form at the start of `tokens`, and returns how many tokens it has.
+    /// Translates the construct at the start of `tokens`, and returns how many tokens it has
+    /// consumed.
     fn step(&mut self, tokens: &[&str], slots: &mut [Slot]) -> Result<usize, DbError> {
         let dialect = self.dialect;
         let is_sqlite = dialect == Dialect::Sqlite;
@@ -124,7 +126,8 @@ impl Translation {
         Ok(length)
     }
 
-    /// Returns the SQL for the parameter `token`, which follows `keyword`. Its first use adds its arguments.
+    /// Returns the SQL that replaces the parameter `token`, which follows `keyword`. The first time
+    /// that a parameter is used, its values are added to the arguments.
     fn parameter<'s>(
         &mut self,
         token: &str,
@@ -147,7 +150,8 @@ impl Translation {
         Ok(slot.sql.get_or_insert_with(|| self.bind(&mut slot.shape)))
     }
 
-    /// Moves the values into the arguments. SQLite gets many values as JSON, and PostgreSQL as arrays.
+    /// Moves a parameter's values into the arguments, and returns the SQL that refers to them.
+    /// Lists and rows are passed to SQLite as JSON, and to PostgreSQL as arrays.
     fn bind(&mut self, shape: &mut Shape) -> String {
         match (shape, self.dialect) {
             (Shape::One(column, value), _) => {
@@ -170,7 +174,8 @@ impl Translation {
                     .map(|(at, column)| from_json(&format!("value ->> {at}"), *column))
                     .collect();
 
-                // Without `where`, SQLite would read a following `on conflict` as the condition of a join.
+                // Add `where true`, or SQLite would parse a following `on conflict` as a join
+                // condition.
                 format!("select {} from json_each({array}) where true", fields.join(", "))
             }
             (Shape::Rows(columns, rows), Dialect::Postgres) => {
@@ -236,7 +241,7 @@ pub(super) fn tokens(mut rest: &str) -> impl Iterator<Item = (bool, &str)> {
         let tail = &rest[first.len_utf8()..];
         let tail_length = match first {
             '\'' | '"' => tail.find(first).map_or(tail.len(), |end| end + 1),
-            // A PostgreSQL cast.
+            // `::` is a PostgreSQL cast, not the start of a parameter.
             ':' if tail.starts_with(':') => 1,
             _ if first == ':' || is_word(first) => {
                 tail.find(|next| !is_word(next)).unwrap_or(tail.len())

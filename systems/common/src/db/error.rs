@@ -15,10 +15,11 @@ type Cause = Arc<dyn std::error::Error + Send + Sync>;
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum DbError {
-    /// The database cannot be reached, or cannot work right now. A write may have happened.
+    /// The database cannot be reached, or is temporarily unable to work. A write may or may not
+    /// have been applied.
     #[error("the database is not available: {0}")]
     Unavailable(Cause),
-    /// A [deadline](super#deadlines) has passed. A write may have happened.
+    /// A [deadline](super#deadlines) has passed. A write may or may not have been applied.
     #[error("the database did not respond in time")]
     Timeout,
     /// No connection became free in time. The statement did not run.
@@ -30,7 +31,7 @@ pub enum DbError {
     /// A row with the same unique key exists. Nothing was stored.
     #[error("the database already has this row: {0}")]
     Duplicate(Cause),
-    /// The statement was expected to return a row.
+    /// The statement was expected to return a row, but returned none.
     #[error("the database has returned no row")]
     NoRow,
     /// A statement, a value, or an option is wrong, so a retry does not help.
@@ -58,32 +59,35 @@ impl DbError {
 
     /// Returns whether the database has rejected a value of the write, so that this write can never succeed.
     ///
-    /// Other [`Invalid`](Self::Invalid) errors, such as a missing table or a wrong password, end when an operator
-    /// repairs them.
+    /// This is false for other [`Invalid`](Self::Invalid) errors, such as a missing table or a
+    /// wrong password, because the write can succeed once an operator has fixed the cause.
     pub fn is_bad_row(&self) -> bool {
         let (Self::Duplicate(cause) | Self::Invalid(cause)) = self else { return false };
         let Some(sqlx::Error::Database(cause)) = cause.downcast_ref() else { return false };
 
         let violates_constraint = cause.kind() != sqlx::error::ErrorKind::Other;
-        // PostgreSQL's class of data exceptions. Only its codes have five characters.
+        // Class 22 is PostgreSQL's "data exception". The length check excludes SQLite's codes,
+        // which are shorter than five characters.
         let is_invalid_value =
             cause.code().is_some_and(|code| code.len() == 5 && code.starts_with("22"));
         violates_constraint || is_invalid_value
     }
 
-    /// Returns whether PostgreSQL has no free connection for the server, the database, or the role.
+    /// Returns whether PostgreSQL has refused a connection because the server, the database, or the
+    /// role is at its connection limit.
     pub(super) fn is_connection_limit(&self) -> bool {
         let Self::Unavailable(cause) = self else { return false };
         let Some(sqlx::Error::Database(cause)) = cause.downcast_ref() else { return false };
         cause.code().is_some_and(|code| code == "53300")
     }
 
-    /// Returns whether the server has no TLS or a wrong certificate.
+    /// Returns whether the connection failed because the server does not support TLS or has a wrong
+    /// certificate.
     pub(super) fn is_tls(&self) -> bool {
         let Self::Unavailable(cause) = self else { return false };
         match cause.downcast_ref() {
             Some(sqlx::Error::Tls(_)) => true,
-            // rustls reports a failed handshake in this way.
+            // rustls reports a failed handshake as an I/O error of the kind `InvalidData`.
             Some(sqlx::Error::Io(error)) => error.kind() == ErrorKind::InvalidData,
             _ => false,
         }
@@ -97,7 +101,7 @@ impl DbError {
             Self::Busy(_) => "busy",
             Self::DiskFull => "disk_full",
             Self::Invalid(_) => "invalid",
-            // These are ordinary results, not faults.
+            // These are ordinary results, not faults, so do not count them.
             Self::Duplicate(_) | Self::NoRow => return self,
         });
         self
@@ -128,24 +132,26 @@ fn from_database(error: sqlx::Error) -> DbError {
 
     let code = cause.code().unwrap_or_default().into_owned();
     if cause.try_downcast_ref::<sqlx::sqlite::SqliteError>().is_some() {
-        // The lowest byte is the primary code.
+        // SQLite reports extended result codes, whose lowest byte is the primary code.
         return match code.parse().map(|code: u32| code & 0xff) {
-            // Busy, or interrupted.
+            // `SQLITE_BUSY` or `SQLITE_INTERRUPT`.
             Ok(5 | 9) => DbError::Timeout,
             Ok(13) => DbError::DiskFull,
-            // Out of memory, or an I/O error.
+            // `SQLITE_NOMEM` or `SQLITE_IOERR`.
             Ok(7 | 10) => DbError::unavailable(error),
             _ => DbError::invalid(error),
         };
     }
 
-    // A lost connection, a deadlock, a lack of resources, a shutdown, or a standby.
+    // The code prefixes of transient errors: a lost connection, a deadlock, exhausted resources, a
+    // shutdown, a system error, an idle transaction's timeout, and a write to a read-only standby.
     let transient = ["08", "40", "53", "57", "58", "25P03", "25006"];
     match code.as_str() {
         // A statement timeout, or a lock timeout.
         "57014" | "55P03" => DbError::Timeout,
         "53100" => DbError::DiskFull,
-        // Another node has changed a table. Only a new connection prepares the statement again.
+        // Another node has altered a table, so a prepared statement is out of date. Treat the
+        // connection as broken, because only a new one prepares the statement again.
         "0A000" if cause.message().contains("cached plan") => DbError::unavailable(error),
         _ if transient.iter().any(|class| code.starts_with(class)) => DbError::unavailable(error),
         _ => DbError::invalid(error),

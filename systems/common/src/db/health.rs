@@ -13,7 +13,8 @@ use super::{DbError, Dialect, Statement};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Makes PostgreSQL end a session whose node has gone silent. Versions before 14 lack the setting.
+/// The statement that makes PostgreSQL end the session after it has been idle for 5 s, as it is
+/// when its node has gone silent. It does nothing before version 14, which added the setting.
 pub(super) const END_IF_SILENT: &str =
     "select set_config(name, '5s', false) from pg_settings where name = 'idle_session_timeout'";
 
@@ -37,12 +38,14 @@ pub(super) fn all() -> Vec<Arc<Health>> {
 pub(super) struct Health {
     is_up: AtomicBool,
     nodes: AtomicU64,
-    /// Whether a conflicting node has started while this one was silent.
+    /// Whether a conflicting node has taken over the database while this node was unreachable.
     is_displaced: AtomicBool,
 }
 
 impl Health {
-    /// Checks PostgreSQL on `connection` and its successors, and shrinks the pool, until `closed` is canceled.
+    /// Creates the health state. For PostgreSQL, also starts a task that runs until `closed` is
+    /// canceled. The task checks the database on `connection`, reconnects after errors, and closes
+    /// idle connections in the pool.
     pub(super) fn watch(
         pool: &Arc<Pool>,
         connection: Connection,
@@ -72,7 +75,7 @@ impl Health {
         self.is_displaced.load(Ordering::Relaxed)
     }
 
-    /// Returns the previous value.
+    /// Sets whether this node has been displaced, and returns the previous value.
     pub(super) fn set_displaced(&self, is_displaced: bool) -> bool {
         self.is_displaced.swap(is_displaced, Ordering::Relaxed)
     }

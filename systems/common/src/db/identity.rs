@@ -2,8 +2,9 @@
 
 use super::{Db, DbError, Schema, sql};
 
-/// A backup keeps the row of `identity`, and omits the row of `epoch`. `object_locations` has the id of the place in which
-/// each system stores its objects.
+/// The tables that identify the database. A backup keeps the row in `identity`, but omits the row
+/// in `epoch`. For each system, `object_locations` has the id of the location in which it stores
+/// its objects.
 pub(super) const SCHEMA: Schema = Schema::new(
     "identity",
     &["create table identity(id bigint primary key, name text not null);
@@ -11,16 +12,18 @@ pub(super) const SCHEMA: Schema = Schema::new(
        create table object_locations(system text primary key, location text not null)"],
 );
 
-/// The names of a database, from [`Db::identity`].
+/// The names that identify a database, from [`Db::identity`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity {
     /// A random name that the database gets when it is created. Its backups have the same name.
     pub id: String,
-    /// A random name for the history of the database. Each restored backup gets a new one.
+    /// A random name for this line of the database's history. Each database that is restored from a
+    /// backup gets a new one.
     ///
-    /// After a restore, counters reissue old numbers. A client that keeps a number together with its epoch can
-    /// tell that the number has lost its meaning.
+    /// After a restore, counters hand out numbers that they have handed out before. A client that
+    /// stores the epoch together with such a number can tell when the number is no longer
+    /// meaningful.
     pub epoch: String,
     /// Where the database is: the path of the SQLite file, or the ids of PostgreSQL's cluster and of the database in
     /// it. It distinguishes a plain copy from the original, and stays the same after a failover to a physical standby.

@@ -1,4 +1,5 @@
-//! The metrics of the database. They belong to the process, so that no system can forget to register them.
+//! The database metrics. They are global to the process, so that a system cannot forget to register
+//! them.
 
 use std::fmt;
 use std::sync::LazyLock;
@@ -16,7 +17,8 @@ use super::health;
 static ROUND_TRIPS: LazyLock<Counter> = LazyLock::new(Counter::default);
 
 static ERRORS: LazyLock<Family<[(&str, &str); 1], Counter>> = LazyLock::new(|| {
-    // A series that starts at 0 lets `rate()` see the first error.
+    // Create each series at 0, because Prometheus's `rate()` would miss the first error if the
+    // series only appeared with it.
     let errors = Family::<_, Counter>::default();
     for kind in ["unavailable", "timeout", "busy", "disk_full", "invalid"] {
         errors.get_or_create(&[("kind", kind)]).inc_by(0);
@@ -39,7 +41,8 @@ pub(super) fn record_wait(time: Duration) {
     WAITS.observe(time.as_secs_f64());
 }
 
-/// Exports nothing while the process has no database.
+/// The collector for the database metrics. It exports nothing while the process has no open
+/// database.
 #[derive(Debug)]
 pub(crate) struct Metrics;
 

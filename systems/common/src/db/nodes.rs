@@ -1,7 +1,8 @@
 //! The claim that gives a node without Redis exclusive use of the database.
 //!
-//! It is a read-write lock: nodes with Redis share it, and a node without Redis holds it exclusively. Unlike a row, a
-//! lock ends with the process that holds it.
+//! The claim is a read-write lock: nodes with Redis share it, and a node without Redis holds it
+//! exclusively. We use a lock rather than a row, because a lock is released when the process that
+//! holds it ends.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
@@ -20,7 +21,8 @@ use crate::Error;
 pub(super) const CONFLICT: &str = "another node uses this database, and at least one of the two \
                                    has no `--redis`: stop the other node, or give `--redis` to both";
 
-/// Longer than PostgreSQL keeps the lock of a silent node.
+/// How long a starting node waits for the claim. This is longer than the 5 s for which PostgreSQL
+/// keeps the lock of a node that has gone silent.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(8);
 
 enum Claim {
@@ -63,7 +65,8 @@ async fn keep(claim: Claim, pool: Arc<Pool>, health: Arc<Health>, has_redis: boo
         }
         drop(claim.take());
 
-        // An error says nothing about other nodes.
+        // After an error, we do not know whether another node has the lock, so leave the
+        // `displaced` flag as it is, and try again.
         if let Ok(new) = try_claim(&pool, has_redis).await {
             claim = new;
             let was_displaced = health.set_displaced(claim.is_none());
@@ -82,7 +85,8 @@ async fn try_claim(pool: &Arc<Pool>, has_redis: bool) -> Result<Option<Claim>, D
     let mut connection = pool.dedicated().await?;
     connection.check(Statement::script(END_IF_SILENT)).await?;
 
-    // Locks with two keys never collide with those of `Tx::lock`.
+    // Use an advisory lock with two keys, which cannot collide with the single-key locks that
+    // `Tx::lock` takes.
     let lock = if has_redis {
         "select pg_try_advisory_lock_shared(1, 1)"
     } else {
@@ -92,7 +96,8 @@ async fn try_claim(pool: &Arc<Pool>, has_redis: bool) -> Result<Option<Claim>, D
     Ok(is_locked.then_some(Claim::Session(connection)))
 }
 
-/// Locks a file beside the database. Closing a second handle of the database itself would drop SQLite's locks.
+/// Takes the claim by locking a separate file next to the database. Do not lock the database file
+/// itself, because closing a second handle to it would release SQLite's own locks.
 fn lock_file(database: &Path, has_redis: bool) -> std::io::Result<Option<Claim>> {
     let mut path = database.canonicalize()?.into_os_string();
     path.push("-nodes");

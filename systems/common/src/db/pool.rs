@@ -1,4 +1,5 @@
-//! The connection pool. It has no size of its own, because each connection in use needs a permit of a fair bulkhead.
+//! The connection pool. It needs no size limit, because using a connection requires a permit from a
+//! fair bulkhead.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +16,11 @@ use super::{DbError, Dialect, Limits, Output};
 /// A connection that has worked this recently is not pinged, so a busy node spends no round trips on pings.
 const TRUSTED_FOR: Duration = Duration::from_millis(500);
 
-/// After this time without work, a connection is closed, so that other nodes can have it.
+/// How long a connection can be idle before it is closed, which frees it for other nodes.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
-/// How long a server without a free connection is not asked again. PostgreSQL starts a process for each attempt.
+/// How long to wait before connecting again after the server has hit its connection limit. Attempts
+/// are not free, because PostgreSQL starts a process for each one.
 const FULL_FOR: Duration = Duration::from_secs(1);
 
 const SERVER_IS_FULL: &str =
@@ -26,12 +28,13 @@ const SERVER_IS_FULL: &str =
 
 pub(super) struct Pool {
     pub(super) connector: Arc<Connector>,
-    /// The most recently used connection is last.
+    /// The idle connections, with the most recently used one last.
     idle: Mutex<Vec<Connection>>,
     returned: Notify,
-    /// No connection is opened before this time.
+    /// The time before which the server counts as full, so that no connection is opened.
     full_until: Mutex<Instant>,
-    /// While the server is full, the holder of this lock gets the next connection. It is granted in the order of arrival.
+    /// The queue for connections while the server is full. Whoever holds this lock gets the next
+    /// connection, and tokio grants the lock in the order of arrival.
     next_in_line: tokio::sync::Mutex<()>,
 }
 
@@ -71,8 +74,9 @@ impl Pool {
         }))
     }
 
-    /// Returns a connection that the caller keeps. If the server is full, it is one of the pool's, because requests
-    /// could otherwise lock the health check out after a restart of the server.
+    /// Returns a connection for the caller to keep, such as the health check's. If the server is
+    /// full, this takes one from the pool. Otherwise, requests could use up all connections after a
+    /// server restart, and lock the health check out.
     pub(super) async fn dedicated(&self) -> Result<Connection, DbError> {
         match self.connector.connect_anyway().await {
             Err(error) if error.is_connection_limit() => self.take(Instant::now() + MAX_WAIT).await,
@@ -80,7 +84,8 @@ impl Pool {
         }
     }
 
-    /// Closes the connections that have been idle for long. One stays, because the server may not grant another one.
+    /// Closes the connections that have been idle for longer than `MAX_IDLE`. One always stays
+    /// open, because the server may refuse to open another.
     pub(super) fn shrink(&self) {
         let mut idle = self.idle.lock();
         while idle.len() > 1 && idle[0].idle_for() > MAX_IDLE {
@@ -88,7 +93,8 @@ impl Pool {
         }
     }
 
-    /// Returns an idle or a new connection. If the server is full, waits until the deadline for one that is in use.
+    /// Returns an idle connection or opens a new one. If the server is full, waits until `deadline`
+    /// for a connection to be returned to the pool.
     async fn take(&self, deadline: Instant) -> Result<Connection, DbError> {
         if !self.is_server_full()
             && let Some(connection) = self.try_take().await?
@@ -112,7 +118,8 @@ impl Pool {
         }
     }
 
-    /// Returns `None` if no connection is idle, and the server is full.
+    /// Returns an idle connection or opens a new one. Returns `None` if no connection is idle and
+    /// the server is full.
     async fn try_take(&self) -> Result<Option<Connection>, DbError> {
         loop {
             let Some(mut connection) = self.idle.lock().pop() else { break };
@@ -148,7 +155,7 @@ impl Pool {
 }
 
 async fn run(work: Work, connection: &mut Connection) -> Result<Output, DbError> {
-    // A single statement is a transaction by itself.
+    // A single statement is atomic by itself, so it needs no `begin` and `commit`.
     if let Work::Statement(statement) = work {
         return connection.run(statement).await;
     }

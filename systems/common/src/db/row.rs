@@ -1,4 +1,4 @@
-//! Rust types as the rows of a result.
+//! Converts result rows to Rust types.
 
 use std::fmt;
 
@@ -34,7 +34,8 @@ impl Row {
         let row = &self.0;
         Ok(match row.try_get_raw(index)?.type_info().kind() {
             Kind::Null => Value::Null,
-            // In PostgreSQL, a comparison is a `boolean`. In SQLite, it is 0 or 1.
+            // A comparison returns a `boolean` in PostgreSQL, but 0 or 1 in SQLite. Convert it to
+            // an integer, so that both look the same.
             Kind::Bool => Value::Integer(row.try_get::<bool, _>(index)?.into()),
             Kind::SmallInt | Kind::Integer | Kind::BigInt => Value::Integer(row.try_get(index)?),
             Kind::Real => Value::Real(row.try_get::<f32, _>(index)?.into()),
@@ -62,8 +63,8 @@ pub trait FromRow: Sized {
     fn from_row(row: &Row) -> Result<Self, DbError>;
 }
 
-/// Implements [`FromRow`](crate::db::FromRow) for a struct. Each field comes from the column with its name. A field that
-/// is missing from the list does not compile.
+/// Implements [`FromRow`](crate::db::FromRow) for a struct. Each field is read from the column of
+/// the same name. Leaving a field out of the list is a compile error.
 ///
 /// ```
 /// struct User {

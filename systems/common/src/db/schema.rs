@@ -1,4 +1,4 @@
-//! Schema migrations: tables that change from one version of a program to the next.
+//! Schema migrations, which update the tables from one version of a program to the next.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,11 +6,13 @@ use std::time::Duration;
 use super::connection::Connection;
 use super::{Db, DbError, Dialect, Statement, sql};
 
-/// A step may rewrite a large table, and other starting nodes wait for it.
+/// The timeout for migrations. It is long because a step may rewrite a large table, and other
+/// starting nodes have to wait for that.
 const STEP_TIMEOUT: Duration = Duration::from_hours(1);
 
-/// The version of the row `format` in `schemas`. Raise it if steps are ever merged or rewritten, because their number then
-/// no longer says which tables a database has.
+/// The database format, which is stored in the `format` row of the `schemas` table. Increment it if
+/// steps are ever merged or rewritten, because the number of steps that a database has run would
+/// then no longer say which tables it has.
 const FORMAT: i64 = 1;
 
 const OTHER_FORMAT: &str = "Nothing was changed. Use the program that wrote it, \
@@ -20,8 +22,8 @@ const VERSIONS: &str = "select name, version from schemas";
 
 /// The tables of a system or of a shared module, as a list of steps (migrations).
 ///
-/// The database records how many steps of each schema it has run, and runs the others when it is
-/// opened. To change a table, append a step. Never change a step that has been released.
+/// The database records how many steps of each schema it has run, and runs the remaining ones when
+/// it is opened. To change a table, append a step. Never change a step that has been released.
 ///
 /// ```
 /// # use common::Schema;
@@ -37,7 +39,8 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// Creates a schema. Its name must be unique in the database, and not `format`. A step may have several statements.
+    /// Creates a schema. `name` must be unique within the database, and must not be `format`. A
+    /// step can contain several statements.
     pub const fn new(name: &'static str, steps: &'static [&'static str]) -> Self {
         Self { name, steps }
     }
@@ -60,7 +63,8 @@ impl Schema {
     }
 }
 
-/// Fails if the steps of this program do not apply to the database. Only reads.
+/// Returns an error if the database has a different format, to which this program's steps do not
+/// apply. Does not write to the database.
 pub(super) async fn check_format(
     connection: &mut Connection,
     dialect: Dialect,
@@ -88,7 +92,8 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
     }
 
     let mut tx = db.with_timeout(STEP_TIMEOUT).begin().await?;
-    // Several nodes may start concurrently, and PostgreSQL then fails to create a table.
+    // Take a lock first. If several nodes start at once, their concurrent `create table` statements
+    // would fail in PostgreSQL.
     tx.lock("schemas").await?;
 
     let create =
@@ -112,7 +117,8 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
     tx.commit().await
 }
 
-/// A database can also have tables that no step has recorded.
+/// Replaces an "already exists" error with a clearer one. It means that the database has tables
+/// that no recorded step has created.
 fn explain_collision(error: DbError) -> DbError {
     match error {
         DbError::Invalid(cause) if cause.to_string().contains("already exists") => {
@@ -124,7 +130,8 @@ fn explain_collision(error: DbError) -> DbError {
     }
 }
 
-/// Only reads, so that an ordinary start waits for no lock.
+/// Returns whether all steps have already run. This only reads, so that an ordinary start does not
+/// wait for a lock.
 async fn is_current(db: &Db, schemas: &[Schema]) -> Result<bool, DbError> {
     if !db.one::<bool>(sql!(has_versions(db.dialect()))).await? {
         return Ok(false);

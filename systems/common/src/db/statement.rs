@@ -46,7 +46,7 @@ pub struct Sql {
     pub(super) fragments: Vec<Fragment>,
 }
 
-/// A part of a statement. The names of its parameters are its own.
+/// A part of a statement. Each part has its own namespace for parameters.
 #[derive(Clone, Debug)]
 pub(super) struct Fragment {
     pub(super) sqlite: &'static str,
@@ -60,7 +60,8 @@ impl Sql {
         Self::per_dialect(text, text)
     }
 
-    /// Creates a statement with its own SQL for each database. It is the last resort for what has no portable form.
+    /// Creates a statement with separate SQL for each database. Use this only for SQL that has no
+    /// portable form.
     pub fn per_dialect(sqlite: &'static str, postgres: &'static str) -> Self {
         Self { fragments: vec![Fragment { sqlite, postgres, parameters: Vec::new() }] }
     }
@@ -115,13 +116,15 @@ pub fn list<T: ToSql>(values: impl IntoIterator<Item = T>) -> Parameter {
     Parameter(values.map(|values| Shape::List(T::TYPE, values)))
 }
 
-/// Turns tuples into one parameter, for `values :name`. Any number of rows takes one statement with the same text.
+/// Turns tuples into one parameter, for `values :name`. The statement's text is the same for any
+/// number of rows.
 pub fn rows<T: ToRow>(rows: impl IntoIterator<Item = T>) -> Parameter {
     let rows: Result<_, _> = rows.into_iter().map(|row| row.to_row()).collect();
     Parameter(rows.map(|rows| Shape::Rows(T::TYPES, rows)))
 }
 
-/// A type that can be a parameter: each [`ToSql`], and the results of [`list`] and [`rows`].
+/// A type that can be a parameter. This includes every [`ToSql`] type, and the results of [`list`]
+/// and [`rows`].
 pub trait ToParameter {
     /// Copies the value.
     fn to_parameter(&self) -> Parameter;

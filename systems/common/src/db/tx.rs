@@ -1,4 +1,4 @@
-//! The transaction.
+//! Database transactions.
 
 use std::fmt;
 
@@ -14,8 +14,8 @@ use super::{DbError, Dialect, FromRow, Output, Sql, Statement, sql};
 /// If the database rejects a statement, the whole transaction is rolled back, and later calls return the same error.
 /// To handle an expected conflict, write `on conflict do nothing`.
 ///
-/// Wait for nothing else while you hold a transaction, especially not for a write through the [`Db`](super::Db): with
-/// SQLite, all other writes wait for this one.
+/// Do not wait for anything else while you hold a transaction, and especially not for a write
+/// through the [`Db`](super::Db). With SQLite, all other writes wait for this transaction.
 ///
 /// SQLite runs one transaction at a time. PostgreSQL runs them concurrently (read committed), so lock what you check,
 /// with `for update` or [`lock`](Self::lock).
@@ -80,8 +80,8 @@ impl Tx {
         self.query(sql).await?.decode().collect()
     }
 
-    /// Waits until no other transaction holds the lock with this name, and holds it until the end (an advisory lock).
-    /// Use it where there is no row to lock.
+    /// Takes the advisory lock with this name, waiting for any other transaction that holds it. The
+    /// lock is released when the transaction ends. Use it where there is no row to lock.
     ///
     /// # Errors
     ///
@@ -102,8 +102,9 @@ impl Tx {
 
     /// Commits, and returns when the changes are durable.
     ///
-    /// With SQLite, a transaction can read changes whose group commit is still under way. So if you acknowledge
-    /// something because of what you have read, such as a retried request, commit even though you changed nothing.
+    /// With SQLite, a transaction can read changes whose group commit is still under way, and which
+    /// are thus not durable yet. If you acknowledge a request because of what you have read, as
+    /// when you recognize a retry, commit even if you have changed nothing.
     ///
     /// # Errors
     ///
@@ -114,7 +115,7 @@ impl Tx {
         self.outcome.await.map(drop)
     }
 
-    /// Rolls back as dropping does, but also waits until the locks are free.
+    /// Rolls the transaction back. Unlike dropping it, this waits until its locks are released.
     pub async fn rollback(self) {
         drop(self.commands);
         self.outcome.await.ok();
@@ -130,7 +131,8 @@ impl Tx {
 
         match output.await {
             Ok(output) => Ok(output),
-            // Without a commit, the task can only have ended with an error.
+            // The task has dropped the reply channel. As we have not committed, it must have ended
+            // with an error, so return that error.
             Err(_) => self.outcome.clone().await,
         }
     }

@@ -1,4 +1,4 @@
-//! Rust types as the values of columns.
+//! Converts between Rust types and column values.
 
 use std::any::type_name;
 use std::sync::Arc;
@@ -39,7 +39,8 @@ pub enum Value {
 }
 
 impl Value {
-    /// Omits the content, which may be private.
+    /// Returns the error for a value of the wrong type. The message omits the value itself, which
+    /// may be private.
     fn unexpected(&self, expected: Type) -> DbError {
         let found = match self {
             Self::Null => "Null",
@@ -143,7 +144,7 @@ macro_rules! __db_id {
     };
 }
 
-/// Stores a struct with one unnamed field like that field.
+/// Lets a tuple struct with a single field be stored in the same way as that field.
 ///
 /// ```
 /// struct Email(String);
@@ -174,7 +175,8 @@ macro_rules! __db_newtype {
     };
 }
 
-/// Stores an enum without fields in a `text` column. A variant that is missing from the list does not compile.
+/// Stores a fieldless enum in a `text` column. Leaving a variant out of the list is a compile
+/// error.
 ///
 /// ```
 /// enum State {
@@ -277,7 +279,7 @@ impl ToSql for f64 {
     const TYPE: Type = Type::Real;
 
     fn to_sql(&self) -> Result<Value, DbError> {
-        // SQLite would silently store `null` instead of NaN.
+        // Reject values that are not finite, because SQLite would silently store NaN as `null`.
         if !self.is_finite() {
             return Err(DbError::invalid(format!("found {self}, expected a finite number")));
         }
@@ -289,7 +291,8 @@ impl FromSql for f64 {
     fn from_sql(value: Value) -> Result<Self, DbError> {
         match value {
             Value::Real(real) => Ok(real),
-            // In SQLite, an expression such as `coalesce(avg(x), 0)` has either type.
+            // Also accept integers, because in SQLite, an expression such as `coalesce(avg(x), 0)`
+            // can return either type.
             Value::Integer(integer) => Ok(integer as Self),
             other => Err(other.unexpected(Type::Real)),
         }

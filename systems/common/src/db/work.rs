@@ -1,7 +1,8 @@
 //! What a client does with a connection: one statement, or one transaction.
 //!
-//! The work runs in its own task, which holds the connection and the permit. So whenever the caller drops its
-//! future, the running statement still ends, the transaction is rolled back, and the client pays for both.
+//! The work runs in its own task, which holds the connection and the permit. If the caller drops
+//! its future, the running statement therefore still finishes, the transaction is rolled back, and
+//! the time for both is charged to the client.
 
 use std::time::{Duration, Instant};
 
@@ -29,9 +30,10 @@ pub(super) enum Work {
     Transaction(mpsc::UnboundedReceiver<Command>),
 }
 
-/// What a [`Tx`](super::Tx) tells its task. Closing the channel rolls back.
+/// A command that a [`Tx`](super::Tx) sends to its task. Closing the channel rolls the transaction
+/// back.
 pub(super) enum Command {
-    /// If the statement fails, there is no reply, and the [`Outcome`] has the error.
+    /// Runs a statement. If it fails, no reply is sent, and the [`Outcome`] has the error.
     Run(Statement, oneshot::Sender<Output>),
     AfterCommit(Hook),
     Commit,
@@ -50,7 +52,8 @@ impl Work {
         (sender, Self::Transaction(receiver))
     }
 
-    /// Runs the statements. The caller begins the transaction, and rolls it back after an error.
+    /// Runs the statement or the transaction's statements. The caller must begin the transaction,
+    /// and roll it back after an error.
     pub(super) async fn run(self, connection: &mut Connection) -> Result<Finished, DbError> {
         let mut finished = Finished::default();
         let mut commands = match self {
@@ -83,9 +86,10 @@ impl Finished {
     }
 }
 
-/// Creates the queue for a number of connections.
+/// Creates the bulkhead in which clients take turns using this many connections.
 pub(super) fn turns(connections: u32) -> Bulkhead {
-    // As long as the server's queue, so that the wait sheds load, and a burst does not.
+    // Make the queue as long as the HTTP server's, so that a short burst does not overflow it. Load
+    // is then shed by the `MAX_WAIT` timeout instead.
     Bulkhead::builder(connections).queue(4096, MAX_WAIT).build()
 }
 

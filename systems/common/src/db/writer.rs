@@ -1,9 +1,12 @@
 //! The only connection that writes to SQLite.
 //!
-//! Clients take turns. A commit waits for the disk, so concurrent writes share one (group commit).
+//! Clients take turns writing. A commit has to wait for the disk, so concurrent writes share one
+//! commit (group commit).
 //!
-//! A commit serves many clients, so it takes its own turn. Turns are shared by time used, so a client that was charged
-//! for one disk stall would wait until each of the others had used as much: 10 s after 0.1 s, with 100 busy clients.
+//! A commit serves many clients, so it takes a turn of its own instead of being charged to one of
+//! them. Turns go to the client that has used the least time. A client that was charged for a disk
+//! stall would have to wait until every other client had used as much time: with 100 busy clients,
+//! a stall of 0.1 s would cost it 10 s.
 
 mod batch;
 mod slow;
@@ -24,14 +27,15 @@ use super::{DbError, Limits, Output};
 use crate::client::Client;
 use crate::disk;
 
-/// How long a finished write lets others join its commit.
+/// How long a finished write waits for other writes to join its commit.
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(20);
 
 pub(super) struct Writer {
     turns: Bulkhead,
-    /// The same queue, with a higher priority.
+    /// A handle to the same bulkhead as `turns`, with a higher priority, so that commits go first.
     commit_turns: Bulkhead,
-    /// Only the write whose turn it is, and commits that are due, wait for this lock.
+    /// The open transaction. Only the write whose turn it is, and commits that are due, wait for
+    /// this lock.
     batch: tokio::sync::Mutex<Batch>,
     slow: Mutex<SlowClients>,
 }
@@ -87,7 +91,9 @@ impl Writer {
     ) -> Result<Output, DbError> {
         let mut batch = self.batch.lock().await;
 
-        // Finished writes must not wait for a slow one. They would even be lost if SQLite interrupted it.
+        // Commit the batch before a slow client's write begins. Otherwise, the finished writes in
+        // the batch would wait for the slow one, and would even be rolled back if SQLite
+        // interrupted it.
         let is_slow = self.slow.lock().contains(client.as_ref(), Instant::now());
         if is_slow {
             batch.commit().await;
@@ -97,7 +103,8 @@ impl Writer {
         let result = batch.add(work, limits, self.turns.waiting() == 0).await;
         self.slow.lock().record(client, started, Instant::now());
 
-        // Even a failed write waits for the commit, because it may have failed due to an earlier write of the batch.
+        // Even a failed write waits for the commit, because its error may be due to an earlier
+        // write in the batch that is not durable yet.
         let commit = batch.subscribe();
         let is_due = self.turns.waiting() == 0 || started.elapsed() >= MAX_COMMIT_DELAY;
         drop(batch);
@@ -109,7 +116,8 @@ impl Writer {
         Ok(result?.committed())
     }
 
-    /// Waits until another write commits. Commits itself if the commit `is_due`, or if the wait takes too long.
+    /// Waits until the batch is committed. Leaves the commit to a later write, unless it `is_due`
+    /// or nobody has committed within `MAX_COMMIT_DELAY`.
     async fn wait_for(
         &self,
         mut commit: oneshot::Receiver<Result<(), DbError>>,
@@ -119,7 +127,8 @@ impl Writer {
             if !is_due {
                 sleep(MAX_COMMIT_DELAY).await;
             }
-            // The turn only decides who pays, so the commit runs even if the bulkhead rejects it.
+            // The turn only keeps the commit's time from being charged to a client, so commit even
+            // if the bulkhead refuses the turn.
             let turn = self.commit_turns.acquire_async().await;
             (self.batch.lock().await, turn)
         };

@@ -18,7 +18,8 @@ pub struct Attempt(pub(super) Arc<Lease>);
 #[derive(Debug)]
 pub(super) struct Lease {
     pub(super) id: String,
-    /// The fencing token: each statement that ends the attempt checks that the job still has it.
+    /// The fencing token of this lease. Each statement that ends the attempt first checks that the
+    /// job's row still has this token.
     pub(super) token: i64,
     pub(super) number: u32,
     pub(super) is_last: bool,
@@ -27,9 +28,9 @@ pub(super) struct Lease {
     pub(super) payload: String,
     /// Whether a transaction has begun to delete the job.
     pub(super) is_finishing: AtomicBool,
-    /// Whether such a transaction has committed.
+    /// Whether the transaction that deletes the job has committed.
     pub(super) is_finished: AtomicBool,
-    /// The error of this job alone, within a batch.
+    /// The error from `Attempt::fail`, which applies to this job rather than to its whole batch.
     pub(super) error: Mutex<Option<JobError>>,
 }
 
@@ -44,7 +45,7 @@ impl Attempt {
         self.0.number
     }
 
-    /// Returns whether the job is dead if this attempt fails.
+    /// Returns whether the job becomes a dead letter if this attempt fails.
     pub fn is_last(&self) -> bool {
         self.0.is_last
     }
@@ -53,12 +54,14 @@ impl Attempt {
     ///
     /// # Errors
     ///
-    /// Returns [`DbError::NoRow`] if another worker has taken over the job. Do not commit then.
+    /// Returns [`DbError::NoRow`] if another worker has taken over the job. In that case, do not
+    /// commit.
     pub async fn finish(&self, tx: &mut Tx) -> Result<(), DbError> {
         finish_all(tx, std::slice::from_ref(self)).await
     }
 
-    /// Lets this job fail when the handler ends, whatever the result of its [batch](super::Jobs::spawn_batches) is.
+    /// Marks this job as failed, regardless of the result that the handler returns for its
+    /// [batch](super::Jobs::spawn_batches).
     pub fn fail(&self, error: impl Into<JobError>) {
         *self.0.error.lock() = Some(error.into());
     }
@@ -68,7 +71,8 @@ impl Attempt {
 ///
 /// # Errors
 ///
-/// Returns [`DbError::NoRow`] if another worker has taken over one of the jobs. Do not commit then.
+/// Returns [`DbError::NoRow`] if another worker has taken over one of the jobs. In that case, do
+/// not commit.
 pub async fn finish_all(tx: &mut Tx, attempts: &[Attempt]) -> Result<(), DbError> {
     for attempt in attempts {
         attempt.0.is_finishing.store(true, Ordering::SeqCst);
@@ -90,8 +94,8 @@ pub async fn finish_all(tx: &mut Tx, attempts: &[Attempt]) -> Result<(), DbError
 
 /// Deletes jobs and runs a write, atomically and [in one round trip](Db::execute_both).
 ///
-/// Unlike with [`finish_all`], the write also happens if another worker has taken over a job. So use it to record work
-/// that is done either way, such as a call to another service.
+/// Unlike with [`finish_all`], the write happens even if another worker has taken over a job. Use
+/// this to record work that has been done either way, such as a call to another service.
 ///
 /// # Errors
 ///
@@ -111,8 +115,8 @@ pub async fn finish_with(db: &Db, attempts: &[Attempt], write: Sql) -> Result<()
 
 /// The reason why an attempt has not completed its job.
 ///
-/// `?` converts each error. The job then runs again after the [backoff](super::QueueOptions::backoff), unless this was
-/// its last attempt.
+/// `?` converts any error into a `JobError`. The job then runs again after the
+/// [backoff](super::QueueOptions::backoff), unless this was its last attempt.
 #[derive(Clone, Debug)]
 pub struct JobError(pub(super) Cause);
 
@@ -141,7 +145,8 @@ impl<E: Into<Error>> From<E> for JobError {
     }
 }
 
-/// Errors quote other servers, and PostgreSQL cannot store the character 0.
+/// Returns the error's message in a form that can be stored. It may quote another server's
+/// response, so this limits its length and removes NUL characters, which PostgreSQL cannot store.
 fn describe(error: &Error) -> String {
     error.to_string().chars().filter(|&character| character != '\0').take(2000).collect()
 }

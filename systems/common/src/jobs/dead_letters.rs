@@ -8,7 +8,8 @@ use crate::db::{self, DbError, Sql, sql};
 /// The number of dead letters on a page.
 const PAGE: usize = 100;
 
-/// The number of dead letters that one statement changes, so that other writes get their turn.
+/// The maximum number of dead letters that one statement changes. Working in chunks gives other
+/// writes a turn in between.
 const CHUNK: usize = 1000;
 
 /// Dead letters expire after this many milliseconds.
@@ -37,16 +38,17 @@ db::from_row!(DeadLetter { id, queue, payload, attempts, error, died_at });
 /// A selection of dead letters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dead<'a> {
-    /// Those of all queues.
+    /// All dead letters.
     All,
-    /// Those of one queue.
+    /// The dead letters of one queue.
     Queue(&'a str),
-    /// The one with this id.
+    /// The dead letter with this id.
     Id(&'a str),
 }
 
 impl Dead<'_> {
-    /// Returns the end of a `select` of the next `count` dead letters.
+    /// Returns the part of a `select`, starting at `from`, that finds the next `count` dead letters
+    /// after the id `after`.
     fn after(self, after: &str, count: usize) -> Sql {
         let mut select = sql!("from jobs where dead = 1 and id > :after", after);
 
@@ -61,7 +63,7 @@ impl Dead<'_> {
     }
 }
 
-// Each method fails only if the database does.
+// These methods only fail if the database does, so they have no `# Errors` sections.
 #[allow(clippy::missing_errors_doc)]
 impl Jobs {
     /// Returns up to 100 dead letters in the order in which they were enqueued. For the next page, pass the last id as
@@ -79,7 +81,8 @@ impl Jobs {
         self.db.all(select).await
     }
 
-    /// Gives dead letters all their attempts again, and returns their number.
+    /// Requeues the selected dead letters with a fresh set of attempts, and returns how many there
+    /// were.
     pub async fn retry_dead(&self, which: Dead<'_>) -> Result<u64, DbError> {
         self.change_dead(which, |ids| {
             sql!(
@@ -102,7 +105,9 @@ impl Jobs {
         .await
     }
 
-    /// Goes through the ids only once, because a retried job may die again meanwhile.
+    /// Applies `change` to the selected dead letters in chunks, and returns how many it has
+    /// changed. It makes a single pass in id order, because a retried job can die again in the
+    /// meantime, and must not be retried in an endless loop.
     async fn change_dead(
         &self,
         which: Dead<'_>,
@@ -126,7 +131,8 @@ impl Jobs {
         }
     }
 
-    /// Deletes some old dead letters. The newest stay, so a clock that jumps ahead does not delete all.
+    /// Deletes one chunk of expired dead letters. The newest 1,000 are always kept, so that a clock
+    /// that jumps ahead cannot delete them all.
     pub(super) async fn expire_dead(&self) -> Result<u64, DbError> {
         let delete = sql!(
             "delete from jobs where id in array(

@@ -13,7 +13,8 @@ use crate::client::Client;
 use crate::db::{self, DbError, Sql, Tx, sql};
 use crate::time::{millis, now};
 
-/// The signal of each queue that has workers in this process. The workers of other processes poll.
+/// For each queue, the channel that wakes its workers in this process. Workers in other processes
+/// find new jobs by polling.
 static SIGNALS: LazyLock<Mutex<HashMap<&str, watch::Sender<()>>>> = LazyLock::new(Mutex::default);
 
 /// A job with its options, such as `NewJob::new(&job).delay(time).cost(500)`.
@@ -43,7 +44,8 @@ impl NewJob {
         }
     }
 
-    /// Sets whose share of the workers the job uses. All jobs without an owner have one share together.
+    /// Sets the client whose share of the workers this job uses. All jobs without an owner are
+    /// treated as belonging to one client.
     pub fn owner(self, owner: Client) -> Self {
         Self { owner: Some(owner), ..self }
     }
@@ -63,20 +65,21 @@ impl NewJob {
         self.delay(Duration::from_millis(due.saturating_sub(now()).try_into().unwrap_or(0)))
     }
 
-    /// Lets the job expire this long after it was enqueued. Instead of its next attempt, it is then deleted, even if it
-    /// is a dead letter that an operator retries.
+    /// Lets the job expire this long after it was enqueued. An expired job is deleted when its next
+    /// attempt would start, even if it is a dead letter that an operator has retried.
     pub fn ttl(self, ttl: Duration) -> Self {
         Self { ttl: Some(ttl), ..self }
     }
 
-    /// Drops this job if the queue has one with the same key whose first attempt has not begun. That attempt sees all
-    /// that this transaction writes, so one job can serve many changes.
+    /// Sets a deduplication key. This job is dropped if the queue already has a job with the same
+    /// key whose first attempt has not begun. That attempt will see everything that this
+    /// transaction writes, so one job can handle many changes.
     pub fn key(self, key: impl Into<String>) -> Self {
         Self { key: Some(key.into()), ..self }
     }
 
-    /// Chooses another queue than [`Job::QUEUE`], so that urgent or short jobs have
-    /// [workers of their own](super::QueueOptions::queue).
+    /// Puts the job in a different queue than [`Job::QUEUE`], so that urgent or short jobs can have
+    /// [their own workers](super::QueueOptions::queue).
     pub fn queue(self, queue: &'static str) -> Self {
         Self { queue, ..self }
     }
@@ -88,7 +91,7 @@ impl<J: Job> From<&J> for NewJob {
     }
 }
 
-/// Adds a job, which is a reference to a [`Job`], or a [`NewJob`].
+/// Adds a job. Pass either a reference to a [`Job`], or a [`NewJob`] if you need options.
 ///
 /// # Errors
 ///
@@ -124,14 +127,17 @@ pub async fn enqueue_with(tx: &mut Tx, jobs: Vec<NewJob>, write: Sql) -> Result<
     tx.execute_both(write, insert).await
 }
 
-/// Returns the statement that adds the jobs, and lets the commit wake their workers.
+/// Returns the statement that adds the jobs, and arranges for their workers to be woken after the
+/// commit.
 fn prepare_insert(tx: &mut Tx, mut jobs: Vec<NewJob>) -> Result<Sql, DbError> {
-    // A statement must not meet a key twice, and two statements must lock their keys in the same order.
+    // Remove duplicate keys, because an upsert cannot update the same row twice. Then sort by key,
+    // so that concurrent statements lock their keys in the same order and do not deadlock.
     let mut keys = HashSet::new();
     jobs.retain(|job| job.key.clone().is_none_or(|key| keys.insert((job.queue, key))));
     jobs.sort_by_cached_key(|job| job.key.clone().map(|key| (job.queue, key)));
 
-    // With the time in front, a commit changes few pages of the index.
+    // Start each id with the time, so that new ids are close together, and a commit changes few
+    // index pages.
     let time = now();
     let mut rows = Vec::with_capacity(jobs.len());
     for (job, number) in jobs.iter().zip(random() >> 1..) {
@@ -142,7 +148,8 @@ fn prepare_insert(tx: &mut Tx, mut jobs: Vec<NewJob>) -> Result<Sql, DbError> {
         rows.push((id, job.queue, payload, owner, job.cost, millis(job.delay), ttl, &job.key));
     }
 
-    // The update only locks the waiting job, so that no worker leases it before this transaction ends.
+    // If a job with the same key is waiting, the `do update` changes nothing, but it locks that
+    // job, so that no worker can lease it before this transaction ends.
     let insert = sql!(
         "with new(id, queue, payload, owner, cost, delay, ttl, key) as (values :rows)
          insert into jobs(id, queue, payload, owner, cost, scheduled, due, expires, key)

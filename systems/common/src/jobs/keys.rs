@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use crate::db::{Db, DbError, Sql, Tx, sql};
 
-/// The shortest time for which a key is remembered, in milliseconds.
+/// The minimum time for which a key is remembered, in milliseconds.
 const MEMORY: i64 = 7 * 24 * 3600 * 1000;
 
-/// Counts new keys. Each 256th key removes some old ones.
+/// A wrapping count of new keys. Every 256th new key triggers the deletion of some expired ones.
 static ADDED: AtomicU8 = AtomicU8::new(0);
 
 /// The result of [`claim_idempotency_key`].
@@ -16,12 +16,12 @@ static ADDED: AtomicU8 = AtomicU8::new(0);
 pub enum Key {
     /// The account has not used the key before.
     New,
-    /// The account has used the key for this result.
+    /// The account has already used the key. Contains the result that was stored then.
     Used(String),
 }
 
-/// Remembers the key of an account for a week, together with `result`, such as the id of a new post. Call
-/// it in the same transaction as the effect that must happen only once.
+/// Stores an account's idempotency key for at least a week, together with `result`, such as the id
+/// of a new post. Call it in the same transaction as the effect that must happen only once.
 ///
 /// # Errors
 ///
@@ -44,7 +44,8 @@ pub async fn claim_idempotency_key(
     }
 
     if ADDED.fetch_add(1, Ordering::Relaxed) == u8::MAX {
-        // Only the oldest keys, so that a clock that jumps ahead does not remove all keys together.
+        // Delete only the 512 oldest expired keys, so that a clock that jumps ahead does not wipe
+        // out all keys at once.
         let delete = sql!(
             "delete from idempotency_keys where (account, key) in (
                  select account, key from idempotency_keys where at < now_ms() - :memory order by at limit 512
@@ -56,8 +57,8 @@ pub async fn claim_idempotency_key(
     Ok(Key::New)
 }
 
-/// Returns the result that [`claim_idempotency_key`] has stored. Call it before you reject a request, because
-/// its first copy may have succeeded.
+/// Returns the result that [`claim_idempotency_key`] has stored for a key. Call it before you
+/// reject a request, because the request may be a retry of one that has succeeded.
 ///
 /// # Errors
 ///

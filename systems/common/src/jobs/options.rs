@@ -7,31 +7,36 @@ use voussoir::breaker::Backoff;
 /// The options of a queue's workers, such as `QueueOptions { workers: 1, ..QueueOptions::default() }`.
 #[derive(Clone, Debug)]
 pub struct QueueOptions {
-    /// Another queue than [`Job::QUEUE`](super::Job::QUEUE): see [`NewJob::queue`](super::NewJob::queue).
+    /// The queue to take jobs from, if it is not [`Job::QUEUE`](super::Job::QUEUE). See
+    /// [`NewJob::queue`](super::NewJob::queue).
     pub queue: Option<&'static str>,
     /// The number of handlers that this process runs concurrently. The default is 8.
     pub workers: usize,
-    /// The number of jobs of one owner that may run concurrently on all nodes. By default, an owner may use all workers
-    /// that nobody else needs. Set it if jobs are long, because a running job is never preempted. Leasing then takes a
-    /// transaction, and a statement for each job.
+    /// The maximum number of one owner's jobs that can run concurrently across all nodes. By
+    /// default, an owner can use all workers that nobody else needs. Set this if jobs take long,
+    /// because a running job is never preempted. It makes leasing more expensive: it then needs a
+    /// transaction, with one statement for each job.
     pub max_per_owner: Option<u32>,
-    /// The time that an attempt may take. The default is 30 seconds.
+    /// The timeout for one attempt. The default is 30 seconds.
     pub timeout: Duration,
-    /// The time after a crash until another worker takes over. A running attempt renews its lease. The default is 15
+    /// The duration of a lease, which is how long a crashed worker's jobs wait before another
+    /// worker takes them over. A running attempt keeps renewing its lease. The default is 15
     /// seconds.
     pub lease: Duration,
     /// The delays after failed attempts. The default is 1, 5, 30, and then 300 seconds.
     pub backoff: Backoff,
     /// The number of attempts before a job is dead. The default is 5.
     pub attempts: u32,
-    /// The time that running attempts get after the shutdown has begun. Then they are canceled, and their jobs wait for
-    /// the next worker without losing an attempt. The default is 8 seconds, because the whole shutdown has 10.
+    /// How long running attempts can continue after the shutdown has begun. They are then canceled,
+    /// and their jobs go back to the queue without using up an attempt. The default is 8 seconds,
+    /// to fit into the 10 seconds that the whole shutdown can take.
     pub stop_timeout: Duration,
 }
 
 impl Default for QueueOptions {
     fn default() -> Self {
-        // The first retry covers a hiccup, and the last one a restart of a dependency.
+        // The short first delay gets past a brief glitch, and the long last one outlasts the
+        // restart of a dependency.
         let pauses = [1, 5, 30, 300].map(Duration::from_secs);
         Self {
             queue: None,

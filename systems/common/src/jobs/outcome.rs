@@ -1,4 +1,4 @@
-//! Decides what becomes of a job after an attempt, and stores that for many jobs together.
+//! Decides what happens to a job after an attempt, and stores these outcomes in batches.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -55,7 +55,8 @@ impl Outcome {
     }
 }
 
-/// Stores outcomes. Each statement checks the lease and ends it, so it is safe to repeat the call after an error.
+/// Stores the outcomes of attempts. It is safe to retry this after an error, because each statement
+/// only changes jobs whose lease is still held, and ends that lease.
 pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> Result<(), DbError> {
     let mut deleted = Vec::new();
     let mut updated = Vec::new();
@@ -118,7 +119,7 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
     tx.commit().await
 }
 
-/// Makes a job a dead letter without a successor, if its lease is still valid.
+/// Makes a job a dead letter if its lease is still valid, without enqueuing its `on_give_up` job.
 pub(super) async fn bury(db: &Db, attempt: &Attempt, reason: &str) -> Result<(), DbError> {
     let update = sql!(
         "update jobs set lease = 0, turn = null, due = now_ms(), scheduled = now_ms(), dead = 1, error = :reason
@@ -130,7 +131,8 @@ pub(super) async fn bury(db: &Db, attempt: &Attempt, reason: &str) -> Result<(),
     db.execute(update).await.map(drop)
 }
 
-/// Deletes the jobs whose leases are still valid, and returns their ids.
+/// Returns the statement that deletes the jobs whose leases are still valid. The statement returns
+/// their ids.
 pub(super) fn delete<'a>(attempts: impl Iterator<Item = &'a Attempt>) -> Sql {
     sql!(
         "with held(id, lease) as (values :rows)

@@ -13,7 +13,7 @@ use crate::problem::invalid;
 use crate::routes::{Routes, delete, get, post};
 
 impl Jobs {
-    /// Returns these routes for operators. Those without an id take `?queue=NAME`.
+    /// Returns the following routes for operators. The routes without an id accept `?queue=NAME`.
     ///
     /// | Route | Result |
     /// |---|---|
@@ -31,7 +31,8 @@ impl Jobs {
     }
 }
 
-/// A misspelled `queue` must not select all dead letters.
+/// The query parameters. Unknown parameters are rejected, because a misspelled `queue` would
+/// otherwise select all dead letters.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Filter {
@@ -94,7 +95,7 @@ fn found(count: u64) -> Result<(), Problem> {
     Ok(())
 }
 
-/// PostgreSQL rejects the character 0.
+/// Rejects a value with control characters, because PostgreSQL would fail on a NUL character.
 fn printable<'a>(field: &str, value: &'a str) -> Result<&'a str, Problem> {
     if value.contains(char::is_control) {
         Err(invalid(field, "no control characters"))

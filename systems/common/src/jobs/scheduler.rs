@@ -1,11 +1,14 @@
 //! Chooses the jobs that run next, by self-clocked fair queueing (Golestani, 1994).
 //!
-//! A waiting job gets a *turn*: its cost, added to the last turn of its owner, or to the turn that the queue has
-//! reached if that is later. Workers lease the lowest turns. So owners get equal shares of the total cost, a newcomer
-//! passes the backlog of others, and an expensive job starts when the queue has done that much other work.
+//! Each waiting job gets a *turn*, which is its virtual finish time: the job's cost, plus its
+//! owner's last turn or the turn that the queue has reached, whichever is later. Workers lease the
+//! jobs with the lowest turns. As a result, owners get equal shares of the total cost, a new
+//! owner's jobs overtake the backlog of others, and an expensive job starts once the queue has done
+//! an equal amount of other work.
 //!
-//! Turns are only given out while there is a backlog. They are negative, so that one index sorts the jobs with a turn
-//! before the others, which it sorts by their due time. Without a backlog, leasing is thus a single statement.
+//! Turns are only assigned while there is a backlog. They are negative numbers, so that a single
+//! index sorts the jobs that have a turn first, and the others by their due time. Without a
+//! backlog, leasing therefore takes just one statement.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,19 +26,20 @@ const FIRST_TURN: i64 = -(1 << 62);
 /// The number of jobs that get their turns in one statement.
 const TURNS_PER_STATEMENT: u64 = 2000;
 
-/// The longest time for which a new job waits behind the whole backlog, if workers become free meanwhile.
+/// How often turns are assigned while workers are leasing jobs. Until a new job has its turn, it
+/// sorts behind the whole backlog.
 const TURNS_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Scheduler<'a> {
     db: &'a Db,
     queue: &'static str,
     options: &'a QueueOptions,
-    /// Whether the last lease may have left jobs behind.
+    /// Whether the last call to `lease` may have left due jobs in the queue.
     has_backlog: bool,
     next_turns: Instant,
-    /// The latest turn that this worker has leased, until the database knows it.
+    /// The highest turn that this worker has leased, if it has not been stored in `job_queues` yet.
     reached: Option<i64>,
-    /// When leasing has last failed.
+    /// When leasing last failed.
     failed_at: Option<Instant>,
 }
 
@@ -78,7 +82,7 @@ impl<'a> Scheduler<'a> {
             self.next_turns = Instant::now() + TURNS_INTERVAL;
         }
 
-        // A backlog may also grow while the statement fails.
+        // Assume a backlog until the statement succeeds, because jobs can pile up while it fails.
         self.has_backlog = true;
         let token = (random() | 1).cast_signed();
         let mut jobs: Vec<JobRow> = match self.options.max_per_owner {
@@ -108,9 +112,11 @@ impl<'a> Scheduler<'a> {
             self.reached = None;
         }
 
-        // The bound lets the workers go on if jobs arrive faster than they get turns.
+        // Limit the number of rounds, so that the workers still get to lease jobs if new ones
+        // arrive faster than they get turns.
         for _ in 0..50 {
-            // `starts` is complete before the update begins, or each of its lookups would scan the new turns.
+            // Materialize `starts`, so that it is computed before the update begins. Otherwise,
+            // each of its lookups would also scan the turns that the update has just written.
             let update = sql!(
                 "with new as (
                      select id, owner, cost, due from jobs
@@ -140,7 +146,8 @@ impl<'a> Scheduler<'a> {
         Ok(())
     }
 
-    /// Leases one job after the other, because each may bring its owner to the limit.
+    /// Leases jobs one at a time, because each one may bring its owner to the limit of `max`
+    /// running jobs.
     async fn take_within_limit(
         &self,
         token: i64,
@@ -182,7 +189,8 @@ impl<'a> Scheduler<'a> {
 
         update.push(condition);
 
-        // During an outage of the database, the leases of healthy workers expire too. Give them the time to renew.
+        // During a database outage, the leases of healthy workers expire, too. For one lease period
+        // after a failure, do not take over leased jobs, so that their workers have time to renew.
         if self.failed_at.is_some_and(|time| time.elapsed() < self.options.lease) {
             update.push(sql!("and lease = 0"));
         }

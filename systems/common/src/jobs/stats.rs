@@ -1,4 +1,5 @@
-//! Counts the jobs of each queue for the metrics, and does the maintenance that the counts call for.
+//! Counts the jobs in each queue for the metrics. The counts also trigger maintenance, such as
+//! deleting old dead letters.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -22,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 static LATEST: Mutex<BTreeMap<String, QueueStats>> = Mutex::new(BTreeMap::new());
 static ATTEMPTS: LazyLock<Family<[(&str, &str); 2], Counter>> = LazyLock::new(Family::default);
 
-/// The jobs of one queue on all nodes.
+/// The job counts of one queue, across all nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueStats {
     /// The name of the queue.
@@ -37,7 +38,7 @@ pub struct QueueStats {
     pub dead: u64,
     /// How long the oldest waiting job has been due.
     pub oldest_wait: Duration,
-    /// How far the clock has gone back since a job was scheduled.
+    /// How far the database's clock has been set back since a job was scheduled.
     setback: Duration,
 }
 
@@ -51,7 +52,8 @@ impl QueueStats {
 }
 
 impl Jobs {
-    /// Counts the jobs of each queue that has any. It reads all jobs, so do not call it for each request.
+    /// Counts the jobs in each queue that is not empty. This scans all jobs, so do not call it for
+    /// each request.
     ///
     /// # Errors
     ///
@@ -83,7 +85,8 @@ impl Jobs {
                 tracing::warn!(%error, "cannot count the jobs");
             }
 
-            // A large backlog must not make the counting a load of its own.
+            // Sleep ten times as long as the counting took, within bounds, so that counting a large
+            // backlog does not itself burden the database.
             sleep((started.elapsed() * 10).clamp(INTERVAL, INTERVAL * 5)).await;
         }
     }
@@ -102,8 +105,8 @@ impl Jobs {
         Ok(())
     }
 
-    /// Moves jobs back together with the clock. Otherwise, a clock that was a year ahead would leave jobs that wait for
-    /// a year.
+    /// Moves due times back after the database's clock has been set back. Otherwise, jobs that were
+    /// scheduled while the clock was a year ahead would wait for a year.
     async fn follow_clock(&self) -> Result<u64, DbError> {
         let update = sql!(
             "update jobs
@@ -115,7 +118,7 @@ impl Jobs {
     }
 }
 
-/// Shows a queue in the metrics before it has had a job.
+/// Adds a queue to the metrics, so that it appears there even before its first job.
 pub(super) fn announce(queue: &str) {
     LATEST.lock().entry(queue.to_owned()).or_default();
 }

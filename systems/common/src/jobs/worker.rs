@@ -1,5 +1,6 @@
-//! Runs the jobs of one queue. Three loops lease jobs, renew the leases, and store the outcomes. Each serves all jobs
-//! that are ready for it with one statement, so the round trips per job fall as the load rises.
+//! Runs the jobs of one queue. Three loops run concurrently: one leases jobs, one renews the
+//! leases, and one stores the outcomes. Each loop handles all jobs that are ready for it at once,
+//! so there are fewer round trips per job as the load rises.
 
 use std::collections::{HashMap, HashSet};
 use std::panic::AssertUnwindSafe;
@@ -22,7 +23,7 @@ use crate::client::Client;
 use crate::db::{Db, DbError};
 use crate::{Shutdown, disk};
 
-/// The polling interval if nothing wakes the worker, and the delay after a failed call.
+/// How often the worker polls if nothing wakes it, and how long it waits after a database error.
 const POLL: Duration = Duration::from_secs(1);
 
 /// The shortest time between two polls of a queue that was empty, so that a stream of jobs is leased in batches.
@@ -44,9 +45,11 @@ pub(super) struct Worker<J> {
     options: QueueOptions,
     batch_size: usize,
     handler: Handler<J>,
-    /// A batch keeps its permit until its outcomes are stored.
+    /// One permit for each handler that can start. A batch keeps its permit until its outcomes are
+    /// stored.
     free: Semaphore,
-    /// The leases by job and token, each with the signal that cancels its batch.
+    /// The leases that this worker holds, keyed by job id and fencing token. Each has the
+    /// `CancellationToken` that cancels its batch.
     leases: Mutex<HashMap<(String, i64), (Attempt, CancellationToken)>>,
 }
 
@@ -69,7 +72,7 @@ impl<J: Job> Worker<J> {
         })
     }
 
-    /// Returns after the shutdown has begun, when all leases have ended.
+    /// Runs the worker until the shutdown has begun and all of its leases have ended.
     pub(super) async fn run(self: Arc<Self>) {
         stats::announce(self.queue);
         let (ended, outcomes) = mpsc::unbounded_channel();
@@ -80,7 +83,8 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Leases only as many jobs as can start immediately, so that other nodes get the rest.
+    /// Leases jobs and starts them until the shutdown begins. It only leases as many as can start
+    /// immediately, which leaves the rest to other nodes.
     async fn lease(self: &Arc<Self>, ended: mpsc::UnboundedSender<Outcomes>) {
         let draining = &self.shutdown.draining;
         let mut scheduler = Scheduler::new(&self.db, self.queue, &self.options);
@@ -92,7 +96,8 @@ impl<J: Job> Worker<J> {
                 self.free.available_permits().min(MAX_LEASED / self.batch_size) * self.batch_size;
             enqueued.mark_unchanged();
 
-            // The shutdown does not cancel this call, because nobody would return the jobs that it has leased.
+            // Do not cancel this call at shutdown. The statement might still lease jobs, and nobody
+            // would return them to the queue.
             let attempts = scheduler.lease(wanted).await.unwrap_or_else(|error| {
                 tracing::warn!(%error, queue = self.queue, "cannot look for jobs");
                 Vec::new()
@@ -119,7 +124,8 @@ impl<J: Job> Worker<J> {
         tokio::spawn(self.shutdown.canceled.clone().run_until_cancelled_owned(run));
     }
 
-    /// Passes those jobs of a batch that should run to the handler.
+    /// Runs the handler on a batch, leaving out the jobs that `prepare` rejects, and returns the
+    /// outcome of each job.
     async fn attempt(&self, attempts: Vec<Attempt>, lost: &CancellationToken) -> Outcomes {
         let mut outcomes = Vec::new();
         let mut batch = Vec::new();
@@ -158,7 +164,7 @@ impl<J: Job> Worker<J> {
         outcomes
     }
 
-    /// Returns the job, or the reason why it does not run.
+    /// Deserializes the job, or returns the outcome for a job that should not run.
     fn prepare(&self, attempt: &Attempt) -> Result<J, Outcome> {
         if self.shutdown.draining.is_cancelled() {
             return Err(Outcome::Postponed(Duration::ZERO));
@@ -166,12 +172,14 @@ impl<J: Job> Worker<J> {
         if attempt.0.is_expired {
             return Err(Outcome::Expired);
         }
-        // A worker that crashes does not store an error.
+        // A worker that crashes stores no outcome, so its job is leased again even after the last
+        // attempt. Give up on the job in that case.
         if attempt.number() > self.options.attempts {
             return Err(Outcome::Dead("the worker crashed".to_owned()));
         }
 
-        // Not permanent, because a node with a newer version may understand the job.
+        // Treat an invalid payload as a transient error, because a node with a newer version of the
+        // program may be able to parse it.
         serde_json::from_str(&attempt.0.payload).map_err(|error| {
             Outcome::of(attempt, Err(format!("invalid payload: {error}").into()), &self.options)
         })
@@ -200,7 +208,7 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Returns when the leasing and all attempts have ended.
+    /// Stores outcomes as they arrive, until leasing has stopped and all attempts have ended.
     async fn store(&self, mut ended: mpsc::UnboundedReceiver<Outcomes>) {
         let mut batches = Vec::new();
         while let count @ 1.. = ended.recv_many(&mut batches, MAX_LEASED / self.batch_size).await {
@@ -226,7 +234,8 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Makes a job a dead letter if its outcome can never be stored, so that it does not stop the queue.
+    /// Stores a single outcome after its batch could not be stored. If that fails permanently, too,
+    /// the job becomes a dead letter, so that it does not block the queue.
     async fn store_alone(&self, outcome: &(Attempt, Outcome)) {
         let store = || outcome::store::<J>(&self.db, std::slice::from_ref(outcome));
         let Err(error) = self.retry(store).await else { return };
@@ -242,7 +251,8 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Retries a write until it succeeds or fails permanently, because giving up would repeat work that is done.
+    /// Retries a write until it succeeds or fails permanently. Giving up earlier would make
+    /// finished jobs run again.
     async fn retry<F>(&self, write: impl Fn() -> F) -> Result<(), DbError>
     where
         F: Future<Output = Result<(), DbError>>,
@@ -274,7 +284,7 @@ impl<J: Job> Worker<J> {
         }
     }
 
-    /// Renews all leases periodically, and cancels the batches that have lost one.
+    /// Renews all leases periodically, and cancels any batch in which a lease has been lost.
     async fn renew(&self) {
         loop {
             sleep(self.options.lease / 3).await;

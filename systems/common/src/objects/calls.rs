@@ -17,19 +17,21 @@ use voussoir::breaker::{
 use super::{ObjectError, Result};
 use crate::client::Client;
 
-/// The calls of one client that run concurrently. The storage knows no clients, so further ones would wait there, ahead of
-/// those of others.
+/// The number of calls that one client can run concurrently. The storage serves calls without
+/// regard to clients, so without this limit, one client's backlog would queue up there and delay
+/// everyone else.
 pub(super) const CALLS_PER_CLIENT: u32 = 8;
 
-/// The clients that can use their whole share at the same time.
+/// The number of clients that can use their whole share at the same time.
 const CLIENTS: u32 = 128;
 
-/// The calls that may wait for their turn.
+/// The number of calls that can wait for a turn.
 const QUEUE: u32 = 4096;
 
-/// How long the storage counts as down after a failure. If only some connections are dead, the next probe can succeed
-/// within a millisecond, and hide the fault.
-/// Infrequent scrapes can still miss it, but `objects_calls_total` counts it.
+/// The minimum time for which the storage is reported as down after a failure. If only some
+/// connections are dead, the next probe could succeed within a millisecond, and hide the fault from
+/// Prometheus. Infrequent scrapes can still miss it in `objects_up`, but it also shows in
+/// `objects_calls_total`.
 const MIN_DOWN: Duration = Duration::from_secs(2);
 
 type Labels<const N: usize> = [(&'static str, &'static str); N];
@@ -57,7 +59,8 @@ pub(super) struct Calls {
 
 impl Calls {
     pub(super) fn new(system: &'static str, timeout: Duration) -> Result<Self, ConfigError> {
-        // A quiet node has too few calls for the default rule. Probes are cheap, so the breaker opens only briefly.
+        // Count consecutive failures, because a quiet node makes too few calls for the breaker's
+        // default rule. Probes are cheap, so stay open for only a second.
         let breaker =
             CircuitBreaker::builder().consecutive_failures(5).open_for(Duration::from_secs(1));
         let policy = Policy::builder().timeout(timeout).breaker(breaker).build()?;
@@ -73,8 +76,9 @@ impl Calls {
         })
     }
 
-    /// Makes a call. Only an outage counts as a failure for the breaker. An error response of the storage does not,
-    /// because otherwise a full disk or one client's invalid ranges would stop all reads.
+    /// Runs a call to the storage. Only timeouts and failed connections count as failures for the
+    /// breaker. Error responses do not, because otherwise a full disk or one client's invalid
+    /// ranges would stop all reads.
     pub(super) async fn run<T, E: Into<ObjectError>>(
         &self,
         operation: &'static str,
@@ -109,8 +113,9 @@ impl Calls {
         result
     }
 
-    /// Waits for the turn of the current client. The wait is outside the policy, so that one client's backlog cannot open
-    /// the breaker. The node's own work, such as the health check, never waits.
+    /// Waits for the current client's turn. This wait happens outside the policy, so that one
+    /// client's backlog cannot cause timeouts that open the breaker. The node's own work, such as
+    /// the health check, never waits.
     async fn take_turn(&self) -> Result<Option<BulkheadPermit>> {
         let Some(client) = Client::current() else { return Ok(None) };
 
@@ -118,7 +123,8 @@ impl Calls {
         turn.map(Some).map_err(|error| ObjectError::Unavailable(Arc::new(error)))
     }
 
-    /// Waits for the next chunk of a stream. It bypasses the breaker, so a download that still works continues.
+    /// Waits for the next chunk of a stream. An open breaker does not reject this call, so a
+    /// download that still works can continue.
     pub(super) async fn next_piece<T>(
         &self,
         operation: &'static str,
@@ -168,7 +174,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_success_does_not_hide_a_failure_from_the_next_scrape() {
+    async fn storage_is_reported_down_for_a_minimum_time_after_a_failure() {
         let calls = Calls::new("flapping", Duration::from_secs(1)).unwrap();
         let start = Instant::now();
         calls.set_is_up(false);

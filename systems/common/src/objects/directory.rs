@@ -1,7 +1,8 @@
-//! The files of a directory, including those that `object_store` does not see.
+//! Direct access to the files in an object directory, including those that the `object_store` crate
+//! does not see.
 //!
-//! It writes `NAME#1`, and then renames the file to `NAME`. After a crash, it neither lists nor deletes the
-//! first file.
+//! `object_store` writes an object to `NAME#1`, and then renames that file to `NAME`. If a crash
+//! leaves the temporary file behind, `object_store` neither lists nor deletes it.
 
 use std::fs::{self, DirEntry};
 use std::io::{ErrorKind, Result};
@@ -70,7 +71,7 @@ fn walk<T>(
         let name = name.trim_start_matches('/');
 
         let visited = match entry.file_type() {
-            // An empty disk has this directory, and only root may read it.
+            // Skip `lost+found`, which even an empty file system has, and which only root can read.
             Ok(_) if name == "lost+found" => continue,
             Ok(kind) if kind.is_dir() => walk(root, name, visit),
             Ok(_) => visit(name, &entry),
@@ -84,7 +85,8 @@ fn walk<T>(
     Ok(ControlFlow::Continue(()))
 }
 
-/// Ignores errors, because a directory that stays does no harm.
+/// Deletes the empty directories in a tree, including `directory` itself. Errors are ignored,
+/// because a leftover directory does no harm.
 fn delete_if_empty(directory: &Path) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
@@ -94,7 +96,8 @@ fn delete_if_empty(directory: &Path) {
     let _ = fs::remove_dir(directory);
 }
 
-/// Other tasks rename and delete files concurrently.
+/// Turns the error for a missing file into `None`, because other tasks rename and delete files
+/// concurrently.
 fn unless_gone<T>(result: Result<T>) -> Result<Option<T>> {
     result.map(Some).or_else(|error| match error.kind() {
         ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(None),

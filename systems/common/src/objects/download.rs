@@ -1,5 +1,5 @@
-//! Responses with untrusted uploads: range requests (RFC 9110), and headers that keep them from
-//! running scripts.
+//! Serves untrusted uploads, with support for range requests (RFC 9110), and with headers that keep
+//! the content from running scripts.
 
 use std::ops::Range;
 
@@ -7,8 +7,8 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
-/// The response to a `GET` with `Range`, `If-Range`, `If-Match`, and `If-None-Match`, with the
-/// [`safe_headers`].
+/// The response to a `GET` request for an upload. It handles `Range`, `If-Range`, `If-Match`, and
+/// `If-None-Match`, and has the [`safe_headers`].
 ///
 /// The content can come from anywhere: pass the bytes of [`range`](Self::range) to
 /// [`response`](Self::response). The caller adds `Cache-Control`.
@@ -29,7 +29,8 @@ impl Download {
             request.get_all(name).iter().flat_map(|line| text(line).split(',')).map(str::trim)
         };
 
-        // WebDAV clients find tags without quotes in listings.
+        // Also accept a tag without quotes in `If-Match`, because WebDAV listings give tags to
+        // clients in that form.
         let is_expected = |tag: &str| tag == "*" || is_current(&quoted(tag));
         let has_changed =
             request.contains_key(header::IF_MATCH) && !tags(header::IF_MATCH).any(is_expected);
@@ -64,7 +65,7 @@ impl Download {
         Self { status, headers, range }
     }
 
-    /// Returns the bytes that the response contains. The range can be empty.
+    /// Returns the range of bytes that the response must contain, which can be empty.
     pub fn range(&self) -> Range<u64> {
         self.range.clone()
     }
@@ -75,13 +76,15 @@ impl Download {
     }
 }
 
-/// Returns the headers with which browsers show images (not SVG), audio, and video, and save all other
-/// content as a file. The content type may come from the uploader.
+/// Returns headers that make browsers display images (except SVG), audio, and video, and download
+/// anything else as a file. It is safe to pass a content type that the uploader has chosen.
 pub fn safe_headers(content_type: &str) -> HeaderMap {
-    // Browsers read `image/png;a=b,text/html` as HTML, so parameters and lists are dropped.
+    // Drop parameters and reject lists, because browsers would read `image/png;a=b,text/html` as
+    // HTML.
     let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/.+-".contains(&byte);
-    // Pages could load an upload with one of these types, even if it is an attachment.
+    // Never send a script or stylesheet type. A page could load such an upload as code, even if it
+    // is marked as an attachment.
     let is_code = essence.contains("script") || essence == "text/css";
     let is_valid = essence.contains('/') && essence.bytes().all(is_plain) && !is_code;
     let is_media = ["image/", "audio/", "video/"].iter().any(|kind| essence.starts_with(kind));
@@ -89,7 +92,8 @@ pub fn safe_headers(content_type: &str) -> HeaderMap {
 
     let text = HeaderValue::from_static;
     let content_type = essence.parse().ok().filter(|_| is_valid);
-    // Without its origin, a video cannot load itself when it is opened in a tab.
+    // The sandbox needs `allow-same-origin`, or a video that is opened in its own tab could not
+    // load itself.
     let policy = "default-src 'none'; media-src 'self'; style-src 'unsafe-inline'; \
                   sandbox allow-same-origin allow-downloads";
 
@@ -101,7 +105,8 @@ pub fn safe_headers(content_type: &str) -> HeaderMap {
     ])
 }
 
-/// A header that is not ASCII counts as empty, so that it matches no tag.
+/// Returns a header's text. A header that is not ASCII is treated as empty, so that it matches no
+/// `ETag`.
 fn text(header: &HeaderValue) -> &str {
     header.to_str().unwrap_or_default()
 }
@@ -110,7 +115,8 @@ fn quoted(tag: &str) -> String {
     format!("\"{}\"", tag.trim_matches('"'))
 }
 
-/// Returns `None` for invalid headers and for several ranges, which a server may ignore.
+/// Parses a `Range` header. Returns `None` if it is invalid or has several ranges, in which case a
+/// server is allowed to ignore it.
 fn parse_range(text: &str, size: u64) -> Option<Range<u64>> {
     match text.strip_prefix("bytes=")?.split_once('-')? {
         ("", length) => Some(size.saturating_sub(length.parse().ok()?)..size),

@@ -22,7 +22,7 @@ pub enum ObjectError {
     /// This database is a copy, so it must not delete or replace objects.
     #[error("another copy of this database owns the objects: see --take-over-objects")]
     NotOwner,
-    /// The write would use the reserve of the disk.
+    /// The write would leave too little free space on the disk.
     #[error("the disk has {free} free bytes, and uploads must leave {reserve} (--keep-free)")]
     DiskFull {
         /// The free bytes.
@@ -30,7 +30,7 @@ pub enum ObjectError {
         /// The bytes that must stay free.
         reserve: u64,
     },
-    /// The disk or S3 has not answered in this time. A write may still happen.
+    /// The disk or S3 did not respond within this time. A write may still be applied later.
     #[error("the object storage did not respond within {0:?}")]
     Timeout(Duration),
     /// The disk or S3 failed, the circuit breaker is open, or the client has waited too long for its turn.

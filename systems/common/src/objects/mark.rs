@@ -1,9 +1,11 @@
 //! The marker file (the *mark*) that says which database owns the objects.
 //!
-//! A system deletes the objects that its database does not refer to. That is only safe for one database: a restored
-//! backup knows nothing of the files that the running system has stored since.
+//! A system deletes the objects that its database does not refer to. That is only safe if a single
+//! database does it. A restored backup, for example, knows nothing about the objects that the live
+//! system has stored since, and would delete them.
 //!
-//! The database also remembers its location. Otherwise, it would take an empty mount point for a first start.
+//! The database also remembers its location. Otherwise, it would mistake an empty mount point for a
+//! new location, as on a first start.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, ErrorKind, Write};
@@ -29,7 +31,8 @@ const UNMARKED: &str = "unmarked";
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Mark {
-    /// The value of `--take-over-objects`. It changes with each owner, so an option that stays in a script is harmless.
+    /// The value that `--take-over-objects` must have. It changes with each new owner, so the
+    /// option does no harm if someone leaves it in a script.
     id: String,
     /// The random id by which the database knows this location. It stays the same if the objects are moved or restored.
     location: String,
@@ -49,17 +52,19 @@ impl Mark {
     }
 }
 
-/// One copy of a database.
+/// The identity of one particular copy of a database.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Owner {
     epoch: String,
-    /// Tells a plain copy, which has the same epoch, from the original.
+    /// Where the database is. This distinguishes the original from a plain copy, which has the same
+    /// epoch.
     place: String,
 }
 
 impl Owner {
     pub(super) fn new(database: &Identity, directory: Option<&Path>) -> Self {
-        // A SQLite file and the objects next to it are moved and copied together.
+        // If the SQLite file is next to the objects directory, record only its file name. The two
+        // are moved and copied together, so a new path must not change the owner.
         let neighbors = directory.and_then(Path::parent);
         let relative = neighbors.and_then(|it| Path::new(&database.place).strip_prefix(it).ok());
         let place = match relative {
@@ -71,8 +76,9 @@ impl Owner {
     }
 }
 
-/// Gives a copy of a directory of objects to the database that will be restored with it. A backup calls it for each
-/// directory that it has copied. Does nothing if the directory has no mark.
+/// Clears the owner in a copied objects directory, so that the database that is restored with it
+/// becomes the owner. A backup calls this for each directory that it has copied. Does nothing if
+/// the directory has no mark.
 ///
 /// # Errors
 ///
@@ -92,7 +98,8 @@ pub fn release_copy(directory: &Path) -> io::Result<()> {
 }
 
 impl Objects {
-    /// Marks the location if this database may own it, and fails if it may not use it at all.
+    /// Marks the location as owned by this database, if that is allowed. Returns an error if the
+    /// database is not allowed to use the location at all.
     pub(super) async fn claim(&self, db: &Db, take_over: Option<&str>) -> Result<(), Error> {
         let Shared { layout, owner, .. } = &*self.0;
         let mut own = Mark {
@@ -105,7 +112,8 @@ impl Objects {
 
         let is_unmarked = self.read_mark().await?.is_none();
         if is_unmarked {
-            // Another node may have marked the location and caused the objection just now.
+            // If the check fails, read the mark again. Another node may have just marked the
+            // location, which makes the check fail, but is not an error.
             if let Err(objection) = self.check_unmarked(db, take_over).await
                 && self.read_mark().await?.is_none()
             {
@@ -158,7 +166,8 @@ impl Objects {
         Ok(())
     }
 
-    /// Fails unless this database owns the objects now. Another one may have taken them over since the start.
+    /// Returns an error unless this database owns the objects right now. It reads the mark again,
+    /// because another database may have taken them over since startup.
     pub(super) async fn check_owner(&self) -> Result<()> {
         if self.0.owner.is_some() {
             self.probe().await?;
@@ -166,8 +175,9 @@ impl Objects {
         if self.is_owned() { Ok(()) } else { Err(ObjectError::NotOwner) }
     }
 
-    /// Fails if the directory has lost its mark. A write would then land under the mount point, and
-    /// vanish with the next mount.
+    /// Returns an error if the directory's mark is missing, which suggests that the disk is not
+    /// mounted. A write would then go to the directory underneath the mount point, and would vanish
+    /// when the disk is mounted again.
     pub(super) async fn check_mounted(&self) -> Result<()> {
         if self.0.directory.is_none() || self.0.owner.is_none() {
             return Ok(());
@@ -186,14 +196,15 @@ impl Objects {
         Ok(())
     }
 
-    /// Fails unless this location, which has no mark, may get one.
+    /// Returns an error unless it is safe to mark this location, which has no mark yet.
     async fn check_unmarked(&self, db: &Db, take_over: Option<&str>) -> Result<(), Error> {
         check_new_location(db, self.0.layout.system, take_over).await?;
         if take_over == Some(UNMARKED) {
             return Ok(());
         }
 
-        // Even a name of the layout may be that of another installation.
+        // Require the location to be completely empty. Even an object whose name fits the layout
+        // could belong to another installation.
         let content = match self.0.directory.clone() {
             Some(root) => blocking(move || directory::any_file(&root)).await?,
             None => self.list("").try_next().await?.map(|entry| entry.name),
@@ -232,7 +243,8 @@ impl Objects {
     }
 }
 
-/// Fails if the database already has a location, unless the operator wants another one.
+/// Returns an error if the database already has a location, unless the operator has passed
+/// `--take-over-objects unmarked` to choose a new one.
 pub(super) async fn check_new_location(
     db: &Db,
     system: &str,
@@ -253,8 +265,9 @@ async fn known_location(db: &Db, system: &str) -> Result<Option<String>, DbError
     db.optional(sql!("select location from object_locations where system = :system", system)).await
 }
 
-/// Stores the location of a mark if the database has none or `may_move`. Returns the location that it has afterward, so
-/// of two nodes that start concurrently with different locations, only one succeeds.
+/// Stores the mark's location in the database, if it has no location yet or `may_move` is set.
+/// Returns the location that the database has afterward. If two nodes start concurrently with
+/// different locations, only one of them thus gets its own location back.
 async fn remember_location(db: &Db, mark: &Mark, may_move: bool) -> Result<String, DbError> {
     let Mark { system, location, .. } = mark;
     if !may_move && let Some(known) = known_location(db, system).await? {
@@ -277,7 +290,8 @@ fn random_id() -> String {
     format!("{:016x}", RandomState::new().hash_one(()))
 }
 
-/// Probes the storage as long as it has handles, so that the metrics are current without traffic.
+/// Probes the storage periodically until all handles are dropped, so that the metrics stay current
+/// even without traffic.
 async fn monitor(shared: Weak<Shared>) {
     let mut is_up = true;
     loop {

@@ -21,29 +21,31 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(skip)]
 pub struct Options {
-    /// Location for uploads: an empty directory, or `s3://bucket/prefix` with the usual `AWS_*` variables [default:
-    /// in the data directory]
+    /// Where to store uploads: an empty directory, or `s3://bucket/prefix` with the usual `AWS_*`
+    /// variables [default: in the data directory]
     #[arg(long, value_name = "URL")]
     pub objects: Option<String>,
-    /// Make this database the owner of the objects, so that it deletes those that it does not know. The log or the
-    /// error of a start without this option names the value
+    /// Make this database the owner of the objects, which lets it delete those that it does not
+    /// refer to. To get the value, start without this option, and read the error or the log
     #[arg(long, value_name = "MARK")]
     pub take_over_objects: Option<String>,
-    /// Time in which the storage must answer a call, or take 8 MiB [default: 10s]
+    /// Timeout for the storage to answer a call or to accept 8 MiB, such as 30s [default: 10s]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub objects_timeout: Option<Duration>,
-    /// Space that uploads leave free on the disk [default: 128 MiB, or an eighth of a small disk]
+    /// Disk space that uploads must leave free, such as 500MB [default: 128 MiB, or an eighth of a
+    /// small disk]
     #[arg(long, value_name = "SIZE", value_parser = crate::options::size)]
     pub keep_free: Option<u64>,
 }
 
 impl Options {
-    /// Opens the objects of a database: in the given location, or in the directory `SYSTEM-objects` of the data
-    /// directory.
+    /// Opens a database's objects in the location from `--objects`, or else in `SYSTEM-objects`
+    /// inside the data directory.
     ///
     /// # Errors
     ///
-    /// Returns an error if the location is not available, or if it is [not that of this database](super#ownership).
+    /// Returns an error if the location is not available, or if it [does not belong to this
+    /// database](super#ownership).
     pub async fn open(
         &self,
         service: &crate::Options,
@@ -86,7 +88,8 @@ impl Options {
             (Arc::new(store), Some(directory))
         };
 
-        // More than the reserve of the database, so that uploads stop first.
+        // Keep twice as much space free as the database does, so that uploads stop before database
+        // writes do.
         let default_reserve = 2 * directory.as_deref().map_or(0, disk::reserve_of);
 
         Ok(Shared {
@@ -129,9 +132,11 @@ fn connect_to_s3(url: &str) -> Result<Arc<dyn ObjectStore>, Error> {
     let bucket = AmazonS3Builder::from_env()
         .with_bucket_name(bucket)
         .with_retry(RetryConfig { max_retries: 3, ..RetryConfig::default() })
-        // This timeout includes the time that a slow viewer needs for the body. `Calls` has the deadlines.
+        // Effectively turn off the HTTP client's own timeout, which would include the time that a
+        // slow viewer takes to read the body. `Calls` enforces the deadlines instead.
         .with_config(Client(ClientConfigKey::Timeout), "1day")
-        // After a failover, each idle connection may be silent, and would cost one call its whole timeout.
+        // Close idle connections soon. After a failover, they may all have gone silent, and each
+        // would make one call wait for its whole timeout.
         .with_config(Client(ClientConfigKey::PoolIdleTimeout), "5s")
         .build()?;
     Ok(Arc::new(PrefixStore::new(bucket, Path::parse(prefix)?)))

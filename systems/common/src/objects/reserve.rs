@@ -9,11 +9,11 @@ use crate::disk;
 #[derive(Debug)]
 pub(super) struct Reserve {
     bytes: u64,
-    /// The bytes of running writes, which the disk may not show yet.
+    /// The total size of the writes in progress, which the disk's free space may not reflect yet.
     claimed: AtomicU64,
 }
 
-/// Space for one write.
+/// Disk space that is set aside for one write, until this value is dropped.
 pub(super) struct Claim<'a> {
     reserve: &'a Reserve,
     bytes: u64,
@@ -24,7 +24,8 @@ impl Reserve {
         Self { bytes, claimed: AtomicU64::new(0) }
     }
 
-    /// Fails if this write and the running ones would leave less than the reserve free.
+    /// Sets aside `bytes` for a write. Returns an error if this write and those in progress would
+    /// leave less than the reserve free.
     pub(super) async fn claim(&self, directory: &Path, bytes: u64) -> Result<Claim<'_>> {
         let others = self.claimed.fetch_add(bytes, Ordering::SeqCst);
         let claim = Claim { reserve: self, bytes };

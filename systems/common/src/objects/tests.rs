@@ -1,4 +1,5 @@
-//! The timeouts and the shares of clients, with a storage that stalls in paused time.
+//! Tests the timeouts and the per-client limits against a storage that stalls, with tokio's clock
+//! paused.
 
 use futures_util::future::join_all;
 use object_store::memory::InMemory;
@@ -43,7 +44,7 @@ async fn call(objects: &Objects, operation: usize) -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_operation_ends_at_its_deadline_if_the_answer_or_the_body_stalls() {
+async fn each_operation_times_out_if_the_response_or_its_body_stalls() {
     let body = ThrottleConfig {
         wait_get_per_byte: FOREVER,
         wait_list_per_entry: FOREVER,
@@ -92,7 +93,7 @@ async fn the_breaker_opens_for_an_outage_but_not_for_bad_requests_or_slow_client
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_delays_only_its_own_client_and_is_no_outage() {
+async fn a_backlog_delays_only_its_own_client_and_does_not_count_as_an_outage() {
     const LATENCY: Duration = Duration::from_secs(3);
 
     for operation in [0, 1, 2, 4, 6] {
@@ -114,7 +115,8 @@ async fn a_backlog_delays_only_its_own_client_and_is_no_outage() {
             Client::account("ada").scope(other)
         );
 
-        // Four rounds begin within the timeout.
+        // Each call takes 3 s, so four rounds of calls start (at 0, 3, 6, and 9 s) before the 10 s
+        // wait for a turn times out.
         let succeeded = results.iter().filter(|result| result.is_ok()).count();
         assert_eq!(succeeded, 4 * CALLS_PER_CLIENT as usize, "{operation}");
         assert_eq!(latency.as_secs(), LATENCY.as_secs(), "{operation}");

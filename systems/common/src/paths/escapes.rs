@@ -7,13 +7,14 @@ pub(super) fn decode(text: &str) -> String {
     into_text(decode_bytes(text, None))
 }
 
-/// Like [`decode`], but returns `None` if [`decode_lossy`] or [`decode_legacy`] may have another result.
+/// Like [`decode`], but returns `None` if [`decode_lossy`] or [`decode_legacy`] might give a
+/// different result.
 pub(super) fn decode_well_formed(text: &str) -> Option<String> {
     let decoded = String::from_utf8(decode_bytes(text, None)).ok()?;
     (!decoded.contains("%u") && !decoded.contains("%U")).then_some(decoded)
 }
 
-/// Decodes each segment, so `%2F` does not separate segments.
+/// Decodes all escapes except `%2F`, like a server that decodes each segment separately.
 pub(super) fn decode_except_slashes(path: &str) -> String {
     into_text(decode_bytes(path, Some(b'/')))
 }
@@ -41,7 +42,7 @@ pub(super) fn decode_legacy(text: &str) -> String {
     escape_invalid_utf8(&decoded)
 }
 
-/// Converts bytes into a string without losing any.
+/// Converts bytes into a string, and percent-encodes invalid UTF-8, so that no byte is lost.
 pub(super) fn escape_invalid_utf8(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -56,9 +57,10 @@ fn into_text(bytes: Vec<u8>) -> String {
     String::from_utf8(bytes).unwrap_or_else(|error| escape_invalid_utf8(error.as_bytes()))
 }
 
-/// Decodes all escapes but those of the byte `except`.
+/// Decodes all escapes, except those that encode the byte `except`.
 ///
-/// `percent_decode` has no such exception, and handles each byte separately, which is slower for long paths.
+/// We do not use `percent_decode`, because it cannot skip a byte value, and because it handles each
+/// byte separately, which is slower for long paths.
 fn decode_bytes(text: &str, except: Option<u8>) -> Vec<u8> {
     let mut decoded = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -84,17 +86,19 @@ fn decode_bytes(text: &str, except: Option<u8>) -> Vec<u8> {
 }
 
 fn next_percent(bytes: &[u8]) -> Option<usize> {
-    // Escapes often follow each other, and starting a search takes longer than decoding one.
+    // Check the first byte before calling `memchr`. Escapes often follow each other, and starting a
+    // search takes longer than decoding one.
     if bytes.starts_with(b"%") { Some(0) } else { memchr::memchr(b'%', bytes) }
 }
 
-/// Returns the value of the two hexadecimal digits with which `bytes` start.
+/// Returns the value of the two hexadecimal digits at the start of `bytes`.
 fn hex_byte(bytes: &[u8]) -> Option<u8> {
     let [high, low] = bytes.first_chunk()?.map(|digit| char::from(digit).to_digit(16));
     Some((high? << 4 | low?) as u8)
 }
 
-/// Returns the character and the length of the `%uXXXX` with which `bytes` start.
+/// Decodes a `%uXXXX` escape at the start of `bytes`. Returns the character and the escape's
+/// length.
 fn utf16_escape(bytes: &[u8]) -> Option<(char, usize)> {
     let [b'%', b'u' | b'U', digits @ ..] = bytes.first_chunk::<6>()? else { return None };
     let add_digit = |code: u32, digit: &u8| Some(code << 4 | char::from(*digit).to_digit(16)?);
@@ -102,7 +106,8 @@ fn utf16_escape(bytes: &[u8]) -> Option<(char, usize)> {
     Some((char::from_u32(digits.iter().try_fold(0, add_digit)?)?, 6))
 }
 
-/// Returns the first character and its length, if it has more bytes than it needs.
+/// Decodes an overlong UTF-8 sequence (one with more bytes than necessary) at the start of `bytes`.
+/// Returns the character and the sequence's length.
 fn overlong_utf8(bytes: &[u8]) -> Option<(char, usize)> {
     let first = *bytes.first()?;
     let length @ 2..=6 = first.leading_ones() as usize else { return None };

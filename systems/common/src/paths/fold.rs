@@ -44,7 +44,8 @@ impl Segment<'_> {
     }
 
     pub(super) fn folds_to(&self, folded: &str) -> bool {
-        // Folding keeps the letters at the start, so most segments need not be folded.
+        // Compare the leading ASCII letters first. Folding only changes their case, so this rules
+        // out most segments without folding them.
         let letters = self.text.bytes().take_while(u8::is_ascii_alphabetic);
         letters.zip(folded.bytes()).all(|(one, other)| one.eq_ignore_ascii_case(&other))
             && self.folded() == folded
@@ -53,7 +54,7 @@ impl Segment<'_> {
 
 /// Returns the same string for all spellings of a segment that some router treats as equal.
 ///
-/// The result means nothing if the budget is used up afterwards.
+/// If the budget runs out during the call, the result is meaningless.
 pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     let is_folded = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_');
     if segment.bytes().all(is_folded) {
@@ -61,7 +62,7 @@ pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     }
 
     let segment = budget.spend(Work::Rewrite, segment).unwrap_or_default();
-    // Some servers decode a path like a form.
+    // Treat `+` as a space, because some servers decode a path like form data.
     let decoded = decode_lossy(segment).replace('+', " ");
     let folded: String = if decoded.is_ascii() {
         decoded.to_ascii_lowercase()
@@ -71,32 +72,37 @@ pub(super) fn fold<'a>(segment: &'a str, budget: &Budget) -> Cow<'a, str> {
     };
 
     let trimmed = trim(&folded);
-    // Windows ignores dots and spaces at the end of a file name.
+    // Windows ignores dots and spaces at the end of a file name, so remove them, too.
     let trimmed = trimmed.trim_end_matches(['.', ' ']);
 
     without_leading_zeros(trimmed).to_owned().into()
 }
 
-/// Servers compare in lower or in upper case, and only the latter equates `ſ` and `s`.
+/// Folds a character's case through both upper and lower case. Servers use either for comparisons,
+/// and only upper case makes `ſ` equal to `s`.
 fn fold_case(char: char) -> impl Iterator<Item = char> {
-    // Turkish servers read `İ` as `i`.
+    // Lowercasing `İ` gives `i` and this combining dot. Remove the dot, because servers in a
+    // Turkish locale read `İ` as a plain `i`.
     const DOT_ABOVE: char = '\u{307}';
 
     let upper = char.to_lowercase().flat_map(char::to_uppercase);
     upper.flat_map(char::to_lowercase).filter(|char| *char != DOT_ABOVE)
 }
 
-/// Flask's `<int:id>` accepts the digits of all scripts. Unicode stores each script's digits in a row, from 0 to 9.
+/// Converts a digit of any script to ASCII, because Flask's `<int:id>` accepts all of them. Unicode
+/// stores each script's digits consecutively, from 0 to 9, so a digit's value follows from the
+/// number of numerals before it.
 fn to_ascii_digit(digit: char) -> char {
     if digit.is_ascii() || !digit.is_numeric() {
         return digit;
     }
-    // The longest row that ends with digits is that of Brahmi, with 30 numerals. Other rows have over 100.
+    // Look back at most 29 characters, to limit the work. That covers the longest run of numerals
+    // that ends with digits (Brahmi's, with 30). Some other runs have over 100.
     let value = ('\0'..digit).rev().take(29).take_while(|char| char.is_numeric()).count() % 10;
     char::from(b'0' + value as u8)
 }
 
-/// Routers that parse a number read `007` as `7`.
+/// Removes the leading zeros from a number, because routers that parse numbers read `007` as `7`.
 fn without_leading_zeros(segment: &str) -> &str {
     if !segment.starts_with('0') || !segment.bytes().all(|byte| byte.is_ascii_digit()) {
         return segment;

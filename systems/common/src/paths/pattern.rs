@@ -22,8 +22,8 @@ use super::segments::{is_dots, is_same, split};
 /// | `/api/*` | `/api`, `/api/`, `/api/users/7` | `/apis` |
 /// | `/*` | every path | |
 ///
-/// `{name}` matches one segment, which the key of a rule can use. `*` matches any
-/// number of segments at the end. To match a literal `*` or `{`, write `%2A` or `%7B`.
+/// `{name}` matches one segment, whose value a rule can use in its key. `*` matches any number of
+/// segments at the end. To match a literal `*` or `{`, write `%2A` or `%7B`.
 ///
 /// ```
 /// use common::paths::PathPattern;
@@ -58,7 +58,7 @@ use super::segments::{is_dots, is_same, split};
 pub struct PathPattern {
     text: String,
     segments: Vec<PatternSegment>,
-    /// Whether more segments may follow.
+    /// Whether the pattern ends with `*`, so that more segments can follow.
     is_open: bool,
 }
 
@@ -70,10 +70,10 @@ enum PatternSegment {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Literal {
-    /// As written, with its escapes.
+    /// The segment as it was written in the pattern, with its escapes.
     text: String,
     decoded: String,
-    /// As browsers send it.
+    /// The segment with the escapes that browsers would send.
     encoded: String,
     folded: String,
 }
@@ -90,7 +90,7 @@ const ESCAPED: &AsciiSet = &CONTROLS
     .add(b'{')
     .add(b'}');
 
-/// How many servers would route a path like a pattern.
+/// Which servers would consider a path to match a pattern.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Match {
     /// No server.
@@ -102,7 +102,8 @@ pub enum Match {
 }
 
 impl PathPattern {
-    /// Returns whether the pattern matches `path` after the normalization of RFC 3986 §6.2.2, without empty segments.
+    /// Returns whether the pattern matches `path`, after normalizing it as in RFC 3986 §6.2.2 and
+    /// removing empty segments.
     ///
     /// This suits a router. To guard another server, also try the other [readings](super::readings()) of the path.
     pub fn matches(&self, path: &str) -> bool {
@@ -242,9 +243,9 @@ impl fmt::Display for PathPattern {
     }
 }
 
-// The expected text for each kind of mistake. Patterns also select the paths that need credentials,
-// so these messages must not lead to a pattern that matches less than its author meant, such as
-// `/admin` for `/admin/`, or `/admin%2A` for `/admin*`.
+// The "expected" part of the error message for each kind of mistake. Patterns also select the paths
+// that need credentials, so these messages must not lead the author to a pattern that matches less
+// than intended, such as `/admin` for `/admin/`, or `/admin%2A` for `/admin*`.
 const NOT_A_ROOT: &str = "a path such as /users/{id} or /admin/*";
 const EMPTY: &str = "no double slash";
 const LAST_SLASH: &str = "/* at the end to include all paths below, or no slash to leave them out";
@@ -277,7 +278,7 @@ impl FromStr for PathPattern {
         let mut start = 1;
         for part in path.split('/').filter(|_| !path.is_empty()) {
             if is_open {
-                // The star was not the last segment.
+                // Another segment follows the `*`, so point the error at the `*`.
                 return Err(error(start - 2, STAR));
             }
             if start == text.len() {
@@ -296,7 +297,8 @@ impl FromStr for PathPattern {
     }
 }
 
-/// Reads the segment after `previous`, or returns the byte that is wrong.
+/// Parses a segment that follows the `previous` ones. On failure, returns the offset of the wrong
+/// byte, and what was expected.
 fn segment(
     part: &str,
     previous: &[PatternSegment],

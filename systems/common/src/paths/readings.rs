@@ -15,7 +15,8 @@ use super::budget::Budget;
 use super::budget::Work::{Rewrite, Scan};
 use super::escapes;
 
-/// A URL with a query, escaped inside a path, has about 20 readings.
+/// The maximum number of other readings of one path. For comparison, a path that contains an
+/// escaped URL with a query has about 20.
 const MAX_READINGS: usize = 64;
 
 /// Returns the paths that servers may see in `path`, starting with `path` itself.
@@ -24,9 +25,10 @@ const MAX_READINGS: usize = 64;
 /// `path` must not include the query. [`PathPattern`](super::PathPattern#spellings) lists what
 /// servers do to a path.
 ///
-/// Returns `None` if there are more than 64 other readings, or if it is too costly to find them. The path could then
-/// mean anything, so refuse the request. An ordinary path of 2 KB is within these bounds, including an escaped URL or
-/// names outside ASCII. A long URL with several levels of escapes and with characters that NFKC changes may not be.
+/// Returns `None` if there are more than 64 other readings, or if finding them takes too much work.
+/// The path could then mean anything, so you should reject the request. An ordinary 2 KB path is
+/// within these limits, even if it contains an escaped URL or non-ASCII names. A long URL with
+/// several levels of escapes and with characters that NFKC changes can exceed them.
 ///
 /// ```
 /// use common::paths::readings;
@@ -48,7 +50,7 @@ pub fn readings_within<'a>(
     Some(iter::once(path.into()).chain(others.into_iter().map(Cow::Owned)))
 }
 
-/// Returns `true` only if no step changes the path, which holds for most requests.
+/// Returns `true` only if no step can change the path. This is the fast path for most requests.
 fn is_plain(path: &str) -> bool {
     let mut previous = 0;
     path.bytes().all(|byte| {
@@ -84,7 +86,7 @@ fn other_readings(path: &str, budget: &Budget) -> Option<Vec<String>> {
     Some(readings)
 }
 
-/// Returns what one round of percent-decoding can make of a path.
+/// Returns the possible results of one round of percent-decoding, or `None` if the budget runs out.
 fn decodings(path: &str, budget: &Budget) -> Option<Vec<String>> {
     let mut found = Vec::new();
     if !has(path, b'%') {
@@ -105,25 +107,27 @@ fn decodings(path: &str, budget: &Budget) -> Option<Vec<String>> {
     Some(found)
 }
 
-/// Returns what each of the other steps can make of a path.
+/// Returns the result of each step other than decoding, or `None` if the budget runs out.
 fn normalizations(path: &str, budget: &Budget) -> Option<Vec<String>> {
     let mut found = Vec::new();
 
-    // The fullwidth `／` becomes `/`, for example.
+    // Some servers normalize Unicode, which turns the fullwidth `／` into `/`, for example.
     if !path.is_ascii() {
         found.push(normalize_unicode(path, budget)?);
     }
     if can_trim(path) {
         found.push(trim_segments(budget.spend(Rewrite, path)?));
     }
-    // IIS, and the URL parsers of Node.js.
+    // IIS and the URL parsers of Node.js treat a backslash as a slash.
     if has(path, b'\\') {
         found.push(budget.spend(Scan, path)?.replace('\\', "/"));
     }
     if has(path, b';') {
         found.push(remove_parameters(budget.spend(Scan, path)?));
     }
-    // Some routers read parameters as the query. Or a proxy has decoded the path, and the next server parses it again.
+    // Also cut the path off at each of these characters. Some routers treat `;` as the start of the
+    // query. The others can end the path if a proxy decodes it, and the next server parses it
+    // again.
     for end in *b";?#\0" {
         found.extend(memchr(end, path.as_bytes()).map(|at| path[..at].to_owned()));
     }
@@ -144,7 +148,8 @@ fn has(path: &str, byte: u8) -> bool {
     memchr(byte, path.as_bytes()).is_some()
 }
 
-/// Applies NFKC. No ASCII character combines with an earlier one, so only the runs between them need it.
+/// Applies NFKC normalization. An ASCII character never combines with the character before it, so
+/// only the runs of non-ASCII characters need to be normalized.
 fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
     let is_stable = |char: char| {
         char.is_ascii()
@@ -158,7 +163,8 @@ fn normalize_unicode(path: &str, budget: &Budget) -> Option<String> {
     let mut normalized = String::new();
     let mut rest = path;
     while let Some(first) = rest.bytes().position(|byte| !byte.is_ascii()) {
-        // The run includes the letter before it, which may get an accent.
+        // Include the ASCII character before the run, because a combining accent could attach to
+        // it.
         let start = first.saturating_sub(1);
         let end = first + rest[first..].bytes().take_while(|byte| !byte.is_ascii()).count();
         let run = budget.spend(Rewrite, &rest[start..end])?;
@@ -190,9 +196,10 @@ fn can_trim(path: &str) -> bool {
         return true;
     }
 
-    // All whitespace and ignored characters but the space begin with one of these bytes.
+    // Apart from the ASCII space, every whitespace or ignored character begins with one of these
+    // bytes in UTF-8.
     let is_unusual = |byte: u8| byte.is_ascii_control() | matches!(byte, 0xC2 | 0xE1..=0xE3 | 0xEF);
-    // Unlike `any`, a fold without an early exit is vectorized.
+    // Use `fold` rather than `any`, because a loop without an early exit can be vectorized.
     if path.bytes().fold(false, |found, byte| found | is_unusual(byte)) {
         return path.char_indices().any(is_trimmed);
     }

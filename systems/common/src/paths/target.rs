@@ -1,10 +1,11 @@
-//! The path in the target of a request.
+//! Extracts the path from a request target.
 
 use super::escapes::escape_invalid_utf8;
 
-/// Returns the path of a valid target as the client wrote it, which `http::Uri` cannot always hold.
+/// Returns the path of a valid request target exactly as the client wrote it. `http::Uri` cannot
+/// represent every such path.
 ///
-/// A `#` stays, because not all servers cut the path there.
+/// A `#` is kept, because not all servers cut the path off there.
 pub fn path_of(target: &[u8]) -> String {
     let target = escape_invalid_utf8(target);
     let target = target.split_once('?').map_or(target.as_str(), |(start, _)| start);

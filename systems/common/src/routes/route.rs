@@ -78,9 +78,11 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         self
     }
 
-    /// Marks an upload or a download, whose speed depends on the client. The handler gets the body as a stream.
+    /// Marks the route as an upload or a download, whose duration depends on the client's speed.
+    /// The handler gets the body as a stream.
     ///
-    /// Transfers have their own share, and do not count as running. So the handler must bound the memory that it uses.
+    /// Transfers have their own share, and do not count toward the limit on running handlers. The
+    /// handler must therefore limit its own memory usage.
     pub fn transfer(self) -> Self {
         self.kind(Kind::Transfer)
     }
@@ -89,8 +91,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
     /// do not count toward the service level objective. The handler gets the body as a stream, and is canceled when its
     /// client disconnects.
     ///
-    /// After an upgrade, the permit lasts until the handler drops the socket. The handler should do so when
-    /// [`draining`](crate::Shutdown::draining) is canceled.
+    /// After an upgrade, the request keeps its permit until the handler drops the socket. The
+    /// handler should drop it when [`draining`](crate::Shutdown::draining) is canceled.
     pub fn stream(self) -> Self {
         self.kind(Kind::Stream)
     }
@@ -118,7 +120,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         Route { method: self.method, handler: self.handler.with_state(state), limits: self.limits }
     }
 
-    /// Gives the route a share that neither a thief of the account nor the rest of the network can use up.
+    /// Marks the route as one that users need to recover their account. It gets a separate share,
+    /// which neither someone with a stolen token nor others on the user's network can use up.
     #[cfg(feature = "accounts")]
     pub(crate) fn recovery(mut self) -> Self {
         self.limits.is_recovery = true;

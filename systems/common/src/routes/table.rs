@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 /// The path under which a fallback is listed.
 pub(super) const FALLBACK: &str = "*";
 
-/// The share that a request uses.
+/// The kind of a route, which determines the share that its requests use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Request,
@@ -38,9 +38,10 @@ pub(crate) struct RouteLimits {
     pub(crate) cost: u32,
     pub(crate) max_body: u64,
     pub(crate) timeout: Duration,
-    /// Whether owners need the route to take their account back, or to get into it during an attack.
+    /// Whether users need this route to recover their account, or to sign in during an attack.
     pub(crate) is_recovery: bool,
-    /// Whether middleware of the route limits its running handlers.
+    /// Whether the route's own middleware limits its running handlers, in place of the server's
+    /// bulkhead.
     pub(crate) has_own_bulkhead: bool,
 }
 

@@ -19,12 +19,14 @@ use super::{ClientInfo, Shutdown, head};
 use crate::routes::{Kind, RouteLimits, Table};
 use crate::{Metrics, Problem, disk, trace};
 
-/// The delay of a 429 of the rate limit. Even rejections take CPU time, and a client that ignores `Retry-After` could
-/// otherwise ask for as many as the server can produce.
+/// How long the server waits before it sends a rate limit's 429. Even rejections take CPU time, and
+/// without the delay, a client that ignores `Retry-After` could request them as fast as the server
+/// can produce them.
 const REJECTION_DELAY: Duration = Duration::from_millis(250);
 
-/// A response with more bytes in memory counts as running until it is sent. So a client that never reads holds
-/// at most 8 such responses, and 24 MiB of smaller ones.
+/// The size in bytes above which a buffered response keeps its "running" permit until it has been
+/// sent. By default, a client that never reads can thus hold at most 8 large responses in memory,
+/// plus 24 MiB of smaller ones.
 const LARGE_RESPONSE: u64 = 1 << 20;
 
 pub(super) struct Admission {
@@ -48,7 +50,8 @@ pub(super) async fn respond(
     let info = admission.clients.identify(&request, route);
     let metrics = admission.metrics.as_ref().zip(path).filter(|_| route.kind != Kind::Monitoring);
 
-    // These rejections do not count toward the objective, or any client could use up the error budget.
+    // Do not count rate-limited requests toward the objective, or any client could use up the error
+    // budget.
     if let Err(rejection) = admission.shares.check_rate(&info, route) {
         let response = admission.reject(rejection);
         if let Some((metrics, path)) = metrics {
@@ -97,7 +100,9 @@ impl Admission {
         let (mut parts, body) = request.into_parts();
         let body = match route.kind {
             Kind::Request => body::buffered(body, route, &deadline).await?,
-            // Streams and health checks need no body, so an unfinished one must not hold memory or their permits.
+            // Do not buffer the body for the other kinds. Transfers stream it, and streams and
+            // health checks do not need it, so an unfinished body must not hold on to memory or to
+            // their permits.
             _ => body::bounded(body, route, &deadline),
         };
         let running = deadline.run(self.shares.run(&info, route)).await??;
@@ -108,7 +113,7 @@ impl Admission {
         parts.extensions.insert(info.clone());
         let request = Request::from_parts(parts, body);
 
-        // Boxed, so that the futures around it stay small while the request waits.
+        // Box the future, so that the enclosing futures stay small while the request waits.
         let work = Box::pin(async move {
             let response = handle(request, next, &info, &deadline).await?;
             Ok(hold_until_sent(response, open, running))
@@ -130,7 +135,7 @@ impl Admission {
         match self.shutdown.connections.spawn(work).await {
             Ok(Some(result)) => result,
             Ok(None) => Ok(Problem::unavailable("the system has stopped").into_response()),
-            // The panic is in the log already.
+            // The task has panicked, and the panic has already been logged.
             Err(_) => {
                 let detail = "The request has failed because of a bug.";
                 Ok(Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "bug", detail).into_response())
@@ -157,13 +162,15 @@ async fn handle(
 
     let handler = Box::pin(async {
         let response = next.run(request);
-        // Users must be able to free space on a full disk.
+        // Let `DELETE` requests use the disk reserve, so that users can free up space when the disk
+        // is full.
         if frees_space { disk::with_reserve(response).await } else { response.await }
     });
     let handler = info.client().clone().scope(deadline.run(handler));
     let response = trace::within(traceparent, handler).await?;
 
-    // Whatever the handler has made of the error, the client must learn that its body was truncated.
+    // If the server has cut off the body, respond with that error, whatever the handler has
+    // returned. The client must learn that its body was truncated.
     deadline.body_error().map_or(Ok(response), Err)
 }
 
@@ -174,7 +181,8 @@ fn hold_until_sent(
 ) -> Response {
     let Some(open) = open else { return response };
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        // The connection takes the permit from here.
+        // Pass the permit to the connection, which holds it for as long as the upgraded socket is
+        // open.
         response.extensions_mut().insert(open);
         return response;
     }

@@ -1,8 +1,8 @@
 //! Bounds the size and the time of a request body, and keeps the time spent waiting for the client out of the
 //! request's deadline.
 //!
-//! A body that is too slow ends with an error, and its handler continues. So a resumable upload can keep what it
-//! has.
+//! If a body arrives too slowly, its stream ends with an error, but the handler keeps running. This
+//! lets a resumable upload keep the data that has arrived.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,14 +20,15 @@ use super::rejection::{Reason, Rejection};
 use crate::Problem;
 use crate::routes::RouteLimits;
 
-/// The longest pause in a body.
+/// The longest that a client can pause while it sends a body.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
-/// The lowest average transfer rate, in bytes per second. It can be low, because a slow body only holds its
-/// client's share.
+/// The minimum average transfer rate, in bytes per second. It can be this low, because a slow body
+/// only uses up its own client's share.
 const MIN_SPEED: f64 = 1024.0;
 
-/// The deadline of a request, which its body extends. Clones share it.
+/// The deadline of a request, which moves back while the request's body is arriving. Clones share
+/// their state.
 #[derive(Clone)]
 pub(super) struct Deadline {
     timeout: Duration,
@@ -35,7 +36,8 @@ pub(super) struct Deadline {
 }
 
 struct State {
-    /// When the timeout begins. While the server waits for the client, it is in the future.
+    /// The time from which the timeout is counted. While the server is waiting for the client, this
+    /// is in the future.
     start: Instant,
     body_error: Option<Rejection>,
 }
@@ -50,7 +52,9 @@ impl Deadline {
     pub(super) async fn run<T>(&self, work: impl Future<Output = T>) -> Result<T, Rejection> {
         let mut work = std::pin::pin!(work);
         loop {
-            // The body moves the deadline in both directions, but never to less than a whole timeout from now.
+            // Recompute the remaining time after each wait, because the body may have moved the
+            // deadline. One wait can safely last a whole timeout, because the body never moves the
+            // deadline closer than that.
             let left = self.timeout.saturating_sub(self.start().elapsed());
             if left.is_zero() {
                 let error = format_args!("no response within {:?}", self.timeout);
@@ -64,7 +68,7 @@ impl Deadline {
         }
     }
 
-    /// Returns why the server has ended the body, if it has.
+    /// Returns the reason why the server has cut off the body, if it has.
     pub(super) fn body_error(&self) -> Option<Rejection> {
         self.state.lock().body_error.clone()
     }
@@ -112,7 +116,8 @@ pub(super) async fn buffered(
     let start = deadline.start();
     let began = Instant::now();
 
-    // Copies, because each small chunk would keep a whole read buffer alive.
+    // Copy the chunks into one buffer, because each small chunk would keep a whole read buffer
+    // alive.
     let mut content = Vec::new();
     let mut chunks = bounded(body, route, deadline).into_data_stream();
     while let Some(chunk) = chunks.next().await {
@@ -128,9 +133,11 @@ struct BoundedBody {
     body: Body,
     max: u64,
     received: u64,
-    /// How much longer the client may make the server wait. Each byte adds to it.
+    /// How much longer the client is allowed to keep the server waiting. Each received byte adds to
+    /// it, up to `MAX_PAUSE`.
     patience: Duration,
-    /// Runs while the reader waits for the client. A slow handler is not the fault of the client.
+    /// The timer for `patience`. It only runs while the handler is waiting for data, because a slow
+    /// handler is not the client's fault.
     timer: Option<Pin<Box<Sleep>>>,
     deadline: Deadline,
 }
@@ -171,7 +178,8 @@ impl HttpBody for BoundedBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        // Otherwise, a reader that continues after an error would get a body with a gap.
+        // Keep failing after the first error. Otherwise, a reader that continues would get a body
+        // with a gap.
         if let Some(rejection) = self.deadline.body_error() {
             return Poll::Ready(Some(Err(self.fail(rejection))));
         }
@@ -226,8 +234,9 @@ mod tests {
 
     use super::*;
 
-    /// Sends 100 chunks, one each second, and then ends or goes silent.
-    fn line(chunk: usize, goes_silent: bool) -> Body {
+    /// Returns a body that sends 100 chunks of `chunk` bytes, one per second, and then ends or goes
+    /// silent.
+    fn paced_body(chunk: usize, goes_silent: bool) -> Body {
         let chunks = stream::iter(0..100).then(move |_| async move {
             sleep(Duration::from_secs(1)).await;
             Ok::<_, axum::Error>(vec![0; chunk])
@@ -235,7 +244,8 @@ mod tests {
         Body::from_stream(chunks.chain(stream::pending().take(goes_silent.into())))
     }
 
-    /// Reads a body, and then works. Returns the bytes that the handler has kept, the rejection, and the seconds.
+    /// Runs a handler that reads `body`, and then works for `work` seconds. Returns the number of
+    /// bytes that the handler got, the reason for any rejection, and the elapsed seconds.
     async fn upload(body: Body, work: u64) -> (Option<usize>, Option<Reason>, u64) {
         let route = RouteLimits { max_body: 1_000_000, ..RouteLimits::default() };
         let deadline = Deadline::new(route.timeout);
@@ -256,38 +266,41 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_quarter_of_300_kbit_is_fast_enough_and_the_deadline_begins_after_it() {
-        assert_eq!(upload(line(9375, false), 29).await, (Some(937_500), None, 129));
-        assert_eq!(upload(line(9375, false), 31).await, (None, Some(Reason::Deadline), 130));
+    async fn a_slow_but_steady_upload_does_not_count_toward_the_deadline() {
+        // 9,375 bytes per second are a quarter of 300 kbit/s. The body takes 100 s, and the handler
+        // then has the full 30 s.
+        assert_eq!(upload(paced_body(9375, false), 29).await, (Some(937_500), None, 129));
+        assert_eq!(upload(paced_body(9375, false), 31).await, (None, Some(Reason::Deadline), 130));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_handler_keeps_what_has_arrived_before_a_silence() {
+    async fn the_handler_keeps_the_bytes_that_arrived_before_the_body_stalled() {
+        // The body takes 100 s, the server waits 30 s for more, and the handler works for 29 s.
         assert_eq!(
-            upload(line(9375, true), 29).await,
+            upload(paced_body(9375, true), 29).await,
             (Some(937_500), Some(Reason::SlowBody), 159)
         );
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_byte_per_second_is_too_slow() {
-        assert_eq!(upload(line(1, false), 0).await, (Some(30), Some(Reason::SlowBody), 30));
+        assert_eq!(upload(paced_body(1, false), 0).await, (Some(30), Some(Reason::SlowBody), 30));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_body_without_a_length_ends_at_its_limit() {
+    async fn a_body_without_content_length_is_cut_off_at_the_size_limit() {
         assert_eq!(
-            upload(line(100_000, false), 0).await,
+            upload(paced_body(100_000, false), 0).await,
             (Some(1_000_000), Some(Reason::Body), 11)
         );
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_deadline_stands_still_while_a_body_is_buffered() {
+    async fn the_deadline_is_paused_while_a_body_is_buffered() {
         let route = RouteLimits::default();
         let deadline = Deadline::new(route.timeout);
         sleep(Duration::from_secs(10)).await;
-        drop(buffered(line(2000, false), route, &deadline).await.unwrap());
+        drop(buffered(paced_body(2000, false), route, &deadline).await.unwrap());
 
         let start = Instant::now();
         deadline.run(std::future::pending::<()>()).await.unwrap_err();

@@ -1,12 +1,15 @@
 //! Identifies the client that a request counts against: a verified account, or else a network.
 //!
-//! Verifying a token takes a query, which itself needs a limit. So the server never verifies anything. It remembers
-//! the credentials that handlers have verified recently, and counts all other requests against their network. An
-//! invented token therefore gets no share of its own. This memory only selects a share, and never grants access.
+//! Verifying a token takes a database query, which itself needs to be rate limited. The server
+//! therefore never verifies credentials before it applies its limits. Instead, it remembers the
+//! credentials that handlers have verified recently, and counts all other requests against their
+//! network, so a made-up token gets no share of its own. The remembered credentials only select a
+//! share, and never grant access.
 //!
-//! In three cases, neither share fits. The request then counts against a part of its network that is tied to the
-//! account. Anonymous neighbors cannot use it up, nor can a thief elsewhere, and more credentials give no more
-//! shares.
+//! In three cases, neither the account's share nor the network's is right. The request then gets a
+//! separate share for the combination of its network and the account. Anonymous clients on the same
+//! network cannot use up that share, nor can a thief on another network, and creating more
+//! credentials does not create more shares.
 //!
 //! | Tie | Request | Why not the share of the account? |
 //! |---|---|---|
@@ -38,13 +41,15 @@ const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_st
 /// How long credentials count against their account after they were last verified.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
-/// How long they set their sender apart from the rest of its network.
+/// How long verified credentials are remembered. Until then, their requests do not count against
+/// the share of anonymous clients on the same network.
 const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Returns the account to which the browser of a request has signed in before. It must not need a query.
+/// A function that returns the account that a request's browser has signed in to before. It must
+/// not query the database.
 pub(super) type KnownBrowser = Box<dyn Fn(&HeaderMap) -> Option<String> + Send + Sync>;
 
-/// An extractor for the origin of a request. Cloning is cheap.
+/// An extractor for information about the client that sent a request. Cloning is cheap.
 #[derive(Clone)]
 #[allow(missing_debug_implementations)]
 pub struct ClientInfo(Arc<Inner>);
@@ -54,7 +59,8 @@ struct Inner {
     network: String,
     identity: Identity,
     cookies: Vec<HeaderValue>,
-    /// The fingerprint of the request's credentials, and the place to remember them.
+    /// The fingerprint of the request's credentials, and the cache in which to store it once they
+    /// are verified.
     credentials: Option<(u64, Cache<u64, Verified>)>,
 }
 
@@ -90,7 +96,8 @@ impl ClientInfo {
         &self.0.network
     }
 
-    /// Returns the client whose share the request uses. Never base a permission on it, because it may be stale.
+    /// Returns the client whose share the request uses. Never use it for authorization, because the
+    /// credentials may have been revoked since they were verified.
     pub fn client(&self) -> &Client {
         &self.0.identity.client
     }
@@ -104,7 +111,8 @@ impl ClientInfo {
     /// the same values count against that account instead of their network. For a week, they still do not share the
     /// limits of anonymous clients. The extractor `Account` calls it for you.
     ///
-    /// Do not call it for a secret from the body or the URI: other users may send the same headers.
+    /// Do not call it for a secret that came in the body or the URI, because other users may send
+    /// the same headers, and would count against this account.
     pub fn verified(&self, account: &str) {
         self.remember(account, false);
     }
@@ -156,22 +164,24 @@ pub(super) struct Clients {
     source: ClientSource,
     verified: Cache<u64, Verified>,
     known_browser: KnownBrowser,
-    /// Its secret seed keeps clients from finding the fingerprint of others.
+    /// The hasher for fingerprints. Its seed is secret, so that a client cannot craft credentials
+    /// with another client's fingerprint.
     hasher: RandomState,
-    /// Any client can cause a warning, so they have a limit.
+    /// The rate limit for the warning about unknown proxies, which any client can trigger.
     warnings: RateLimiter,
 }
 
 impl Clients {
     pub(super) fn new(source: ClientSource, known_browser: KnownBrowser) -> Self {
-        // Bounds the memory. Credentials that were evicted only count against their network once more.
+        // Limit the cache's size to bound its memory. If credentials are evicted, their requests
+        // just count against the network until they are verified again.
         let verified = Cache::builder(100_000).ttl(REMEMBERED_FOR).build();
         Self {
             source,
             verified: verified.expect("the options are valid"),
             known_browser,
             hasher: RandomState::new(),
-            // Any client can send the header, so the warning must be rare.
+            // Warn at most once every ten minutes, because any client can send `X-Forwarded-For`.
             warnings: RateLimiter::new(TokenBucket::per_hour(6).burst(1)),
         }
     }

@@ -13,7 +13,7 @@ use voussoir::tower::ClientSource;
 use super::rejection::{Reason, Rejections};
 use super::{ServerOptions, Shutdown};
 
-/// The protocol in which a rejected connection is told the reason.
+/// The protocol in which to send the error message when a connection is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// HTTP without TLS.
@@ -38,10 +38,11 @@ impl Protocol {
     }
 }
 
-/// A fair bulkhead for connections. Listeners with clones of it share their connections.
+/// A fair bulkhead for connections. Listeners that use clones of it share one limit.
 ///
-/// It raises the limit of open files, which is often only 1,024, and uses at most half of it. So many clients cannot
-/// keep the system from opening its own files. A trusted proxy speaks for many clients, and may use all connections.
+/// It raises the process's open file limit, which is often only 1,024, and allows at most half that
+/// many connections. Clients therefore cannot keep the system from opening its own files. A trusted
+/// proxy represents many clients, so it can use all connections.
 #[derive(Clone)]
 #[allow(missing_debug_implementations)]
 pub struct Connections {
@@ -51,7 +52,8 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Gives each network `--client-connections`, but at most a quarter of all.
+    /// Creates a bulkhead that allows each network `--client-connections` connections, but at most
+    /// a quarter of the total.
     pub fn new(options: &ServerOptions) -> Self {
         let limit = max_connections();
         let share = options.client_connections.min(limit.div_ceil(4));
@@ -65,7 +67,9 @@ impl Connections {
         }
     }
 
-    /// Only keeps a network from taking the last fifth. It is for a system with its own limit for each client.
+    /// Creates a bulkhead without a fixed limit per network. It only keeps a single network from
+    /// taking the last fifth of the connections. This is for a system that enforces its own limit
+    /// for each client.
     pub fn without_cap(is_proxy: impl Fn(IpAddr) -> bool + Send + Sync + 'static) -> Self {
         Self {
             bulkhead: Bulkhead::builder(max_connections()).build(),
@@ -74,7 +78,7 @@ impl Connections {
         }
     }
 
-    /// Counts rejected connections here.
+    /// Counts rejected connections in `rejections`.
     #[must_use]
     pub fn rejections(self, rejections: &Rejections) -> Self {
         Self { rejections: rejections.clone(), ..self }
@@ -90,7 +94,8 @@ impl Connections {
         serve: &(dyn Fn(TcpStream, SocketAddr) -> BoxFuture<'static, ()> + Sync),
     ) {
         let next = async || {
-            // Backpressure: while nobody can be admitted, new connections wait in the kernel's backlog.
+            // While the bulkhead is full, stop accepting, so that new connections wait in the
+            // kernel's backlog (backpressure).
             while self.bulkhead.available() == 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
@@ -109,7 +114,8 @@ impl Connections {
             };
 
             match self.admit(peer.ip().to_canonical()) {
-                // Setting the option fails if the client has already disconnected.
+                // Setting `TCP_NODELAY` fails if the client has already disconnected, so just drop
+                // the connection.
                 Ok(_) if stream.set_nodelay(true).is_err() => {}
                 Ok(permit) => {
                     let connection = serve(stream, peer);
@@ -140,7 +146,8 @@ pub(super) fn max_connections() -> u32 {
     u32::try_from(files / 2).unwrap_or(u32::MAX)
 }
 
-/// Writes without waiting, because a rejected connection must hold nothing. A new socket has capacity for the message.
+/// Writes `message` and closes the connection, without waiting, so that a rejected connection holds
+/// no resources. A new socket's buffer has room for the message.
 fn refuse(stream: TcpStream, message: &str) {
     if let Ok(mut stream) = stream.into_std() {
         let _ = stream.write_all(message.as_bytes());

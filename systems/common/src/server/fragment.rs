@@ -32,7 +32,8 @@ impl FragmentDetector {
         }
     }
 
-    /// Adds [`HadFragment`] if the line belongs to this request. It may also have been a part of a body.
+    /// Adds [`HadFragment`] to the request if the recorded line is its request line. They are
+    /// compared because the line could also have come from a body.
     pub(super) fn mark<B>(&self, request: &mut Request<B>) {
         let Some(line) = self.0.lock().take() else { return };
         if line == format!("{} {}", request.method(), request.uri()).as_bytes() {

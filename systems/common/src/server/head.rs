@@ -1,4 +1,4 @@
-//! Bounds for the URI and the header fields, because handlers store them and repeat them in responses.
+//! Size limits for the URI and the header fields, which handlers may store or echo in responses.
 
 use axum::extract::Request;
 use http::StatusCode;
@@ -8,13 +8,14 @@ use super::fragment::HadFragment;
 use super::rejection::{Reason, Rejection};
 use crate::Problem;
 
-/// The request line and all header fields, in bytes, as in Node.js.
+/// The maximum size in bytes of the request line and all header fields together, as in Node.js.
 pub(super) const MAX_HEAD: usize = 16 << 10;
 
-/// The URI, and the value of each field, as in nginx.
+/// The maximum size in bytes of the URI and of each header value, as in nginx.
 const MAX_LINE: usize = 8 << 10;
 
-/// A DNS name of 253 bytes, its final dot, and a port.
+/// The maximum size of `Host`, which is enough for a DNS name of 253 bytes, its final dot, and a
+/// port.
 const MAX_HOST: usize = 260;
 
 pub(super) fn check(request: &Request) -> Result<(), Rejection> {

@@ -21,11 +21,13 @@ use super::fragment::FragmentDetector;
 use super::lingering_close::{self, LentStream};
 use super::{Shutdown, head};
 
-/// The time that a client may take to send the headers of a request. It also ends idle connections.
+/// How long a client can take to send a request's headers. This timeout also closes idle
+/// connections.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same for a trusted proxy, which must close an idle connection first, or its next request may be lost.
-/// Common proxies keep them for 60 to 120 s.
+/// The equivalent of `HEAD_TIMEOUT` for a trusted proxy. It is longer than the 60 to 120 s for
+/// which common proxies keep idle connections, because a proxy's next request can be lost if the
+/// server closes the connection first.
 const PROXY_HEAD_TIMEOUT: Duration = Duration::from_secs(130);
 
 /// The largest read buffer. hyper's default of 400 kB would let one network hold 400 MB.
@@ -71,7 +73,8 @@ impl Http1 {
             .header_read_timeout(if is_proxy { PROXY_HEAD_TIMEOUT } else { HEAD_TIMEOUT })
             .max_header_size(head::MAX_HEAD)
             .max_buf_size(MAX_BUFFER)
-            // Otherwise, hyper may copy a response into its buffer, and release the permit before it is sent.
+            // Force vectored writes. Otherwise, hyper may copy a response into its own buffer and
+            // drop the body, which would release the permit before the response is sent.
             .writev(true)
             .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();
@@ -79,19 +82,21 @@ impl Http1 {
         let finish = UpgradeableConnection::graceful_shutdown;
         self.shutdown.clone().run_connection(connection, finish).await;
 
-        // After an upgrade, the stream outlives hyper's connection.
+        // Wait until the stream is dropped and comes back to us. After an upgrade, it outlives
+        // hyper's connection.
         let Some(Ok(stream)) = self.shutdown.canceled.run_until_cancelled(returned).await else {
             return;
         };
         drop(upgrade_permit.lock().take());
 
-        // Boxed, so that open connections stay small.
+        // Box the future, so that it takes up no memory while the connection is still open.
         let close = Box::pin(lingering_close::close(stream));
         self.shutdown.draining.run_until_cancelled(close).await;
     }
 }
 
-/// Bounds what a client that never reads holds in the kernel, and disconnects it after a minute, as nginx does.
+/// Limits the kernel memory that a client can tie up by never reading, and disconnects such a
+/// client after a minute, as nginx does.
 #[cfg(target_os = "linux")]
 fn limit_unread_data(stream: &TcpStream) {
     let socket = socket2::SockRef::from(stream);

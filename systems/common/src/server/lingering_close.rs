@@ -17,15 +17,16 @@ use tokio::time::{sleep, timeout};
 /// How long a client may keep sending, as in nginx.
 const MAX_TIME: Duration = Duration::from_secs(30);
 
-/// The silence after which the client has nothing more to send.
+/// How long a client can be silent before we assume that it has nothing more to send.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 
-/// The bytes that are discarded in a millisecond. A client that sends faster must not keep a thread from other clients.
+/// The most bytes that are discarded per millisecond. This keeps a client that sends very fast from
+/// occupying a thread that other clients need.
 const CHUNK: usize = 32 << 10;
 
 /// Closes the connection after the client has closed it, has paused for 2 s, or has sent for 30 s.
 pub(super) async fn close(mut stream: TcpStream) {
-    // It fails if the connection is already broken, and then so does the first read.
+    // Ignore an error here. If the connection is already broken, the first read below fails, too.
     let _ = stream.shutdown().await;
 
     let discard_all = async {
@@ -41,13 +42,15 @@ pub(super) async fn close(mut stream: TcpStream) {
     let _ = timeout(MAX_TIME, discard_all).await;
 }
 
-/// The buffer is on the stack, so that a waiting connection holds none.
+/// Reads and discards one chunk. The buffer is on the stack of this synchronous function, so that a
+/// waiting connection does not hold one.
 #[expect(clippy::large_stack_arrays)]
 fn discard_chunk(stream: &TcpStream) -> io::Result<usize> {
     stream.try_read(&mut [0; CHUNK])
 }
 
-/// A stream that returns to its owner when it is dropped, because hyper keeps a stream that it has upgraded.
+/// A stream that is sent back to its owner when it is dropped. This is needed because hyper does
+/// not return a stream after an upgrade.
 pub(super) struct LentStream(Option<(TcpStream, oneshot::Sender<TcpStream>)>);
 
 impl LentStream {

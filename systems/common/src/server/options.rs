@@ -1,17 +1,21 @@
-//! The options with which operators change the share of a client.
+//! The options with which operators change the limits for each client.
 
 use clap::value_parser;
 use voussoir::ConfigError;
 use voussoir::ratelimit::Limit;
 use voussoir::tower::{ClientSource, Network, TrustedProxies};
 
-/// Far more than a user needs, because an office shares one address. The burst covers a sync or a page of images.
+/// The default rate limit. It is far more than one user needs, because a whole office can share one
+/// address. The burst covers a file sync or a page full of images.
 const CLIENT_RATE: &str = "200/s burst 1000";
-/// A service acts for many users.
+/// The default rate limit for service accounts, which is higher because a service acts for many
+/// users.
 const SERVICE_RATE: &str = "5000/s";
-/// More than the 6 connections of a browser, and few enough that a client cannot keep all cores busy for long.
+/// The default number of running handlers per client. It is more than a browser's 6 connections,
+/// but too few for one client to keep all cores busy for long.
 const CLIENT_REQUESTS: u16 = 8;
-/// One stream and four connections for each user of a large office.
+/// The default limits for streams and (below) for connections. They allow one stream and four
+/// connections for each user in a large office.
 const CLIENT_STREAMS: u32 = 256;
 const CLIENT_CONNECTIONS: u32 = 1024;
 
@@ -19,28 +23,31 @@ const CLIENT_CONNECTIONS: u32 = 1024;
 #[derive(Clone, Debug, clap::Args)]
 #[group(skip)]
 pub struct ServerOptions {
-    /// Proxies whose header X-Forwarded-For names the client, such as 10.0.0.0/8
+    /// Network of a proxy whose X-Forwarded-For header is trusted to name the client, such as
+    /// 10.0.0.0/8. Can be repeated
     #[arg(long, value_name = "NETWORK", value_parser = proxy_network)]
     pub trust: Vec<Network>,
-    /// Rate limit of each account or network, or `unlimited`. Expensive requests count several times
+    /// Rate limit for each account or network, or `unlimited`. An expensive request counts as
+    /// several
     #[arg(long, value_name = "LIMIT", env, default_value = CLIENT_RATE)]
     pub client_rate: Limit,
-    /// Rate limit of each service account, which acts for many users
+    /// Rate limit for each service account, which acts for many users
     #[arg(long, value_name = "LIMIT", env, default_value = SERVICE_RATE)]
     pub service_rate: Limit,
-    /// Requests of a client that run concurrently. Four times as many may be open, and as many transfers
+    /// Maximum number of one client's requests that run concurrently. A client can keep four times
+    /// as many requests open, and separately, four times as many uploads and downloads
     #[arg(long, value_name = "NUMBER", env, default_value_t = CLIENT_REQUESTS)]
     #[arg(value_parser = value_parser!(u16).range(1..))]
     pub client_requests: u16,
-    /// Event streams, long polls, and sockets of a client
+    /// Maximum number of event streams, long polls, and WebSockets that one client can keep open
     #[arg(long, value_name = "NUMBER", env, default_value_t = CLIENT_STREAMS)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub client_streams: u32,
-    /// Connections of a network, except for trusted proxies
+    /// Maximum number of connections from one network. Trusted proxies are exempt
     #[arg(long, value_name = "NUMBER", env, default_value_t = CLIENT_CONNECTIONS)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub client_connections: u32,
-    /// Turn off the limits of clients, for example for a load test from one address
+    /// Turn off all limits for clients, for example for a load test from one address
     #[arg(long, env, value_parser = clap::builder::BoolishValueParser::new())]
     pub no_client_limits: bool,
 }
@@ -51,7 +58,7 @@ impl ServerOptions {
         Self { no_client_limits: true, ..Self::default() }
     }
 
-    /// Returns the source of the address of a client behind the trusted proxies.
+    /// Returns the `ClientSource` that finds a client's address behind the trusted proxies.
     pub fn clients(&self) -> ClientSource {
         ClientSource::new(TrustedProxies::networks(self.trust.iter().copied()))
     }

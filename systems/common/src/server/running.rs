@@ -17,7 +17,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Running {
     address: SocketAddr,
     shutdown: Shutdown,
-    /// Deregisters from a gateway.
+    /// The future that deregisters the system from its gateway.
     leave: Option<BoxFuture<'static, ()>>,
     last: Vec<BoxFuture<'static, ()>>,
     pub(crate) reload: Option<Box<dyn Fn() + Send>>,
@@ -66,8 +66,8 @@ impl Running {
         self.address
     }
 
-    /// Stops the system, and returns whether all running requests ended in time. The others are
-    /// canceled.
+    /// Stops the system, and returns whether all running requests ended in time. Requests that
+    /// outlast the grace period are canceled.
     pub async fn stop(self) -> bool {
         if let Some(leave) = self.leave {
             leave.await;

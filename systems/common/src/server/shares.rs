@@ -12,21 +12,26 @@ use super::{ClientInfo, ServerOptions};
 use crate::routes::{Kind, RouteLimits};
 use crate::{Problem, problem};
 
-/// The longest wait for a permit. Two waits in a row leave the handler a third of the default deadline.
+/// The maximum wait for a permit. Even if a request waits this long for both of its permits, its
+/// handler still has a third of the default deadline.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The requests that may wait for a bulkhead. If it overflows, the client with the most waiting requests loses one.
+/// The number of requests that can wait in each bulkhead's queue. If the queue overflows, a request
+/// from the client with the most waiting requests is rejected.
 const QUEUE: u32 = 4096;
 
 pub(super) struct Shares {
     is_off: bool,
     clients: Rate,
     services: Rate,
-    /// Requests from their headers until the last byte of their response. It bounds memory.
+    /// Limits the open requests, from their headers until the last byte of their response. This
+    /// bounds memory usage.
     open: Bulkhead,
-    /// Like `open`. Transfers can take hours, so other requests must not wait for them.
+    /// Like `open`, but for transfers. They can take hours, so other requests must not queue behind
+    /// them.
     transfers: Bulkhead,
-    /// Requests whose handler runs, and which do not wait for their client. It bounds work.
+    /// Limits the requests whose handler is running, as opposed to waiting for the client. This
+    /// bounds the work that the node does at once.
     running: Bulkhead,
     streams: Bulkhead,
     monitoring: Bulkhead,
@@ -50,20 +55,24 @@ impl Shares {
             let builder = Bulkhead::builder(share * clients).max_per_key(share);
             builder.queue(QUEUE, MAX_WAIT).build()
         };
-        // Streams leave a fifth of the connections to requests.
+        // Let streams use at most four fifths of the connections, so that some are always left for
+        // ordinary requests.
         let streams = Bulkhead::builder(max_connections() / 5 * 4);
 
         Self {
             is_off: options.no_client_limits,
             clients: Rate::new(options.client_rate),
             services: Rate::new(options.service_rate),
-            // An open request mostly waits for its client, so a node can afford many more than it runs.
+            // An open request mostly waits for its client, so a node can afford many more open
+            // requests than running ones.
             open: queued(4 * running, 128),
             transfers: queued(4 * running, 128),
-            // It takes 32 clients to fill the node. More handlers would only wait for the database.
+            // The node is full when 32 clients use their whole share. Any further handlers would
+            // only wait for the database.
             running: queued(running, 32),
             streams: streams.max_per_key(options.client_streams).build(),
-            // A few probes and scrapers may share an address.
+            // Allow four requests per client, because a few health probes and scrapers may share an
+            // address.
             monitoring: queued(4, 32),
         }
     }
@@ -78,9 +87,11 @@ impl Shares {
         }
 
         let rate = if info.is_service() { &self.services } else { &self.clients };
-        // A flood through an untrusted proxy must not fail the health checks of that proxy.
+        // Count monitoring routes under a separate key. Otherwise, a flood through an untrusted
+        // proxy would use up that proxy's limit, and make its health checks fail.
         let key = (info.client().as_str(), route.kind == Kind::Monitoring);
-        // A low limit must not block expensive routes permanently.
+        // Cap the cost at the limit's capacity. Otherwise, a low limit would make expensive routes
+        // unusable.
         let cost = route.cost.min(rate.capacity).max(1);
 
         match rate.limiter.check_n(&key, cost).into_result() {

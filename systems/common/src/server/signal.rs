@@ -2,20 +2,21 @@
 
 use std::io;
 
-/// A request of the operator to the process.
+/// What a signal asks the process to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
     /// SIGINT, SIGTERM, or Ctrl-C: stop gracefully.
     Stop,
-    /// SIGHUP: a terminal sends it when it closes, and operators of servers to reload the configuration.
+    /// SIGHUP, which a terminal sends when it closes. Operators also send it to make a server
+    /// reload its configuration.
     Hangup,
 }
 
-/// Catches the signals of the process. Returns a function that waits for the next one.
+/// Installs the process's signal handlers, and returns a function that waits for the next signal.
 ///
 /// # Errors
 ///
-/// Returns an error if the operating system does not allow it.
+/// Returns an error if a handler cannot be installed.
 #[cfg(unix)]
 pub fn signals() -> io::Result<impl AsyncFnMut() -> Signal> {
     use tokio::signal::unix::{SignalKind, signal};

@@ -12,7 +12,7 @@ use reqwest::{Method, RequestBuilder, Response};
 use serde_json::json;
 use testing::{Data, is_long, status};
 
-/// A node. ada and bob have the password `secret`.
+/// A running node, in which `ada` and `bob` have the password `secret`.
 struct System {
     accounts: Accounts,
     db: Db,
@@ -33,7 +33,8 @@ impl System {
             AccountOptions { demo_password: Some("secret".to_owned()), ..Default::default() };
         drop(accounts.set_up(&options).await.unwrap());
 
-        // The long poll returns what has happened after a revocation.
+        // A long poll during which the account's tokens are revoked. It takes just over a second,
+        // so the server checks the credentials again before it responds.
         let revoking = accounts.clone();
         let poll = async move |account: Account| {
             revoking.revoke_all(&account.name).await.unwrap();
@@ -78,7 +79,7 @@ fn cookies(response: &Response) -> [String; 2] {
 }
 
 #[tokio::test]
-async fn a_cookie_works_for_its_own_origin_until_the_user_signs_out() {
+async fn a_session_cookie_rejects_cross_origin_writes_and_ends_at_sign_out() {
     let system = System::start().await;
     let sign_in = system.request(Method::POST, "/account/session");
     let response = sign_in.body(r#"{"name": "bob", "password": "secret"}"#).send().await.unwrap();
@@ -101,7 +102,7 @@ async fn a_cookie_works_for_its_own_origin_until_the_user_signs_out() {
 }
 
 #[tokio::test]
-async fn guesses_are_limited_without_locking_out_other_clients() {
+async fn password_guesses_are_limited_without_locking_out_other_clients() {
     let system = System::start().await;
 
     let guess = |client, password| {
@@ -112,7 +113,8 @@ async fn guesses_are_limited_without_locking_out_other_clients() {
     let correct = join_all((0..30).map(|_| status(guess("192.0.2.1", "secret"))));
     assert_eq!(correct.await, [200; 30]);
 
-    // The bucket gains a token every 6 s. Guess until it is empty, and the next token is at least 2 s away.
+    // The limiter gains a token every 6 s. Keep guessing until it is empty and the next token is at
+    // least 2 s away, so that the limit still applies in the assertion below.
     let mut guesses = 0;
     loop {
         let response = guess("192.0.2.2", "wrong").send().await.unwrap();
@@ -134,12 +136,12 @@ async fn guesses_are_limited_without_locking_out_other_clients() {
 }
 
 #[tokio::test]
-async fn a_system_that_runs_alone_accepts_no_tickets() {
+async fn sign_in_tickets_are_rejected_outside_the_arcade() {
     let system = System::start().await;
     let issue = system.request(Method::POST, "/account/tickets").bearer_auth("");
     assert_eq!(status(issue.json(&json!({ "name": "ada" }))).await, 404);
 
-    // As if a node in an arcade shared the database.
+    // Create a ticket directly, as an arcade node that shares this database could.
     let ada = system.accounts.without_proof("ada").await.unwrap();
     let ticket = system.accounts.issue_code(&ada, "arcade ticket").await.unwrap();
     let sign_in = system.request(Method::POST, "/account/session");
@@ -162,7 +164,7 @@ async fn only_operators_add_accounts() {
 }
 
 #[tokio::test]
-async fn a_code_works_once_and_a_token_until_it_ends() {
+async fn a_code_works_once_and_a_token_works_until_it_expires_or_is_revoked() {
     let System { accounts, db, .. } = &System::start().await;
     let bob = accounts.without_proof("bob").await.unwrap();
     let code = accounts.issue_code(&bob, "access").await.unwrap();
@@ -183,7 +185,7 @@ async fn a_code_works_once_and_a_token_until_it_ends() {
 }
 
 #[tokio::test]
-async fn options_replace_passwords_and_the_tokens_of_services() {
+async fn startup_options_reset_passwords_and_replace_service_tokens() {
     let system = System::start().await;
     let accounts = &system.accounts;
     let stolen = system.token("bob").await;
@@ -214,7 +216,8 @@ enum Revocation {
     DisableAndEnable,
 }
 
-/// Authenticates bob in every way that exists. Returns the proofs, and the tokens among them.
+/// Authenticates `bob` with a password, a token, a session, and a code from each of those. Returns
+/// the authenticated accounts, and the token and the session.
 async fn prove_bob(accounts: &Accounts, password: &str) -> (Vec<Account>, Vec<String>) {
     let by_password = accounts.by_password("bob", password, &client()).await.unwrap();
     let token = accounts.issue(&by_password, None).await.unwrap();
@@ -231,7 +234,7 @@ async fn prove_bob(accounts: &Accounts, password: &str) -> (Vec<Account>, Vec<St
 }
 
 #[tokio::test]
-async fn each_revocation_ends_all_that_any_earlier_proof_derives_on_any_node() {
+async fn every_kind_of_revocation_invalidates_all_derived_credentials_on_all_nodes() {
     let first = System::start().await;
     let second = System::start_node(first.data.clone(), ServerOptions::unlimited()).await;
     let here = &first.accounts;
@@ -293,13 +296,14 @@ async fn each_revocation_ends_all_that_any_earlier_proof_derives_on_any_node() {
             assert_eq!(here.by_app_token(token, "read").await.err(), refused, "{revocation:?}");
         }
 
-        // This node has just verified the old password.
+        // This node has the old password in its cache, but must reject it if the password has
+        // changed.
         assert_eq!(here.by_password("bob", &old, &client()).await.is_ok(), old == password);
     }
 }
 
 #[tokio::test]
-async fn what_a_token_creates_ends_with_it() {
+async fn revoking_a_token_also_revokes_the_tokens_created_with_it() {
     let system = System::start().await;
     let accounts = &system.accounts;
     let stolen = system.token("ada").await;
@@ -369,7 +373,7 @@ async fn sockets_and_uploads_end_after_a_revocation() {
 }
 
 #[tokio::test]
-async fn a_new_password_needs_the_current_one_and_keeps_only_this_browser() {
+async fn changing_the_password_requires_the_old_one_and_signs_out_other_clients() {
     let system = System::start().await;
     let token = system.token("bob").await;
     let [session, _] = cookies(&system.sign_in("192.0.2.1", "", "secret").await);
@@ -422,8 +426,9 @@ async fn guessing_cannot_lock_out_a_known_browser_or_network() {
     let system = System::start().await;
     let [_, device] = cookies(&system.sign_in("192.0.2.1", "", "secret").await);
 
-    // Guesses count before they are checked. So 100 that wait for their hash use up the limit, and the others
-    // take each token that comes back.
+    // Guesses are counted before they are checked, so the first 100 use up the account's limit
+    // while they wait to be hashed. The other four concurrent guessers take each token that the
+    // limiter regains.
     let is_locked = tokio::sync::Notify::new();
     let guess = async |number: u32| {
         let address = IpAddr::from((0x0a00_0000 + number).to_be_bytes());
@@ -435,7 +440,8 @@ async fn guessing_cannot_lock_out_a_known_browser_or_network() {
     let attack = stream::iter(0..).for_each_concurrent(104, guess);
 
     let owner = async {
-        // The browser is on a network that has used up its own guesses, too.
+        // Once the account is locked for strangers, also use up the guesses of the browser's
+        // current network. The known browser and the known network must still be able to sign in.
         is_locked.notified().await;
         let wrong = (0..12).map(|number| format!("wrong {number}"));
         join_all(wrong.map(async |wrong| system.sign_in("203.0.113.1", "", &wrong).await)).await;
@@ -451,7 +457,7 @@ async fn guessing_cannot_lock_out_a_known_browser_or_network() {
 }
 
 #[tokio::test]
-async fn an_account_has_one_share_for_all_of_its_tokens_and_a_service_a_larger_one() {
+async fn all_tokens_of_an_account_share_one_rate_limit_and_services_get_a_higher_one() {
     let limits = ServerOptions { client_rate: "3/day".parse().unwrap(), ..Default::default() };
     let system = System::start_node(Data::new(), limits).await;
     system.accounts.add("shop", Role::Service, None).await.unwrap();
@@ -460,7 +466,8 @@ async fn an_account_has_one_share_for_all_of_its_tokens_and_a_service_a_larger_o
         request.header("x-forwarded-for", format!("192.0.2.{number}"))
     };
 
-    // The first request with each token counts against its network.
+    // The first request with each token counts against its network. The next three use up the
+    // account's limit of 3 per day, so the sixth request is rejected.
     let tokens = [system.token("bob").await, system.token("bob").await];
     for (number, expected) in (0..).zip([200, 200, 200, 200, 200, 429]) {
         assert_eq!(status(ask(&tokens[usize::from(number % 2)], number)).await, expected);
@@ -473,7 +480,7 @@ async fn an_account_has_one_share_for_all_of_its_tokens_and_a_service_a_larger_o
 }
 
 #[tokio::test]
-async fn a_thief_cannot_use_up_the_share_for_revoking() {
+async fn a_thief_cannot_block_revocation_by_exhausting_the_rate_limit() {
     const OWNER: &str = "192.0.2.1";
     const THIEF: &str = "192.0.2.2";
 
@@ -486,7 +493,8 @@ async fn a_thief_cannot_use_up_the_share_for_revoking() {
         while status(from(address, method.clone(), path).bearer_auth(token)).await != 429 {}
     };
 
-    // From another network, even the same token has its own share.
+    // An owner on another network has a separate share for revoking, even with the same token as
+    // the thief.
     let token = system.token("bob").await;
     flood(THIEF, Method::POST, "/account/tokens", &token).await;
     flood(THIEF, Method::GET, "/name", &token).await;
@@ -496,7 +504,7 @@ async fn a_thief_cannot_use_up_the_share_for_revoking() {
         204
     );
 
-    // On the same network, a known browser has one.
+    // If the thief is on the owner's network, a known browser still has a separate share.
     let browser = cookies(&system.sign_in(OWNER, "", "secret").await).join("; ");
     let token = system.token("bob").await;
     flood(OWNER, Method::GET, "/name", &token).await;
@@ -507,7 +515,7 @@ async fn a_thief_cannot_use_up_the_share_for_revoking() {
 }
 
 #[tokio::test]
-async fn a_known_browser_signs_in_on_any_node_while_its_network_has_no_rate_left() {
+async fn a_known_browser_can_sign_in_on_any_node_while_its_network_is_rate_limited() {
     let first = System::start().await;
     let [_, device] = cookies(&first.sign_in("192.0.2.1", "", "secret").await);
     let limits = ServerOptions { client_rate: "20/day".parse().unwrap(), ..Default::default() };

@@ -1,4 +1,4 @@
-//! A backup is complete, or says what it lacks.
+//! Tests that a backup is either complete or reports what is missing.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,8 +21,8 @@ struct System {
 }
 
 impl System {
-    /// Creates a system with one object. `objects` may choose the option `--objects`, given the data directory and
-    /// another one.
+    /// Creates a system with one object. `objects` gets the data directory and a second directory,
+    /// and returns the value for `--objects`, if any.
     async fn new(objects: impl Fn(&Path, &Path) -> Option<PathBuf>) -> Self {
         let data = Data::new();
         let other = Data::local();
@@ -59,7 +59,7 @@ fn options(data: &Path) -> common::Options {
 }
 
 #[tokio::test]
-async fn a_backup_has_the_objects_wherever_they_are() {
+async fn a_backup_includes_the_objects_from_any_directory() {
     for place in 0..3 {
         let choose = |data: &Path, other: &Path| {
             [None, Some(data.join("a")), Some(other.join("b"))][place].clone()
@@ -134,11 +134,11 @@ async fn a_typo_in_an_option_is_an_error_and_creates_nothing() {
 }
 
 #[tokio::test]
-async fn an_interrupted_backup_cannot_be_mistaken_for_a_backup() {
+async fn an_interrupted_backup_cannot_be_mistaken_for_a_complete_one() {
     let system = System::new(|_, _| None).await;
     let remains = system.target.with_added_extension("incomplete");
 
-    // What a kill would leave at this moment.
+    // Pause a backup halfway, which leaves the same files as killing it would.
     let mut backup = Box::pin(system.back_up());
     assert!(futures_util::poll!(&mut backup).is_pending());
     assert!(!system.target.exists());
@@ -147,7 +147,7 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_backup() {
     assert!(system.back_up().await.unwrap_err().contains("another backup"));
     backup.await.unwrap();
 
-    // The next attempt removes such remains.
+    // Recreate the remains of an interrupted backup. The next backup must remove them.
     fs::rename(&system.target, &remains).unwrap();
     fs::write(remains.join("INCOMPLETE"), "").unwrap();
     system.back_up().await.unwrap();
@@ -156,7 +156,7 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_backup() {
 }
 
 #[tokio::test]
-async fn a_prefix_needs_at_least_one_object() {
+async fn a_referenced_prefix_without_objects_is_reported_as_missing() {
     let system = System::new(|_, _| None).await;
     system.db.execute(sql!("insert into photos values ('2024'), ('2025')")).await.unwrap();
     fs::create_dir_all(system.objects.join("2025/empty")).unwrap();
@@ -166,7 +166,7 @@ async fn a_prefix_needs_at_least_one_object() {
 }
 
 #[tokio::test]
-async fn only_the_unused_database_of_a_data_directory_is_left_out() {
+async fn an_unused_database_in_the_data_directory_is_reported_as_left_out() {
     for name in ["chosen.db", "chosen.sqlite"] {
         let data = Data::local();
         let other = Data::local();

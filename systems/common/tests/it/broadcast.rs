@@ -26,7 +26,8 @@ async fn expect_lost(events: &mut Subscription<u32>) {
     expect(events, |event| *event == Event::Lost).await;
 }
 
-/// Sends a hint until the other node receives it. It may reconnect at any time on a busy machine.
+/// Sends a hint repeatedly until the other node receives it. One attempt is not enough, because on
+/// a busy machine, a node may reconnect at any time and miss a hint.
 async fn expect_to_reach(from: &Broadcast<u32>, to: &mut Subscription<u32>, sent: u32) {
     let repeat = async {
         loop {
@@ -38,7 +39,7 @@ async fn expect_to_reach(from: &Broadcast<u32>, to: &mut Subscription<u32>, sent
     tokio::select! { () = repeat => {}, () = expect(to, is_sent) => {} }
 }
 
-/// A Redis server of this test alone.
+/// A Redis server that only this test uses.
 struct Server {
     process: Child,
     port: u16,
@@ -92,7 +93,7 @@ async fn a_watch_wakes_only_for_its_hint_and_misses_none() {
 }
 
 #[tokio::test]
-async fn a_stop_sends_the_hints_of_the_last_connection() {
+async fn shutdown_delivers_the_hints_sent_by_the_last_connection() {
     let Some(server) = Server::start("", &[]).await else { return };
     let url = format!("redis://127.0.0.1:{}", server.port);
     let (_receiver, mut events) = open(Some(&url));
@@ -108,7 +109,8 @@ async fn a_stop_sends_the_hints_of_the_last_connection() {
         });
         shutdown.run(Duration::ZERO).await;
     };
-    // Like a process, this runtime drops all tasks when the node has stopped.
+    // Run the node on its own runtime, which drops all remaining tasks after the shutdown, as a
+    // process exit would.
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::spawn_blocking(move || runtime().block_on(node)).await.unwrap();
 
@@ -116,7 +118,7 @@ async fn a_stop_sends_the_hints_of_the_last_connection() {
 }
 
 #[tokio::test]
-async fn hints_are_merged_in_order_and_an_overflow_is_announced() {
+async fn equal_hints_are_coalesced_in_order_and_an_overflow_wakes_watchers() {
     let Some(server) = Server::start("", &[]).await else { return };
     let url = format!("redis://127.0.0.1:{}", server.port);
     let (sender, _) = open(Some(&url));
@@ -143,12 +145,13 @@ async fn hints_are_merged_in_order_and_an_overflow_is_announced() {
 }
 
 #[tokio::test]
-async fn nodes_poll_while_redis_is_absent_or_silent_and_recover() {
+async fn nodes_poll_while_redis_is_down_or_silent_and_recover_afterward() {
     let Some(server) = Server::start("", &[]).await else { return };
     let (direct, mut direct_events) = open(Some(&format!("redis://127.0.0.1:{}", server.port)));
     expect_lost(&mut direct_events).await;
 
-    // The port refuses connections until the socket listens.
+    // Bind the proxy's port without listening yet, so that it refuses connections, as if Redis were
+    // down.
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let (proxied, mut events) = open(Some(&format!("redis://{}", socket.local_addr().unwrap())));
@@ -174,7 +177,7 @@ async fn nodes_poll_while_redis_is_absent_or_silent_and_recover() {
     });
 
     for hint in [3, 4] {
-        // Both sides learn that they may have missed hints.
+        // After each reconnect, both nodes are told that they may have missed hints.
         expect_lost(&mut events).await;
         expect_lost(&mut direct_events).await;
         expect_to_reach(&direct, &mut events, hint).await;

@@ -1,5 +1,6 @@
-//! The conformance suite attacks the accounts and the objects of `common` in a small system, and finds each defect that
-//! we put into that system.
+//! Runs the conformance suite against `notes`, a small system that uses the accounts and objects of
+//! `common`. Also checks that the suite finds each defect that we deliberately put into that
+//! system.
 
 mod notes;
 
@@ -14,7 +15,7 @@ use testing::ensure;
 
 const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/conformance");
 
-/// The small system, with a change to its description.
+/// The `notes` system, with a function that modifies its description.
 struct Notes<F>(F);
 
 impl<F: Fn(Description) -> Description + Sync> System for Notes<F> {
@@ -85,7 +86,7 @@ fn defect(name: &str) -> impl Fn(Description) -> Description + Sync {
 }
 
 #[test]
-fn a_sound_system_passes() {
+fn a_system_without_defects_passes_the_suite() {
     conformance::check(&Notes(|description: Description| {
         description
             .depends_on(Dependency::Postgres, "db_up")
@@ -95,7 +96,7 @@ fn a_sound_system_passes() {
 }
 
 #[test]
-fn the_attacks_speak_http2() {
+fn the_attacks_also_work_over_http2() {
     let hello = Route::public(Request::new("POST /hello").body("{text}").port("--side"));
     let notes =
         Notes(|description: Description| description.routes([hello.clone()]).http2("--side"));
@@ -110,17 +111,17 @@ fn finds_an_undescribed_route() {
 }
 
 #[test]
-fn finds_a_route_without_a_limit() {
+fn finds_a_route_without_a_rate_limit() {
     finds("routes: limited", "`GET /notes/{name}` has no rate limit", defect("no-rate-limit"));
 }
 
 #[test]
-fn finds_a_missing_check_of_the_owner() {
+fn finds_a_missing_ownership_check() {
     finds("access", "`GET /notes/{name}`: another user got 200", defect("no-owner-check"));
 }
 
 #[test]
-fn finds_a_secret_in_a_route_for_all_users() {
+fn finds_a_route_that_leaks_a_secret_to_other_users() {
     let open_to_all = |description: Description| {
         defect("no-owner-check")(description).routes([Route::user("GET /notes/{name}?again")])
     };
@@ -128,7 +129,7 @@ fn finds_a_secret_in_a_route_for_all_users() {
 }
 
 #[test]
-fn finds_a_revoked_token_that_works() {
+fn finds_a_revoked_token_that_still_works() {
     let problem = "`GET /socket`: a client with revoked credentials got 200";
     finds("access", problem, defect("tokens-stay-valid"));
 }

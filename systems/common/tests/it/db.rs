@@ -22,7 +22,8 @@ async fn open(data: &Data) -> Db {
     Db::open(&data.store("notes"), &[SCHEMA]).await.unwrap()
 }
 
-/// Returns a new database in PostgreSQL. The gate runs these tests a second time, with the servers.
+/// Returns a new PostgreSQL database, or skips the test if there is no server. `.ci/run` repeats
+/// skipped tests with servers.
 fn postgres() -> Option<Data> {
     let data = Data::new();
     if data.postgres().is_none() {
@@ -41,7 +42,7 @@ async fn ids(db: &Db) -> Vec<i64> {
 }
 
 #[tokio::test]
-async fn only_an_error_about_a_value_means_a_bad_row() {
+async fn is_bad_row_is_true_for_constraint_violations_but_not_for_a_missing_table() {
     let data = Data::new();
     let db = open(&data).await;
     db.execute(insert(1)).await.unwrap();

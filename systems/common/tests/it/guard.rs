@@ -15,7 +15,7 @@ async fn status(method: &str, host: &str, headers: &[(&str, &str)]) -> u16 {
 }
 
 #[tokio::test]
-async fn pages_of_other_origins_can_link_but_not_act() {
+async fn cross_origin_gets_are_allowed_but_posts_and_upgrades_are_rejected() {
     for (header, expected) in [
         (("user-agent", "curl"), 200),
         (("sec-fetch-site", "same-origin"), 200),
@@ -36,7 +36,7 @@ async fn pages_of_other_origins_can_link_but_not_act() {
 }
 
 #[tokio::test]
-async fn consoles_refuse_unknown_names() {
+async fn consoles_reject_unknown_host_names() {
     for (host, expected) in
         [("evil.test", 403), ("localhost.evil.test", 403), ("localhost:1", 200), ("[::1]:1", 200)]
     {

@@ -54,7 +54,8 @@ async fn pending(db: &Db) -> i64 {
     db.one(sql!("select count(*) from jobs where dead = 0")).await.unwrap()
 }
 
-/// A running attempt. It ends when the test sends its result, and hangs if the test drops it.
+/// A running attempt. It ends when the test sends its `result`, and hangs if the test drops the
+/// `Call` instead.
 struct Call<J> {
     job: J,
     attempt: Attempt,
@@ -92,7 +93,7 @@ impl<J: Job> Node<J> {
 }
 
 #[tokio::test]
-async fn a_key_belongs_to_its_account_and_keeps_the_first_result() {
+async fn an_idempotency_key_is_per_account_and_keeps_the_first_result() {
     let data = Data::new();
     let db = open(&data).await;
     let used = async |account, key, result| {
@@ -112,7 +113,7 @@ async fn a_key_belongs_to_its_account_and_keeps_the_first_result() {
 }
 
 #[tokio::test]
-async fn a_job_waits_until_it_is_due_even_if_the_clock_went_back() {
+async fn a_job_runs_after_its_delay_even_if_the_clock_is_set_back() {
     let data = Data::new();
     let db = open(&data).await;
     let due = time::now() + 2000;
@@ -151,7 +152,7 @@ async fn an_attempt_renews_its_lease_and_is_canceled_if_it_loses_it() {
 }
 
 #[tokio::test]
-async fn a_last_attempt_that_hangs_is_reported_and_old_attempts_cannot_finish() {
+async fn a_hanging_last_attempt_triggers_on_give_up_and_stale_attempts_cannot_finish() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, [number(7)]).await;
@@ -171,7 +172,8 @@ async fn a_last_attempt_that_hangs_is_reported_and_old_attempts_cannot_finish() 
     let undo = Node::start(&db, QueueOptions::default()).next().await;
     assert_eq!(Undo(7, "the attempt took too long".to_owned()), undo.job);
 
-    // A retry starts at the first attempt again, so its number cannot be the fencing token.
+    // Retrying a dead letter starts at attempt 1 again. The old attempt 1 must not be able to
+    // finish the job, so the attempt number cannot serve as the fencing token.
     node.shutdown.run(PATIENCE).await;
     assert_eq!(node.jobs.retry_dead(Dead::Id(first.id())).await.unwrap(), 1);
     let retry = Node::<Number>::start(&db, QueueOptions::default()).next().await.attempt;
@@ -183,7 +185,7 @@ async fn a_last_attempt_that_hangs_is_reported_and_old_attempts_cannot_finish() 
 }
 
 #[tokio::test]
-async fn a_shutdown_waits_for_attempts_and_returns_the_jobs_that_take_too_long() {
+async fn shutdown_waits_for_running_jobs_and_requeues_those_that_take_too_long() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, [number(1), number(2)]).await;
@@ -212,7 +214,7 @@ async fn a_shutdown_waits_for_attempts_and_returns_the_jobs_that_take_too_long()
 }
 
 #[tokio::test]
-async fn jobs_with_a_key_are_merged_until_an_attempt_begins() {
+async fn jobs_with_the_same_key_are_deduplicated_until_an_attempt_begins() {
     let data = Data::new();
     let db = open(&data).await;
     enqueue(&db, [number(1).key("bob"), number(2).key("bob")]).await;
@@ -226,7 +228,7 @@ async fn jobs_with_a_key_are_merged_until_an_attempt_begins() {
 }
 
 #[tokio::test]
-async fn an_owner_has_at_most_its_number_of_running_jobs_on_all_nodes() {
+async fn max_per_owner_limits_running_jobs_across_all_nodes() {
     let data = Data::new();
     let db = open(&data).await;
     let eve = Client::account("eve");
@@ -276,7 +278,8 @@ async fn dead_letters_are_paged_retried_and_deleted_and_do_not_count_as_waiting(
     }
     assert!(letters.iter().map(|it| it.payload.parse::<u32>().unwrap()).eq(0..1100));
 
-    // Of the old ones, the newest 1,000 stay.
+    // Make all 1,150 dead letters expire. The newest 1,000 are kept, so the 150 oldest in `sms` are
+    // deleted.
     db.execute(sql!("update jobs set due = 0")).await.unwrap();
     until("old dead letters expire", async || counts().await == [(0, 50), (0, 950)]).await;
 
@@ -303,7 +306,8 @@ async fn stats_and_metrics_show_each_state() {
     assert_eq!((stats.scheduled, stats.waiting, stats.running, stats.dead), (1, 3, 1, 1));
     assert!(stats.oldest_wait >= Duration::from_secs(60));
 
-    // The gauges are those of the last database that this process has counted, so only their presence is certain.
+    // The gauges are global to the process, and other tests overwrite them, so only check that the
+    // gauge exists.
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &common::process::registry()).unwrap();
     assert!(text.contains(r#"jobs_attempts_total{queue="measured",outcome="dead"} 1"#), "{text}");
@@ -311,11 +315,11 @@ async fn stats_and_metrics_show_each_state() {
 }
 
 #[tokio::test]
-async fn a_successor_that_cannot_be_stored_does_not_stop_the_queue() {
+async fn an_unserializable_on_give_up_job_does_not_block_the_queue() {
     #[derive(Serialize, Deserialize)]
     struct Doomed;
 
-    /// JSON has no such keys.
+    /// A job that cannot be serialized, because JSON does not allow tuples as keys.
     #[derive(Serialize, Deserialize)]
     struct Unwritable(HashMap<(u8, u8), u8>);
 
@@ -345,7 +349,7 @@ async fn a_successor_that_cannot_be_stored_does_not_stop_the_queue() {
 }
 
 #[tokio::test]
-async fn only_a_job_that_frees_space_may_use_the_reserve() {
+async fn only_a_job_that_frees_space_can_use_the_disk_reserve() {
     #[derive(Serialize, Deserialize)]
     struct Deletes(bool);
 

@@ -1,4 +1,5 @@
-//! One client cannot take the share of another, whatever it sends and whichever route it uses.
+//! Tests that one client cannot use up another's share, whatever it sends and whichever route it
+//! uses.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ impl Site {
         self.http.request(method.parse::<Method>().unwrap(), url).header("x-forwarded-for", client)
     }
 
-    /// Sends a request line, and then `rest` after the usual header fields.
+    /// Opens a connection, and sends a request line, the usual header fields, and then `rest`.
     async fn send(&self, client: &str, line: &str, rest: &str) -> TcpStream {
         let mut socket = TcpStream::connect(self.address).await.unwrap();
         let head = format!("{line} HTTP/1.1\r\nhost: a\r\nx-forwarded-for: {client}\r\n{rest}");
@@ -71,7 +72,7 @@ impl Site {
         assert!(metrics.contains(&format!("test_rejections_total{{reason=\"{reason}\"}}")));
     }
 
-    /// Waits until this many requests have arrived and not ended.
+    /// Waits until exactly `count` requests are in flight.
     async fn until_in_flight(&self, count: usize) {
         let line = format!("test_in_flight {count}\n");
         until(&line, async || self.text("GET /metrics").await.contains(&line)).await;
@@ -110,6 +111,7 @@ async fn every_listed_route_has_a_rate_limit_unless_it_opts_out() {
 
     let list: Value = serde_json::from_str(&site.text("GET /.well-known/routes").await).unwrap();
     let routes = list["routes"].as_array().unwrap();
+    // The list has the 11 routes above, and the 4 monitoring routes that the server adds.
     assert_eq!((&list["complete"], routes.len()), (&true.into(), 15));
 
     let site = &site;
@@ -136,7 +138,7 @@ async fn every_listed_route_has_a_rate_limit_unless_it_opts_out() {
 }
 
 #[tokio::test]
-async fn a_plain_router_has_the_default_limits_and_an_incomplete_list() {
+async fn a_plain_axum_router_gets_default_limits_and_an_incomplete_route_list() {
     let router = axum::Router::new().route("/", axum::routing::any(()));
     let site = Site::start(rate("2/day"), router).await;
 
@@ -175,7 +177,7 @@ async fn only_verified_credentials_and_other_networks_get_their_own_share() {
 }
 
 #[tokio::test]
-async fn work_holds_its_permit_after_the_client_disconnects() {
+async fn a_handler_keeps_its_permit_after_the_client_disconnects() {
     let started = Arc::new(AtomicUsize::new(0));
     let finish = CancellationToken::new();
     let work = {
@@ -202,6 +204,7 @@ async fn work_holds_its_permit_after_the_client_disconnects() {
 
     assert_eq!(status(site.request(EVE, "GET /impatient")).await, 503);
     assert_eq!(status(site.request(ADA, "GET /")).await, 200);
+    // Only 8 of the 50 requests have started, which is the default limit for one client.
     assert_eq!(started.load(SeqCst), 8);
 
     finish.cancel();
@@ -209,7 +212,7 @@ async fn work_holds_its_permit_after_the_client_disconnects() {
 }
 
 #[tokio::test]
-async fn a_client_that_never_reads_holds_few_responses() {
+async fn a_client_that_never_reads_holds_at_most_eight_large_responses() {
     let made = Arc::new(AtomicUsize::new(0));
     let large = {
         let made = Arc::clone(&made);
@@ -227,6 +230,7 @@ async fn a_client_that_never_reads_holds_few_responses() {
 
     let sockets: Vec<_> =
         stream::iter(0..50).then(|_| site.send(EVE, "GET /large", "\r\n")).collect().await;
+    // Eight responses are produced and stay unread. The other 42 requests wait for their permits.
     site.until_in_flight(42).await;
 
     assert_eq!(status(site.request(EVE, "GET /impatient")).await, 503);
@@ -238,11 +242,12 @@ async fn a_client_that_never_reads_holds_few_responses() {
 }
 
 #[tokio::test]
-async fn trickling_bodies_occupy_no_handler() {
+async fn slow_request_bodies_do_not_occupy_handlers() {
     let options = ServerOptions { client_requests: 1, ..ServerOptions::default() };
     let site = Site::start(options, Routes::new().route("/", post(async |_: Bytes| ()))).await;
 
-    // More networks than the server has handlers.
+    // Send an unfinished body from each of 40 networks, which is more than the 32 handlers that
+    // this server can run at once.
     let mut sockets = Vec::new();
     for network in 0..40 {
         let client = format!("198.51.100.{network}");
@@ -307,7 +312,7 @@ async fn a_network_gets_only_its_share_of_connections_and_a_proxy_gets_more() {
 }
 
 #[tokio::test]
-async fn other_protocols_share_their_connections_too() {
+async fn the_connection_limit_per_network_also_applies_to_other_protocols() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let options = ServerOptions { client_connections: 1, ..ServerOptions::default() };
@@ -333,7 +338,7 @@ async fn other_protocols_share_their_connections_too() {
 }
 
 #[tokio::test]
-async fn each_part_of_a_request_has_a_bound() {
+async fn the_uri_headers_and_body_have_size_limits() {
     let count = async |body: Body| body.into_data_stream().take(5).count().await.to_string();
     let read = async |_: Bytes| ();
     let routes = Routes::new()
@@ -374,15 +379,17 @@ async fn each_part_of_a_request_has_a_bound() {
     site.assert_rejected("body").await;
 }
 
-/// Python's `http.client` and others send the whole request before they read.
+/// Some clients, such as Python's `http.client`, send the whole request before they read the
+/// response.
 #[tokio::test]
-async fn a_client_that_sends_a_whole_rejected_request_reads_the_response() {
+async fn a_client_that_keeps_sending_a_rejected_request_still_gets_the_response() {
     let routes = Routes::new()
         .route("/", post(async |_: Bytes| ()).max_body(10))
         .route("/", put(StatusCode::FORBIDDEN).max_body(1 << 30).transfer());
     let site = Site::start(ServerOptions::default(), routes).await;
 
-    // More than the buffers of a socket hold.
+    // Send more data than the socket buffers can hold, so that the client can only finish if the
+    // server keeps reading.
     let length = 8 << 20;
     let text = "a".repeat(length);
     let announced = format!("content-length: {length}\r\n\r\n{text}");
@@ -421,7 +428,7 @@ async fn every_429_and_503_says_when_to_retry() {
 }
 
 #[tokio::test]
-async fn readiness_follows_only_what_the_system_needs() {
+async fn readyz_fails_while_a_required_dependency_is_down_but_healthz_does_not() {
     let is_up = Arc::new(AtomicBool::new(true));
     let probe = Arc::clone(&is_up);
     let needs = |server: Server| server.needs("database", move || probe.load(SeqCst));
@@ -451,7 +458,7 @@ async fn idle(seconds: u64) {
 }
 
 #[tokio::test]
-async fn idle_credentials_use_neither_the_share_of_their_network_nor_that_of_their_account() {
+async fn credentials_not_verified_recently_get_a_separate_rate_limit() {
     let routes = Routes::new()
         .route("/verify", get(async |info: ClientInfo| info.verified("ada")))
         .route("/public", get(()));
@@ -464,12 +471,15 @@ async fn idle_credentials_use_neither_the_share_of_their_network_nor_that_of_the
     idle(11).await;
     assert_eq!(ask(ADA, "GET /public", "invented").await, 429);
 
-    // These may be revoked by now, which a public route never notices. Together, they have one share.
+    // These tokens were verified more than 10 s ago, and may have been revoked since, which a
+    // public route would never notice. They therefore share one separate limit of 3 requests,
+    // instead of using the account's.
     for (token, expected) in
         [("stolen", 200), ("also stolen", 200), ("stolen", 200), ("also stolen", 429)]
     {
         assert_eq!(ask(EVE, "GET /public", token).await, expected);
     }
+    // The first request verifies the token again, and the next three use up the account's limit.
     for expected in [200, 200, 200, 200, 429] {
         assert_eq!(ask(ADA, "GET /verify", "own").await, expected);
     }
@@ -524,7 +534,7 @@ fn a_request_that_can_never_be_allowed_is_not_told_to_retry() {
 }
 
 #[test]
-fn trusting_every_address_is_refused() {
+fn the_trust_option_rejects_a_network_that_covers_every_address() {
     use clap::{Args, Command};
 
     let parse = |network| {

@@ -12,7 +12,7 @@ async fn start(metrics: &Metrics, routes: Routes) -> String {
 }
 
 #[tokio::test]
-async fn metrics_count_each_route_and_the_objective() {
+async fn metrics_count_responses_per_route_and_track_the_slo() {
     let objective = Objective { target: 0.9, within: Duration::from_secs(5) };
     let metrics = Metrics::new("test", objective);
     let broken = async || Problem::new(StatusCode::BAD_GATEWAY, "test:broken", "Out of order.");
@@ -41,7 +41,7 @@ async fn metrics_count_each_route_and_the_objective() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
+async fn stop_waits_for_running_requests_and_then_runs_the_at_stop_tasks() {
     static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
 
     let slow = get(async || {
@@ -66,7 +66,7 @@ async fn a_stop_waits_for_running_requests_and_then_for_the_last_tasks() {
 }
 
 #[tokio::test]
-async fn a_canceled_request_misses_the_objective() {
+async fn a_canceled_request_counts_as_missing_the_slo() {
     let metrics = Metrics::new("test", Objective { target: 0.9, within: Duration::from_secs(5) });
     let work = metrics.measure("/", std::future::pending(), |()| StatusCode::OK);
     tokio::time::timeout(Duration::from_millis(50), work).await.unwrap_err();

@@ -34,7 +34,7 @@ async fn names(objects: &Objects, prefix: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_prefix_contains_only_its_own_objects() {
+async fn a_prefix_matches_only_whole_path_segments() {
     let data = Data::local().with_objects();
     let objects = open(&data).await;
     for name in ["v/7/a", "v/7/b/c", "v/70/a"] {
@@ -74,7 +74,7 @@ async fn a_stream_is_stored_completely_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn uploads_leave_the_reserve_free_and_do_not_stop_reads_or_deletions() {
+async fn a_nearly_full_disk_rejects_uploads_but_allows_reads_and_deletions() {
     let data = Data::local();
     open(&data).await.put("old", "x".into()).await.unwrap();
     let options = objects::Options { keep_free: Some(u64::MAX), ..Default::default() };
@@ -106,7 +106,7 @@ async fn half_written_files_are_deleted() {
             _ = &mut put => unreachable!(),
             () = testing::until("the file exists", async || files(directory) == 1) => {}
         }
-        // As in a crash, no destructor runs.
+        // Leak the future, so that no destructor cleans up, as in a crash.
         std::mem::forget(put);
     }
 
@@ -152,7 +152,7 @@ async fn responses_contain_the_requested_range() {
 }
 
 #[test]
-fn browsers_show_only_images_audio_and_video() {
+fn only_images_audio_and_video_are_served_inline() {
     for (given, sent, disposition) in [
         ("audio/webm; codecs=opus", "audio/webm", "inline"),
         ("image/png;a=b,text/html", "image/png", "inline"),

@@ -2,13 +2,14 @@ use axum::response::IntoResponse;
 use common::Page;
 
 #[test]
-fn the_policy_allows_only_the_scripts_of_the_page() {
+fn the_content_security_policy_allows_only_the_pages_own_scripts() {
     let page = Page::new("Title", "", "<script>injected()</script>", "alert('Hello, world.');");
     let response = page.with_head("<script type=\"module\"></script>").into_response();
 
     let policy = response.headers()["content-security-policy"].to_str().unwrap();
     let sources: Vec<_> = policy.split_once("script-src ").unwrap().1.split(' ').collect();
-    // After the shared helpers come the example of the CSP specification, and the hash of the empty string.
+    // The first hash is for the shared helpers. The second is the CSP specification's example hash
+    // for this script, and the third is the hash of the empty script.
     assert_eq!(
         sources[1..],
         [

@@ -41,7 +41,7 @@ fn patterns_match_whole_segments() {
 }
 
 #[test]
-fn errors_name_the_column_and_what_is_expected() {
+fn pattern_errors_name_the_column_and_what_is_expected() {
     for (text, column, message) in [
         ("", 1, "a path such"),
         ("login", 1, "a path such"),
@@ -69,7 +69,7 @@ fn errors_name_the_column_and_what_is_expected() {
 }
 
 #[test]
-fn each_invisible_character_beside_a_slash_is_dropped_in_some_reading() {
+fn readings_include_the_path_without_invisible_characters_around_segments() {
     let invisible = ('\0'..=char::MAX).filter(|char| char.is_whitespace() || char.is_control());
     for char in invisible.chain(['\u{FEFF}', '\u{FFFD}']) {
         for path in [format!("/a{char}/b"), format!("/a/{char}b"), format!("/a/b{char}")] {
@@ -78,7 +78,7 @@ fn each_invisible_character_beside_a_slash_is_dropped_in_some_reading() {
     }
 }
 
-/// A simple model of a pattern: a list of segments.
+/// A simple reference implementation of matching, which compares lists of segments.
 fn model(pattern: &str, path: &str) -> bool {
     let split = |text: &str| -> Vec<String> {
         text.split('/').filter(|part| !part.is_empty()).map(str::to_owned).collect()
@@ -95,7 +95,7 @@ fn model(pattern: &str, path: &str) -> bool {
 
 proptest! {
     #[test]
-    fn matches_as_lists_of_segments_do(
+    fn matching_agrees_with_a_reference_implementation(
         pattern in "(/([ab]|\\{x\\})){1,3}(/\\*)?|(/[ab]){1,4}(/\\*)?|/\\*",
         path in "(/[ab]){0,4}/?",
     ) {
@@ -103,9 +103,9 @@ proptest! {
         prop_assert_eq!(matches(&pattern, &path), model(&pattern, &path));
     }
 
-    /// The same check as in the fuzz target `paths`.
+    /// This is the same check as in the `paths` fuzz target.
     #[test]
-    fn no_text_panics_and_every_pattern_matches_itself(
+    fn parsing_never_panics_and_every_pattern_matches_itself(
         text in "\\PC{0,20}|(/[a*{}%/?é]{0,4}){0,4}",
         path in "\\PC{0,20}|(/[a*{}%/?é]{0,4}){0,4}",
     ) {
@@ -122,9 +122,10 @@ proptest! {
         }
     }
 
-    /// So a chain of proxies finds no path that is not among the readings.
+    /// Applying `readings` again finds nothing new, so even a chain of proxies cannot produce a
+    /// path that is not among the readings.
     #[test]
-    fn the_readings_of_a_reading_are_readings(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
+    fn applying_readings_twice_finds_no_new_paths(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
         let readings = |path| Some(paths::readings(path)?.collect::<BTreeSet<_>>());
         let Some(all) = readings(&path) else { return Ok(()) };
         for reading in &all {
@@ -133,7 +134,7 @@ proptest! {
     }
 
     #[test]
-    fn escaping_changes_nothing(path in "(/[a-c]{1,3}){1,3}", escape in prop::collection::vec(any::<bool>(), 12)) {
+    fn percent_encoding_does_not_affect_matching(path in "(/[a-c]{1,3}){1,3}", escape in prop::collection::vec(any::<bool>(), 12)) {
         let escape_some = |(byte, escape): (u8, &bool)| match byte {
             b'/' => "/".to_owned(),
             byte if *escape => format!("%{byte:02X}"),

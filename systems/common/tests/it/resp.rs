@@ -16,7 +16,8 @@ fn a_long_command_can_arrive_byte_by_byte() {
     for byte in text.bytes() {
         input.put_u8(byte);
         commands.extend(parser.next_command(&mut input).unwrap());
-        // A parser that starts again for each byte reads more than 10^11 arguments.
+        // Check that parsing takes linear time. A parser that started over for each byte would read
+        // more than 10^11 arguments.
         assert!(start.elapsed() < Duration::from_secs(60));
     }
 

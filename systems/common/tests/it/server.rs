@@ -1,4 +1,4 @@
-//! Connections after an upgrade, and traces.
+//! Tests the server's handling of upgraded connections and of trace headers.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ async fn start(app: Router, shutdown: Shutdown) -> (Running, String) {
 }
 
 #[tokio::test]
-async fn a_stop_waits_for_upgraded_connections() {
+async fn shutdown_waits_for_upgraded_connections() {
     let app = Router::new().fallback(async |request: Request| {
         tokio::spawn(async {
             TokioIo::new(hyper::upgrade::on(request).await.unwrap()).read_u8().await
@@ -35,7 +35,7 @@ async fn a_stop_waits_for_upgraded_connections() {
 }
 
 #[tokio::test]
-async fn handlers_see_only_valid_traces() {
+async fn handlers_see_only_valid_traceparent_headers() {
     let app = Router::new().fallback(async || trace::current().unwrap_or_default());
     let (_running, url) = start(app, Shutdown::default()).await;
     let valid = format!("00-{}-{}-01", "a".repeat(32), "b".repeat(16));

@@ -1,4 +1,4 @@
-//! The advice of the guide for a write with `RETURNING` in SQLite, played with its counter for ids.
+//! Tests the guide's advice on writes with `RETURNING` in SQLite, using the guide's id counter.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use sqlx::sqlite::{SqliteConnectOptions, SqlitePool, SqlitePoolOptions};
 const RESERVE: &str =
     "UPDATE counters SET next = next + $1 WHERE name = 'links' RETURNING next - $1";
 
-/// Reserves one block while a reader keeps SQLite from committing, and another afterward. Returns
-/// the start of each block that was acknowledged.
+/// Reserves one block of ids while a reader keeps SQLite from committing, and another block
+/// afterward. Returns the first id of each block, or `None` if `reserve` reported a failure.
 async fn blocks(reserve: impl AsyncFn(&SqlitePool) -> Option<i64>) -> [Option<i64>; 2] {
     let directory = tempfile::tempdir().unwrap();
     let options = SqliteConnectOptions::new()
@@ -24,7 +24,8 @@ async fn blocks(reserve: impl AsyncFn(&SqlitePool) -> Option<i64>) -> [Option<i6
     backup.execute("SELECT * FROM counters").await.unwrap();
     let first = reserve(&writer).await;
 
-    // The row can arrive before SQLite tries to commit, so wait until the only connection is idle.
+    // The row can arrive before SQLite tries to commit. Run another statement on the pool's only
+    // connection, to make sure that the commit has been attempted before the reader ends.
     writer.execute("SELECT 1").await.unwrap();
     backup.rollback().await.unwrap();
 
@@ -32,7 +33,7 @@ async fn blocks(reserve: impl AsyncFn(&SqlitePool) -> Option<i64>) -> [Option<i6
 }
 
 #[tokio::test]
-async fn a_failed_commit_repeats_a_block_unless_it_was_reserved_with_fetch_all() {
+async fn only_fetch_all_reports_a_failed_commit_and_avoids_duplicate_id_blocks() {
     assert!(include_str!("../../../../src/guide/ids.md").contains(RESERVE));
     let query = || sqlx::query_scalar::<_, i64>(RESERVE).bind(100);
 

@@ -32,7 +32,8 @@ impl Batch {
         }
     }
 
-    /// Runs a write, and undoes it if it fails. `is_last` says that no other write waits.
+    /// Runs a write as part of the batch, and undoes it if it fails. `is_last` means that no other
+    /// write is waiting.
     pub(super) async fn add(
         &mut self,
         work: Work,
@@ -64,7 +65,8 @@ impl Batch {
             let follows_savepoint = std::mem::replace(&mut self.has_savepoint, true);
             in_savepoint(work, connection, may_grow, follows_savepoint).await
         } else {
-            // A transaction that starts with a read fails immediately if another process writes.
+            // Take the write lock up front. A transaction that starts with a read would fail
+            // without waiting if another process writes before it does.
             connection.script("begin immediate").await?;
             run(work, connection, may_grow).await.map(Ok)
         };
@@ -76,7 +78,8 @@ impl Batch {
         result?
     }
 
-    /// Returns the result of the next commit, unless there is nothing to commit.
+    /// Returns a receiver for the result of the next commit, or `None` if there is nothing to
+    /// commit.
     pub(super) fn subscribe(&mut self) -> Option<oneshot::Receiver<Result<(), DbError>>> {
         self.is_open.then(|| {
             let (sender, receiver) = oneshot::channel();
@@ -98,14 +101,16 @@ impl Batch {
 
     /// Rolls back all writes of the batch.
     async fn fail(&mut self, error: &DbError) {
-        // SQLite may have rolled back by itself. A new connection is in a known state either way.
+        // The rollback can fail, for example if SQLite has already rolled back by itself. Drop the
+        // connection then, because a new one is in a known state.
         if let Some(connection) = &mut self.connection
             && connection.script("rollback").await.is_err()
         {
             self.connection = None;
         }
 
-        // The cause belongs to one write, and must not look like the result of another.
+        // The error may have been caused by one write, such as a duplicate key. Report a general
+        // failure to the other writes, so that they do not mistake it for their own result.
         self.end(&Err(match error {
             DbError::DiskFull => DbError::DiskFull,
             _ => DbError::unavailable(format!("the group commit has failed: {error}")),
@@ -120,14 +125,16 @@ impl Batch {
         }
     }
 
-    /// If the space is unknown, SQLite still reports a full disk.
+    /// Returns the free disk space, or `u64::MAX` if it is unknown. That only disables the reserve,
+    /// because SQLite still reports a full disk.
     fn free_bytes(&self) -> u64 {
         self.connector.file().and_then(|file| disk::free_bytes(file).ok()).unwrap_or(u64::MAX)
     }
 }
 
-/// Runs a write after others. The inner error concerns only this write. The outer one has ended the transaction, as a
-/// full disk or an interruption may.
+/// Runs a write in a savepoint of the open transaction. An inner error affects only this write. An
+/// outer error means that the whole transaction has ended, as can happen with a full disk or an
+/// interrupted statement.
 async fn in_savepoint(
     work: Work,
     connection: &mut Connection,
@@ -147,7 +154,8 @@ async fn in_savepoint(
     }
 }
 
-/// Without `may_grow`, a write can still delete rows, and use the pages that deletions have freed.
+/// Runs a write. Unless `may_grow` is set, it fails if it makes the file larger, but it can still
+/// delete rows, and reuse the pages that deletions have freed.
 async fn run(work: Work, connection: &mut Connection, may_grow: bool) -> Result<Finished, DbError> {
     if may_grow {
         return work.run(connection).await;

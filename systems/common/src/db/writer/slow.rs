@@ -1,8 +1,9 @@
-//! The clients whose writes are slow.
+//! Tracks the clients whose writes are slow, and makes them pause.
 //!
-//! Fair turns are not enough for a single connection, because a running write cannot be preempted. A client that always
-//! has a slow write waiting would take each gap, and so delay every write of the others. Therefore, while others are
-//! active, it pauses after a slow write for as long as that write took.
+//! Fair turns are not enough for a single connection, because a running write cannot be preempted.
+//! A client that always has a slow write queued would start one whenever the connection is briefly
+//! free, and would thus delay every write of the other clients. While others are active, a client
+//! must therefore pause after a slow write for as long as that write took.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,14 +17,17 @@ const SLOW: Duration = Duration::from_millis(50);
 /// How long a client counts as slow, or as active.
 const MEMORY: Duration = Duration::from_secs(10);
 
-/// The longest pause. It leaves time to get a turn afterward.
+/// The longest pause. It is shorter than `MAX_WAIT`, so that the client still has time to get a
+/// turn afterward.
 const MAX_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 pub(super) struct SlowClients {
-    /// The last slow write of each client. Only `MEMORY / SLOW` of them fit into the time that they are kept.
+    /// The last slow write of each client. The map stays small, because writes run one at a time,
+    /// so only about `MEMORY / SLOW` slow ones can end within the time for which they are kept.
     writes: HashMap<Client, SlowWrite>,
-    /// The last two different clients that have written, and when. The latest is first.
+    /// The last two distinct clients that have written, each with the time of its latest write. The
+    /// most recent client is first.
     active: [Option<(Client, Instant)>; 2],
 }
 
@@ -33,7 +37,7 @@ struct SlowWrite {
 }
 
 impl SlowClients {
-    /// Records a write. The node's own work has no client, and never pauses.
+    /// Records a write. The node's own background work has no client, and never has to pause.
     pub(super) fn record(&mut self, client: Option<Client>, started: Instant, ended: Instant) {
         let Some(client) = client else { return };
 

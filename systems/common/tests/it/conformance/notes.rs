@@ -1,5 +1,5 @@
-//! A small system with all that the shortener lacks: accounts, objects, streams, other protocols, and peers. With
-//! `--defect`, it has one of the mistakes that the suite must find.
+//! A small system with the features that the shortener does not have: accounts, objects, streams,
+//! other protocols, and peers. `--defect` turns on one of the bugs that the suite must find.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -47,7 +47,8 @@ struct Options {
     /// The address for RESP and HTTP/2.
     #[arg(long)]
     side: SocketAddr,
-    /// The address for peers, and that under which they know it.
+    /// The address on which to listen for peers. `advertise` is the address that the peers use for
+    /// it.
     #[arg(long)]
     node: Option<SocketAddr>,
     #[arg(long)]
@@ -71,7 +72,7 @@ struct App {
     accounts: Accounts,
     objects: Objects,
     defect: Option<Defect>,
-    /// Only defects use these.
+    /// This field and `versions` are only used by the injected defects.
     known_tokens: Mutex<HashMap<String, Account>>,
     versions: Mutex<Vec<Vec<u8>>>,
 }
@@ -81,7 +82,8 @@ struct App {
 async fn program() {
     let Ok(arguments) = std::env::var("NOTES_ARGUMENTS") else { return };
     if let Err(error) = run(Options::parse_from(arguments.lines())).await {
-        // The summary of a failed test would push the reason out of the suite's report.
+        // Exit rather than panic, because libtest's failure summary would push the error out of the
+        // log excerpt in the suite's report.
         eprintln!("error: {error}");
         std::process::exit(1);
     }
@@ -122,7 +124,8 @@ async fn run(options: Options) -> Result<(), Error> {
     signal().await;
     running.stop().await;
 
-    // As `common::main` does. Otherwise, SQLite's write-ahead log would count as stored data.
+    // Checkpoint the database, as `common::main` does. Otherwise, the suite would count SQLite's
+    // write-ahead log as stored data.
     if options.service.store.is_none() {
         let url = format!("sqlite://{}/notes.db", options.service.data.display());
         let mut connection = sqlx::SqliteConnection::connect(&url).await?;
@@ -146,7 +149,8 @@ fn routes(app: Arc<App>) -> Routes {
 }
 
 impl App {
-    /// Returns the name of the object with a user's note, if the request may use it.
+    /// Returns the name of the object that holds a user's note, or an error if `account` is not
+    /// that user.
     fn note(&self, name: &str, account: &Account) -> Result<String, Problem> {
         if account.name != name && self.defect != Some(Defect::NoOwnerCheck) {
             return Err(Problem::new(StatusCode::FORBIDDEN, "foreign", "This is not your note."));
@@ -219,7 +223,7 @@ async fn serve_side(
     shutdown: Shutdown,
 ) {
     let serve = |stream, peer: SocketAddr| {
-        // The database gives each client its share.
+        // Set the current client, so that the database gives each network its fair share.
         let connection =
             Client::network(peer.ip()).scope(serve_connection(stream, Arc::clone(&app)));
         let connection = shutdown.draining.clone().run_until_cancelled_owned(connection);
@@ -243,7 +247,8 @@ async fn serve_connection(mut stream: TcpStream, app: Arc<App>) -> Result<(), Er
         let mut http = http2::Builder::new(TokioExecutor::new());
         return Ok(http
             .max_concurrent_streams(8)
-            // With hyper's default of 1 MiB, the 200 connections of an attack could make it buffer 200 MiB.
+            // Use a small flow control window. With hyper's default of 1 MiB, an attack's 200
+            // connections could make the server buffer 200 MiB.
             .initial_connection_window_size(64 << 10)
             .serve_connection(TokioIo::new(stream), hello)
             .await?);

@@ -1,4 +1,4 @@
-//! Several writes, and several callers, share a round trip.
+//! Tests `execute_both` and `Batcher`, which combine several writes or calls into one round trip.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use testing::Data;
 use super::{ids, insert, open};
 
 #[tokio::test]
-async fn both_writes_happen_or_neither() {
+async fn execute_both_applies_both_writes_or_neither() {
     let data = Data::new();
     let db = open(&data).await;
 
@@ -50,5 +50,6 @@ async fn canceled_calls_do_not_pile_up() {
         assert!(batcher.call(input.clone()).now_or_never().is_none());
         tokio::task::yield_now().await;
     }
+    // One running and one waiting batch hold 500 inputs each, and the test holds one reference.
     assert!(Arc::strong_count(&input) <= 1001, "more than one running and one waiting batch");
 }

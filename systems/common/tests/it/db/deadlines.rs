@@ -29,7 +29,8 @@ async fn an_endless_statement_is_canceled() {
         assert!(matches!(result, Err(DbError::Timeout)), "{result:?}");
     }
 
-    // If only the caller had stopped waiting, the statement would still hold its lock on the table.
+    // Check that the database has really canceled the statements. If they were still running, they
+    // would hold a lock on the table, and this would time out.
     db.execute(sql!("drop table notes")).await.unwrap();
 }
 
@@ -46,7 +47,7 @@ async fn a_forgotten_transaction_is_rolled_back() {
 }
 
 #[tokio::test]
-async fn a_node_recovers_from_silent_connections_at_any_traffic() {
+async fn a_node_recovers_from_silent_connections_whether_idle_or_busy() {
     let scene = async |calls: usize, are_canceled: bool| {
         let Some(data) = postgres() else { return };
         let proxy = Proxy::start(&data).await;
@@ -54,7 +55,7 @@ async fn a_node_recovers_from_silent_connections_at_any_traffic() {
         let read_and_write = async || {
             tokio::try_join!(db.execute(sql!("select 1")), db.execute(sql!("delete from notes")))
         };
-        // Fills both pools.
+        // Open all 16 connections, for both reads and writes, so that they all go silent below.
         join_all((0..16).map(|_| read_and_write())).await;
 
         proxy.freeze();
@@ -77,7 +78,7 @@ async fn a_node_recovers_from_silent_connections_at_any_traffic() {
 }
 
 #[tokio::test]
-async fn an_outage_shows_without_traffic_and_then_fails_fast() {
+async fn an_outage_is_detected_without_traffic_and_calls_then_fail_fast() {
     let Some(data) = postgres() else { return };
     let proxy = Proxy::start(&data).await;
     let db = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
@@ -89,7 +90,8 @@ async fn an_outage_shows_without_traffic_and_then_fails_fast() {
     prometheus_client::encoding::text::encode(&mut metrics, &common::process::registry()).unwrap();
     assert!(metrics.contains("\ndb_up 0\n"), "{metrics}");
 
-    // Without the circuit breaker, each call would wait for its own timeout, or for a connection.
+    // The circuit breaker must reject at least half of these calls. Without it, each call would
+    // wait for a free connection or for its own timeout.
     let results = join_all((0..40).map(|_| db.now())).await;
     let refused = results.iter().filter(|it| matches!(it, Err(DbError::Unavailable(_)))).count();
     assert!(refused >= 20, "{results:?}");
@@ -101,7 +103,7 @@ async fn an_outage_shows_without_traffic_and_then_fails_fast() {
 }
 
 #[tokio::test]
-async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
+async fn a_frozen_lock_holder_delays_writes_by_one_timeout_and_blocks_no_reads() {
     const LOCK: &str = "select id from notes where id = 1 for update";
 
     let Some(data) = postgres() else { return };
@@ -110,7 +112,7 @@ async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
     let other = open(&data).await;
     other.execute(insert(1)).await.unwrap();
 
-    // One transaction of the node has the lock, and seven wait for it.
+    // Let one transaction of the node that will freeze take the lock, while seven more wait for it.
     let mut transactions = join_all((0..8).map(|_| frozen.begin().map(Result::unwrap))).await;
     transactions[0].execute(sql!(LOCK)).await.unwrap();
     assert!(
@@ -126,7 +128,8 @@ async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
     proxy.freeze();
     let since = Instant::now();
 
-    // These writes take all connections that they can get, and still the read goes first.
+    // These writes block on the lock, and occupy all connections that writes can get. A read must
+    // still finish before them.
     let update = || other.execute(sql!("update notes set text = 'new'"));
     let mut writes = join_all((0..16).map(|_| update()));
     tokio::select! {
@@ -136,15 +139,17 @@ async fn a_frozen_node_costs_the_others_one_timeout_and_no_read() {
     }
     writes.await;
 
-    // Each further timeout would add 5 s.
+    // The lock must be free after one idle timeout. If the seven waiting transactions got it in
+    // turn, each would add another 5 s.
     while update().await.is_err() {
         assert!(since.elapsed() < RECOVERY);
     }
 }
 
 #[tokio::test]
-async fn an_unreachable_database_is_named_soon() {
-    // The wait takes 10 s, so once is enough.
+async fn opening_an_unreachable_database_fails_soon_without_leaking_the_password() {
+    // This test takes 10 s and uses no server, but skip it without one, so that CI only runs it
+    // once.
     let Some(_) = postgres() else { return };
     let open = Db::open("postgres://ada:secret@127.0.0.1:1/links", &[]);
 

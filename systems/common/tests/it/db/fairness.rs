@@ -43,7 +43,7 @@ impl Flood {
 }
 
 #[tokio::test]
-async fn a_flood_of_one_client_does_not_delay_another() {
+async fn a_flood_from_one_client_does_not_starve_another() {
     for flood in [Flood::Reads, Flood::Writes, Flood::Transactions] {
         let data = Data::new();
         let db = open(&data).await;
@@ -60,7 +60,7 @@ async fn a_flood_of_one_client_does_not_delay_another() {
         }
         tokio::task::yield_now().await;
 
-        // In a queue without turns, all of the flood would go first.
+        // With a plain FIFO queue, Bob's whole flood would run before Ada's call.
         Client::account("ada").scope(flood.send(&db, 1)).await.unwrap();
         let before = done.load(SeqCst);
         assert!(before < FLOOD / 2, "{flood:?}: {before} calls of the flood went first");
@@ -68,7 +68,7 @@ async fn a_flood_of_one_client_does_not_delay_another() {
 }
 
 #[tokio::test]
-async fn a_client_that_disconnects_keeps_its_turn_until_its_work_ends() {
+async fn a_canceled_query_counts_against_its_client_until_it_ends() {
     const ENDLESS: &str =
         "with recursive n(x) as (select 1 union all select x from n) select count(*) from n";
 
@@ -81,7 +81,8 @@ async fn a_client_that_disconnects_keeps_its_turn_until_its_work_ends() {
         Client::account("bob").scope(slow.execute(endless)).now_or_never();
     }
 
-    // Bob's abandoned reads fill his share, and no more than that.
+    // Bob's abandoned reads still occupy his share, so his next read has to wait, while Ada's does
+    // not.
     let bob = Client::account("bob").scope(db.now());
     let ada = Client::account("ada").scope(db.now());
     tokio::select! {
@@ -92,7 +93,7 @@ async fn a_client_that_disconnects_keeps_its_turn_until_its_work_ends() {
 }
 
 #[tokio::test]
-async fn a_slow_writer_of_sqlite_leaves_gaps_for_the_others() {
+async fn a_slow_sqlite_writer_pauses_so_that_other_clients_can_write() {
     let data = Data::local();
     let db = open(&data).await;
     let started = Arc::new(AtomicUsize::new(0));
@@ -110,7 +111,7 @@ async fn a_slow_writer_of_sqlite_leaves_gaps_for_the_others() {
     }
     eventually("the slow writes have begun", async || started.load(SeqCst) > 0).await;
 
-    // Without pauses, a slow write would take the writer after each of these.
+    // If Bob did not have to pause, one of his slow writes would run after each of Ada's eight.
     for id in 0..8 {
         Client::account("ada").scope(db.execute(insert(id))).await.unwrap();
     }

@@ -8,7 +8,7 @@ use super::{SCHEMA, ids, insert, open};
 const UNMARK: &str = "delete from schemas where name = 'format'";
 
 #[tokio::test]
-async fn another_format_is_refused_even_with_the_same_number_of_steps() {
+async fn another_database_format_is_refused_even_with_the_same_migration_count() {
     for (change, expected) in [
         (UNMARK, "an older format"),
         ("drop table schemas", "an older format"),
@@ -28,7 +28,7 @@ async fn another_format_is_refused_even_with_the_same_number_of_steps() {
 }
 
 #[tokio::test]
-async fn the_file_of_an_older_backup_keeps_each_byte() {
+async fn refusing_an_older_backup_leaves_its_file_unchanged() {
     let data = Data::local();
     let db = open(&data).await;
     let file = data.directory().join("backup.db");

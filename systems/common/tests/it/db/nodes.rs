@@ -1,4 +1,4 @@
-//! Nodes without Redis keep each other out, but only while they live.
+//! Tests that a node without Redis has exclusive use of the database, but only while it is alive.
 
 use testing::{Data, eventually};
 
@@ -27,7 +27,7 @@ async fn two_nodes_start_only_if_both_have_redis() {
 }
 
 #[tokio::test]
-async fn a_silent_node_does_not_prevent_a_start_and_yields_when_it_returns() {
+async fn a_silent_node_can_be_replaced_and_rejects_writes_when_it_returns() {
     let Some(data) = postgres() else { return };
     let proxy = Proxy::start(&data).await;
     let silent = common::Db::open(&proxy.url, &[SCHEMA]).await.unwrap();

@@ -1,4 +1,4 @@
-//! PostgreSQL with few connections, as small hosted plans have.
+//! Tests the pool against a PostgreSQL with a low connection limit, as in small hosted plans.
 
 use common::db::{Db, sql};
 use futures_util::future::join_all;
@@ -30,7 +30,7 @@ async fn read_and_write_concurrently(db: &Db) {
 
 #[tokio::test]
 async fn requests_wait_for_the_pool_if_the_server_has_no_free_connection() {
-    // The health check takes one.
+    // The health check takes one connection, so a limit of 2 leaves only one for all requests.
     for limit in [2, 3, 9] {
         let Some(data) = postgres() else { return };
         let db = Db::open(&with_limit(&data, limit), &[SCHEMA]).await.unwrap();
@@ -50,6 +50,7 @@ async fn the_pool_stays_within_its_size() {
     read_and_write_concurrently(&db).await;
 
     let count = sql!("select count(*) from pg_stat_activity where usename = current_user");
+    // The pool has three connections, and the health check has one more.
     assert!(db.one::<u32>(count).await.unwrap() <= 3 + 1);
 }
 

@@ -35,7 +35,7 @@ const ITEMS: Schema = Schema::new(
        score double precision, flag bigint, ttl bigint, tags text)"],
 );
 
-/// Combines the values that an encoding as JSON or as an array could damage.
+/// Returns items with values that could be corrupted when they are encoded as JSON or as an array.
 fn items() -> Vec<Item> {
     let texts = ["", "'", "\"\\", ":id", "NULL", "{a,b}", "[1]", "007", "-- é\n😀"];
     let bytes = [None, Some(vec![]), Some(vec![0]), Some(vec![255, b'"'])];
@@ -56,7 +56,7 @@ fn items() -> Vec<Item> {
 }
 
 #[tokio::test]
-async fn values_survive_as_parameters_as_rows_and_in_lists() {
+async fn values_round_trip_as_parameters_as_rows_and_in_lists() {
     let data = Data::new();
     let db = Db::open(&data.store("items"), &[ITEMS]).await.unwrap();
     let items = items();
@@ -92,10 +92,10 @@ async fn values_survive_as_parameters_as_rows_and_in_lists() {
 }
 
 #[tokio::test]
-async fn portable_forms_mean_the_same_in_both_databases() {
+async fn portable_sql_behaves_the_same_in_sqlite_and_postgres() {
     let data = Data::new();
     let db = open(&data).await;
-    // More than either database accepts as single parameters.
+    // 70,000 values are more than either database would accept as individual parameters.
     let rows = db::rows((0..70_000).map(|id| (id,)));
     db.execute(sql!("insert into notes(id) values :rows", rows)).await.unwrap();
     db.execute(sql!("delete from notes where id not in :keep", keep = db::list(0..4)))
@@ -124,7 +124,7 @@ async fn portable_forms_mean_the_same_in_both_databases() {
 }
 
 #[tokio::test]
-async fn mistakes_are_errors_that_name_their_cause() {
+async fn invalid_statements_and_values_give_errors_that_name_the_cause() {
     let data = Data::new();
     let db = open(&data).await;
 

@@ -18,7 +18,8 @@ pub(super) struct Proxy {
 #[derive(Default)]
 struct Shared {
     round_trips: AtomicUsize,
-    /// Silences the connections that have been accepted with it.
+    /// Canceling this token silences all connections that were accepted while it was the current
+    /// one.
     silence: Mutex<CancellationToken>,
 }
 

@@ -1,4 +1,5 @@
-//! A write happens completely or not at all, whatever the other writes and its caller do.
+//! Tests that a write happens completely or not at all, regardless of what its caller and other
+//! writes do.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,14 +18,16 @@ use super::{SCHEMA, ids, insert, open, postgres};
 
 type Hooks = Arc<Mutex<BTreeSet<i64>>>;
 
-/// Writes `id` and `-id`, and ends in the way that `random` chooses. Returns whether it was stored, if that is known.
+/// Writes the rows `id` and `-id`. Depending on `random`, the write commits, rolls back, fails, or
+/// is canceled. Returns whether the rows were stored, or `None` if that is unknown.
 async fn random_write(db: &Db, id: i64, random: u64, hooks: &Hooks) -> Option<bool> {
     let transaction = async |second: i64, commits: bool| {
         let mut tx = db.begin().await?;
         let hooks = Arc::clone(hooks);
         tx.after_commit(move || assert!(hooks.lock().insert(id)));
         tx.execute(insert(id)).await?;
-        // The caller ignores this error, and must still not commit half of the transaction.
+        // Ignore an error here, as a careless caller might. The commit must then fail rather than
+        // store half of the transaction.
         tx.execute(insert(second)).await.ok();
         if commits { tx.commit().await.map(|()| true) } else { Ok(false) }
     };
@@ -39,7 +42,7 @@ async fn random_write(db: &Db, id: i64, random: u64, hooks: &Hooks) -> Option<bo
         }
         4 => Some(db.execute(sql!("insert into notes(id) values (:id), (:id)", id)).await.is_ok()),
         _ => {
-            // Drops the future after its first few wake-ups.
+            // Cancel the write by dropping its future after a few polls.
             let mut write = Box::pin(transaction(-id, true));
             let mut polls = random / 6 % 5;
             std::future::poll_fn(|context| {
@@ -54,7 +57,7 @@ async fn random_write(db: &Db, id: i64, random: u64, hooks: &Hooks) -> Option<bo
 }
 
 #[tokio::test]
-async fn concurrent_writes_that_fail_or_are_canceled_spare_the_others() {
+async fn failed_or_canceled_writes_do_not_affect_concurrent_writes() {
     let seed = if testing::is_long() { std::process::id() } else { 1 };
     println!("seed {seed}");
     let data = Data::new();
@@ -93,11 +96,12 @@ async fn a_write_that_is_canceled_while_it_waits_does_not_run() {
 }
 
 #[tokio::test]
-async fn one_commit_of_sqlite_carries_many_writes() {
+async fn concurrent_sqlite_writes_share_a_commit() {
     let data = Data::local();
     let db = open(&data).await;
 
-    // Another connection sees only committed rows, so all writes of one commit see the same number.
+    // `db.one` uses another connection, which sees only committed rows. All writes in one commit
+    // thus see the same count, and the number of distinct counts is the number of commits.
     let write = async |id| {
         let mut tx = db.begin().await.unwrap();
         tx.execute(insert(id)).await.unwrap();
@@ -107,7 +111,8 @@ async fn one_commit_of_sqlite_carries_many_writes() {
     };
     let commits: HashSet<_> = join_all((0..200).map(write)).await.into_iter().collect();
 
-    // A batch lasts for a time, so a busy machine makes it smaller.
+    // The bound is loose because batches are limited by time, so they are smaller on a busy
+    // machine.
     assert!(commits.len() <= 150, "200 writes took {} commits", commits.len());
     assert_eq!(ids(&db).await.len(), 200);
 }
@@ -118,7 +123,9 @@ async fn a_statement_takes_one_round_trip_and_a_transaction_two_more() {
     let proxy = Proxy::start(&data).await;
     let db = Db::open(&proxy.url, &[SCHEMA]).await.unwrap();
 
-    // The first round prepares the statements, and a pause of a busy machine makes the pool test its connection.
+    // Retry, because the first round also prepares the statements, and a pause on a busy machine
+    // makes the pool ping its connection. Expect one round trip for each statement, and three for
+    // the transaction.
     eventually("a round needs no extra round trips", async || {
         proxy.take_round_trips();
         ids(&db).await;
@@ -152,7 +159,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
 }
 
 #[tokio::test]
-async fn the_reserve_of_the_disk_is_left_for_sign_in_and_deletion() {
+async fn ordinary_writes_cannot_use_the_disk_reserve() {
     let data = Data::local();
     let nearly_full = open(&data).await.with_disk_reserve(u64::MAX);
     let text = "long ".repeat(5000);
@@ -164,14 +171,14 @@ async fn the_reserve_of_the_disk_is_left_for_sign_in_and_deletion() {
     disk::with_reserve(write(2)).await.unwrap();
     assert_eq!(ids(&nearly_full).await, [2]);
 
-    // A deletion frees space for ordinary writes.
+    // A deletion frees pages in the file, which an ordinary write can then reuse.
     nearly_full.execute(sql!("delete from notes")).await.unwrap();
     write(3).await.unwrap();
     assert!(matches!(write(4).await, Err(DbError::DiskFull)));
 }
 
 #[tokio::test]
-async fn each_step_of_a_schema_runs_once_or_not_at_all() {
+async fn migrations_are_atomic_and_run_only_once() {
     const NOTES: &str = "create table notes(id bigint primary key)";
     const AUTHOR: &str = "alter table notes add column author text not null default 'ada'";
     const OLD: Schema = Schema::new("notes", &[NOTES]);

@@ -1,4 +1,4 @@
-//! Properties of the job queue, over generated jobs and faults.
+//! Property tests for the job queue, with randomly generated jobs and faults.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,7 +18,8 @@ use voussoir::breaker::Backoff;
 
 use super::{Node, Number, PATIENCE, Undo, enqueue, open, pending};
 
-/// Runs four seeds concurrently, because most of the time is spent waiting.
+/// Runs `play` with several seeds. Four run concurrently, because most of the time is spent
+/// waiting.
 async fn for_seeds(play: impl AsyncFn(u64)) {
     for round in 0..if testing::is_long() { 10 } else { 1 } {
         join_all((0..4).map(|seed| play(4 * round + seed))).await;
@@ -28,7 +29,8 @@ async fn for_seeds(play: impl AsyncFn(u64)) {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 enum Script {
     Succeed,
-    /// Has an effect outside of the database, such as an SMS, and leaves the deletion to the worker.
+    /// Simulates an effect outside the database, such as sending an SMS. The handler does not
+    /// finish the job itself, so the worker deletes it.
     Send,
     FailOnce,
     PanicOnce,
@@ -77,7 +79,8 @@ impl World {
         let is_new = |id| !self.calls.lock().contains_key(&id);
         let count = |id| *self.calls.lock().entry(id).or_default() += 1;
 
-        // These faults hit the whole batch, so they come before any effect.
+        // Inject panics and rollbacks first, before any job has had an effect, because they fail
+        // the whole batch.
         for (Scripted(id, script), attempt) in &batch {
             if matches!(script, Script::PanicOnce | Script::RollBackOnce) && is_new(*id) {
                 count(*id);
@@ -123,7 +126,8 @@ async fn no_job_is_lost_and_no_effect_happens_twice() {
     for_seeds(async |seed| {
         let mut random = Rng::with_seed(seed);
         let has_crashes = seed % 2 == 1;
-        // Without crashes, no job may have to wait for the end of a lease.
+        // Without crashes, no job should ever have to wait for a lease to expire. Use a very long
+        // lease in that case, so that the test fails if one does.
         let lease = Duration::from_secs(if has_crashes { 1 } else { 3600 });
 
         let data = Data::new();
@@ -213,10 +217,11 @@ async fn no_job_is_lost_and_no_effect_happens_twice() {
     .await;
 }
 
-/// The bound of self-clocked fair queueing: in any period in which two owners both wait, the costs that they are served
-/// differ by at most the sum of their largest costs.
+/// Checks the fairness bound of self-clocked fair queueing. In any period in which two owners both
+/// have waiting jobs, the total costs of the jobs that run for them differ by at most the sum of
+/// their largest job costs.
 #[tokio::test(flavor = "multi_thread")]
-async fn owners_get_equal_shares_of_the_cost_whenever_they_arrive() {
+async fn job_owners_get_fair_shares_of_the_workers_whenever_they_arrive() {
     const OWNERS: usize = 4;
 
     for_seeds(async |seed| {
@@ -240,7 +245,8 @@ async fn owners_get_equal_shares_of_the_cost_whenever_they_arrive() {
                         .cost(all[index].1)
                 };
                 enqueue(&db, (first..all.len()).map(job)).await;
-                // New jobs get their turns at most every 100 ms.
+                // Wait until the scheduler will assign turns to the new jobs, which it does at most
+                // every 100 ms.
                 sleep(Duration::from_millis(110)).await;
             }
             all.clone()

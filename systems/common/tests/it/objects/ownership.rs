@@ -1,4 +1,5 @@
-//! Nothing is deleted because of its location alone.
+//! Tests that a system only deletes objects that it owns, not whatever it finds in its storage
+//! location.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use testing::Data;
 
 use super::{LAYOUT, names, open_with};
 
-/// A location outside of all data directories: in S3 if there is one.
+/// Returns options for an object location outside all data directories. It is in S3 if a server is
+/// available.
 fn shared(place: &Data) -> Options {
     let directory = || place.directory().display().to_string();
     let objects = Some(place.objects().map_or_else(directory, String::from));
@@ -34,7 +36,8 @@ fn copy_of(data: &Data, is_local: bool) -> Data {
         testing::program("sh", &["-c", "pg_dump \"$0\" | psql --quiet \"$1\"", from, to]);
     }
 
-    // A dropped `Db` closes in the background, so its write-ahead log may vanish during the first attempt.
+    // Retry the copy once. A dropped `Db` closes in the background, so its write-ahead log may
+    // disappear during the first attempt.
     let script = r#"cp -r "$0/." "$1" || { rm -f "$1"/*.db*; cp -r "$0/." "$1"; }"#;
     let [from, to] = [data, &copy].map(|data| data.directory().to_str().unwrap());
     testing::program("sh", &["-c", script, from, to]);
@@ -59,7 +62,7 @@ fn write_files(root: &Path, names: &[&str]) {
 }
 
 #[tokio::test]
-async fn a_copy_of_the_database_deletes_nothing_until_it_takes_over() {
+async fn a_database_copy_deletes_no_objects_until_it_takes_them_over() {
     let place = Data::local().with_objects();
     let options = shared(&place);
     let data = Data::new();
@@ -77,7 +80,8 @@ async fn a_copy_of_the_database_deletes_nothing_until_it_takes_over() {
     guest.delete("v/new").await.unwrap();
     assert_destroys_nothing(&original).await;
 
-    // The option has stayed in a script, with which somebody tests the next backup.
+    // Suppose that the option was left in a script, and someone uses that script to test the next
+    // backup. The old value must not take over the objects again.
     assert_destroys_nothing(&open_with(&copy_of(&copy, false), &take_over).await.unwrap()).await;
 }
 
@@ -96,7 +100,7 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
     .await;
     open_with(&copy, &Options::default()).await.unwrap().delete_all("v").await.unwrap();
 
-    // A backup has a new epoch.
+    // Simulate a restored backup, which gets a new epoch.
     let backup = copy_of(&data, true);
     let db = Db::open(&backup.store("test"), &[]).await.unwrap();
     db.execute(sql!("delete from epoch")).await.unwrap();
@@ -108,13 +112,14 @@ async fn the_objects_in_a_copied_data_directory_belong_to_the_copy() {
 }
 
 #[tokio::test]
-async fn content_without_a_mark_is_refused_and_foreign_names_survive_its_adoption() {
+async fn an_unmarked_nonempty_location_is_refused_and_a_takeover_keeps_foreign_files() {
     let place = Data::local().with_objects();
     let options = shared(&place);
     let raw = Objects::open_unchecked(options.objects.as_ref().unwrap()).unwrap();
     let data = Data::new();
 
-    // Even a name of the layout may be that of another installation.
+    // Any content must be refused, even a name that fits the layout, because it could belong to
+    // another installation.
     for name in ["v/old", "v/notes.txt"] {
         raw.put(name, "".into()).await.unwrap();
         assert_eq!(current_mark(&options).await, "unmarked");
@@ -150,8 +155,9 @@ async fn foreign_files_in_the_default_directory_are_never_deleted() {
 }
 
 #[tokio::test]
-async fn no_upload_is_acknowledged_after_its_disk_is_gone() {
-    // A large upload has begun to write when the disk goes, and a small one has not.
+async fn uploads_fail_while_the_disk_is_unmounted() {
+    // The large upload has already begun to write when the disk is unmounted, and the small one has
+    // not.
     for size in [10, 6 << 20] {
         let data = Data::local();
         let root = data.directory().join("test-objects");
@@ -176,7 +182,7 @@ async fn no_upload_is_acknowledged_after_its_disk_is_gone() {
 }
 
 #[tokio::test]
-async fn a_wrong_database_never_adopts_the_default_directory() {
+async fn a_new_database_refuses_a_default_directory_with_unmarked_objects() {
     let data = Data::new();
     let root = data.directory().join("test-objects");
     write_files(&root, &["v/old"]);
@@ -189,13 +195,14 @@ async fn a_wrong_database_never_adopts_the_default_directory() {
 }
 
 #[tokio::test]
-async fn a_database_refuses_each_location_but_its_own_until_it_takes_one_over() {
+async fn a_database_refuses_other_object_locations_until_it_takes_one_over() {
     let places = [(); 2].map(|()| Data::local().with_objects());
     let [own, empty] = places.each_ref().map(shared);
     let data = Data::new();
     open_with(&data, &own).await.unwrap();
 
-    // A missing mount, and a forgotten option. The first refusal must not leave a mark that admits the second start.
+    // Simulate a missing mount, and then a forgotten `--objects`. The empty location is tried
+    // twice, because the first refusal must not leave a mark that lets the second start succeed.
     for wrong in [&empty, &empty, &Options::default()] {
         let error = open_with(&data, wrong).await.unwrap_err().to_string();
         assert!(error.contains("--take-over-objects unmarked"), "{error}");
@@ -206,7 +213,7 @@ async fn a_database_refuses_each_location_but_its_own_until_it_takes_one_over() 
     open_with(&data, &taking_over(&empty, "unmarked")).await.unwrap();
     assert!(open_with(&data, &empty).await.unwrap().is_owned());
 
-    // The former location still has a mark of this database.
+    // The former location still has this database's mark, but must now be refused.
     let error = open_with(&data, &own).await.unwrap_err().to_string();
     assert!(error.contains("another location"), "{error}");
     open_with(&data, &taking_over(&own, &current_mark(&own).await)).await.unwrap();

@@ -1,6 +1,6 @@
 use voussoir::breaker::ErrorClass;
 
-/// Returns the class of an error of one statement, or of one whole transaction, in PostgreSQL or SQLite.
+/// Classifies an error from a single statement or a whole transaction, in PostgreSQL or SQLite.
 pub(crate) fn classify(error: &sqlx::Error) -> ErrorClass {
     match error {
         sqlx::Error::PoolTimedOut => ErrorClass::Unsent,
@@ -14,9 +14,11 @@ pub(crate) fn classify(error: &sqlx::Error) -> ErrorClass {
 }
 
 fn classify_code(code: &str) -> ErrorClass {
-    // PostgreSQL: a serialization failure, a deadlock, no lock. SQLite: the codes for "busy" and "locked".
+    // PostgreSQL's codes for a serialization failure, a deadlock, and an unavailable lock, followed
+    // by SQLite's codes for "busy" and "locked".
     const CONFLICTS: [&str; 9] = ["40001", "40P01", "55P03", "5", "261", "517", "773", "6", "262"];
-    // PostgreSQL: the classes for a broken connection, a lack of resources, a shutdown, and I/O errors.
+    // PostgreSQL's error classes for a broken connection, exhausted resources, a shutdown, and I/O
+    // errors.
     const FAILURES: [&str; 4] = ["08", "53", "57", "58"];
 
     match code {
