@@ -11,11 +11,11 @@
 //! network cannot use up that share, nor can a thief on another network, and creating more
 //! credentials does not create more shares.
 //!
-//! | Tie | Request | Why not the share of the account? |
+//! | Tie | Request | Why not use the account's share? |
 //! |---|---|---|
-//! | `returning` | has credentials that were verified, but not recently | they may be revoked by now |
-//! | `recovery` | has verified credentials, and signs in, revokes, or changes the password | a thief can use it up |
-//! | `browser` | does the same with a device cookie | the same, and a thief of a token has no such cookie |
+//! | `returning` | has credentials that were verified, but not recently | they may have been revoked since |
+//! | `recovery` | has verified credentials, and signs in, revokes, or changes the password | someone with a stolen token could use it up |
+//! | `browser` | has a device cookie, and signs in, revokes, or changes the password | the same reason, and someone who has stolen a token has no such cookie |
 
 use std::hash::{BuildHasher, Hash, Hasher, RandomState};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
