@@ -10,10 +10,12 @@ use crate::catalog;
 #[command(version)]
 pub(crate) struct Options {
     /// Loopback address on which the gateway serves the arcade's page and all systems
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080", value_parser = local)]
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:8080")]
+    #[arg(value_parser = local)]
     pub(crate) listen: SocketAddr,
     /// Loopback address of the gateway's console
-    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:9090", value_parser = local)]
+    #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:9090")]
+    #[arg(value_parser = local)]
     pub(crate) console: SocketAddr,
     /// Directory in which the arcade creates its own data directory, named arcade
     #[arg(long, value_name = "DIRECTORY", default_value = "data")]

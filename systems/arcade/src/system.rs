@@ -26,7 +26,8 @@ const LAST_LINES: Duration = Duration::from_secs(5);
 
 /// An extra hint for port conflicts in `kv`. A node's address is its name in the hash ring, so an
 /// existing store cannot change its ports.
-const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, so also start a new one with --set kv.data=DIRECTORY";
+const KV_KEEPS_PORTS: &str = "A store that has run before keeps its ports, \
+                              so also start a new one with --set kv.data=DIRECTORY";
 
 pub(crate) struct System {
     pub(crate) entry: &'static Entry,
