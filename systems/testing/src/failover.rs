@@ -88,7 +88,8 @@ impl Postgres {
     fn try_run(&self, script: &str) -> Output {
         let wrapper = r#"PATH=$(ls -d /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
             if [ "$(id -u)" != 0 ]; then exec sh -ec "$0"; fi
-            chown postgres . && exec setpriv --reuid postgres --regid postgres --clear-groups sh -ec "$0""#;
+            chown postgres . &&
+                exec setpriv --reuid postgres --regid postgres --clear-groups sh -ec "$0""#;
 
         let mut command = Command::new("sh");
         command.args(["-c", wrapper, script]).current_dir(&self.directory);

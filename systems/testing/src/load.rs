@@ -40,7 +40,8 @@ impl fmt::Display for Load {
         let per_core = self.per_core();
         write!(
             f,
-            "{rate:.0}/s, {per_core:.0}/s per core, P50 {p50:.1?}, P99 {p99:.1?}, {failures} failures"
+            "{rate:.0}/s, {per_core:.0}/s per core, \
+             P50 {p50:.1?}, P99 {p99:.1?}, {failures} failures"
         )
     }
 }

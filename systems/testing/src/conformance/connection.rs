@@ -42,7 +42,8 @@ impl Connection {
         let mut reader = BufReader::new(reader);
 
         if message.protocol == Protocol::WebSocket {
-            let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
+            let upgrade = "connection: upgrade\r\nupgrade: websocket\r\n\
+                           sec-websocket-version: 13\r\n\
                            sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n";
             writer.write_all(&head(message, upgrade)).await?;
             let response = read_http(&mut reader, message).await?;

@@ -76,7 +76,8 @@ pub(super) async fn play(
     let quota = route.quota.unwrap_or(deployment.description.quota);
     ensure!(
         stored <= quota,
-        "a client has stored {stored} bytes with {} of the largest requests: expected at most {quota}",
+        "a client has stored {stored} bytes with {} of the largest requests: \
+         expected at most {quota}",
         outcome.answers
     );
 

@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn finds_commands_in_blocks_and_inline() {
-        let readme = "```sh\nA=1 cargo run -- \\\n  --x\na=1\necho $a\nkv --node n\n```\n\n```text\nready\n```\n\
+        let readme = "```sh\nA=1 cargo run -- \\\n  --x\na=1\necho $a\nkv --node n\n```\n\n\
+                      ```text\nready\n```\n\
                       | use `--x` or `curl -i x` |\n```toml\nx = 1\n```\n```text\nother\n```\n\
                       ```console\n$ redis-cli PING\nPONG\n```\n";
         let steps = steps(readme, "kv");
