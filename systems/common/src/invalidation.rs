@@ -85,7 +85,11 @@ where
         if let Some(shared) = self.shared.as_ref().filter(|shared| shared.stats().pending > 0)
             && let Err(error) = shared.flush(FLUSH_TIMEOUT).await
         {
-            tracing::warn!(cache = self.name, %error, "other nodes keep stale values until they expire");
+            tracing::warn!(
+                cache = self.name,
+                %error,
+                "other nodes keep stale values until they expire"
+            );
         }
     }
 

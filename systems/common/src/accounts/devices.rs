@@ -83,7 +83,8 @@ impl Accounts {
             }
 
             let insert = sql!(
-                "insert into account_secrets(name, value) values ('devices', :key) on conflict do nothing",
+                "insert into account_secrets(name, value) values ('devices', :key)
+                 on conflict do nothing",
                 key = random_token()
             );
             disk::with_reserve(db.execute(insert)).await?;

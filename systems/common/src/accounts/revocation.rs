@@ -63,7 +63,8 @@ impl Accounts {
         disk::with_reserve(async {
             let mut tx = self.0.db.begin().await?;
             let update = sql!(
-                "update accounts set disabled = :disabled where name = :name and disabled <> :disabled",
+                "update accounts set disabled = :disabled
+                 where name = :name and disabled <> :disabled",
                 name,
                 disabled
             );
@@ -131,7 +132,8 @@ impl Accounts {
         disk::with_reserve(async {
             let mut tx = self.0.db.begin().await?;
             let update = sql!(
-                "update accounts set password = :hash where name = :name and generation = :generation",
+                "update accounts set password = :hash
+                 where name = :name and generation = :generation",
                 hash,
                 name,
                 generation

@@ -171,7 +171,8 @@ impl Accounts {
         // Delete the code and read the generation in one statement, so that a revocation cannot
         // come between them and leave us with a generation in which the code was no longer valid.
         let delete = sql!(
-            "delete from account_tokens where hash = :code and purpose = :purpose and expires > now_ms()
+            "delete from account_tokens
+             where hash = :code and purpose = :purpose and expires > now_ms()
              returning account, parent,
                  (select role from accounts where name = account_tokens.account),
                  (select generation from accounts where name = account_tokens.account)",
@@ -218,7 +219,8 @@ impl Accounts {
         // the revocation comes first and this check fails, or it waits for our commit and then
         // deletes the new token, too.
         let is_current = sql!(
-            "select generation from accounts where name = :name and generation = :generation and disabled = 0
+            "select generation from accounts
+             where name = :name and generation = :generation and disabled = 0
              for share",
             name = grantor.name,
             generation = grantor.generation

@@ -174,7 +174,10 @@ impl<T: Hint> Relay<T> {
             let Err(error) = self.receive().await;
 
             if self.set_is_up(false) || !has_warned {
-                tracing::warn!(%error, "cannot receive messages from the other nodes through Redis, so readers poll");
+                tracing::warn!(
+                    %error,
+                    "cannot receive messages from the other nodes through Redis, so readers poll"
+                );
                 has_warned = true;
             }
             sleep(PAUSE).await;

@@ -19,7 +19,8 @@ pub(super) const END_IF_SILENT: &str =
     "select set_config(name, '5s', false) from pg_settings where name = 'idle_session_timeout'";
 
 const COUNT_NODES: &str = "select count(*) from pg_stat_activity \
-                           where datname = current_database() and application_name = 'health check'";
+                           where datname = current_database() \
+                           and application_name = 'health check'";
 
 /// The databases that this process has opened.
 static ALL: Mutex<Vec<Weak<Health>>> = Mutex::new(Vec::new());

@@ -19,7 +19,8 @@ use super::{DbError, Statement};
 use crate::Error;
 
 pub(super) const CONFLICT: &str = "another node uses this database, and at least one of the two \
-                                   has no `--redis`: stop the other node, or give `--redis` to both";
+                                   has no `--redis`: stop the other node, \
+                                   or give `--redis` to both";
 
 /// How long a starting node waits for the claim. This is longer than the 5 s for which PostgreSQL
 /// keeps the lock of a node that has gone silent.

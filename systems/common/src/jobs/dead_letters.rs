@@ -138,7 +138,8 @@ impl Jobs {
             "delete from jobs where id in array(
                  select id from jobs
                  where dead = 1 and due < now_ms() - :retention
-                     and id < (select id from jobs where dead = 1 order by id desc limit 1 offset 999)
+                     and id < (select id from jobs where dead = 1
+                               order by id desc limit 1 offset 999)
                  order by id limit :count for update skip locked
              )",
             retention = RETENTION,

@@ -33,7 +33,8 @@ pub async fn claim_idempotency_key(
     result: &str,
 ) -> Result<Key, DbError> {
     let insert = sql!(
-        "insert into idempotency_keys(account, key, result, at) values (:account, :key, :result, now_ms())
+        "insert into idempotency_keys(account, key, result, at)
+         values (:account, :key, :result, now_ms())
          on conflict do nothing",
         account,
         key,
@@ -48,7 +49,8 @@ pub async fn claim_idempotency_key(
         // out all keys at once.
         let delete = sql!(
             "delete from idempotency_keys where (account, key) in (
-                 select account, key from idempotency_keys where at < now_ms() - :memory order by at limit 512
+                 select account, key from idempotency_keys
+                 where at < now_ms() - :memory order by at limit 512
              )",
             memory = MEMORY
         );

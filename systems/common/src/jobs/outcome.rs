@@ -92,7 +92,8 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
         statements.push(sql!(
             "with ended(job, token, pause, refund, is_dead, reason) as (values :rows)
              update jobs
-             set lease = 0, turn = null, due = now_ms() + pause, scheduled = now_ms(), attempts = attempts - refund,
+             set lease = 0, turn = null, due = now_ms() + pause, scheduled = now_ms(),
+                 attempts = attempts - refund,
                  dead = is_dead, error = coalesce(reason, error)
              from ended where id = job and lease = token
              returning id",
@@ -122,7 +123,8 @@ pub(super) async fn store<J: Job>(db: &Db, outcomes: &[(Attempt, Outcome)]) -> R
 /// Makes a job a dead letter if its lease is still valid, without enqueuing its `on_give_up` job.
 pub(super) async fn bury(db: &Db, attempt: &Attempt, reason: &str) -> Result<(), DbError> {
     let update = sql!(
-        "update jobs set lease = 0, turn = null, due = now_ms(), scheduled = now_ms(), dead = 1, error = :reason
+        "update jobs
+         set lease = 0, turn = null, due = now_ms(), scheduled = now_ms(), dead = 1, error = :reason
          where id = :id and lease = :token",
         reason,
         id = attempt.id(),

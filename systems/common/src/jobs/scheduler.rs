@@ -120,17 +120,21 @@ impl<'a> Scheduler<'a> {
             let update = sql!(
                 "with new as (
                      select id, owner, cost, due from jobs
-                     where queue = :queue and dead = 0 and coalesce(turn, due) between 0 and now_ms()
+                     where queue = :queue and dead = 0
+                         and coalesce(turn, due) between 0 and now_ms()
                      order by coalesce(turn, due) limit :count for update skip locked
                  ), starts as materialized (
                      select id, owner, cost, due, greatest(
                          coalesce((select turn from job_queues where queue = :queue), :first),
                          coalesce((select max(turn) from jobs
-                                   where queue = :queue and owner = new.owner and turn is not null), :first)
+                                   where queue = :queue and owner = new.owner
+                                       and turn is not null), :first)
                      ) as start
                      from new
                  ), turns as (
-                     select id, start + cast(sum(cost) over (partition by owner order by due, id) as bigint) as turn
+                     select id,
+                         start + cast(sum(cost) over (partition by owner order by due, id)
+                             as bigint) as turn
                      from starts
                  )
                  update jobs set turn = least(turns.turn, -1) from turns where jobs.id = turns.id",
@@ -178,10 +182,12 @@ impl<'a> Scheduler<'a> {
     fn take(&self, token: i64, count: usize, condition: Sql) -> Sql {
         let mut update = sql!(
             "update jobs
-             set lease = :token, due = now_ms() + :duration, scheduled = now_ms(), attempts = attempts + 1,
+             set lease = :token, due = now_ms() + :duration, scheduled = now_ms(),
+                 attempts = attempts + 1,
                  leased_turn = turn, turn = null, key = null
              where id in array(
-                 select id from jobs where queue = :queue and dead = 0 and coalesce(turn, due) <= now_ms()",
+                 select id from jobs
+                 where queue = :queue and dead = 0 and coalesce(turn, due) <= now_ms()",
             token,
             duration = millis(self.options.lease),
             queue = self.queue
@@ -198,7 +204,8 @@ impl<'a> Scheduler<'a> {
         update.push(sql!(
             "order by coalesce(turn, due) limit :count for update skip locked
              )
-             returning id, payload, owner, attempts, leased_turn, coalesce(expires <= now_ms(), false) as is_expired",
+             returning id, payload, owner, attempts, leased_turn,
+                 coalesce(expires <= now_ms(), false) as is_expired",
             count
         ));
         update
@@ -231,7 +238,8 @@ pub(super) async fn renew(
         "with held(id, lease) as (values :rows)
          update jobs set due = now_ms() + :duration, scheduled = now_ms(), turn = null
          where id in array(
-             select id from jobs where (id, lease) in (select id, lease from held) for update skip locked
+             select id from jobs where (id, lease) in (select id, lease from held)
+             for update skip locked
          )
          returning id, lease",
         rows = db::rows(attempts.iter().map(|attempt| (attempt.id(), attempt.0.token))),

@@ -65,8 +65,10 @@ impl Jobs {
                  count(*) filter (where dead = 0 and due <= now_ms()) as waiting,
                  count(*) filter (where dead = 0 and due > now_ms() and lease <> 0) as running,
                  count(*) filter (where dead = 1) as dead,
-                 greatest(0, coalesce(now_ms() - min(due) filter (where dead = 0), 0)) as oldest_wait,
-                 greatest(0, coalesce(max(jobs.scheduled) filter (where dead = 0) - now_ms(), 0)) as setback
+                 greatest(0, coalesce(now_ms() - min(due) filter (where dead = 0), 0))
+                     as oldest_wait,
+                 greatest(0, coalesce(max(jobs.scheduled) filter (where dead = 0) - now_ms(), 0))
+                     as setback
              from jobs group by queue order by queue"
         );
         self.db.all(select).await
@@ -110,7 +112,8 @@ impl Jobs {
     async fn follow_clock(&self) -> Result<u64, DbError> {
         let update = sql!(
             "update jobs
-             set due = greatest(0, due - scheduled + now_ms()), expires = expires - scheduled + now_ms(),
+             set due = greatest(0, due - scheduled + now_ms()),
+                 expires = expires - scheduled + now_ms(),
                  scheduled = now_ms()
              where dead = 0 and scheduled > now_ms() + 1000"
         );

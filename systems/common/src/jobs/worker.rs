@@ -260,7 +260,11 @@ impl<J: Job> Worker<J> {
         loop {
             match write().await {
                 Err(error) if error.is_transient() => {
-                    tracing::warn!(%error, queue = self.queue, "cannot store the outcomes of jobs yet");
+                    tracing::warn!(
+                        %error,
+                        queue = self.queue,
+                        "cannot store the outcomes of jobs yet"
+                    );
                     sleep(POLL).await;
                 }
                 result => return result,

@@ -46,7 +46,8 @@ impl Mark {
     fn parse(json: &[u8]) -> io::Result<Self> {
         serde_json::from_slice(json).map_err(|error| {
             io::Error::other(format!(
-                "{MARK} is damaged or has an older format ({error}). Choose an empty location, or restore that file"
+                "{MARK} is damaged or has an older format ({error}). \
+                 Choose an empty location, or restore that file"
             ))
         })
     }
@@ -122,7 +123,8 @@ impl Objects {
             self.write_mark(&own, PutMode::Create).await?;
         } else if take_over == Some(UNMARKED) {
             tracing::warn!(
-                "remove `--take-over-objects {UNMARKED}`: with it, a disk that is not mounted goes unnoticed"
+                "remove `--take-over-objects {UNMARKED}`: \
+                 with it, a disk that is not mounted goes unnoticed"
             );
         }
 
@@ -136,8 +138,8 @@ impl Objects {
         }
         if mark.database != own.database && !is_taken_over {
             return Err(format!(
-                "it belongs to another database. Check --objects, --data, and --store. If that database is permanently \
-                 gone, start once with `{option}`"
+                "it belongs to another database. Check --objects, --data, and --store. If that \
+                 database is permanently gone, start once with `{option}`"
             )
             .into());
         }
@@ -146,8 +148,8 @@ impl Objects {
         own.location = remember_location(db, &mark, may_move).await?;
         if own.location != mark.location {
             return Err(format!(
-                "this database keeps its objects in another location. Give all nodes the same --objects. To use this \
-                 location instead, start once with `{option}`"
+                "this database keeps its objects in another location. Give all nodes the same \
+                 --objects. To use this location instead, start once with `{option}`"
             )
             .into());
         }
@@ -156,8 +158,8 @@ impl Objects {
             self.write_mark(&own, PutMode::Overwrite).await?;
         } else if mark.owner != own.owner {
             tracing::warn!(
-                "this database is a copy of the one that owns the objects, so it deletes and replaces none. If the \
-                 original is permanently gone, start once with `{option}`"
+                "this database is a copy of the one that owns the objects, so it deletes and \
+                 replaces none. If the original is permanently gone, start once with `{option}`"
             );
         }
 
@@ -211,8 +213,9 @@ impl Objects {
         };
         let Some(name) = content else { return Ok(()) };
         Err(format!(
-            "it contains {name:?}, but no mark. Check --data and --store, or choose an empty location. If it holds the \
-             objects of this database, start once with `--take-over-objects {UNMARKED}`"
+            "it contains {name:?}, but no mark. Check --data and --store, or choose an empty \
+             location. If it holds the objects of this database, start once with \
+             `--take-over-objects {UNMARKED}`"
         )
         .into())
     }
@@ -254,9 +257,9 @@ pub(super) async fn check_new_location(
         return Ok(());
     }
     Err(format!(
-        "it has no mark, but this database has already marked a location. Mount the disk, or give all nodes the same \
-         --objects. If the objects are lost, or were moved here without {MARK}, start once with \
-         `--take-over-objects {UNMARKED}`"
+        "it has no mark, but this database has already marked a location. Mount the disk, or give \
+         all nodes the same --objects. If the objects are lost, or were moved here without {MARK}, \
+         start once with `--take-over-objects {UNMARKED}`"
     )
     .into())
 }
@@ -277,7 +280,8 @@ async fn remember_location(db: &Db, mark: &Mark, may_move: bool) -> Result<Strin
     let upsert = sql!(
         "insert into object_locations(system, location) values (:system, :location)
          on conflict(system) do update
-         set location = case when :may_move = 1 then excluded.location else object_locations.location end
+         set location = case when :may_move = 1
+             then excluded.location else object_locations.location end
          returning location",
         system,
         location,

@@ -118,23 +118,33 @@ proptest! {
                 prop_assert!(pattern.matches(&doubled));
                 let _ = pattern.matches(&path);
             }
-            Err(error) => prop_assert!((1..=text.chars().count() + 1).any(|at| error.given().ends_with(&at.to_string()))),
+            Err(error) => prop_assert!(
+                (1..=text.chars().count() + 1).any(|at| error.given().ends_with(&at.to_string()))
+            ),
         }
     }
 
     /// Applying `readings` again finds nothing new, so even a chain of proxies cannot produce a
     /// path that is not among the readings.
     #[test]
-    fn applying_readings_twice_finds_no_new_paths(path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}") {
+    fn applying_readings_twice_finds_no_new_paths(
+        path in r"/(a|/|\.|\.\.|%2F|%2e|%25|%|;|\\|#|%00|%20|%C0|%AF|／){0,8}",
+    ) {
         let readings = |path| Some(paths::readings(path)?.collect::<BTreeSet<_>>());
         let Some(all) = readings(&path) else { return Ok(()) };
         for reading in &all {
-            prop_assert!(readings(reading).is_some_and(|further| further.is_subset(&all)), "{reading}");
+            prop_assert!(
+                readings(reading).is_some_and(|further| further.is_subset(&all)),
+                "{reading}"
+            );
         }
     }
 
     #[test]
-    fn percent_encoding_does_not_affect_matching(path in "(/[a-c]{1,3}){1,3}", escape in prop::collection::vec(any::<bool>(), 12)) {
+    fn percent_encoding_does_not_affect_matching(
+        path in "(/[a-c]{1,3}){1,3}",
+        escape in prop::collection::vec(any::<bool>(), 12),
+    ) {
         let escape_some = |(byte, escape): (u8, &bool)| match byte {
             b'/' => "/".to_owned(),
             byte if *escape => format!("%{byte:02X}"),

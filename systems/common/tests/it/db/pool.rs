@@ -11,7 +11,8 @@ fn with_limit(data: &Data, connections: u32) -> String {
     let url = data.postgres().unwrap();
     let role = format!("role{}", fastrand::u64(..));
     let create = format!(
-        "create role {role} login connection limit {connections}; grant all on schema public to {role}"
+        "create role {role} login connection limit {connections}; \
+         grant all on schema public to {role}"
     );
     program("psql", &[url, "--command", &create]);
     format!("{url}?user={role}")

@@ -81,7 +81,8 @@ async fn values_round_trip_as_parameters_as_rows_and_in_lists() {
 
     for item in items.iter().filter(|it| it.text.is_some() && it.bytes.is_some()) {
         let select = sql!(
-            "select id from items where id in :ids and text in :texts and bytes in :bytes and id not in :none",
+            "select id from items
+             where id in :ids and text in :texts and bytes in :bytes and id not in :none",
             ids = db::list([item.id, ItemId(1000)]),
             texts = db::list([&item.text]),
             bytes = db::list([&item.bytes]),
