@@ -380,8 +380,8 @@ impl Db {
     /// one. Call it at startup if running two nodes without Redis would lose data.
     ///
     /// Only `has_redis` matters, so an unreachable Redis does not prevent a start. Neither does a
-    /// crashed node, because a node's claim is a lock that is released when its process ends, or 5
-    /// s after its machine has gone silent. If a silent node comes back and finds that a
+    /// crashed node, because a node's claim is a lock that is released when its process ends, or
+    /// five seconds after its machine has gone silent. If a silent node comes back and finds that a
     /// conflicting node has taken the lock, it starts to reject writes. It checks for this once per
     /// second.
     ///

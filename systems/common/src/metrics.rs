@@ -140,7 +140,8 @@ impl fmt::Display for Metrics {
         let Inner { objective: Objective { target, within }, requests, met, .. } = &*self.0;
         let met = met.get();
         let all = requests.get();
-        // The two counters are not updated together, so `met` can briefly exceed `all`.
+        // A request is counted in `requests` before it is counted in `met`, so one that is just
+        // ending can briefly look as if it had missed the objective.
         let missed = all.saturating_sub(met) as f64 / all.max(1) as f64;
         let budget = (1.0 - missed / (1.0 - target)).max(0.0);
 

@@ -122,8 +122,8 @@ pub(super) fn start<T: Hint>(
         gauge: UP.get_or_create(&[("name", label.to_owned())]).clone(),
     };
 
-    // Requests and jobs still send hints while the node drains. Keep the relay running until then,
-    // and publish one last time after the connections have closed.
+    // Requests and jobs still send hints while the node drains, so keep the relay running until the
+    // grace period is over. Then wait for the connections to close, and publish one last time.
     let Shutdown { canceled, connections, .. } = shutdown.clone();
     shutdown.cleanup.spawn(async move {
         let run = async { tokio::join!(relay.publish(), relay.listen(), relay.poll()) };

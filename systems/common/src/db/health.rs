@@ -13,8 +13,9 @@ use super::{DbError, Dialect, Statement};
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The statement that makes PostgreSQL end the session after it has been idle for 5 s, as it is
-/// when its node has gone silent. It does nothing before version 14, which added the setting.
+/// The statement that makes PostgreSQL end the session after 5 s without activity, so that a node
+/// that has gone silent loses its session. It does nothing before version 14, which added the
+/// setting.
 pub(super) const END_IF_SILENT: &str =
     "select set_config(name, '5s', false) from pg_settings where name = 'idle_session_timeout'";
 

@@ -93,7 +93,7 @@ pub(super) async fn migrate(db: &Db, schemas: &[Schema]) -> Result<(), DbError> 
 
     let mut tx = db.with_timeout(STEP_TIMEOUT).begin().await?;
     // Take a lock first. If several nodes start at once, their concurrent `create table` statements
-    // would fail in PostgreSQL.
+    // can fail in PostgreSQL.
     tx.lock("schemas").await?;
 
     let create =

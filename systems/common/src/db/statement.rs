@@ -24,7 +24,7 @@ use super::{DbError, ToSql, Type, Value};
 /// | `values :rows` | any number of [`rows`](crate::db::rows), in an `insert` or in `with new(a, b) as (values :rows)` |
 /// | `now_ms()` | the Unix time in milliseconds, by the database's clock |
 /// | `for update`, `for update skip locked`, `for share` | locks rows; SQLite has only one writer anyway |
-/// | `x in array(select …)` | like `x in (select …)`, but runs the subquery only once, as `limit` with a lock needs |
+/// | `x in array(select …)` | like `x in (select …)`, but runs the subquery only once, which matters if it has both a `limit` and a lock |
 /// | `greatest`, `least`, `strpos` | as in PostgreSQL, for arguments that are not `null` |
 ///
 /// Write `cast(sum(x) as bigint)`, because a sum has a different type in PostgreSQL.

@@ -24,7 +24,7 @@ pub(super) struct Segment<'a> {
 }
 
 impl<'a> FoldedPath<'a> {
-    /// Keeps only the first `depth` segments.
+    /// Splits a reading into segments, and keeps only the first `depth` of them.
     pub fn new(reading: &'a str, depth: usize, budget: &'a Budget) -> Self {
         let relative = reading.strip_prefix('/').unwrap_or(reading);
         let segments = relative.split_terminator('/').take(depth);

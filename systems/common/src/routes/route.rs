@@ -120,8 +120,9 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         Route { method: self.method, handler: self.handler.with_state(state), limits: self.limits }
     }
 
-    /// Marks the route as one that users need to recover their account. It gets a separate share,
-    /// which neither someone with a stolen token nor others on the user's network can use up.
+    /// Marks the route as one that users need to recover their account. Requests with verified
+    /// credentials or a device cookie then get a separate share, which neither anonymous clients on
+    /// the same network nor a thief on another network can use up.
     #[cfg(feature = "accounts")]
     pub(crate) fn recovery(mut self) -> Self {
         self.limits.is_recovery = true;

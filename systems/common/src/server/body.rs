@@ -27,7 +27,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(30);
 /// only uses up its own client's share.
 const MIN_SPEED: f64 = 1024.0;
 
-/// The deadline of a request, which moves back while the request's body is arriving. Clones share
+/// The deadline of a request, which is extended while the request's body is arriving. Clones share
 /// their state.
 #[derive(Clone)]
 pub(super) struct Deadline {
@@ -53,8 +53,8 @@ impl Deadline {
         let mut work = std::pin::pin!(work);
         loop {
             // Recompute the remaining time after each wait, because the body may have moved the
-            // deadline. One wait can safely last a whole timeout, because the body never moves the
-            // deadline closer than that.
+            // deadline. No wait overshoots the deadline, because the body never moves it to less
+            // than a whole timeout from now.
             let left = self.timeout.saturating_sub(self.start().elapsed());
             if left.is_zero() {
                 let error = format_args!("no response within {:?}", self.timeout);
@@ -136,8 +136,8 @@ struct BoundedBody {
     /// How much longer the client is allowed to keep the server waiting. Each received byte adds to
     /// it, up to `MAX_PAUSE`.
     patience: Duration,
-    /// The timer for `patience`. It only runs while the handler is waiting for data, because a slow
-    /// handler is not the client's fault.
+    /// The timer for `patience`. It only runs while the body's reader is waiting for data, because
+    /// a slow handler is not the client's fault.
     timer: Option<Pin<Box<Sleep>>>,
     deadline: Deadline,
 }

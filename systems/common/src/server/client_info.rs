@@ -41,8 +41,8 @@ const CREDENTIALS: [HeaderName; 3] = [AUTHORIZATION, COOKIE, HeaderName::from_st
 /// How long credentials count against their account after they were last verified.
 const FRESH_FOR: Duration = Duration::from_secs(10);
 
-/// How long verified credentials are remembered. Until then, their requests do not count against
-/// the share of anonymous clients on the same network.
+/// How long verified credentials are remembered. During that time, requests with these credentials
+/// do not count against the share of anonymous clients on the same network.
 const REMEMBERED_FOR: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// A function that returns the account that a request's browser has signed in to before. It must

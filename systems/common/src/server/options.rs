@@ -47,7 +47,8 @@ pub struct ServerOptions {
     #[arg(long, value_name = "NUMBER", env, default_value_t = CLIENT_CONNECTIONS)]
     #[arg(value_parser = value_parser!(u32).range(1..))]
     pub client_connections: u32,
-    /// Turn off all limits for clients, for example for a load test from one address
+    /// Turn off the rate and concurrency limits for clients, for example for a load test from one
+    /// address
     #[arg(long, env, value_parser = clap::builder::BoolishValueParser::new())]
     pub no_client_limits: bool,
 }

@@ -138,7 +138,8 @@ async fn an_interrupted_backup_cannot_be_mistaken_for_a_complete_one() {
     let system = System::new(|_, _| None).await;
     let remains = system.target.with_added_extension("incomplete");
 
-    // Pause a backup halfway, which leaves the same files as killing it would.
+    // Start a backup, and pause it at its first `await`. It has then left the same files behind as
+    // if it had been killed there.
     let mut backup = Box::pin(system.back_up());
     assert!(futures_util::poll!(&mut backup).is_pending());
     assert!(!system.target.exists());
