@@ -12,9 +12,11 @@ use super::Program;
 /// The behavior of a program under load.
 #[derive(Clone, Copy, Debug)]
 pub struct Load {
-    /// The number of responses.
+    /// The number of requests, including the `failures`. Despite the field's name, a request also
+    /// counts if it got no response, because its connection broke or could not be opened.
     pub responses: usize,
-    /// The number of responses with a status above 399, and of connections that broke.
+    /// The number of requests that got a status above 399, or whose connection broke or could not
+    /// be opened.
     pub failures: usize,
     /// The length of the measurement.
     pub duration: Duration,
@@ -27,7 +29,8 @@ pub struct Load {
 }
 
 impl Load {
-    /// Returns the throughput in responses per CPU second.
+    /// Returns the throughput in requests per CPU second. Failed requests count, too, so check that
+    /// `failures` is 0 before you rely on the result.
     pub fn per_core(&self) -> f64 {
         self.responses as f64 / self.cpu.as_secs_f64()
     }

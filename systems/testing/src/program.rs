@@ -117,7 +117,7 @@ impl Data {
         })
     }
 
-    /// Returns the options `--data`, `--store`, and `--redis` of a program.
+    /// Returns the options that make a program use this storage, such as `--data` and `--store`.
     pub fn options(&self) -> &[String] {
         &self.options
     }
@@ -257,8 +257,8 @@ fn start(
         command.env("NO_CLIENT_LIMITS", "true");
     }
 
-    // Give the program a pipe as its standard input. If it exits when that is closed, it then ends
-    // with the test, even if the test is killed.
+    // Connect the program's standard input to a pipe. A program that exits when its input is closed
+    // then ends with the test, even if the test is killed.
     command.stdin(Stdio::piped());
 
     let mut process = command.spawn().unwrap_or_else(|error| panic!("{path}: {error}"));

@@ -117,8 +117,9 @@ pub(super) async fn play<S: System>(
         slowest = slowest.max(exchange.latency);
     }
 
-    // Require `/metrics` to show the fault only if a request has failed. A node may replace its
-    // silent connections before any user notices, and then there is nothing to show.
+    // `disturb` has already checked that `/metrics` shows every fault except `Disconnect`. A
+    // disconnected server only has to show there if a request has failed, because a node may
+    // replace its silent connections before any user notices.
     let failures: usize = failures.iter().sum();
     let is_noticed = failures > 0 && !is_peer;
     if is_noticed && !monitor.has_seen_fault() {

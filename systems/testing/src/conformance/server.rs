@@ -98,9 +98,9 @@ impl Server {
 
     /// Starts the server after a kill. PostgreSQL and S3 keep their data, and Redis loses it.
     ///
-    /// This must not block the thread, because the scene's users run on it. Restarting S3 takes 15
-    /// s, and a node would close the connection of a user who has connected and then stays silent
-    /// for that long.
+    /// This must not block the thread, because the scene's users run on it. S3 needs 15 s to
+    /// restart, and a node would close the connection of a user who has connected and then stays
+    /// silent for that long.
     pub(super) async fn restart(mut self) -> Result<Self> {
         // Retry, because PostgreSQL refuses to start while a process of the previous instance still
         // exists.

@@ -19,8 +19,8 @@ pub trait System: Sync {
     /// Gives a new client its own account and credentials, and creates the resources that the
     /// routes' example requests refer to.
     ///
-    /// If you store a placeholder named `secret` in the client, the suite checks that no other
-    /// client ever gets its value in a response.
+    /// If you store a placeholder named `secret` in the client, the access scene checks that no
+    /// other client gets its value in a response.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result;
 
     /// Performs one round of a well-behaved user's requests, and checks the responses.
