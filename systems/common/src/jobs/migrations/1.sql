@@ -10,11 +10,13 @@ create table jobs(
     owner text not null default '',
     cost bigint not null default 1,
     expires bigint,
-    -- Only until the first attempt begins.
+    -- The deduplication key. It is cleared when the first attempt begins.
     key text,
-    -- A random number, or 0 if no worker has the job. `due` is the end of the lease.
+    -- The random fencing token of the latest lease, or 0 if the job is not leased. While the job
+    -- is leased, `due` is the time at which the lease expires.
     lease bigint not null default 0,
-    -- The position in the fair order, while the job waits and after it was leased.
+    -- The job's position in the fair queueing order, if it has been assigned one. Leasing the job
+    -- moves the value from `turn` to `leased_turn`.
     turn bigint,
     leased_turn bigint
 );
@@ -24,7 +26,7 @@ create index jobs_leased on jobs(queue, owner) where lease <> 0;
 create index jobs_dead on jobs(id) where dead = 1;
 create unique index jobs_keys on jobs(queue, key) where key is not null;
 
--- The latest turn that was leased.
+-- The highest turn that has been leased from each queue. New jobs get turns after this one.
 create table job_queues(queue text primary key, turn bigint not null);
 
 create table idempotency_keys(
