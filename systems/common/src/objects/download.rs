@@ -29,8 +29,8 @@ impl Download {
             request.get_all(name).iter().flat_map(|line| text(line).split(',')).map(str::trim)
         };
 
-        // Also accept a tag without quotes in `If-Match`, because WebDAV listings give tags to
-        // clients in that form.
+        // Also accept a tag without quotes in `If-Match`, because the JSON API of the `files`
+        // system shows tags in that form.
         let is_expected = |tag: &str| tag == "*" || is_current(&quoted(tag));
         let has_changed =
             request.contains_key(header::IF_MATCH) && !tags(header::IF_MATCH).any(is_expected);
