@@ -132,8 +132,8 @@ async fn tus_uploads_a_video_that_plays_and_appears_in_the_feed() {
     let arcade = Arcade::start(&[]).await;
     let Some(mut clip) = arcade.clip().filter(|_| has_clients()) else { return };
 
-    // Append a 10 MB `free` box, which players skip. The script cuts the connection after every 4
-    // MB, and expects to interrupt the upload at least twice.
+    // Append a 10 MB `free` box, which players skip. The script cuts the connection whenever it has
+    // sent 4 MB, and expects to interrupt the upload at least twice.
     let path = arcade.path("large.mp4");
     let size = 10_000_000_u32;
     clip.extend([&size.to_be_bytes()[..], b"free", &vec![0; size as usize - 8]].concat());
