@@ -21,7 +21,8 @@ async fn a_busy_process_keeps_its_limits_locks_and_ids() {
     for _ in 0..15 {
         tokio::spawn(async {
             loop {
-                std::thread::sleep(Duration::from_millis(5)); // blocks the runtime like a computation
+                // Block the runtime, as a computation would.
+                std::thread::sleep(Duration::from_millis(5));
                 yield_now().await;
             }
         });
@@ -37,7 +38,9 @@ async fn a_busy_process_keeps_its_limits_locks_and_ids() {
     tokio::spawn(async move { lock.run("job", work).await }).await.unwrap().unwrap();
 }
 
-/// Each turn completes 256 checks, so the last ones would wait for 5 s.
+/// The runtime stalls for 150 ms at a time, and completes 256 checks between two stalls. The last
+/// of the 8,192 checks would therefore wait for 5 s, unless the limiter notices the backlog and
+/// falls back.
 #[tokio::test]
 async fn stalls_do_not_hide_a_backlog_of_many_keys() {
     let Some(server) = Server::start(&[]) else { return };

@@ -9,20 +9,21 @@ use crate::deployment::{cluster, cluster_url};
 use crate::eventually;
 use crate::server::Server;
 
-/// Sends a command to the node itself and returns its answer as text.
+/// Sends a command directly to one node, and returns the reply as text.
 fn ask(server: &Server, command: &[&str]) -> String {
     let mut connection = server.connection();
     redis::cmd(command[0]).arg(&command[1..]).query(&mut connection).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn exactly_the_limit_passes_while_a_slot_moves() {
+async fn the_limit_stays_exact_while_a_slot_migrates() {
     let Some(servers) = cluster(3, 0, Vec::new) else { return };
     let redis = crate::try_connect(&cluster_url(&servers[..1])).await.unwrap();
     let redis = redis.with_timeout(Duration::from_secs(20));
     let limiter = crate::options("fixed 3000/365day, log 3000/day").build(&redis).unwrap();
 
-    // Braces in a key must not put a lock and its fence on different nodes.
+    // Braces mark a hash tag in Redis Cluster. Check that an empty key, or a key with a brace, does
+    // not put a lock and its fencing counter on different nodes.
     for key in ["", "}x"] {
         SharedLock::new(&redis).run(key, async |_| ()).await.unwrap();
     }
@@ -109,7 +110,8 @@ async fn a_frozen_node_affects_only_its_own_keys() {
     }
     assert!(is_elsewhere.contains(&true) && is_elsewhere.contains(&false));
 
-    // The calls of the first rounds wait for the node, and those of the later ones fail fast.
+    // Calls for the frozen node's keys time out in the first rounds, and fail fast in the later
+    // ones. Calls for all other keys must succeed in every round.
     servers[0].signal("-STOP");
     for round in 0..5 {
         assert_eq!(join_all((0..40).map(call)).await, is_elsewhere, "round {round}");

@@ -1,4 +1,4 @@
-//! Limits that come with the call.
+//! Custom limits, which the caller passes with each check.
 
 #[path = "../../../ratelimit/tests/it/custom_model.rs"]
 mod custom_model;
@@ -34,7 +34,8 @@ async fn many_keys_with_10_000_limits_agree_with_the_model() {
     let mut models = vec![CustomModel::default(); keys];
 
     for _ in 0..Workload::ROUNDS {
-        // Each round reaches another process, which remembers no denials.
+        // Use a new limiter in each round, as if the requests had reached another process, so that
+        // no denial is answered from memory.
         let limiter = options("blocked").build(&redis).unwrap();
         for (batch, models) in models.chunks_mut(Workload::BATCH).enumerate() {
             clock.advance(workload.pause());
@@ -51,13 +52,14 @@ async fn many_keys_with_10_000_limits_agree_with_the_model() {
         }
     }
 
-    // A state for each key, and a log for at most the tenth of them that have one.
+    // Redis should hold one entry per key, plus a log for each key that uses a sliding log, which
+    // is at most a tenth of the keys.
     let entries: usize = redis::cmd("DBSIZE").query(&mut server.connection()).unwrap();
     println!("{entries} entries for {keys} keys");
     assert!(entries < keys + keys / 5, "{entries}");
 }
 
-/// `N` is the count.
+/// Templates for limits, in which `N` stands for the count.
 const FORMS: [&str; 14] = [
     "N/s",
     "N/2s burst 7",
@@ -76,7 +78,7 @@ const FORMS: [&str; 14] = [
 ];
 
 #[tokio::test]
-async fn every_method_has_the_effect_that_it_has_in_memory() {
+async fn every_method_behaves_as_in_the_in_memory_limiter() {
     let Some(server) = Server::start(&[]) else { return };
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_800_000_000));
@@ -91,7 +93,8 @@ async fn every_method_has_the_effect_that_it_has_in_memory() {
         let id = seed.to_string();
 
         for step in 0..300 {
-            // Each request reaches another process, which remembers no denials.
+            // Use a new limiter for each request, as if it had reached another process, so that no
+            // denial is answered from memory.
             let shared = options("blocked").plan(pro.clone()).build(&redis).unwrap();
             let form = FORMS[below(FORMS.len() as u32) as usize];
             let limit: Limit = form.replace('N', &below(16).to_string()).parse().unwrap();
@@ -141,7 +144,8 @@ async fn lowering_a_limit_grants_no_new_burst_on_any_node() {
 
             assert!(!other.check(&key(new, "3")).await.is_allowed(), "{id}");
             assert!(!one.check(&key(old, "5")).await.is_allowed(), "{id} and back");
-            // The remembered denial does not apply to a raised limit.
+            // `other` remembers its denial, but must not apply it to a higher limit. Of the 8
+            // tokens, 5 were taken earlier, and this check takes one more.
             assert_eq!(other.check(&key(new, "8")).await.remaining(), 2, "{id}");
         }
     }

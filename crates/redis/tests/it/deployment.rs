@@ -6,20 +6,21 @@ use tempfile::TempDir;
 
 use crate::server::{Server, free_port, wait_until};
 
-/// The options of a server that loses nothing in a restart.
+/// The options for a server that keeps all of its data across a restart.
 pub(crate) const DURABLE: &[&str] = &["--appendonly", "yes", "--appendfsync", "always"];
 
 /// The user and the password of [`documented_acl`].
 pub(crate) const LOGIN: &str = "app:secret@";
 
-/// Returns the command of the `operations` page that creates a user.
+/// Returns the `ACL SETUSER` command that the `operations` page recommends.
 pub(crate) fn documented_acl() -> &'static str {
     let mut lines =
         include_str!("../../src/operations.rs").lines().map(|line| line.trim_start_matches("//! "));
     lines.find(|line| line.starts_with("ACL SETUSER")).unwrap()
 }
 
-/// Starts a server that has the user of the `operations` page, even after a restart.
+/// Starts a server with the user from [`documented_acl`]. The user is passed on the command line,
+/// so that it survives a restart.
 pub(crate) fn server(options: &[String]) -> Option<Server> {
     let user = documented_acl().split_whitespace().skip(2);
     let mut all = vec!["--repl-diskless-sync-delay", "0", "--user"];
@@ -39,14 +40,15 @@ pub(crate) fn replica_of(primary: &Server, options: &[String]) -> Server {
     replica
 }
 
-/// Holds back all writes, and waits until the replica has the earlier ones.
+/// Pauses all writes on the primary, and waits until the replica has caught up.
 pub(crate) fn finish_replication(primary: &Server, replica: &Server) {
     primary.run("CLIENT PAUSE 60000 WRITE");
     let offset = |server: &Server| server.info::<u64>("master_repl_offset");
     wait_until("the replica has all writes", || offset(replica) >= offset(primary));
 }
 
-/// Starts a sentinel that watches `primary` under the name `main`, and knows its replica.
+/// Starts a sentinel that monitors `primary` under the name `main`, and waits until it has
+/// discovered the replica.
 pub(crate) fn sentinel(primary: &Server, options: &[String]) -> Server {
     let port = tls_port(primary).unwrap_or(primary.port());
     let mut all = vec!["--sentinel"];
@@ -60,7 +62,8 @@ pub(crate) fn sentinel(primary: &Server, options: &[String]) -> Server {
     sentinel
 }
 
-/// Starts a cluster. The replicas come last, and all of them copy the first primary.
+/// Starts a cluster, and returns its primaries followed by its replicas. All replicas follow the
+/// first primary.
 pub(crate) fn cluster(
     primaries: usize,
     replicas: usize,
@@ -103,7 +106,8 @@ pub(crate) fn cluster_url(nodes: &[Server]) -> String {
     format!("redis+cluster://{LOGIN}{}", addresses.join(","))
 }
 
-/// Returns the port on which a server accepts TLS. Tests control it through its other port.
+/// Returns the server's TLS port, if it has one. Tests use the plaintext port to control the
+/// server.
 pub(crate) fn tls_port(server: &Server) -> Option<u16> {
     let (_, port): (String, u16) = server.query("CONFIG GET tls-port");
     (port > 0).then_some(port)
@@ -120,13 +124,14 @@ pub(crate) struct Certificates(TempDir);
 impl Certificates {
     pub(crate) const ELLIPTIC: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 
-    /// Returns `None` and says why if TLS cannot be tested.
+    /// Creates the certificates, or reports the test as skipped and returns `None` if TLS is not
+    /// available.
     pub(crate) fn new() -> Option<Self> {
         Self::with(Self::ELLIPTIC, "IP:127.0.0.1")
     }
 
-    /// Like `new`, with the kind of the keys and the name in the certificate, both in the notation
-    /// of openssl.
+    /// Like `new`, but takes the key type and the certificate's subject alternative name, both in
+    /// openssl's syntax.
     pub(crate) fn with(key: &str, name: &str) -> Option<Self> {
         if !cfg!(feature = "tls") || Command::new("openssl").arg("version").output().is_err() {
             assert!(std::env::var_os("CI").is_none(), "openssl or the feature `tls` is missing");
@@ -154,7 +159,7 @@ impl Certificates {
         self.0.path().join(name).display().to_string()
     }
 
-    /// Returns the options of a server that also accepts TLS on `port`, and asks for the client's
+    /// Returns the options that make a server also accept TLS on `port`, and ask for a client
     /// certificate.
     pub(crate) fn server_options(&self, port: u16) -> Vec<String> {
         let [ca, cert, key] = ["ca.pem", "leaf.pem", "leaf.key"].map(|name| self.path(name));
@@ -163,7 +168,7 @@ impl Certificates {
         ))
     }
 
-    /// Returns the options of a URL.
+    /// Returns the query string that makes a Redis URL use these certificates.
     pub(crate) fn query(&self) -> String {
         let [ca, cert, key] = ["ca.pem", "leaf.pem", "leaf.key"].map(|name| self.path(name));
         format!("ca_file={ca}&cert_file={cert}&key_file={key}")

@@ -1,4 +1,4 @@
-//! The answers that callers get while the server fails.
+//! What callers experience while the Redis server is failing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,20 +14,21 @@ const TIMEOUT: Duration = Duration::from_millis(50);
 /// How much longer than its timeout a call may take on a busy machine.
 const SLACK: Duration = Duration::from_millis(250);
 
-/// Returns a limiter that allows a request exactly if Redis has decided on it.
+/// Returns a limiter that allows every request that Redis answers, and denies all others.
 fn limiter(redis: &Redis) -> SharedLimiter {
     crate::options("1000000/s").build(redis).unwrap()
 }
 
-/// The answers of a period.
+/// What happened to the checks during one call of `watch`. `shared` counts the checks that Redis
+/// answered, and `fallbacks` those that fell back.
 #[derive(Debug, Default)]
 struct Seen {
     shared: u32,
-    alone: u32,
+    fallbacks: u32,
     /// Calls that waited for the whole timeout.
     waited: u32,
     longest: Duration,
-    last_alone: Option<Duration>,
+    last_fallback: Option<Duration>,
 }
 
 async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
@@ -42,8 +43,8 @@ async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
         if decision.is_allowed() {
             seen.shared += 1;
         } else {
-            seen.alone += 1;
-            seen.last_alone = Some(start.elapsed());
+            seen.fallbacks += 1;
+            seen.last_fallback = Some(start.elapsed());
         }
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
@@ -52,10 +53,10 @@ async fn watch(limiter: &SharedLimiter, time: Duration) -> Seen {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_waits_for_a_server_that_was_killed() {
+async fn checks_do_not_wait_for_a_killed_server() {
     let Some(mut server) = Server::start(&[]) else { return };
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
-    assert_eq!(watch(&limiter, Duration::from_millis(200)).await.alone, 0);
+    assert_eq!(watch(&limiter, Duration::from_millis(200)).await.fallbacks, 0);
 
     server.kill();
     let seen = watch(&limiter, Duration::from_secs(2)).await;
@@ -63,7 +64,7 @@ async fn nobody_waits_for_a_server_that_was_killed() {
 
     server.restart();
     let seen = watch(&limiter, Duration::from_secs(3)).await;
-    assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
+    assert!(seen.last_fallback.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
 }
 
 #[tokio::test]
@@ -76,15 +77,15 @@ async fn few_callers_wait_for_a_server_that_hangs() {
     let seen = watch(&limiter, Duration::from_secs(2)).await;
     server.signal("-CONT");
     assert!(seen.shared <= 1 && seen.longest < TIMEOUT + SLACK, "{seen:?}");
-    // One waits for Redis. A busy machine delays a few others.
+    // Only one call should wait for the timeout. Allow five more, which a busy machine may delay.
     assert!(seen.waited <= 1 + 5, "{seen:?}");
 
     let seen = watch(&limiter, Duration::from_secs(3)).await;
-    assert!(seen.last_alone.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
+    assert!(seen.last_fallback.is_none_or(|last| last < Duration::from_millis(1500)), "{seen:?}");
 }
 
 #[tokio::test]
-async fn errors_of_the_server_are_answered_by_the_policy() {
+async fn when_down_decides_a_check_if_redis_returns_an_error() {
     let Some(server) = Server::start(&["--requirepass", "secret"]) else { return };
     assert!(Redis::connect(&server.url()).await.is_err());
     let url = server.url().replace("://", "://:secret@");
@@ -96,7 +97,7 @@ async fn errors_of_the_server_are_answered_by_the_policy() {
         redis::cmd("CONFIG").arg("SET").arg(option).arg(value).exec(&mut control).unwrap();
     };
 
-    set("maxmemory", "1"); // and nothing may be evicted
+    set("maxmemory", "1"); // writes fail, because Redis evicts nothing by default
     assert!(!limiter.check("ada").await.is_allowed());
     set("maxmemory", "0");
     assert!(limiter.check("ada").await.is_allowed());
@@ -113,7 +114,7 @@ async fn errors_of_the_server_are_answered_by_the_policy() {
     redis::cmd("SADD").arg(&keys[0]).arg("of another type").exec(&mut control).unwrap();
     assert!(!limiter.check("ada").await.is_allowed());
 
-    // A wrong key is not an outage: other keys do not notice it.
+    // A key of the wrong type is not an outage, so even repeated errors must not affect other keys.
     for _ in 0..20 {
         assert!(!limiter.check("ada").await.is_allowed());
     }
@@ -124,7 +125,7 @@ async fn errors_of_the_server_are_answered_by_the_policy() {
 async fn a_late_answer_never_reaches_another_caller() {
     let Some(server) = Server::start(&[]) else { return };
 
-    // Forwards to the server, and delays some answers for longer than the timeout, byte by byte.
+    // This proxy sends every tenth reply slowly, byte by byte, so that it misses the timeout.
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("redis://{}", listener.local_addr().unwrap());
     let target = server.url().replace("redis://", "");
@@ -159,7 +160,7 @@ async fn a_late_answer_never_reaches_another_caller() {
     let build =
         |limit, name| SharedLimiter::builder(name, crate::plan("a", limit)).build(&redis).unwrap();
 
-    // The answers differ, so a mixed-up one would show.
+    // The two limiters get very different replies, so we would notice if the replies were swapped.
     let small = build("100/s", "small");
     let large = build("100000/s", "large");
     let start = Instant::now();
@@ -209,7 +210,7 @@ async fn an_outage_under_load_causes_few_new_connections() {
     let limiter = limiter(&Redis::connect(&server.url()).await.unwrap());
 
     server.signal("-STOP");
-    // All of them wait concurrently, so all of them notice the outage.
+    // These checks all run concurrently, so each of them notices the outage.
     let checks = (0..500).map(async |key: u32| limiter.check(&key.to_string()).await.is_allowed());
     let allowed = futures_util::future::join_all(checks).await;
     assert!(!allowed.contains(&true));
@@ -246,7 +247,7 @@ async fn callers_that_cancel_early_also_notice_a_server_that_hangs() {
 }
 
 #[tokio::test]
-async fn without_redis_processes_continue_from_what_they_saw() {
+async fn the_local_fallback_continues_from_the_last_known_usage() {
     let Some(mut server) = Server::start(&[]) else { return };
     let redis = crate::connect(&server).await;
     assert!(crate::options("100/day").build(&redis).unwrap().check_n("ada", 60).await.is_allowed());
@@ -276,7 +277,7 @@ async fn without_redis_processes_continue_from_what_they_saw() {
     }
 }
 
-/// Redis also holds a cache, whose entries live longer than the limit.
+/// In this scenario, Redis also holds a cache whose entries expire later than the limiter's.
 #[tokio::test]
 async fn volatile_lru_keeps_limits_that_are_in_use() {
     let Some(server) = Server::start(&["--maxmemory-policy", "volatile-lru", "--maxmemory", "8mb"])
@@ -292,7 +293,7 @@ async fn volatile_lru_keeps_limits_that_are_in_use() {
     };
 
     fill(0..1_000);
-    tokio::time::sleep(Duration::from_secs(2)).await; // Redis measures the last use in seconds
+    tokio::time::sleep(Duration::from_secs(2)).await; // Redis's LRU clock counts whole seconds
     let mut allowed = 0;
     for round in 100..130 {
         allowed +=

@@ -1,4 +1,5 @@
-//! What hosted services need: passwords that rotate, a server name, and renewed certificates.
+//! Features that hosted Redis services require: password rotation, a TLS server name, and
+//! certificate renewal.
 
 use std::fs;
 use std::time::Duration;
@@ -20,14 +21,14 @@ async fn connect(url: &str) -> Redis {
     patient(try_connect(url).await.unwrap())
 }
 
-/// Returns whether Redis decides on a check.
+/// Returns whether a check is answered by Redis, instead of falling back.
 async fn works(redis: &Redis) -> bool {
     options("1000000/day").build(redis).unwrap().check("ada").await.is_allowed()
 }
 
 #[cfg(feature = "cache")]
 #[tokio::test]
-async fn rotation_causes_no_fallback_and_new_connections_have_the_new_password() {
+async fn password_rotation_causes_no_fallback_and_applies_to_new_connections() {
     use tokio::time::{Instant, sleep};
     use voussoir_cache::Cache;
     use voussoir_redis::CacheInvalidator;
@@ -71,14 +72,15 @@ async fn rotation_causes_no_fallback_and_new_connections_have_the_new_password()
 }
 
 #[tokio::test]
-async fn each_open_connection_of_each_deployment_logs_in_again() {
+async fn set_password_reauthenticates_every_open_connection() {
     let Some(cluster) = deployment::cluster(2, 0, Vec::new) else { return };
     let single = [deployment::server(&[]).unwrap()];
     let port = single[0].port();
     let sentinel = Server::start(&["--sentinel"]).unwrap();
     sentinel.run(&format!("SENTINEL MONITOR main 127.0.0.1 {port} 1"));
 
-    // A node of a cluster that the URL names has a second connection, which asks for the slots.
+    // The last column is the expected number of connections per server. A cluster node that is
+    // listed in the URL has a second connection, which fetches the slot map.
     let deployments = [
         (url(port), &single[..], 1),
         (format!("{}/3?protocol=resp3", url(port)), &single[..], 1),
@@ -87,7 +89,8 @@ async fn each_open_connection_of_each_deployment_logs_in_again() {
     ];
     for (url, servers, connections) in deployments {
         let redis = connect(&url).await;
-        // This waits until all connections are open, so that their first logins are not counted.
+        // `set_password` waits until all connections are open. Call it once beforehand, so that the
+        // initial logins are not counted below.
         redis.set_password("secret").await.unwrap();
         for server in servers {
             server.run("ACL SETUSER app >new");
@@ -142,10 +145,11 @@ async fn the_refusal_of_the_old_password_is_not_blamed_on_the_new_one() {
 }
 
 #[tokio::test]
-async fn a_refused_password_is_reported_but_never_shown() {
+async fn a_refused_password_is_an_error_that_does_not_leak_the_password() {
     let Some(server) = deployment::server(&[]) else { return };
     let (log, _guard) = Log::start();
-    // The error for an unknown command quotes its arguments.
+    // This proxy turns `AUTH` into an unknown command. Redis's error then quotes the arguments,
+    // including the password.
     let quoting = proxy::rewriting(&server, |words| {
         if words[0] == b"AUTH" {
             words[0] = b"UNKNOWN".to_vec();
@@ -210,7 +214,8 @@ async fn new_connections_use_renewed_certificates_once_they_are_complete() {
     assert!(works(&redis).await);
     assert!(log.take_lines().concat().contains("the previous certificates"));
 
-    // Each side now refuses the old certificate of the other.
+    // Renew the remaining files. After the restart, the server and the client would each reject the
+    // other's old certificate.
     renew("leaf.key");
     renew("ca.pem");
     server.kill();

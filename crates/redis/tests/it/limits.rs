@@ -93,7 +93,7 @@ async fn a_denied_request_writes_nothing() {
 }
 
 #[tokio::test]
-async fn states_expire_when_they_no_longer_matter() {
+async fn idle_keys_expire_in_redis() {
     let Some(server) = Server::start(&[]) else { return };
     let mut control = server.connection();
     for text in ["1/100ms", "fixed 1/100ms", "sliding 1/100ms", "log 1/100ms"] {
@@ -109,7 +109,7 @@ async fn states_expire_when_they_no_longer_matter() {
 }
 
 #[tokio::test]
-async fn a_forgotten_script_costs_no_answer() {
+async fn script_flush_causes_no_failed_or_double_counted_check() {
     let Some(server) = Server::start(&[]) else { return };
     let mut control = server.connection();
     let limiter = options("fixed 1000000/365day").build(&connect(&server).await).unwrap();
@@ -149,7 +149,7 @@ async fn no_request_is_lost_while_the_plans_change_under_load() {
 }
 
 #[tokio::test]
-async fn plans_and_names_count_separately_and_redis_sees_no_key() {
+async fn plans_and_limiter_names_count_separately_and_keys_are_hashed() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
     let limiter = options("2/h").plan(plan("pro", "9/h")).build(&redis).unwrap();
@@ -176,13 +176,13 @@ async fn plans_and_names_count_separately_and_redis_sees_no_key() {
 }
 
 #[tokio::test]
-async fn a_remembered_denial_asks_for_the_whole_wait_and_ends_within_a_second() {
+async fn a_cached_denial_reports_the_full_wait_and_expires_within_a_second() {
     let Some(server) = Server::start(&[]) else { return };
     let clock = ManualClock::new();
     let limiter = options("1/h").clock(&clock).build(&connect(&server).await).unwrap();
     assert!(limiter.check("ada").await.is_allowed());
 
-    // The call takes 30 ms to reach Redis.
+    // Advance the clock during the check, as if the call took 30 ms to reach Redis.
     let (denied, ()) =
         tokio::join!(limiter.check("ada"), async { clock.advance(Duration::from_millis(30)) });
     redis::cmd("FLUSHALL").exec(&mut server.connection()).unwrap();
@@ -275,7 +275,7 @@ async fn reconfigure_reports_exactly_the_limits_that_start_from_scratch() {
 }
 
 #[tokio::test]
-async fn methods_that_only_change_a_count_report_a_failure_of_redis() {
+async fn remove_refund_and_force_consume_fail_while_redis_is_down() {
     let Some(mut server) = Server::start(&[]) else { return };
     let limiter = options("9/day").build(&connect(&server).await).unwrap();
     let ada = Key::new("ada");
@@ -286,7 +286,8 @@ async fn methods_that_only_change_a_count_report_a_failure_of_redis() {
     assert!(RateLimit::force_consume(&limiter, &ada, 1).await.is_err());
     assert!(!limiter.check(&ada).await.is_allowed());
 
-    // New options also change what happens meanwhile, but not the name.
+    // `reconfigure` cannot rename the limiter, but it can change `when_down`, even during an
+    // outage.
     let local = WhenDown::Local { nodes: 1 };
     assert!(limiter.reconfigure(SharedLimiter::builder("other", plan("a", "9/day"))).is_err());
     limiter.reconfigure(options("9/day").when_down(local)).unwrap();

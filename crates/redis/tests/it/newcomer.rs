@@ -10,7 +10,7 @@ use crate::server::Server;
 use crate::{connect, options};
 
 #[tokio::test]
-async fn limits_without_a_state_can_be_combined_with_others() {
+async fn unlimited_and_blocked_work_alone_and_unlimited_combines_with_a_limit() {
     let Some(server) = Server::start(&[]) else { return };
     let redis = connect(&server).await;
 
@@ -27,7 +27,7 @@ async fn limits_without_a_state_can_be_combined_with_others() {
 }
 
 #[tokio::test]
-async fn the_observer_learns_why_limits_do_not_work() {
+async fn the_observer_receives_the_redis_error_behind_a_fallback() {
     let Some(server) = Server::start(&[]) else { return };
     let control = &mut server.connection();
     let rules = ["SETUSER", "app", "on", ">pass", "~*", "+@all"];
@@ -79,7 +79,8 @@ async fn a_long_log_is_searched_with_few_reads() {
 
     let control = &mut server.connection();
     redis::cmd("CONFIG").arg("RESETSTAT").exec(control).unwrap();
-    // The answer says when the newest request expires, so it depends on the end of the log.
+    // Denying this cost requires the time at which the newest request expires, so the script has to
+    // search to the far end of the log.
     assert!(!other.check_n("ada", 2_000).await.is_allowed());
 
     let stats: redis::InfoDict = redis::cmd("INFO").arg("commandstats").query(control).unwrap();

@@ -1,7 +1,8 @@
-//! A flood of calls for one key is not an outage of Redis, but a server that is too slow for many
-//! keys is.
+//! A flood of calls for one key must not count as a Redis outage. A server that is too slow for the
+//! calls of many different keys must.
 //!
-//! A proxy with latency makes the queue take longer than the timeout, however fast the machine is.
+//! A proxy adds latency, so that working through the queue takes longer than the timeout even on a
+//! fast machine.
 
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use crate::server::Server;
 
 const FLOOD: usize = 4_096;
 const LATENCY: Duration = Duration::from_millis(40);
-/// The flood takes 16 round trips.
+/// The timeout of a call. It is shorter than the flood, which takes 16 round trips.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 async fn process(proxy: &Proxy, queue_timeout: Duration) -> Redis {
@@ -32,8 +33,8 @@ fn one_key() -> impl Iterator<Item = String> {
     std::iter::repeat_n("flood".to_owned(), FLOOD)
 }
 
-/// Floods two processes, while another client asks one of them. Then checks `burst` new keys
-/// concurrently.
+/// Floods two processes with checks for one key, and then checks `burst` new keys concurrently.
+/// Meanwhile, another client's checks on the first process must keep succeeding.
 pub(crate) async fn flood_two_processes(processes: [Redis; 2], burst: usize) {
     let build = |redis| options("3000/365day").when_down(WhenDown::default()).build(redis).unwrap();
     let [one, other] = processes.each_ref().map(build);
@@ -70,8 +71,8 @@ async fn two_processes_admit_exactly_the_limit_of_a_flood_and_deny_no_other_clie
 async fn a_flood_is_exact_with_the_default_timeouts() {
     let Some(server) = Server::start(&[]) else { return };
     let process = async || crate::try_connect(&server.url()).await.unwrap();
-    // Without optimization, 4,096 checks take this process about 200 ms, after which a backlog of
-    // many keys falls back.
+    // Use a smaller burst. An unoptimized build needs about 200 ms for 4,096 checks, which is when
+    // a backlog of many keys starts to fall back.
     flood_two_processes([process().await, process().await], 1_024).await;
 }
 
@@ -100,8 +101,9 @@ async fn a_flood_beyond_the_queue_timeout_is_denied_but_other_keys_are_not() {
     }
 }
 
-/// The server is never silent for the timeout, but needs 4.8 s for all calls. With these timeouts,
-/// a fixed queue timeout of 2 s would expire before the server counts as slow.
+/// The server never goes silent for as long as the timeout, but it needs 4.8 s for all calls. With
+/// these timeouts, a fixed queue timeout of 2 s would expire before the server is recognized as
+/// slow.
 #[tokio::test]
 async fn a_slow_server_is_an_outage_in_which_when_down_decides() {
     let Some(server) = Server::start(&[]) else { return };
@@ -135,7 +137,7 @@ async fn extreme_timeouts_cause_no_panic() {
 }
 
 #[tokio::test]
-async fn another_key_overtakes_a_flood() {
+async fn a_check_for_another_key_does_not_wait_behind_a_flood() {
     let Some(server) = Server::start(&[]) else { return };
     let proxy = Proxy::start(server.port(), LATENCY).await;
     let redis = crate::patient(crate::try_connect(&proxy.url()).await.unwrap());
@@ -145,7 +147,8 @@ async fn another_key_overtakes_a_flood() {
     assert!(flood.iter_mut().all(|call| call.now_or_never().is_none()));
     assert!(limiter.check("bob").await.is_allowed());
 
-    // Blocking stops the proxy, so the flood makes no more progress.
+    // This blocking query also stops the proxy, which runs on the same thread. The count therefore
+    // shows how much of the flood was served before Bob's check.
     let stats: String = server.query("INFO commandstats");
     let calls = stats.split("cmdstat_evalsha:calls=").nth(1).and_then(|it| it.split(',').next());
     let answered: usize = calls.unwrap().parse().unwrap();
@@ -153,7 +156,7 @@ async fn another_key_overtakes_a_flood() {
 }
 
 #[tokio::test]
-async fn calls_that_nobody_polls_hold_back_no_other_call() {
+async fn unpolled_calls_do_not_block_other_calls() {
     let Some(server) = Server::start(&[]) else { return };
     let limiter = options("100000/365day").build(&crate::connect(&server).await).unwrap();
 

@@ -1,4 +1,4 @@
-//! An address in front of a server, with the faults of a network.
+//! A TCP proxy in front of a server, which injects network faults.
 
 use std::io::{BufReader, Write};
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::server::Server;
 
-/// Forwards connections in tasks of the current runtime.
+/// A proxy that forwards connections in tasks on the current runtime.
 pub(crate) struct Proxy {
     port: u16,
     target: Arc<AtomicU16>,
     latency: watch::Sender<Duration>,
-    /// What happens to the connections that are open when it changes.
+    /// The latest fault. It affects only the connections that were open when it was injected.
     fault: watch::Sender<Fault>,
 }
 
@@ -28,7 +28,7 @@ enum Fault {
 }
 
 impl Proxy {
-    /// The target whose connections never get an answer.
+    /// A target port for which the proxy accepts connections but never answers.
     pub(crate) const NOWHERE: u16 = 0;
 
     /// Forwards to the port `target`, and delays each reply by `latency`.
@@ -61,7 +61,8 @@ impl Proxy {
         format!("redis://127.0.0.1:{}", self.port)
     }
 
-    /// Leads new connections to another port, as a name does after a failover. Open ones stay.
+    /// Sends new connections to another port, like a DNS change after a failover. Open connections
+    /// are not affected.
     pub(crate) fn set_target(&self, port: u16) {
         self.target.store(port, Ordering::SeqCst);
     }
@@ -71,14 +72,14 @@ impl Proxy {
         self.latency.send_replace(latency);
     }
 
-    /// Stops all open connections without closing them, as a NAT gateway does that has forgotten
-    /// them.
+    /// Stops forwarding on all open connections without closing them, like a NAT gateway that has
+    /// forgotten them.
     pub(crate) fn drop_silently(&self) {
         self.fault.send_replace(Fault::DropSilently);
     }
 
-    /// Closes each open connection instead of forwarding its next reply. So the server has run the
-    /// call.
+    /// Closes each open connection when its next reply arrives. The server has then run the call,
+    /// but the client never sees the reply.
     pub(crate) fn lose_next_replies(&self) {
         self.fault.send_replace(Fault::LoseReply);
     }
@@ -101,7 +102,7 @@ async fn forward(
     let (mut from_server, mut to_server) = server.split();
     let (replies, mut delayed) = mpsc::unbounded_channel();
 
-    // The fault that has happened since this connection was opened.
+    // Returns the fault, if one was injected after this connection was opened.
     let current = || fault.has_changed().unwrap_or(false).then(|| *fault.borrow());
     let stay_silent = async || {
         if let Some(Fault::DropSilently) = current() {
@@ -143,7 +144,7 @@ async fn forward(
     }
 }
 
-/// Waits until a reply is as old as the latency, which may change meanwhile.
+/// Waits until the latency has passed since `received_at`. The latency can change during the wait.
 async fn hold_back(received_at: Instant, latency: &mut watch::Receiver<Duration>) {
     loop {
         let due = received_at + *latency.borrow_and_update();
@@ -158,7 +159,8 @@ async fn hold_back(received_at: Instant, latency: &mut watch::Receiver<Duration>
     }
 }
 
-/// Returns the URL of a proxy that lets `rewrite` change the words of each command.
+/// Starts a proxy that lets `rewrite` change the name and arguments of each command, and returns
+/// its URL.
 pub(crate) fn rewriting(
     server: &Server,
     rewrite: impl Fn(&mut Vec<Vec<u8>>) + Clone + Send + 'static,

@@ -1,4 +1,4 @@
-//! A primary that sentinels watch. `matrix` kills one.
+//! Connecting through Redis Sentinel. `matrix` covers the failover after a primary is killed.
 
 use std::time::Duration;
 
@@ -8,7 +8,8 @@ use crate::deployment::{self, Certificates, LOGIN, replica_of, words};
 use crate::server::{Server, free_port};
 use crate::{eventually, options};
 
-/// The old primary stays one for several seconds, so no error says that it has been replaced.
+/// The old primary keeps accepting writes for several seconds, so no error tells the client that it
+/// has been replaced.
 #[tokio::test]
 async fn a_planned_failover_is_followed_with_tls_and_separate_passwords() {
     let Some(certificates) = Certificates::new() else { return };
@@ -20,7 +21,7 @@ async fn a_planned_failover_is_followed_with_tls_and_separate_passwords() {
     let sentinel = deployment::sentinel(&primary, &with_tls(port));
     sentinel.run("ACL SETUSER finder on >a+b +sentinel|get-master-addr-by-name");
 
-    // One of three sentinels is dead. The other two are the same process.
+    // The URL lists three sentinels: a dead one, and the live one twice.
     let url = |password| {
         let login = format!("sentinel_username=finder&sentinel_password={password}");
         let query = certificates.query();

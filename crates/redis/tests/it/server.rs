@@ -19,12 +19,13 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a server. Returns `None` and says why if there is no program for it.
+    /// Starts a server. If Redis is not installed, reports the test as skipped and returns `None`.
     pub(crate) fn start(options: &[&str]) -> Option<Self> {
         let program = program()?;
         let options: Vec<String> = options.iter().map(ToString::to_string).collect();
 
-        // Another socket can take the port before the server does.
+        // Try several times, because another socket can take the free port before the server binds
+        // it.
         for _ in 0..5 {
             let port = free_port();
             let directory = TempDir::new().unwrap();
@@ -61,7 +62,7 @@ impl Server {
         self.query::<redis::InfoDict>("INFO").get(field)
     }
 
-    /// Returns how often the server has run a command, whose name is in lowercase.
+    /// Returns how often the server has run a command. Pass the command's name in lowercase.
     pub(crate) fn calls_of(&self, command: &str) -> u32 {
         let info: redis::InfoDict = self.query("INFO commandstats");
         let statistics: Option<String> = info.get(&format!("cmdstat_{command}"));
@@ -84,13 +85,13 @@ impl Server {
         assert!(Command::new("kill").args([signal, &id]).status().unwrap().success());
     }
 
-    /// Opens a connection for commands of the test itself.
+    /// Opens a blocking connection for the test's own commands.
     pub(crate) fn connection(&self) -> redis::Connection {
         redis::Client::open(self.url()).unwrap().get_connection().unwrap()
     }
 
-    /// Waits until the server answers anything but that it is still loading. Returns `false` if it
-    /// exits instead.
+    /// Waits until the server answers a `PING` with anything other than `LOADING`. Returns `false`
+    /// if the server exits first.
     fn wait_until_ready(&mut self) -> bool {
         let start = Instant::now();
         let ping = || {
@@ -118,7 +119,7 @@ impl Drop for Server {
     }
 }
 
-/// Returns a free port. It is below those of outgoing connections, so it stays free while its
+/// Returns a free port below the ephemeral range, so that no outgoing connection takes it while its
 /// server restarts.
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -131,7 +132,7 @@ pub(crate) fn free_port() -> u16 {
     }
 }
 
-/// Waits for a state of a server.
+/// Blocks until a condition holds. Panics after 60 s.
 pub(crate) fn wait_until(state: &str, is_reached: impl Fn() -> bool) {
     let start = Instant::now();
     while !is_reached() {
@@ -140,7 +141,8 @@ pub(crate) fn wait_until(state: &str, is_reached: impl Fn() -> bool) {
     }
 }
 
-/// Returns the server to test with: `valkey-server` if `VOUSSOIR_VALKEY` is set.
+/// Returns the name of the server program: `redis-server`, or `valkey-server` if `VOUSSOIR_VALKEY`
+/// is set. Returns `None` if it is not installed.
 fn program() -> Option<&'static str> {
     let name = if std::env::var_os("VOUSSOIR_VALKEY").is_some() {
         "valkey-server"
@@ -159,7 +161,7 @@ fn program() -> Option<&'static str> {
 fn spawn(program: &str, port: u16, directory: &TempDir, options: &[String]) -> Child {
     let mut command = Command::new(program);
     if options.iter().any(|option| option == "--sentinel") {
-        // A sentinel needs a file for its state.
+        // A sentinel needs a configuration file, in which it stores its state.
         let file = directory.path().join("sentinel.conf");
         std::fs::write(&file, "").unwrap();
         command.arg(file);

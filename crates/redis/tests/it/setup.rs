@@ -1,4 +1,5 @@
-//! The forms of a URL work, and a wrong setup is a clear error at the start.
+//! Checks that each URL format works, and that a misconfiguration causes a clear error when
+//! connecting.
 
 use std::time::Duration;
 
@@ -83,10 +84,10 @@ async fn the_documented_acl_is_enough_for_each_type() {
     assert_eq!(redis.stats().failed_calls, 0);
 }
 
-/// The commands come from the source code, so that the check at the start cannot fall behind the
-/// scripts.
+/// The test collects the commands from the scripts' source code, so it fails if a script starts
+/// using a command that `connect` does not check.
 #[tokio::test]
-async fn connect_names_each_missing_permission() {
+async fn connect_reports_each_missing_permission() {
     let Some(server) = Server::start(&[]) else { return };
     let url = server.url().replace("://", &format!("://{LOGIN}"));
     let mut cases = vec![(" -eval".to_owned(), "eval".to_owned())];

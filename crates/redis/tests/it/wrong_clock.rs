@@ -1,5 +1,5 @@
-//! After Redis's clock was an hour ahead, the steps on the page of `LeasedSnowflake` bring ids
-//! back, and repeat none.
+//! Tests the recovery steps in the documentation of `LeasedSnowflake`. After Redis's clock has been
+//! an hour ahead, they must make ids available again without causing duplicates.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -22,11 +22,12 @@ const TTL: Duration = Duration::from_secs(2);
 const HOUR: Duration = Duration::from_secs(3600);
 
 #[tokio::test]
-async fn a_process_that_would_wait_for_an_hour_logs_why_and_gets_ids_after_the_steps() {
+async fn an_hour_long_wait_is_logged_and_the_documented_steps_end_it() {
     let Some(host) = Host::start() else { return };
     let (log, _guard) = Log::start();
 
-    // Redis stores the end of its first wait while its clock is ahead.
+    // A new server waits before it leases worker ids. Make it store the end of that wait while its
+    // clock is an hour ahead.
     host.set_clock_ahead(HOUR);
     eventually("the first wait has begun", async || {
         _ = timeout(TTL / 20, host.start_process(0)).await;
@@ -35,7 +36,7 @@ async fn a_process_that_would_wait_for_an_hour_logs_why_and_gets_ids_after_the_s
     .await;
     host.set_clock_ahead(Duration::ZERO);
 
-    // Restarting the process is not enough.
+    // Restarting the process is not enough, because the end of the wait is stored in Redis.
     assert!(timeout(2 * TTL, host.start_process(0)).await.is_err());
     let warning = warnings(&log).pop().expect("the wait is logged");
     let wait = warning.split(" wait=").nth(1).and_then(|rest| rest.split(['.', 's']).next());
@@ -48,7 +49,7 @@ async fn a_process_that_would_wait_for_an_hour_logs_why_and_gets_ids_after_the_s
 }
 
 #[tokio::test]
-async fn a_process_whose_lease_begins_in_an_hour_gets_ids_after_the_steps() {
+async fn the_documented_steps_fix_a_lease_that_begins_in_an_hour() {
     let Some(host) = Host::start() else { return };
     let stuck = host.start_process_with_a_future_lease(1).await;
 
@@ -58,7 +59,7 @@ async fn a_process_whose_lease_begins_in_an_hour_gets_ids_after_the_steps() {
 }
 
 #[tokio::test]
-async fn if_all_workers_stay_taken_ids_return_after_stopping_all_processes_and_deleting_the_key() {
+async fn deleting_the_key_frees_worker_ids_that_stay_taken() {
     let Some(host) = Host::start() else { return };
     let stuck = host.start_process_with_a_future_lease(0).await;
 
@@ -74,21 +75,22 @@ async fn if_all_workers_stay_taken_ids_return_after_stopping_all_processes_and_d
 }
 
 #[tokio::test]
-async fn the_ids_of_a_holder_that_is_cut_off_repeat_only_if_the_whole_key_is_deleted() {
+async fn a_cut_off_holders_ids_are_duplicated_only_if_the_whole_key_is_deleted() {
     let repeats_ids = async |command| {
         let host = Host::start()?;
         skip_first_wait(&host.server, KEY);
         let network = Proxy::start(host.port, Duration::ZERO).await;
         let redis = patient(Redis::connect_lazy(&network.url()).unwrap());
 
-        // The holder's lease lasts an hour, and it needs Redis no longer.
+        // The holder gets its lease while the clock is ahead, so it can keep going for an hour
+        // after it is cut off from Redis.
         host.set_clock_ahead(HOUR);
         let holder = start(&redis, 1, TTL).await.unwrap();
         network.set_target(Proxy::NOWHERE);
         network.drop_silently();
         host.set_clock_ahead(Duration::ZERO);
 
-        // New processes take all the workers that they can get.
+        // Run the recovery command, and let new processes take every worker id that they can get.
         host.run_from_page(command);
         let mut processes = vec![holder, host.restart_process(1).await];
         processes.extend(host.start_process(1).await.ok());
@@ -130,8 +132,8 @@ async fn a_running_process_warns_once_if_all_workers_stay_taken_for_an_hour() {
     assert_eq!(ids.next().await, Err(NextError::NoLease));
 }
 
-/// A Redis server whose clock can be ahead. libfaketime does not work with Redis's allocator, so a
-/// proxy makes the server run a script that adds an offset to the time.
+/// A Redis server whose clock can be set ahead. libfaketime does not work with Redis's allocator,
+/// so a proxy swaps the script for one that adds an offset to the time.
 struct Host {
     server: Server,
     /// The port of the proxy.
@@ -160,7 +162,8 @@ impl Host {
         self.server.run(&format!("SET offset {}", by.as_secs()));
     }
 
-    /// Runs the command with this name, as the page prints it.
+    /// Runs the Redis command with this name exactly as the documentation of `LeasedSnowflake`
+    /// shows it.
     fn run_from_page(&self, name: &str) {
         let command = PAGE.split('`').find(|code| code.starts_with(&format!("{name} ")));
         self.server.run(&command.expect("the page has the command").replace("KEY", KEY));
@@ -181,7 +184,8 @@ impl Host {
         ids
     }
 
-    /// Takes the last step, and checks that ids return after one ttl.
+    /// Restarts the process, which is the last recovery step, and checks that it gets ids after one
+    /// ttl.
     async fn restart_process(&self, worker_bits: u32) -> LeasedSnowflake {
         let began = Instant::now();
         let started = timeout(2 * TTL, self.start_process(worker_bits)).await;

@@ -7,7 +7,8 @@ use crate::deployment::{self, Certificates, DURABLE, LOGIN, finish_replication, 
 use crate::proxy::Proxy;
 use crate::server::{Server, free_port, wait_until};
 
-/// Longer than the timeout of each call, and than the time after which calls fail fast.
+/// The duration of an outage. It exceeds every call's timeout, and the time after which calls start
+/// to fail fast.
 const OUTAGE: Duration = Duration::from_millis(2_500);
 
 pub(super) struct Fault {
@@ -20,7 +21,7 @@ pub(super) struct Fault {
     /// How soon after the fault a removal must have reached all caches.
     #[cfg_attr(not(feature = "cache"), expect(dead_code))]
     pub(super) removal_delay: Duration,
-    /// Returns when the fault has ended.
+    /// Injects the fault, and returns when it has ended.
     pub(super) inject: fn(&mut Site),
 }
 
@@ -29,7 +30,7 @@ enum Layout {
     Server,
     DurableServer,
     BehindProxy,
-    /// A primary and its replica, behind a proxy in place of their name.
+    /// A primary and its replica, behind a proxy that stands in for their DNS name.
     Pair,
     /// A primary, its replica, and a sentinel.
     Sentinel,
@@ -67,7 +68,8 @@ pub(super) const FAULTS: &[Fault] = &[
         old.run(&format!("REPLICAOF 127.0.0.1 {}", new.port()));
         old.run("CLIENT UNPAUSE");
 
-        // The name changes last.
+        // Switch the proxy last, as a DNS name would, so that clients get `READONLY` errors
+        // meanwhile.
         sleep(Duration::from_millis(500));
         site.proxy().set_target(client_port(new));
     }),
@@ -88,7 +90,7 @@ pub(super) const FAULTS: &[Fault] = &[
         let primary = || sentinel.query::<(String, u16)>("SENTINEL GET-MASTER-ADDR-BY-NAME main");
         wait_until("the sentinel has promoted the replica", || primary().1 == new.port());
     }),
-    // One after another, so that the fault meets each key.
+    // Freeze each primary in turn, so that every key is affected.
     Fault::new("cluster node frozen", Layout::Cluster, |site| {
         site.servers[..3].iter().for_each(freeze);
     }),
@@ -109,8 +111,8 @@ pub(super) const FAULTS: &[Fault] = &[
     }),
 ];
 
-/// Faults for cache invalidation only. The other types do not promise to survive a loss of data, or
-/// to find the end of a partition immediately.
+/// Faults that only cache invalidation is tested against. The other types do not promise to survive
+/// data loss, or to notice the end of a partition immediately.
 #[cfg(feature = "cache")]
 pub(super) const INVALIDATION_FAULTS: &[Fault] = &[
     Fault::new("no fault", Layout::Server, |_| {}).without_outage(),
@@ -120,7 +122,7 @@ pub(super) const INVALIDATION_FAULTS: &[Fault] = &[
         sleep(OUTAGE);
         site.servers[0].restart();
     }),
-    // The proxy accepts a connection attempt and never answers it.
+    // During the partition, the proxy accepts new connections but never answers on them.
     Fault {
         removal_delay: Duration::from_secs(7),
         ..Fault::new("partition", Layout::BehindProxy, |site| {
@@ -144,7 +146,8 @@ impl Fault {
         }
     }
 
-    /// Declares that Redis answers throughout, so that removals arrive as fast as ever.
+    /// Marks a fault during which Redis keeps answering, so removals must arrive as quickly as
+    /// usual.
     const fn without_outage(self) -> Self {
         Self { removal_delay: Duration::from_millis(250), ..self }
     }
@@ -166,8 +169,8 @@ impl Site {
     pub(super) async fn start(fault: &Fault, uses_tls: bool) -> Option<Self> {
         let certificates = if uses_tls { Some(Certificates::new()?) } else { None };
         let options = || {
-            // Checking the certificates of clients would make the handshakes of all scenes keep a
-            // core busy.
+            // Turn off client certificates. Verifying them in the handshakes of all scenes would
+            // keep a core busy.
             let tls = certificates.iter().flat_map(|it| {
                 [it.server_options(free_port()), deployment::words("--tls-auth-clients no")]
                     .concat()

@@ -1,7 +1,7 @@
-//! The rows in which a thousand processes share one Redis.
+//! Scenarios in which a thousand processes share one Redis.
 //!
-//! Each process is a connection of its own, which takes two file descriptors. So these tests need
-//! `ulimit -n 4096`.
+//! Each process is simulated by its own connection, which takes two file descriptors, so these
+//! tests need `ulimit -n 4096`.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const PROCESSES: u32 = 1_000;
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_start_during_a_stall_takes_one_worker_for_each_process() {
+async fn processes_that_start_during_a_stall_lease_one_worker_id_each() {
     let Some(server) = server_of_long_run(&[]) else { return };
     skip_first_wait(&server, snowflake::KEY);
     let fleet = connect_fleet(&server.url(), PROCESSES).await;
@@ -39,7 +39,7 @@ async fn a_start_during_a_stall_takes_one_worker_for_each_process() {
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_queue_needs_one_call_for_each_token() {
+async fn a_leaky_bucket_queue_needs_only_one_redis_call_per_token() {
     let Some(server) = server_of_long_run(&[]) else { return };
     let fleet = connect_fleet(&server.url(), PROCESSES).await;
 
@@ -56,7 +56,7 @@ async fn a_queue_needs_one_call_for_each_token() {
     assert!(without_queue.await > 10 * PROCESSES);
 }
 
-/// Lets each process `wait` for one token, and returns the number of calls to Redis.
+/// Makes each process call `wait` to get one token, and returns how many calls to Redis that took.
 async fn calls_to_serve(
     server: &Server,
     fleet: &[Redis],
@@ -65,7 +65,7 @@ async fn calls_to_serve(
 ) -> u32 {
     server.run("CONFIG RESETSTAT");
 
-    // A thousand calls at the same moment can take longer than the default timeout.
+    // Use long timeouts, because a thousand simultaneous calls can exceed the default.
     let build = |redis: &Redis| options(limit).build(&patient(redis.clone())).unwrap();
     join_all(fleet.iter().map(|redis| wait(build(redis)))).await;
 
@@ -116,8 +116,9 @@ mod removals {
         assert!(fallbacks < checks / 20);
     }
 
-    /// Starts nodes that cache the keys of the burst and one more. Their polls are spread over the
-    /// interval, like those of real processes.
+    /// Starts nodes that each cache the keys that `deliver_burst` removes, plus one that it does
+    /// not. The starts are staggered, so that the nodes poll at different times, as real processes
+    /// would.
     async fn start_nodes(server: &Server, poll_interval: Duration) -> Vec<Node> {
         let fleet = connect_fleet(&server.url(), PROCESSES).await;
         let began = Instant::now();
@@ -136,7 +137,8 @@ mod removals {
         join_all(nodes).await
     }
 
-    /// Removes each key on a different node, and requires that exactly these keys leave all caches.
+    /// Removes each key on a different node, and checks that exactly these keys disappear from all
+    /// caches.
     async fn deliver_burst(nodes: &[Node]) {
         for (node, key) in nodes.iter().zip(0..REMOVALS) {
             node.remove(&key);
@@ -149,7 +151,8 @@ mod removals {
         let cleared = nodes.iter().filter(|node| !node.cache().contains_key(&REMOVALS));
         assert_eq!(cleared.count(), 0, "caches were cleared");
 
-        // A node that gave up on a reply would append its removal again, for all others to read.
+        // A node that timed out on a reply would send its removal again, and all other nodes would
+        // read it twice. Check that this is not the norm.
         let received: u64 = nodes.iter().map(|node| node.stats().received).sum();
         assert!(received < u64::from(2 * REMOVALS * PROCESSES), "{received} deliveries");
     }

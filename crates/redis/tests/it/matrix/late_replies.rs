@@ -1,7 +1,7 @@
-//! The row in which Redis answers correctly, but later than any timeout.
+//! Scenarios in which Redis answers correctly, but later than any timeout.
 //!
-//! Redis runs every command, even if its sender has given up. So each type that calls Redis again
-//! by itself must bound the number of its commands, and must work again afterward.
+//! Redis runs every command, even if its sender has given up. Each type that retries or polls by
+//! itself must therefore limit how many commands it sends, and must work again afterward.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -20,31 +20,34 @@ use crate::proxy::{self, Proxy};
 use crate::server::Server;
 use crate::{connect, deployment, eventually, options, skip_first_wait, snowflake, try_connect};
 
-/// Longer than the 4 s for which a lock waits while Redis answers other calls.
+/// The delay of each reply. It exceeds the 4 s that a lock waits while Redis is answering other
+/// calls.
 const LATENCY: Duration = Duration::from_millis(4_500);
 const FAULT: Duration = Duration::from_secs(12);
 
 /// The number of commands that a task sends during the fault if it waits for each reply.
 const ROUND_TRIPS: usize = FAULT.as_millis().div_ceil(LATENCY.as_millis()) as usize;
-/// The same for a task that gives up on each reply after the 1 s that a lease gets.
+/// The number of commands that a task sends during the fault if it gives up on each reply after 1
+/// s, which is the timeout for calls on a lease.
 const LEASE_TIMEOUTS: usize = FAULT.as_secs() as usize;
-/// A connection sends at most two probes per second, and its handshakes must fit in there, too.
+/// The most commands that the connection itself may send during the fault. It sends at most two
+/// probes per second, and its handshakes must fit within that number, too.
 const OWN_COMMANDS: usize = 2 * FAULT.as_secs() as usize;
 
-/// How many calls meet the fault.
+/// How many calls a scene makes during the fault.
 const CALLS: usize = 20;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The scenes mostly sleep, so one test plays them concurrently, each with a server of its own.
+/// The scenes mostly sleep, so one test runs them all concurrently, each with its own server.
 #[tokio::test]
-async fn each_type_bounds_its_commands_and_recovers() {
+async fn each_type_sends_a_bounded_number_of_commands_and_recovers() {
     if Server::start(&[]).is_none() {
         return;
     }
 
-    // Each scene has the most commands that it may send. Two for each call are the call that times
-    // out, and the one that withdraws or repeats it.
+    // The second column is the most commands that the scene may send. `2 * CALLS` allows for each
+    // call that times out, plus one command that withdraws or retries it.
     let scenes = [
         ("checks", CALLS, calls_of("limiter").boxed_local()),
         ("waiting for tokens", CALLS * ROUND_TRIPS, waiting_for_tokens().boxed_local()),
@@ -55,7 +58,8 @@ async fn each_type_bounds_its_commands_and_recovers() {
         ("claiming keys", 2 * CALLS, calls_of("idempotency").boxed_local()),
         ("holding a key", LEASE_TIMEOUTS, holding_a_key().boxed_local()),
         ("storing records", 2 * CALLS, storing_records().boxed_local()),
-        // Each of the two nodes may also have a poll on its way when the fault begins.
+        // Add one command per node, because each of the two nodes may have a poll in flight when
+        // the fault begins.
         #[cfg(feature = "cache")]
         ("invalidation", 2 * (ROUND_TRIPS + 1), calls_of("invalidation").boxed_local()),
         ("asking a sentinel", 0, asking_a_sentinel().boxed_local()),
@@ -73,7 +77,8 @@ async fn each_type_bounds_its_commands_and_recovers() {
     assert!(violations.is_empty(), "too many commands: {violations:?}");
 }
 
-/// Plays the calls and the audit of a client of the matrix.
+/// Runs a client of the fault matrix through the fault, audits it, and returns the commands that it
+/// sent during the fault.
 async fn calls_of(kind: &str) -> Commands {
     let site = Site::start().await;
     let kind = KINDS.iter().find(|it| it.name == kind).unwrap();
@@ -103,7 +108,8 @@ async fn holding_a_lock() -> Commands {
     let site = Site::start().await;
     let locks = SharedLock::new(&site.connect().await);
 
-    // The lock is lost during the fault, so its holder first renews it and then releases it.
+    // The lock expires during the fault, so the count covers both the holder's renewals and its
+    // release.
     let (began, has_begun) = oneshot::channel();
     let holder = locks.run("job", async |_| {
         began.send(()).unwrap();
@@ -147,7 +153,7 @@ async fn holding_a_key() -> Commands {
 
 async fn storing_records() -> Commands {
     let site = Site::start().await;
-    // A short queue timeout must not shorten the wait for a late reply.
+    // Set a short queue timeout, to check that it does not cut short the wait for a late reply.
     let redis = site.connect().await.with_queue_timeout(Duration::from_millis(500));
     let table = SharedIdempotencyTable::new(&redis, "test", CALLS as u32).lease(HOUR).unwrap();
     let claims = join_all((0..CALLS).map(|key| claim(&table, key))).await;
@@ -186,7 +192,8 @@ async fn asking_a_cluster() -> Commands {
     checking_through(&site, &format!("redis+cluster://127.0.0.1:{}", site.proxy.port())).await
 }
 
-/// Makes one check during the fault, because an outage makes a connection look for new primaries.
+/// Makes one check during the fault. The check times out, which makes the connection look for a new
+/// primary.
 async fn checking_through(site: &Site, url: &str) -> Commands {
     let limiter = options("1000/s").build(&try_connect(url).await.unwrap()).unwrap();
 
@@ -196,17 +203,19 @@ async fn checking_through(site: &Site, url: &str) -> Commands {
     commands
 }
 
-/// The commands that have reached a server.
+/// Counts of the commands that have reached a server.
 #[derive(Clone, Copy, Debug, Default)]
 struct Commands {
+    /// Commands from the type under test.
     of_type: usize,
-    /// Handshakes, probes, and questions about the primaries.
+    /// The connection's own commands: handshakes, probes, and queries for the current primaries.
     of_connection: usize,
 }
 
 impl Commands {
     fn count(&mut self, words: &[Vec<u8>]) {
-        // A probe is the only script without arguments: `EVALSHA hash 1 key`.
+        // Tell probes from other scripts by their length. A probe is the only script without
+        // arguments, so it has four words: `EVALSHA hash 1 key`.
         if words[0].starts_with(b"EVAL") && words.len() > 4 {
             self.of_type += 1;
         } else {
@@ -242,7 +251,8 @@ impl Site {
         try_connect(&self.proxy.url()).await.unwrap()
     }
 
-    /// Starts the fault and `work`. Returns the commands during the fault, and the work's output.
+    /// Delays all replies for the duration of the fault, and runs `work` concurrently. Returns the
+    /// commands that were sent during the fault, and the output of `work`.
     async fn answer_late<F: Future>(&self, work: F) -> (Commands, F::Output) {
         *self.commands.lock().unwrap() = Commands::default();
         self.proxy.set_latency(LATENCY);

@@ -1,5 +1,5 @@
-//! The rows in which load is the fault: a large fleet, a slow server, a flood, a burst, and a busy
-//! process.
+//! Scenarios in which the only fault is load: a large fleet, a slow server, a flood, a burst, and a
+//! busy process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use crate::deployment::{self, Certificates, words};
 use crate::server::{Server, free_port};
 use crate::{options, try_connect};
 
-/// Floods and bursts are played this many times slower, so that the noise of the machine does not
-/// matter.
+/// Floods and bursts run in slow motion by this factor, so that the machine's scheduling noise does
+/// not affect them.
 const SLOW_MOTION: u32 = 10;
 
-/// The CPU time of Redis for a check.
+/// The CPU time that Redis spends on one check.
 const CHECK_TIME: Duration = Duration::from_micros(16);
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
@@ -51,7 +51,7 @@ async fn a_fleet_with_tls_recovers_from_a_long_stall() {
 
 #[ignore = "needs a quiet machine and an optimized build; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_slow_server_denies_no_check() {
+async fn a_slow_server_causes_no_denials_with_when_down_allow() {
     for (rate, command_millis) in [(7_000, 30), (16_000, 12)] {
         let Some(server) = server_of_long_run(&[]) else { return };
         let redis = try_connect(&server.url()).await.unwrap();
@@ -70,7 +70,7 @@ async fn a_slow_server_denies_no_check() {
 
 #[ignore = "needs a quiet machine; `.ci/run long` runs it"]
 #[tokio::test]
-async fn a_process_with_long_turns_never_falls_back() {
+async fn a_process_that_keeps_blocking_its_runtime_never_falls_back() {
     let Some(server) = server_of_long_run(&[]) else { return };
     let fleet = connect_fleet(&server.url(), 1).await;
     tokio::spawn(async {
@@ -106,7 +106,7 @@ pub(super) fn server_of_long_run(options: &[String]) -> Option<Server> {
     deployment::server(&[options, &words("--enable-debug-command yes")].concat())
 }
 
-/// Returns a command that keeps the one thread of Redis busy without using the CPU.
+/// Returns a command that blocks Redis's only thread without using the CPU.
 fn block_for(time: Duration) -> redis::Cmd {
     redis::cmd("DEBUG").arg("SLEEP").arg(time.as_secs_f64()).clone()
 }
@@ -123,8 +123,8 @@ pub(super) fn fallbacks(fleet: &[Redis]) -> u64 {
     fleet.iter().map(|redis| redis.stats().fallback_decisions).sum()
 }
 
-/// Stalls Redis once, and requires that under 5% of the checks fall back from `recovery` on.
-/// Returns the new connections.
+/// Stalls Redis once, and checks that fewer than 5% of the checks fall back after `recovery` has
+/// passed. Returns the number of new connections.
 async fn stall_fleet(
     server: &Server,
     url: &str,
@@ -148,7 +148,7 @@ async fn stall_fleet(
     let (_, early) = tokio::join!(send_checks(&fleet, rate, recovery + WATCHED), watch);
     let late = fallbacks(&fleet) - early;
 
-    // Asking takes a connection, too.
+    // Subtract the connection that `server.info` itself opens.
     let new_connections = connections() - connections_before - 1;
     println!(
         "fleet of {processes} | {early} fallbacks, and {late} after {recovery:?} | {new_connections} connections"
@@ -158,8 +158,8 @@ async fn stall_fleet(
     new_connections
 }
 
-/// Lets the processes take turns at checking new keys, `rate` per second in all, and requires that
-/// none is denied. Returns the 99th percentile of the latency.
+/// Sends `rate` checks per second for new keys, spread over the fleet, and asserts that none is
+/// denied. Returns the 99th percentile of the latency.
 pub(super) async fn send_checks(fleet: &[Redis], rate: u32, time: Duration) -> Duration {
     let build = |redis| options("1000000/s").when_down(WhenDown::Allow).build(redis).unwrap();
     let limiters: Vec<_> = fleet.iter().map(build).collect();
@@ -189,8 +189,8 @@ async fn timed_check(limiter: SharedLimiter, key: usize) -> (bool, Duration) {
     (limiter.check(&key.to_string()).await.is_allowed(), start.elapsed())
 }
 
-/// Starts all checks together, under a limit of 3,000 for each key, while another client asks
-/// steadily. Requires that none falls back.
+/// Starts all checks at once, with a limit of 3,000 per key, while another client sends checks at a
+/// steady rate. Asserts that no check falls back, and returns how many were allowed.
 async fn admitted_in_slow_motion(
     server: &Server,
     processes: u32,
@@ -225,8 +225,8 @@ async fn admitted_in_slow_motion(
     results.iter().filter(|(is_allowed, _)| *is_allowed).count()
 }
 
-/// A proxy that models the costs of Redis. It has its own thread, so that a busy client does not
-/// slow it down.
+/// A proxy that simulates the time that Redis spends on its work. It has its own thread, so that a
+/// busy client does not slow it down.
 struct Model {
     url: String,
     runtime: Option<Runtime>,
@@ -275,7 +275,8 @@ async fn costly_handshake(mut client: TcpStream, mut server: TcpStream) -> io::R
     tokio::io::copy_bidirectional(&mut client, &mut server).await.map(drop)
 }
 
-/// Serves 16 KiB of each client in turn, as the one `thread` of Redis does.
+/// Forwards a client's commands at the slowed-down speed of Redis. Like the single-threaded Redis,
+/// it serves one client at a time, up to 16 KiB per turn. The `thread` mutex enforces the turns.
 async fn slow_motion(
     client: TcpStream,
     server: TcpStream,

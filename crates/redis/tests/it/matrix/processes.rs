@@ -1,5 +1,6 @@
-//! Cache invalidation between three processes, in each fault: a removed value is gone everywhere
-//! within 250 ms, or within 1.5 s after an outage has ended, or 7 s behind a silent proxy.
+//! Cache invalidation between three processes, under each fault. A removed value must be gone
+//! everywhere within 250 ms. If there is an outage, the limit is 1.5 s after its end, or 7 s if a
+//! proxy has silently dropped the traffic.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -18,16 +19,18 @@ use crate::server::wait_until;
 const NODES: usize = 3;
 const CONCURRENT_FAULTS: usize = 5;
 
-/// More keys than a fault lets the test remove.
+/// The number of keys that each node caches, which is more than the test can remove during one
+/// fault.
 const KEYS: u32 = 2_000;
 
-/// If this variable has a URL, the test is one of its own nodes.
+/// The test starts copies of itself as nodes. This environment variable tells a copy to act as a
+/// node, and gives it the URL of Redis.
 const NODE_URL: &str = "VOUSSOIR_NODE_URL";
-const TEST: &str = "matrix::processes::a_removed_value_is_gone_in_three_processes_in_time";
+const TEST: &str = "matrix::processes::a_removal_reaches_three_processes_in_time";
 
 #[ignore = "measures time, so it must run alone; `.ci/run` runs it"]
 #[test]
-fn a_removed_value_is_gone_in_three_processes_in_time() {
+fn a_removal_reaches_three_processes_in_time() {
     if let Ok(url) = std::env::var(NODE_URL) {
         return serve(&url);
     }
@@ -49,7 +52,8 @@ fn a_removed_value_is_gone_in_three_processes_in_time() {
         }
     });
 
-    // A busy machine can delay any process. A value that stays has already failed the test.
+    // A busy machine can delay any process, so rerun each late fault on its own, up to three times.
+    // If a value had never been removed, `play` would already have panicked.
     for fault in late.into_inner().unwrap() {
         assert!(
             (0..3).any(|_| play(fault) <= fault.removal_delay),
@@ -59,8 +63,8 @@ fn a_removed_value_is_gone_in_three_processes_in_time() {
     }
 }
 
-/// Lets the nodes take turns at removing keys before, during, and after a fault. Returns the
-/// longest delay.
+/// Makes the nodes take turns removing keys before, during, and after a fault. Returns the longest
+/// time that a removal took to arrive, not counting the time until the fault ended.
 fn play(fault: &Fault) -> Duration {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let Some(mut site) = runtime.block_on(Site::start(fault, false)) else {
@@ -102,8 +106,8 @@ fn play(fault: &Fault) -> Duration {
     longest
 }
 
-/// The program of a node. It gets commands on its standard input, and notes when each key leaves
-/// its cache.
+/// Runs a node, which reads commands from its standard input, and records when each key leaves its
+/// cache.
 fn serve(url: &str) {
     let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let _guard = runtime.enter();

@@ -1,5 +1,5 @@
-//! The times at which the machine of the test was too busy, so that the library is not blamed for
-//! them.
+//! Records when the test machine was stalled, so that the library is not blamed for the resulting
+//! delays.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -10,14 +10,16 @@ use crate::server::Server;
 
 const TICK: Duration = Duration::from_millis(10);
 
-/// A quiet machine is rarely this late.
+/// A tick that is later than this counts as a stall. That rarely happens on a quiet machine.
 const LATE: Duration = Duration::from_millis(4);
 
-/// Stalls that are shorter in total cannot use up the 50 ms of a check.
+/// The total stall time that can explain a failed call. Less than this would not use up a check's
+/// timeout of 50 ms.
 const STALL: Duration = Duration::from_millis(25);
 
-/// Checks fail fast for a moment after they have timed out.
-const ECHO: Duration = Duration::from_millis(100);
+/// How long a stall can keep causing failures, because checks fail fast for a moment after a
+/// timeout.
+const AFTEREFFECT: Duration = Duration::from_millis(100);
 
 type Periods = Arc<Mutex<Vec<(Instant, Instant)>>>;
 
@@ -34,14 +36,14 @@ impl Stalls {
             loop {
                 let due = Instant::now() + TICK;
                 sleep(TICK).await;
-                note(&periods, due);
+                record_if_late(&periods, due);
             }
         });
         stalls
     }
 
-    /// Pings the servers that are alive, each through a connection of its own. Call it after the
-    /// fault.
+    /// Starts pinging each running server, on a separate connection, to record its stalls. Call
+    /// this after the fault has ended.
     pub(super) fn watch_servers(&self, servers: &[Server]) {
         for server in servers {
             let client = redis::Client::open(server.url()).unwrap();
@@ -52,26 +54,30 @@ impl Stalls {
                     let due = Instant::now() + TICK;
                     std::thread::sleep(TICK);
                     redis::cmd("PING").exec(&mut connection)?;
-                    note(&periods, due);
+                    record_if_late(&periods, due);
                 }
             });
         }
     }
 
-    /// Returns how long the runtime and the servers were stalled between two times. A call may wait
-    /// behind others while a slow server keeps answering. A server that the fault itself stops is
-    /// not watched yet.
+    /// Returns how long the runtime and the servers were stalled between `start` and `end`.
+    ///
+    /// Server stalls count because a call can wait behind other calls for as long as a slow server
+    /// keeps answering. The fault itself does not count, since the servers are only watched after
+    /// it.
     pub(super) fn between(&self, start: Instant, end: Instant) -> Duration {
         overlap(&self.runtime, start, end) + overlap(&self.servers, start, end)
     }
 
     /// Returns whether a stall may be the reason why a call has failed.
     pub(super) fn explain(&self, start: Instant, end: Instant) -> bool {
-        [&self.runtime, &self.servers].iter().any(|it| overlap(it, start - ECHO, end) > STALL)
+        [&self.runtime, &self.servers]
+            .iter()
+            .any(|it| overlap(it, start - AFTEREFFECT, end) > STALL)
     }
 }
 
-fn note(periods: &Periods, due: Instant) {
+fn record_if_late(periods: &Periods, due: Instant) {
     if due.elapsed() > LATE {
         periods.lock().unwrap().push((due, Instant::now()));
     }
@@ -79,7 +85,7 @@ fn note(periods: &Periods, due: Instant) {
 
 fn overlap(periods: &Periods, start: Instant, end: Instant) -> Duration {
     let periods = periods.lock().unwrap();
-    // The periods are in the order of their ends.
+    // The periods are sorted by their end times, so a binary search finds the first relevant one.
     let first = periods.partition_point(|(_, to)| *to < start);
     let near = periods[first..].iter().take_while(|(from, _)| *from < end);
     near.map(|&(from, to)| to.min(end).saturating_duration_since(from.max(start))).sum()

@@ -15,7 +15,8 @@ async fn no_payment_runs_twice_in_a_planned_failover_with_min_replicas_to_write(
     let Some(twice) = charged_twice(1).await else { return };
     assert_eq!(twice, 0);
 
-    // With luck, the connection learns of the new primary before the next payment.
+    // As a control, check that payments do run twice without the option. That can take several
+    // tries, because the connection may happen to find the new primary before the next payment.
     for _ in 0..5 {
         if charged_twice(0).await > Some(0) {
             return;
@@ -24,7 +25,8 @@ async fn no_payment_runs_twice_in_a_planned_failover_with_min_replicas_to_write(
     panic!("the control without the option has repeated no payment");
 }
 
-/// Sends payments during a failover, and each of them once more afterwards.
+/// Sends payments during a failover, and then retries each of them. Returns how many were charged
+/// twice.
 async fn charged_twice(min_replicas: u32) -> Option<usize> {
     let options = words(&format!("--min-replicas-to-write {min_replicas}"));
     let old = deployment::server(&options)?;
@@ -36,15 +38,16 @@ async fn charged_twice(min_replicas: u32) -> Option<usize> {
     eventually("a payment succeeds", async || payments.call(0).await.is_ok()).await;
     wait_until("the replica has its key", || new.query::<u32>("DBSIZE") > 0);
 
-    // No payment meets the promotion itself, because no option saves a write that is on its way to
-    // the replica.
+    // Send no payment during the promotion itself. No option can save a write that is still on its
+    // way to the replica.
     sentinel.run("SENTINEL FAILOVER main");
     wait_until("the replica has left", || old.info("connected_slaves") == Some(0));
 
     let start = Instant::now();
     let mut sent = 0;
     let mut refused = 0;
-    // The last of these successes come long after the connection has moved to the new primary.
+    // Continue until 60 payments have succeeded, which is long after the connection has moved to
+    // the new primary.
     while sent - refused < 60 {
         assert!(start.elapsed() < Duration::from_secs(60), "writes have not resumed");
         sent += 1;

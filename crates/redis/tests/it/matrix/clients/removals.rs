@@ -1,5 +1,5 @@
-//! Two nodes with a cache each. A call removes a new key on one, and waits until it is gone on the
-//! other.
+//! A client with two caching nodes. Each call removes a new key on one node, and waits until the
+//! key is gone on the other.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ pub(super) const DEADLINE: Duration = Duration::from_millis(250);
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A key that no call removes. It shows that no removal has only arrived because the cache was
-/// cleared.
+/// A key that no call removes. If it is still cached at the end, the other keys were removed one by
+/// one, and not by clearing the whole cache.
 const BYSTANDER: u32 = u32::MAX;
 
 struct Removals {
