@@ -1,4 +1,4 @@
-//! Tests of the client layers, mostly against a server that fails on request.
+//! Tests of the client layers, mostly against a server whose failures each test scripts.
 
 mod balanced;
 mod bodies;

@@ -1,4 +1,5 @@
-//! The work for a message must grow no faster than its size, which a stranger chooses.
+//! Checks that the time to process a message grows at most linearly with its size, which an
+//! attacker can choose.
 //!
 //! For each pair of hostile headers, we compare one long message with 16 short ones of the same
 //! total size. Linear code needs the same time for both, and quadratic code up to 16 times as long
@@ -19,7 +20,8 @@ use crate::support::now;
 const SCALE: usize = 16;
 const MAX_RATIO: f64 = 4.0;
 
-/// A name, and the text that its value repeats. An empty text stands for many lines instead.
+/// A header's name, and the text that is repeated to form its value. An empty text means that the
+/// header is repeated on many lines instead.
 type Header = (&'static str, &'static str);
 
 const HEADERS: &[Header] = &[
@@ -71,7 +73,8 @@ fn cpu_time(work: impl FnOnce()) -> Duration {
 fn assert_linear(read: impl Fn(&HeaderMap)) {
     let is_linear = |pair| {
         let (short, long) = (headers(pair, 1), headers(pair, SCALE));
-        // An interrupt can spoil one measurement, but quadratic code fails them all.
+        // Try up to five times. An interrupt can spoil one measurement, but quadratic code fails
+        // all of them.
         (0..5).any(|_| {
             let in_parts = cpu_time(|| (0..SCALE).for_each(|_| read(&short)));
             cpu_time(|| read(&long)) <= in_parts.mul_f64(MAX_RATIO)

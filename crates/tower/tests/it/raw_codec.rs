@@ -1,10 +1,10 @@
-//! A codec for tonic that needs no generated code. The tests of the gateway use it, too.
+//! A codec for tonic that needs no generated code. The gateway's tests use it, too.
 
 use bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
-/// Sends bytes as they are, instead of a protobuf message.
+/// A codec that sends raw bytes instead of protobuf messages.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Raw;
 

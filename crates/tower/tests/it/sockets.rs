@@ -75,7 +75,7 @@ impl Service {
 
     /// Returns how many requests the limiter has counted.
     fn counted(&self) -> u32 {
-        // `peek` describes the state after another request.
+        // `peek` reports what would remain after one more request, so subtract that request.
         LIMIT - 1 - self.limiter.peek("all").remaining()
     }
 
@@ -90,13 +90,13 @@ impl Service {
     }
 }
 
-/// Sends 4 MiB in small parts.
+/// Answers with 4 MiB in small chunks.
 async fn download() -> Body {
     let parts = (0..1_024).map(|_| Ok::<_, Infallible>(Bytes::from_static(&[7; 4_096])));
     Body::from_stream(stream::iter(parts))
 }
 
-/// Switches to another protocol, like a WebSocket, and returns all bytes.
+/// Upgrades the connection, as a WebSocket would, and echoes all bytes back.
 async fn echo(mut request: Request<Body>) -> Response<Body> {
     let upgrade = hyper::upgrade::on(&mut request);
     tokio::spawn(async move {
@@ -160,19 +160,19 @@ async fn each_header_is_written_once() {
             names.sort_unstable();
             names.dedup();
             assert_eq!(names.len(), count, "{request}{response}");
-            // The CORS layer outside answers `OPTIONS` itself.
+            // `OPTIONS` gets no rate limit header, because the outer CORS layer answers it itself.
             assert_eq!(names.contains(&"ratelimit"), !request.starts_with("OPTIONS"), "{response}");
         }
     }
 
-    // `HEAD` does not use the cache, but reports the same length.
+    // The response to `HEAD` must report the same length as the response to `GET`.
     let head = ask(address, requests[2]).await;
     assert!(head.contains("content-length: 1008"), "{head}");
     assert_eq!(service.counted(), 13);
 }
 
 #[tokio::test]
-async fn uploads_can_wait_for_status_100() {
+async fn expect_100_continue_works_through_all_layers() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let upload = |length: usize| {
@@ -186,13 +186,13 @@ async fn uploads_can_wait_for_status_100() {
     assert!(talk(&mut stream, "12345", "\r\n\r\n5").await.starts_with("http/1.1 200"));
     assert!(ask(address, &upload(2 << 20)).await.starts_with("http/1.1 413"));
 
-    // A refused client does not send its body.
+    // Use up the limit. The client then gets status 429 instead of 100, and never sends its body.
     while service.limiter.check("all").is_allowed() {}
     assert!(ask(address, &upload(5)).await.starts_with("http/1.1 429"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_that_disconnect_at_any_time_leave_nothing_behind() {
+async fn clients_that_disconnect_at_any_time_leak_no_permit() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let requests = [
@@ -217,7 +217,7 @@ async fn clients_that_disconnect_at_any_time_leave_nothing_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams_of_http2_are_counted_once_and_can_be_reset() {
+async fn http2_streams_are_counted_once_and_can_be_reset() {
     let service = Service::new();
     let address = serve(service.app.clone()).await;
     let client = Client::builder(TokioExecutor::new()).http2_only(true).build_http::<Body>();
@@ -230,7 +230,8 @@ async fn streams_of_http2_are_counted_once_and_can_be_reset() {
     let slow = join_all((0..300).map(|_| send("/slow"))).await;
     assert!(slow.iter().all(|length| *length == 4));
 
-    // Requests do not wait for each other, so only a stored response keeps them from the service.
+    // Fill the cache first. Requests for a new URL are not collapsed, so they could all reach the
+    // handler otherwise.
     send("/prices").await;
     let prices = join_all((0..300).map(|_| send("/prices"))).await;
     assert!(prices.iter().all(|length| *length == 1_008));
@@ -241,7 +242,8 @@ async fn streams_of_http2_are_counted_once_and_can_be_reset() {
     let resets = (0..300_usize).map(|index| {
         let path = paths[index % paths.len()];
         let request = Request::get(format!("http://{address}{path}")).body(Body::empty()).unwrap();
-        // hyper closes connections with too many resets, so some of the others fail.
+        // Ignore the results. hyper closes a connection that has too many resets, so even some
+        // requests that are not canceled fail.
         timeout(Duration::from_millis(index as u64 % 30), client.request(request))
     });
     join_all(resets).await;

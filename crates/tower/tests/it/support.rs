@@ -13,8 +13,8 @@ use tokio::net::TcpListener;
 use tower::util::ServiceFn;
 use tower::{Layer, Service, ServiceExt, service_fn};
 
-/// Returns the seeds for a search: `count` of them, or 2,000 in the long run. To repeat a failure,
-/// set `VOUSSOIR_SEED` to its seed, which then comes first.
+/// Returns the seeds for a randomized search: `count` of them, or 2,000 if `VOUSSOIR_LONG` is set.
+/// To reproduce a failure, set `VOUSSOIR_SEED` to its seed, which then runs first.
 #[allow(dead_code, reason = "the searches need features")]
 pub(crate) fn seeds(count: usize) -> impl Iterator<Item = u64> {
     let is_long = std::env::var_os("VOUSSOIR_LONG").is_some();
@@ -36,7 +36,7 @@ pub(crate) async fn serve(app: Router) -> SocketAddr {
     address
 }
 
-/// Returns a layer that counts all requests for the key `all`.
+/// Returns a layer that counts all requests under a single key, `all`.
 pub(crate) fn limit_all(
     limiter: impl voussoir_ratelimit::RateLimit,
 ) -> voussoir_tower::RateLimitLayer {

@@ -1,4 +1,4 @@
-//! Several servers behind one client.
+//! Load balancing over several servers.
 
 use std::collections::HashMap;
 use std::future::ready;
@@ -18,7 +18,7 @@ use voussoir_tower::{Balanced, PolicyLayer, TrackedBody};
 use super::clients::{HttpClient, clients, get, hyper, retry};
 use super::server::{Reply, TestServer};
 
-/// Returns a client that sends all requests to this server, whatever their address is.
+/// Returns a client that sends every request to `server`, regardless of the request's URI.
 pub(super) fn to(server: &TestServer, client: HttpClient) -> HttpClient {
     let uri: http::Uri = server.url().parse().unwrap();
     HttpClient::new(client.map_request(move |mut request: Request<_>| {
@@ -79,7 +79,7 @@ async fn a_hedge_goes_to_another_backend() {
     assert_eq!(healthy.count(), 4);
 }
 
-/// Sends requests from several tasks, and fails if one of them fails.
+/// Sends requests from eight tasks, and panics if any request fails.
 async fn send_many(balancer: &Balancer<HttpClient>, requests: usize) {
     let mut tasks = JoinSet::new();
     for _ in 0..8 {
@@ -98,7 +98,7 @@ async fn send_many(balancer: &Balancer<HttpClient>, requests: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backend_that_dies_costs_no_request() {
+async fn no_request_fails_when_a_backend_dies() {
     for (_, client) in clients() {
         let mortal = TestServer::start([]).await;
         let first = TestServer::start([]).await;
@@ -138,7 +138,7 @@ async fn backends_come_and_go_under_load() {
             } else {
                 changes.send(Change::Insert(key.clone(), to(&server, hyper()))).unwrap();
                 tokio::time::sleep(Duration::from_millis(2)).await;
-                // Stops the server that had the key.
+                // Replacing the entry drops the key's previous server, which stops it.
                 servers.insert(key, server);
             }
         }
@@ -156,7 +156,7 @@ async fn backends_come_and_go_under_load() {
 }
 
 #[tokio::test]
-async fn a_request_runs_until_its_body_has_ended_or_is_dropped() {
+async fn a_request_is_in_flight_until_its_response_body_ends_or_is_dropped() {
     let server = TestServer::start([]).await;
     let balancer = balancer(&[&server], &hyper());
     let in_flight = || balancer.backends()[0].in_flight;
@@ -193,7 +193,7 @@ async fn the_caller_can_choose_the_backend() {
 }
 
 #[tokio::test]
-async fn without_backends_the_error_says_so() {
+async fn an_empty_balancer_fails_with_no_backend() {
     let balancer = balancer(&[], &hyper());
     let error = retrying(&balancer).oneshot(get("/")).await.unwrap_err();
     assert!(error.downcast_ref::<voussoir_balance::NoBackend>().is_some(), "{error}");
@@ -210,7 +210,7 @@ async fn a_failing_backend_is_ejected() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_announced_again_stays_out_of_service() {
+async fn reinserting_a_backend_keeps_it_unhealthy_or_draining() {
     let answer =
         |name| service_fn(move |_: Request<()>| ready(Ok::<_, BoxError>(Response::new(name))));
     let backends = ["down", "draining", "up"].map(|id| Backend::new(id, answer("old")));
@@ -231,9 +231,9 @@ async fn a_key_that_is_announced_again_stays_out_of_service() {
     }
 }
 
-/// A stream of changes may replace the only backend.
+/// The stream keeps replacing the only backend, and there must be no moment without a backend.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_replaced_backend_costs_no_request() {
+async fn no_request_fails_while_a_backend_is_replaced() {
     let answer = |_: Request<()>| async { Ok::<_, BoxError>(Response::new(())) };
     let client = service_fn(answer);
     let builder = Balancer::builder(Algorithm::RoundRobin);

@@ -1,4 +1,4 @@
-//! What a circuit breaker and a balancer learn from a response body, and when.
+//! How and when the outcome of a response body is reported to a circuit breaker or a balancer.
 
 use std::future::{Ready, ready};
 use std::sync::Arc;
@@ -29,7 +29,7 @@ const RESET: LastFrame = || Err("connection reset".into());
 const DEADLINE_EXCEEDED: LastFrame =
     || Ok(Frame::trailers(HeaderMap::from_iter([("grpc-status".parse()?, 4.into())])));
 
-/// Returns a response whose body is pending for `time`, and then ends with this frame.
+/// Returns a response whose body is pending for `time`, and then ends with `last_frame`.
 fn response(time: Duration, last_frame: LastFrame) -> Ready<Result<Response<Body>, BoxError>> {
     let end = Instant::now() + time;
     let frames = stream::once(async move {
@@ -62,11 +62,14 @@ fn counts(breaker: &CircuitBreaker) -> (u64, u64) {
 
 #[tokio::test(start_paused = true)]
 async fn each_outcome_of_a_body_counts_once() {
+    // A body that is still running after 250 ms counts as a success. If it breaks later, it also
+    // counts as a failure.
     let cases =
         [(249, DATA, (1, 0)), (251, DATA, (1, 0)), (249, RESET, (0, 1)), (251, RESET, (1, 1))];
 
     for (millis, end, (successes, failures)) in cases {
-        // After a failure, the breaker waits for a success, and a task reports it too.
+        // After an earlier failure, the breaker is waiting for a success, so a background task also
+        // reports the body's success. It must still count only once.
         for earlier_failures in [0, 1] {
             let (policy, breaker) = policy();
             (0..earlier_failures).for_each(|_| breaker.try_acquire().unwrap().failure());
@@ -80,7 +83,7 @@ async fn each_outcome_of_a_body_counts_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_time_of_a_long_body_begins_with_the_headers() {
+async fn a_long_body_counts_as_a_success_250_ms_after_the_headers() {
     let (policy, breaker) = policy();
     let body = send(policy, get("/"), 5_000 * MS, DATA).await;
 
@@ -107,8 +110,8 @@ async fn a_response_that_nobody_reads_closes_the_breaker() {
     assert_eq!(breaker.state(), BreakerState::Closed);
 }
 
-/// A task reports the success of a body that nobody reads. If it held a lock meanwhile, this
-/// observer would deadlock.
+/// A background task reports the success of a body that nobody reads. If the task held a lock while
+/// reporting, this observer would deadlock.
 #[tokio::test(start_paused = true)]
 async fn an_observer_may_read_the_body_that_closes_the_breaker() {
     let unread: Arc<Mutex<Option<Body>>> = Arc::default();
@@ -134,8 +137,9 @@ async fn an_observer_may_read_the_body_that_closes_the_breaker() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_may_end_at_the_deadline_of_its_caller() {
-    // The server may round the deadline down. A much earlier timeout is its own.
+async fn a_stream_that_ends_at_the_callers_deadline_is_not_a_failure() {
+    // A timeout slightly before the caller's deadline is not the server's fault, because the server
+    // may round the deadline down. A much earlier timeout counts as a failure.
     for (millis, failures) in [(5_000, 0), (4_500, 0), (2_000, 1)] {
         let (policy, breaker) = policy();
         let mut request = get("/");
@@ -147,8 +151,8 @@ async fn a_stream_may_end_at_the_deadline_of_its_caller() {
     }
 }
 
-/// Returns after how many broken streams a backend is ejected. Each lasts 3 s, and its reader
-/// begins after `delay`.
+/// Returns how many broken streams it takes to eject a backend. Each stream lasts 3 s, and the
+/// caller starts reading it after `delay`.
 async fn broken_streams_until_ejection(ejection: EjectionOptions, delay: Duration) -> u32 {
     let server = |end| service_fn(move |_: Request<Body>| response(3_000 * MS, end));
     let balancer = Balancer::builder(Algorithm::RoundRobin)
@@ -171,8 +175,8 @@ async fn a_long_body_that_breaks_is_one_failure_of_its_backend() {
     let ejection = EjectionOptions::default().failures(10);
     let broken = broken_streams_until_ejection(ejection, Duration::ZERO).await;
 
-    // The first stream may count twice: its success is taken back, although it could not lower a
-    // score of 0.
+    // Nine can be enough, because the first stream may count twice. Its early success is taken
+    // back, even though that success could not lower a score of 0.
     assert!((9..=10).contains(&broken), "{broken}");
 }
 

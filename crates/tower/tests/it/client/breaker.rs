@@ -16,7 +16,8 @@ use voussoir_tower::ReplayBody;
 use super::clients::{get, hyper, poll_and_drop, with_breaker};
 use super::server::{Reply, TestServer};
 
-/// Sends a request through a breaker and returns the state of the breaker.
+/// Sends one request, which the server answers with `reply`, and returns the breaker's resulting
+/// state.
 async fn state_after(reply: Reply) -> BreakerState {
     let server = TestServer::start([reply]).await;
     let (layer, breaker) = with_breaker(1);
@@ -44,7 +45,7 @@ async fn server_errors_open_the_breaker() {
 }
 
 #[tokio::test]
-async fn a_refused_request_does_not_reach_the_server() {
+async fn an_open_breaker_keeps_requests_from_the_server() {
     let server = TestServer::start([]).await;
     let (layer, breaker) = with_breaker(1);
     breaker.try_acquire().unwrap().failure();
@@ -57,7 +58,8 @@ async fn a_refused_request_does_not_reach_the_server() {
     assert!(error.retry_after().is_some());
 }
 
-/// A gRPC server that needs several polls for the headers, the message, and the trailers.
+/// Acts as a gRPC server that takes several polls to produce the headers, the message, and the
+/// trailers.
 async fn answer(_: Request<ReplayBody<Body>>) -> Result<Response<Body>, BoxError> {
     yield_now().await;
     yield_now().await;
@@ -72,7 +74,7 @@ async fn answer(_: Request<ReplayBody<Body>>) -> Result<Response<Body>, BoxError
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_half_open_breaker_settles_if_its_probe_is_dropped() {
+async fn a_half_open_breaker_can_still_close_after_its_probe_is_dropped() {
     let mut completed = 0;
     for polls in 0..20 {
         let (layer, breaker) = with_breaker(1);
@@ -107,7 +109,7 @@ async fn a_request_that_the_client_cannot_send_does_not_open_the_breaker() {
 }
 
 #[tokio::test]
-async fn a_server_may_cut_off_a_long_upload() {
+async fn a_reset_during_a_long_upload_does_not_open_the_breaker() {
     let server = TestServer::start([Reply::ResetAfter(1)]).await;
     let (layer, breaker) = with_breaker(1);
     let request = Request::put(server.url()).body(Body::from(vec![0; 20 << 20])).unwrap();
@@ -116,7 +118,7 @@ async fn a_server_may_cut_off_a_long_upload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_grpc_error_counts_while_the_stream_of_the_client_is_open() {
+async fn a_grpc_error_is_a_failure_even_while_the_request_stream_is_open() {
     let server = service_fn(async |request: Request<ReplayBody<Body>>| {
         let _ = tokio::time::timeout(Duration::from_secs(1), request.into_body().frame()).await;
         Response::builder().header("grpc-status", 14).body(())

@@ -1,4 +1,4 @@
-//! hyper and reqwest clients with the same type, and short forms for policies and requests.
+//! hyper and reqwest clients behind one type, and helpers that build policies and requests.
 
 use std::future::{Ready, poll_fn, ready};
 use std::io;
@@ -23,13 +23,13 @@ use voussoir_tower::{PolicyLayer, ReplayBody, ReqwestService};
 pub(crate) type HttpClient =
     BoxCloneSyncService<Request<ReplayBody<Body>>, Response<Body>, ClientError>;
 
-/// An error of either library. The compiler does not accept a plain `BoxError` in futures that must
-/// be `Send`.
+/// An error from hyper or reqwest. The wrapper is needed because the compiler rejects a plain
+/// `BoxError` in futures that must be `Send`.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct ClientError(#[source] BoxError);
 
-/// Returns a client of each library. None of them retries.
+/// Returns a hyper client and a reqwest client, both with their built-in retries turned off.
 pub(crate) fn clients() -> [(&'static str, HttpClient); 2] {
     [("hyper", hyper()), ("reqwest", reqwest())]
 }
@@ -38,7 +38,7 @@ pub(crate) fn hyper() -> HttpClient {
     boxed(Client::builder(TokioExecutor::new()).retry_canceled_requests(false).build_http())
 }
 
-/// Returns a client that sends all requests to a server over one connection.
+/// Returns an HTTP/2 client, which uses one connection per server.
 pub(crate) fn http2() -> HttpClient {
     let mut builder = Client::builder(TokioExecutor::new());
     boxed(builder.http2_only(true).retry_canceled_requests(false).build_http())
@@ -60,7 +60,7 @@ where
     HttpClient::new(client.map_err(|error| ClientError(error.into())))
 }
 
-/// A resolver for both libraries that knows no names.
+/// A DNS resolver for both hyper and reqwest that fails every lookup.
 #[derive(Clone)]
 pub(crate) struct NoNames;
 
@@ -89,11 +89,12 @@ pub(crate) fn retry(max_attempts: u32) -> PolicyBuilder {
     Policy::builder()
         .timeout(Duration::from_secs(30))
         .retry(Retry::new(Duration::from_millis(1)).max_attempts(max_attempts))
-        // The layer must ignore this option, so the tests of what is never repeated run with it.
+        // The layer must decide from each request whether it is idempotent, and ignore this option.
+        // Set it here, so that the tests would notice if it caused an unsafe retry.
         .idempotent()
 }
 
-/// Returns a policy that always hedges, after a short time.
+/// Returns a policy that hedges every call that takes longer than 20 ms.
 pub(crate) fn hedge() -> Policy {
     Policy::builder()
         .timeout(Duration::from_secs(30))
@@ -105,7 +106,8 @@ pub(crate) fn hedge() -> Policy {
 /// Returns a layer with a breaker that opens after this number of failures.
 pub(crate) fn with_breaker(failures: u32) -> (PolicyLayer, CircuitBreaker) {
     let breaker = CircuitBreaker::builder().consecutive_failures(failures).half_open_calls(1);
-    // On a busy machine, the default time can end before a test sees the open breaker.
+    // Stay open for an hour. With the default, the breaker could be half-open again before a test
+    // on a busy machine looks at it.
     let breaker = breaker.open_for(Duration::from_secs(3600));
     let policy =
         Policy::builder().timeout(Duration::from_secs(30)).breaker(breaker).build().unwrap();
@@ -120,7 +122,7 @@ pub(crate) fn get(url: &str) -> Request<Body> {
     request(Method::GET, url, "")
 }
 
-/// Polls a future at most this number of times and drops it. Returns whether it was complete.
+/// Polls a future at most `polls` times, and then drops it. Returns whether it completed.
 pub(crate) async fn poll_and_drop(future: impl Future, polls: usize) -> bool {
     let mut future = pin!(future);
     for _ in 0..polls {

@@ -1,4 +1,4 @@
-//! Deadlines that pass from a server to the servers that it calls.
+//! Deadline propagation from a server to the servers that it calls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,8 @@ use super::server::{Reply, TestServer};
 
 const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
 
-/// The server that the gateway calls, and the event that the call has failed.
+/// The URL of the server that the gateway calls, and a notification that fires when that call times
+/// out.
 #[derive(Clone)]
 struct Next {
     url: String,
@@ -57,7 +58,7 @@ async fn gateway(next: Next, timeout: Duration) -> String {
 }
 
 #[tokio::test]
-async fn each_server_knows_how_long_its_caller_waits() {
+async fn the_deadline_propagates_through_a_chain_of_servers() {
     let last = TestServer::start([Reply::Status(500)]).await;
     let next = |url: String| Next { url, timed_out: Arc::default() };
     let second = gateway(next(last.url()), Duration::from_secs(50)).await;
@@ -78,13 +79,14 @@ async fn each_server_knows_how_long_its_caller_waits() {
 }
 
 #[tokio::test]
-async fn nobody_works_after_the_deadline() {
+async fn a_gateway_gives_up_at_its_deadline_without_retrying() {
     let hanging = TestServer::start(vec![Reply::Hang; 10]).await;
     let next = Next { url: hanging.url(), timed_out: Arc::default() };
     let url = gateway(next.clone(), Duration::from_millis(300)).await;
     let policy = Policy::builder().timeout(Duration::from_secs(30)).build().unwrap();
     let response = PolicyLayer::new(policy).layer(hyper()).oneshot(get(&url)).await.unwrap();
-    // Either the gateway or its call notices the deadline first.
+    // The status is 504 if the gateway's `TimeoutLayer` notices the deadline first, and 502 if its
+    // outgoing call does.
     assert!([StatusCode::GATEWAY_TIMEOUT, StatusCode::BAD_GATEWAY].contains(&response.status()));
     assert_eq!(hanging.count(), 1);
 }

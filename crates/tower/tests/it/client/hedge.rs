@@ -1,4 +1,4 @@
-//! Requests that are sent again while they are slow.
+//! Hedging: sending a second attempt while the first one is still running.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -35,7 +35,8 @@ async fn a_hanging_request_is_sent_again_with_its_body() {
     }
 }
 
-/// The attempt that loses could undo the next write of the client.
+/// Even an idempotent write is risky to hedge, because the losing attempt could arrive late and
+/// undo the client's next write.
 #[tokio::test(start_paused = true)]
 async fn only_safe_methods_are_hedged_by_default() {
     let default = PolicyLayer::new(super::clients::hedge());
@@ -82,7 +83,7 @@ async fn a_post_with_an_idempotency_key_is_never_hedged() {
 }
 
 #[tokio::test]
-async fn the_other_attempt_counts_if_one_fails() {
+async fn the_slow_attempt_still_wins_if_its_hedge_fails() {
     let slow = Reply::Slow(Duration::from_millis(100));
     for (name, client) in clients() {
         for failure in [Reply::Status(500), Reply::Reset] {
@@ -95,9 +96,9 @@ async fn the_other_attempt_counts_if_one_fails() {
     }
 }
 
-/// A hedge that gets no permit must neither wait forever nor go past the limit.
+/// A hedge that cannot get a permit must neither exceed the limit nor make the call wait forever.
 #[tokio::test]
-async fn a_hedge_passes_the_limit_of_the_client() {
+async fn a_hedge_respects_the_concurrency_limit() {
     let server = TestServer::start([Reply::Slow(Duration::from_millis(100))]).await;
     let client = ServiceBuilder::new().layer(layer()).concurrency_limit(1).service(hyper());
     let response = client.oneshot(request(Method::GET, &server.url(), "")).await.unwrap();
@@ -105,7 +106,8 @@ async fn a_hedge_passes_the_limit_of_the_client() {
     assert_eq!(server.count(), 1);
 }
 
-/// A connection that takes long must not prevent the hedge, nor the hedge the slow attempt.
+/// An attempt that is slow to connect has not read the body yet. That must not stop the hedge from
+/// sending the body, nor the slow attempt from sending it afterward.
 #[tokio::test(start_paused = true)]
 async fn both_attempts_can_send_a_body_that_was_not_read() {
     for failing in [1, 2] {
@@ -130,7 +132,8 @@ async fn both_attempts_can_send_a_body_that_was_not_read() {
     }
 }
 
-/// An HTTP/1 client sends no data if the size is zero, and no trailers if the size is known.
+/// The hedge reads the body first, but the first attempt must still report the original size. An
+/// HTTP/1 client sends no data if the size is zero, and no trailers if the size is known.
 #[tokio::test(start_paused = true)]
 async fn an_overtaken_attempt_announces_the_original_size() {
     for limit in [4, 5] {
@@ -155,8 +158,9 @@ async fn an_overtaken_attempt_announces_the_original_size() {
     }
 }
 
-/// Sends a body with hedged attempts, which wait for these times before they read it, and then
-/// succeed or fail.
+/// Sends a body with a hedge, and checks that any attempt that finishes reading it gets all of it.
+/// For each attempt, `attempts` says how many milliseconds it waits before reading, and whether it
+/// succeeds.
 async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize) {
     let whole: Vec<u8> = (0..frames).collect();
     let frames = stream::iter(whole.clone()).then(move |number| async move {
@@ -179,7 +183,8 @@ async fn check(frames: u8, pause: u64, attempts: [(u64, bool); 2], limit: usize)
 
     let client = layer().replay_up_to(limit).layer(service);
     let request = Request::put("/").body(Body::from_stream(frames)).unwrap();
-    // In paused time, this ends immediately if the attempts wait for each other.
+    // The timeout detects a deadlock. Time is paused, so it fires as soon as both attempts are
+    // stuck.
     let result = timeout(Duration::from_secs(1_000), client.oneshot(request)).await.unwrap();
     if attempts.iter().all(|(_, is_success)| *is_success) {
         assert_eq!(result.unwrap().status(), 200);

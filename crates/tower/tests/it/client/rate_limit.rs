@@ -25,7 +25,8 @@ use super::clients::{get, request, reqwest};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns a server that grants this many requests per second, and the number of its refusals.
+/// Returns a server that allows `per_second` requests per second, and a counter of the requests
+/// that it refused.
 fn server(per_second: u32) -> (Router, Arc<AtomicU32>) {
     let limiter = RateLimiter::new(TokenBucket::per_second(per_second));
     let refusals = Arc::new(AtomicU32::new(0));
@@ -49,7 +50,7 @@ fn limited(per_second: u32) -> PolicyBuilder {
         .pause_on_refusal()
 }
 
-/// Returns the layer for a batch, and the number of changes of its breaker.
+/// Returns a layer for a batch job, and a counter of its breaker's state changes.
 fn batch_layer() -> (PolicyLayer, Arc<AtomicU32>) {
     let changes = Arc::new(AtomicU32::new(0));
     let counted = Arc::clone(&changes);
@@ -65,7 +66,7 @@ fn batch_layer() -> (PolicyLayer, Arc<AtomicU32>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_thousand_posts_succeed_against_a_server_that_grants_half_of_the_limit() {
+async fn a_thousand_posts_succeed_if_the_server_allows_half_of_the_clients_rate() {
     let (server, refusals) = server(25);
     let (layer, breaker_changes) = batch_layer();
     let client = layer.layer(server);
@@ -130,7 +131,7 @@ async fn each_host_has_its_own_quota_and_its_own_pause() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
+async fn a_request_over_the_cost_limit_is_rejected_with_a_retry_after() {
     #[derive(Clone)]
     struct Tokens(u32);
 
@@ -154,7 +155,7 @@ async fn a_request_can_have_a_cost_and_learns_when_to_come_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_finds_an_unknown_quota_while_another_host_refuses_everything() {
+async fn a_batch_adapts_to_an_unknown_quota_while_another_host_refuses_everything() {
     for workers in [32, 256] {
         let layer = PolicyLayer::by_host(PolicyRegistry::new(Policy::batch(SECOND), 10).unwrap());
         tokio::spawn(layer.layer(server(0).0).oneshot(get("http://other/")));

@@ -1,5 +1,6 @@
-//! A seeded search for broken promises of the client layers, through real hyper, reqwest, and
-//! tonic. Unlike in `proof`, many calls share the connections, and faults come at random moments.
+//! A randomized search for violations of the client layers' guarantees, with real hyper, reqwest,
+//! and tonic clients. Unlike in `proof`, many calls share the connections, and faults happen at
+//! random moments.
 //!
 //! Each seed chooses the layers and their options (`layers`), and a dozen `calls`. A `client` sends
 //! them over connections that can be slow to open, through a `proxy` that shuts connections down or
@@ -39,21 +40,21 @@ use crate::support::{one_of, seeds};
 const SEEDS: usize = 100;
 const CALLS: usize = 12;
 
-/// The time after which all faults that have begun are over.
+/// How long it takes for the faults that are already under way to end.
 const RECOVERY: Duration = Duration::from_millis(250);
 
-/// What the clients, the proxy, and the server of one seed share.
+/// The scenario of one seed, which the clients, the proxy, and the server share.
 struct Scene {
     library: Library,
     is_http2: bool,
     replay_up_to: usize,
-    /// The shortest time that the server takes to answer. If it is long, hedges overlap.
+    /// The server's minimum response time. A long one makes a hedge overlap with the first attempt.
     latency: Duration,
-    /// The calls by their numbers. The last one is sent after the faults have ended.
+    /// The calls, indexed by their numbers. The last one is sent after the faults have ended.
     calls: Vec<Call>,
     has_faults: AtomicBool,
-    /// Whether the faults include the proxy's. These end many requests before they reach the
-    /// server, so in the other scenes, the server's own faults get more chances.
+    /// Whether the proxy injects faults, too. Its faults stop many requests before they reach the
+    /// server, so some scenes leave them out to exercise the server's faults more.
     has_bad_proxy: bool,
     random: Mutex<Rng>,
     violations: Mutex<Vec<String>>,
@@ -61,7 +62,7 @@ struct Scene {
 
 impl Scene {
     fn generate(library: Library, is_http2: bool, random: &mut Rng) -> Self {
-        // Large bodies are slow to test, so the limit is usually far below its default.
+        // Usually choose a limit far below the default, because large bodies make the test slow.
         let replay_up_to = match random.u8(..20) {
             0 => 70_000,
             1 => 0,
@@ -73,8 +74,8 @@ impl Scene {
             .collect();
         calls.push(Call::plain(CALLS, library, random));
 
-        // A caller that gives up counts as a fault. If it was opening an HTTP/2 connection,
-        // hyper-util fails all other requests that were waiting for that connection.
+        // Let callers give up only in scenes with faults. If such a caller was opening an HTTP/2
+        // connection, hyper-util fails all other requests that were waiting for that connection.
         let has_faults = random.u8(..5) > 0;
         for call in &mut calls[..CALLS] {
             call.patience = (has_faults && random.u8(..10) == 0).then(|| pause(random) * 3);
@@ -97,7 +98,7 @@ impl Scene {
         self.has_faults.load(Relaxed)
     }
 
-    /// Returns a generator for the decisions about one connection or one attempt.
+    /// Returns a random generator for the decisions about one connection or one attempt.
     fn random(&self) -> Rng {
         self.random.lock().fork()
     }
@@ -111,19 +112,20 @@ fn pause(random: &mut Rng) -> Duration {
     Duration::from_millis(random.u64(..5) * 4)
 }
 
-/// How often things have happened without which the search would prove little.
+/// Counts of the interesting events. The search would prove little if they never happened.
 #[derive(Debug, Default)]
 struct Coverage {
     calls: usize,
     successes: usize,
-    /// Calls that are not idempotent, and that arrived again after a refusal.
+    /// Calls that are not idempotent, but were retried after a refusal.
     safe_retries: usize,
     /// Calls whose body arrived completely more than once.
     replays: usize,
 }
 
 async fn play(library: Library, is_http2: bool, seed: u64, coverage: &mut Coverage) {
-    // Each library and version gets its own scenes, so that together they try more of them.
+    // Mix the library and the HTTP version into the seed, so that the tests together cover more
+    // different scenes.
     let variant = 2 * library as u64 + u64::from(is_http2);
     let mut random = Rng::with_seed(seed.rotate_left(3) ^ variant);
     let scene = Arc::new(Scene::generate(library, is_http2, &mut random));
@@ -134,15 +136,15 @@ async fn play(library: Library, is_http2: bool, seed: u64, coverage: &mut Covera
     let mut tasks = JoinSet::new();
     tasks.spawn(server::accept(listener, Arc::clone(&scene)));
 
-    // We keep the outcomes until the end, so that permits must be freed by reading a response, and
-    // not only by dropping it.
+    // Keep the outcomes, and their bodies, until the end. This checks that reading a response frees
+    // its permits even if the response is not dropped.
     let (last_call, calls) = scene.calls.split_last().unwrap();
     let start = Instant::now();
     let outcomes = join_all(calls.iter().map(|call| client.send(call))).await;
     let has_hung = start.elapsed() >= layers::TIMEOUT;
 
     // A hedge that wins cancels the other attempt. With hyper-util and HTTP/2, that can fail other
-    // calls in the same way as a caller that gives up.
+    // calls just as a caller that gives up can, so allow failures in that case.
     let cancels_connecting = layers.hedges && is_http2 && library != Library::Tonic;
     for (call, outcome) in calls.iter().zip(&outcomes) {
         judge(&scene, call, outcome, scene.has_faults() || cancels_connecting);
@@ -183,7 +185,8 @@ fn judge(scene: &Scene, call: &Call, outcome: &Outcome, may_fail: bool) {
 }
 
 async fn search(library: Library, is_http2: bool) {
-    // Paused time does not wait for sockets, so keep it from jumping to the next timeout.
+    // tokio's paused clock does not wait for sockets, and would jump straight to the next timeout.
+    // This task makes it advance in steps of 1 ms instead.
     let mut clock = JoinSet::new();
     clock.spawn(async {
         loop {

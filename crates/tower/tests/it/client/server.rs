@@ -23,17 +23,17 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tower::service_fn;
 
-/// The reaction of the server to a request.
+/// How the server responds to a request.
 #[derive(Clone, Debug)]
 pub(crate) enum Reply {
     Status(u16),
-    /// A status with the header `Retry-After`.
+    /// Answers with this status and `Retry-After` header.
     RetryAfter(u16, String),
     /// Answers before the body has been read, and reads it later.
     Early(u16),
-    /// Answers with a body that never ends, and reads the request meanwhile.
+    /// Answers with a body that never ends, and reads the request body meanwhile.
     Stream,
-    /// A gRPC status in the headers, or after an empty message.
+    /// Answers with a gRPC status, either in the headers or in the trailers after an empty message.
     Grpc {
         code: u32,
         in_trailers: bool,
@@ -42,9 +42,9 @@ pub(crate) enum Reply {
     Slow(Duration),
     /// Never answers.
     Hang,
-    /// Resets the connection after this number of frames of the body.
+    /// Resets the connection after reading this many frames of the request body.
     ResetAfter(usize),
-    /// Resets the connection after the body.
+    /// Resets the connection after reading the whole request body.
     Reset,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Received {
     pub(crate) is_complete: bool,
 }
 
-/// Stops with all its connections when it is dropped.
+/// A running server. Dropping it stops the server and closes all of its connections.
 #[derive(Debug)]
 pub(crate) struct TestServer {
     address: SocketAddr,
@@ -73,7 +73,8 @@ struct State {
 }
 
 impl TestServer {
-    /// Starts a server that answers with status 200 after the end of the script.
+    /// Starts a server that gives the replies in `script` in order, and then answers with status
+    /// 200.
     pub(crate) async fn start(script: impl IntoIterator<Item = Reply>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -87,12 +88,13 @@ impl TestServer {
         format!("http://{}/", self.address)
     }
 
-    /// Returns the requests whose bodies have ended since the last call.
+    /// Removes and returns the recorded requests. A request is recorded when the server stops
+    /// reading its body.
     pub(crate) fn take(&self) -> Vec<Received> {
         std::mem::take(&mut self.state.received.lock())
     }
 
-    /// Returns the number of requests whose bodies have ended since the last call of `take`.
+    /// Returns how many requests were recorded since the last call of `take`.
     pub(crate) fn count(&self) -> usize {
         self.state.received.lock().len()
     }
@@ -105,7 +107,7 @@ impl Drop for TestServer {
 }
 
 async fn accept(listener: TcpListener, state: Arc<State>) {
-    // Dropped with the task, and ends all connections.
+    // When this task is aborted, dropping the set closes all connections.
     let mut connections = JoinSet::new();
     loop {
         let (stream, _) = listener.accept().await.unwrap();
@@ -114,7 +116,7 @@ async fn accept(listener: TcpListener, state: Arc<State>) {
 }
 
 async fn serve(stream: TcpStream, state: Arc<State>) {
-    // Closes with a reset instead of waiting for unsent data.
+    // Make closing the socket send a TCP reset, instead of waiting for unsent data.
     stream.set_zero_linger().unwrap();
     let reset = Arc::new(Notify::new());
     let answer = {
@@ -200,7 +202,7 @@ fn grpc(code: u32, in_trailers: bool) -> Response<Body> {
 
     let mut trailers = HeaderMap::new();
     trailers.insert("grpc-status", code.into());
-    // A message without content.
+    // An empty gRPC message is just its five-byte prefix.
     let message = Frame::data(Bytes::from_static(&[0; 5]));
     let frames = [message, Frame::trailers(trailers)].map(Ok::<_, std::convert::Infallible>);
     response.body(Body::new(StreamBody::new(stream::iter(frames)))).unwrap()

@@ -1,4 +1,4 @@
-//! No `POST` runs twice while a server shuts its HTTP/2 connections down.
+//! Checks that no `POST` runs twice while a server shuts down its HTTP/2 connections.
 
 mod race;
 
@@ -31,9 +31,9 @@ fn with_layer(client: reqwest::ClientBuilder) -> ClientWithMiddleware {
     reqwest_middleware::ClientBuilder::new(client.build().unwrap()).with(layer()).build()
 }
 
-/// Starts a server that answers each request with a `GOAWAY` that excludes it. That is what a
-/// client sees in the `race`, although the request then runs. Returns the number
-/// of requests, too.
+/// Starts a server that answers each request with a `GOAWAY` that excludes it, and returns its
+/// address and a request counter. A client sees the same error in the race that the `race` module
+/// describes, where the request does run.
 async fn going_away() -> (SocketAddr, Arc<AtomicU32>) {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     const GOAWAY: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -77,7 +77,7 @@ async fn reqwest_repeats_a_post_unless_its_own_retries_are_off() {
 }
 
 #[tokio::test]
-async fn reqwest_repeats_nothing_inside_a_reqwest_service() {
+async fn reqwest_service_prevents_reqwests_own_retries() {
     let (address, requests) = going_away().await;
     let client = layer().layer(ReqwestService::new(reqwest().build().unwrap()));
 
@@ -95,7 +95,7 @@ fn is_long_run() -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn busy_threads_repeat_no_post_with_hyper() {
+async fn no_post_runs_twice_in_the_shutdown_race_with_hyper() {
     if !is_long_run() {
         return;
     }
@@ -117,7 +117,7 @@ async fn busy_threads_repeat_no_post_with_hyper() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn busy_threads_repeat_no_post_with_reqwest_if_its_own_retries_are_off() {
+async fn no_post_runs_twice_in_the_shutdown_race_with_reqwest_retries_off() {
     if !is_long_run() {
         return;
     }

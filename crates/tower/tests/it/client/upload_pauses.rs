@@ -1,4 +1,4 @@
-//! Pauses in the body of a request, and the timeout of its attempt.
+//! How pauses in a request body affect the attempt timeout.
 
 use std::future::pending;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use voussoir_tower::{PolicyLayer, ReplayBody};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns after how many seconds an upload to a server that hangs times out. The body pauses
-/// before its data, and again before its end.
+/// Returns how many seconds it takes for an upload to a hanging server to time out. The body pauses
+/// for `before` seconds before its data, and for `after` seconds before its end.
 async fn timed_out_after(layer: &PolicyLayer, [before, after]: [u32; 2]) -> u64 {
     let data = stream::once(sleep(before * SECOND)).map(|()| Ok(Frame::data(Bytes::from("data"))));
     let end = stream::once(sleep((before + after) * SECOND)).flat_map(|()| stream::empty());
@@ -34,7 +34,7 @@ async fn timed_out_after(layer: &PolicyLayer, [before, after]: [u32; 2]) -> u64 
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_an_upload_timeout_the_server_has_its_whole_time_after_the_end_of_the_body() {
+async fn no_upload_timeout_gives_the_server_the_full_timeout_after_the_upload() {
     let policy = Policy::builder().attempt_timeout(10 * SECOND).timeout(100 * SECOND);
     let layer = PolicyLayer::new(policy.build().unwrap());
     assert_eq!(timed_out_after(&layer, [0, 25]).await, 10);

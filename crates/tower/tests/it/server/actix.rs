@@ -1,5 +1,5 @@
-//! `RateLimitLayer` as middleware for actix-web. `search` and `examples/frameworks` also run it in
-//! a real server.
+//! `RateLimitLayer` as middleware for actix-web. The tests in `search` and `examples/frameworks`
+//! also run it in a real server.
 
 use actix_web::middleware::Logger;
 use actix_web::test::{TestRequest, call_service, init_service};
@@ -10,12 +10,13 @@ use voussoir_ratelimit::{ManualClock, RateLimiter, TokenBucket};
 use voussoir_tower::{ClientSource, HeaderStyle, RateLimitLayer, Refusal, TrustedProxies};
 
 #[tokio::test]
-async fn nested_limits_answer_as_in_axum() {
+async fn nested_limits_give_the_same_responses_as_in_axum() {
     let styles = [HeaderStyle::Draft11, HeaderStyle::XRateLimit, HeaderStyle::None];
     let limits = || styles.into_iter().flat_map(|style| [(2, style), (3, style)]);
 
     for (inner, outer) in limits().flat_map(|inner| limits().map(move |outer| (inner, outer))) {
-        // `Logger` changes the type of the body.
+        // Put `Logger` between the two limits, to check that they work with a middleware that
+        // changes the body's type.
         let actix = App::new().wrap(layer(inner)).wrap(Logger::default()).wrap(layer(outer));
         let actix = init_service(actix.route("/", web::get().to(async || "hello"))).await;
         let axum = Router::new().route("/", get("hello")).layer(layer(inner)).layer(layer(outer));
@@ -52,7 +53,7 @@ async fn each_peer_has_its_own_limit() {
 }
 
 #[tokio::test]
-async fn functions_see_the_path_that_the_router_matches() {
+async fn callbacks_see_the_decoded_path_that_the_router_matches() {
     let limiter = RateLimiter::new(TokenBucket::per_day(0));
     let limits = RateLimitLayer::by_key(limiter, |_| Some("all".into()))
         .cost(|request| (request.uri.path() == "/a/in").into());
@@ -77,14 +78,15 @@ async fn functions_see_the_path_that_the_router_matches() {
 }
 
 #[tokio::test]
-async fn odd_targets_do_not_hide_the_path() {
+async fn unusual_request_targets_cannot_bypass_a_limit_on_a_path() {
     let limiter = RateLimiter::new(TokenBucket::per_day(0));
     let limits = RateLimitLayer::by_key(limiter, |_| Some("all".into()))
         .cost(|request| request.uri.path().starts_with("/login").into());
     let app = App::new().wrap(limits).default_service(web::to(async || "welcome"));
     let app = init_service(app).await;
 
-    // Decoding replaces each invalid byte with three bytes, which makes this too long for a URI.
+    // Decoding replaces each invalid byte with a three-byte character, which makes this path too
+    // long for a URI.
     let long = format!("/login/{}", "%FF".repeat(8_000));
     for (target, status) in [("http://%6Cogin@host/%6Cogin", 429), (long.as_str(), 400)] {
         let request = TestRequest::with_uri(target).to_request();
@@ -99,7 +101,7 @@ fn layer((requests, style): (u32, HeaderStyle)) -> RateLimitLayer {
     RateLimitLayer::new(limiter.build().unwrap()).clients(clients).headers(style)
 }
 
-/// Returns the headers that do not describe the body.
+/// Returns the headers as sorted lines, without the `content-*` headers.
 fn lines(headers: impl IntoIterator<Item: std::fmt::Debug>) -> Vec<String> {
     let mut lines: Vec<_> = headers.into_iter().map(|header| format!("{header:?}")).collect();
     lines.retain(|line| !line.contains("content-"));

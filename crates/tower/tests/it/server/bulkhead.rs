@@ -53,7 +53,7 @@ async fn requests_above_the_limit_get_503_at_once() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_when_to_retry() {
+async fn a_refusal_has_a_retry_after_header() {
     let bulkhead = bulkhead(1, 0);
     let _running = bulkhead.try_acquire().unwrap();
     let refused = send(&BulkheadLayer::new(bulkhead.clone()), get("/")).await;
@@ -75,7 +75,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn dropped_requests_leave_no_permit(polls in prop::collection::vec(0_usize..6, 20)) {
+    fn dropped_requests_leak_no_permit(polls in prop::collection::vec(0_usize..6, 20)) {
         let bulkhead = bulkhead(2, 8);
         let layer = BulkheadLayer::new(bulkhead.clone());
         let requests = polls.iter().map(|polls| drop_after(*polls, send_slow(&layer, get("/"))));
@@ -85,7 +85,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_panic_leaves_no_permit() {
+async fn a_panic_leaks_no_permit() {
     fn answer() -> Response<Body> {
         panic!("a bug in a handler")
     }
@@ -111,7 +111,7 @@ fn by_client(bulkhead: Bulkhead) -> BulkheadLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_of_one_client_or_of_requests_without_a_key_leaves_room_for_others() {
+async fn a_flood_from_one_client_or_without_a_key_leaves_room_for_others() {
     for flood in [|| request_of("bob", "/"), || get("/")] {
         let layer = by_client(bulkhead(5, 0));
         let requests = (0..20).map(|_| flood()).chain([request_of("ann", "/")]);
@@ -123,7 +123,7 @@ async fn a_flood_of_one_client_or_of_requests_without_a_key_leaves_room_for_othe
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_high_priority_passes_a_full_queue_of_low_ones() {
+async fn an_urgent_request_overtakes_a_full_queue_of_low_priority_ones() {
     for layer in [BulkheadLayer::new(bulkhead(1, 2)), by_client(bulkhead(1, 2))] {
         let layer = layer.priority(|request| u8::from(request.uri.path() != "/urgent"));
         let start = Instant::now();
@@ -136,7 +136,7 @@ async fn a_high_priority_passes_a_full_queue_of_low_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_keeps_the_permits_of_all_layers_after_the_client_has_disconnected() {
+async fn a_request_permit_holds_all_bulkheads_after_the_client_disconnects() {
     let outer = bulkhead(1, 0);
     let inner = bulkhead(1, 0);
     let (started, work) = mpsc::channel();
@@ -200,11 +200,11 @@ async fn exchange(connection: &mut TcpStream) -> bool {
     response.starts_with(b"HTTP/1.1 200")
 }
 
-/// Lets each connection send `rounds` requests, one after the other, to a handler that computes for
-/// 5 ms.
+/// Makes each connection send `rounds` requests, one after the other, to a handler that blocks its
+/// thread for 5 ms.
 ///
-/// Returns the latency of each served request. It is counted in handlers that ran meanwhile, so the
-/// load of the machine does not change it.
+/// Returns the sorted latencies of the requests that were served. A latency is measured as the
+/// number of handlers that finished meanwhile, so that it does not depend on the machine's load.
 async fn compute(limit: u32, rounds: usize) -> Vec<u32> {
     let finished = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&finished);

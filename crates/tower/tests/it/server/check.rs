@@ -1,4 +1,4 @@
-//! `RateLimitLayer::check`, which frameworks without tower call.
+//! `RateLimitLayer::check`, the entry point for frameworks that do not use tower.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -22,7 +22,7 @@ fn behind_a_proxy(layer: RateLimitLayer) -> RateLimitLayer {
     layer.clients(ClientSource::new(TrustedProxies::networks(["10.0.0.1".parse().unwrap()])))
 }
 
-/// Returns limits with a plan for `/login`, in which only `POST` has a cost.
+/// Returns a layer that has a separate plan for `/login`, and charges only for `POST` requests.
 fn limits(style: HeaderStyle, is_by_key: bool) -> RateLimitLayer {
     let limiter = RateLimiter::builder(TokenBucket::per_hour(2))
         .plan(Plan::new("/login", TokenBucket::per_hour(1)))
@@ -114,7 +114,7 @@ fn an_invalid_head_gets_400_and_takes_no_token() {
 }
 
 #[test]
-fn an_invalid_line_of_the_proxy_does_not_uncover_a_forged_one() {
+fn an_invalid_header_from_the_proxy_does_not_make_a_forged_one_count() {
     let limits = behind_a_proxy(RateLimitLayer::new(one_per_hour()));
     let statuses = ["6.6.6.1", "6.6.6.2"].map(|forged| {
         let lines = [("X-Forwarded-For", forged), ("X-Forwarded-For", "\0, 203.0.113.7")];
@@ -147,7 +147,7 @@ fn the_recipes_for_other_frameworks_pass_their_tests() {
 }
 
 #[tokio::test]
-async fn no_option_lets_a_request_without_a_key_through() {
+async fn a_request_without_a_key_is_refused_even_if_it_is_free_or_in_shadow_mode() {
     for (shadow, cost) in [(false, 0), (false, 1), (true, 0), (true, 1)] {
         let layer = RateLimitLayer::by_key(one_per_hour(), |_| None);
         let layer = layer.shadow(shadow).cost(move |_| cost);
@@ -162,7 +162,7 @@ async fn no_option_lets_a_request_without_a_key_through() {
 }
 
 #[tokio::test]
-async fn a_forgotten_peer_address_is_an_error_even_if_a_header_names_a_client() {
+async fn a_missing_peer_address_is_an_error_even_with_x_forwarded_for() {
     let head = RequestHead::new("GET", "/").headers([("x-forwarded-for", "6.6.6.6")]);
     let layer = behind_a_proxy(RateLimitLayer::new(one_per_hour()));
 

@@ -1,11 +1,12 @@
-//! Clients behind proxies: no client can use the key of another, or many keys.
+//! Finding the address of a client behind proxies. A client must not be able to use another
+//! client's key, or to get many keys for itself.
 
 use std::net::IpAddr;
 
 use proptest::prelude::*;
 use voussoir_tower::{ClientSource, Network, TrustedProxies};
 
-/// A source, and the header that it reads.
+/// A `ClientSource`, and the name of the header that it reads.
 struct Source(ClientSource, &'static str);
 
 impl Source {
@@ -53,7 +54,8 @@ fn client(source: &Source, peer: &str, lines: &[&str]) -> String {
     source.address(Some(ip(peer)), lines).expect("a peer").to_string()
 }
 
-/// The `SmartIpKeyExtractor` of `tower_governor` reads the leftmost entry, which the client wrote.
+/// The leftmost entry can be forged by the client. `tower_governor`'s `SmartIpKeyExtractor`, for
+/// example, reads that entry.
 #[test]
 fn an_entry_that_the_client_wrote_is_ignored() {
     let plain = source("x-forwarded-for");
@@ -85,7 +87,7 @@ fn the_search_continues_only_through_trusted_proxies() {
 }
 
 #[test]
-fn proxies_trusted_by_number_are_counted_from_the_peer() {
+fn trusted_hops_are_counted_from_the_peer() {
     let field = "x-forwarded-for";
     let chain = ["6.6.6.6, 203.0.113.7, 198.51.100.1"];
     assert_eq!(client(&counted_hops(field, 0), "192.0.2.1", &chain), "192.0.2.1");
@@ -128,7 +130,7 @@ fn a_malformed_entry_counts_for_the_proxy_that_forwarded_it() {
 }
 
 #[test]
-fn nodes_are_read_with_ports_brackets_quotes_and_escapes() {
+fn addresses_are_parsed_with_ports_brackets_quotes_and_escapes() {
     for node in
         ["203.0.113.7", "203.0.113.7:4711", "[2001:db8::7]", "[2001:db8::7]:4711", "2001:db8::7"]
     {
@@ -152,7 +154,7 @@ fn nodes_are_read_with_ports_brackets_quotes_and_escapes() {
 }
 
 #[test]
-fn a_hidden_hop_can_be_passed_only_if_proxies_are_trusted_by_number() {
+fn an_obfuscated_hop_is_skipped_only_if_proxies_are_trusted_by_hop_count() {
     let line = ["for=203.0.113.7, for=_edge"];
     let field = "forwarded";
     assert_eq!(client(&source(field), "10.0.0.1", &line), "10.0.0.1");
@@ -172,9 +174,10 @@ fn a_peer_without_an_address_is_trusted_only_as_a_hop() {
     );
 }
 
-/// In CVE-2026-30827 and express-rate-limit#667, all IPv4 clients shared one key.
+/// This guards against the bug in CVE-2026-30827 and express-rate-limit#667, where all IPv4 clients
+/// shared one key.
 #[test]
-fn ipv4_written_as_ipv6_is_ipv4() {
+fn an_ipv4_address_embedded_in_ipv6_gets_its_ipv4_key() {
     for (text, shown) in [
         ("::ffff:192.0.2.1", "192.0.2.1"),
         ("::ffff:192.0.2.2", "192.0.2.2"),
@@ -182,12 +185,12 @@ fn ipv4_written_as_ipv6_is_ipv4() {
         ("::ffff:0:192.0.2.1", "192.0.2.1"),
         ("::192.0.2.1", "192.0.2.1"),
         ("::1", "::/56"),
-        // Teredo, through two servers and ports.
+        // Two Teredo addresses of the same client, with different servers and ports.
         ("2001:0:cb00:7101:0:63bf:3fff:fdfe", "192.0.2.1"),
         ("2001:0:c633:6407:8000:1:3fff:fdfe", "192.0.2.1"),
-        // 6to4.
+        // A 6to4 address.
         ("2002:c000:201:ff00::1", "192.0.2.1"),
-        // A local translator, with a prefix of 96 and of 64 bits.
+        // Addresses from a local NAT64 translator, with prefixes of 96 and 64 bits.
         ("64:ff9b:1::192.0.2.1", "64:ff9b:1::c000:201"),
         ("64:ff9b:1:0:c0:2:100:0", "64:ff9b:1:0:c0:2:100:0"),
         ("192.0.2.1", "192.0.2.1"),
@@ -198,7 +201,7 @@ fn ipv4_written_as_ipv6_is_ipv4() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn a_file_can_describe_each_source() {
+fn each_client_source_round_trips_through_toml() {
     let inside = TrustedProxies::networks(["10.0.0.0/8".parse().unwrap()]);
     for (text, source) in [
         ("", ClientSource::default()),
@@ -227,7 +230,7 @@ fn a_file_can_describe_each_source() {
     }
 }
 
-/// In express-rate-limit#502, an IPv6 client could use 2^72 keys.
+/// This guards against the bug in express-rate-limit#502, where an IPv6 client could use 2^72 keys.
 #[test]
 fn ipv6_clients_are_counted_by_their_network() {
     let keys = ["2001:db8:0:1::1", "2001:db8:0:ff:9::2"].map(|text| key(ip(text)));
@@ -263,7 +266,8 @@ fn networks_contain_the_addresses_with_their_prefix() {
         ("10.0.0.0/+8", "a prefix of 0 to 32"),
         ("10.0.0.0/33", "a prefix of 0 to 32"),
         ("::/129", "a prefix of 0 to 128"),
-        // The first eight bits of this IPv6 address would include every translated IPv4 address.
+        // Reject this, because a prefix of 8 bits of the IPv6 form would match every IPv4-mapped
+        // address, not just `10.0.0.0/8`.
         ("::ffff:10.0.0.0/8", "a prefix of 96 to 128"),
         ("::ffff:10.0.0.0/129", "a prefix of 96 to 128"),
     ] {
@@ -272,9 +276,9 @@ fn networks_contain_the_addresses_with_their_prefix() {
 }
 
 proptest! {
-    /// The same check as in the fuzz target `forwarded`.
+    /// The `forwarded` fuzz target makes the same check.
     #[test]
-    fn entries_of_the_client_never_hide_those_of_proxies(
+    fn forged_entries_never_hide_the_entries_of_proxies(
         written in prop_oneof![
             prop::collection::vec(any::<u8>(), 0..60),
             "[\"\\\\,;= \\[\\]:a-f0-9.]{0,60}".prop_map(String::into_bytes),
@@ -302,7 +306,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics_and_the_client_of_a_known_peer_is_known(
+    fn any_header_value_yields_an_address_if_the_peer_has_one(
         line in prop::collection::vec(any::<u8>(), 0..80),
         hops: u8,
     ) {
@@ -312,7 +316,7 @@ proptest! {
     }
 
     #[test]
-    fn a_network_can_be_read_from_its_text(bits: u128, v4: bool, prefix in 0_u8..=128) {
+    fn a_network_round_trips_through_its_text_form(bits: u128, v4: bool, prefix in 0_u8..=128) {
         let address = if v4 { IpAddr::V4((bits as u32).into()) } else { IpAddr::V6(bits.into()) };
         if let Some(network) = Network::new(address, prefix) {
             prop_assert_eq!(network.to_string().parse(), Ok(network));
@@ -322,7 +326,7 @@ proptest! {
 }
 
 #[test]
-fn a_source_reads_headers() {
+fn a_source_reads_all_lines_of_its_header() {
     let mut headers = http::HeaderMap::new();
     headers.append("x-forwarded-for", http::HeaderValue::from_static("6.6.6.6, 203.0.113.7"));
     headers.append("x-forwarded-for", http::HeaderValue::from_static("10.0.0.2"));

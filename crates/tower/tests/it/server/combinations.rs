@@ -1,4 +1,4 @@
-//! The layers in every order with those of tower and tower-http.
+//! Stacks our layers with those of tower and tower-http, in every order.
 
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -22,7 +22,7 @@ use voussoir_tower::{BulkheadLayer, TimeoutLayer};
 
 use crate::support::{drop_after, get, run};
 
-/// Panics if `call` comes without readiness, as `Buffer` and `ConcurrencyLimit` do.
+/// A wrapper that panics if it is called before it is ready, as `Buffer` and `ConcurrencyLimit` do.
 #[derive(Debug)]
 struct Strict<S> {
     inner: S,
@@ -78,13 +78,13 @@ const OTHERS: [Part; 6] = [
 ];
 
 impl Part {
-    /// Puts the layer around `inner`. Few permits make a lost one noticeable.
+    /// Wraps `inner` in this layer. The limits are small, so that a leaked permit is noticed.
     fn around(self, inner: Boxed) -> Boxed {
         let inner = Strict { inner, is_ready: false };
         let minute = Duration::from_secs(60);
         match self {
             Self::RateLimit => {
-                // Delays most requests, but refuses none.
+                // This limit delays most requests, but refuses none.
                 let bucket = LeakyBucket::per_second(500).queue(1_000);
                 let limiter = RateLimiter::new(bucket);
                 BoxCloneService::new(crate::support::limit_all(limiter).layer(inner))
@@ -116,8 +116,9 @@ impl Part {
     }
 }
 
-/// Sends requests through `parts`, the first of which is outermost, and drops each after this many
-/// polls. Checks that the rest are answered, and that the service still works.
+/// Sends one request per entry of `polls` through the layers (outermost first), and drops it after
+/// that many polls. Checks that the requests that finish are answered properly, and that the
+/// service still works afterward.
 async fn survives(parts: &[Part], polls: &[usize]) {
     let handler = service_fn(|_: Request<Body>| async {
         sleep(Duration::from_millis(3)).await;
@@ -138,12 +139,12 @@ async fn survives(parts: &[Part], polls: &[usize]) {
     });
     join_all(requests).await;
 
-    // Services that were ready but not called keep nothing.
+    // A service that was made ready but never called must not leak a permit.
     for _ in 0..5 {
         let _ = drop_after(1, service.clone().ready()).await;
     }
 
-    // Let the tasks of buffers drop the requests that nobody waits for.
+    // Give the buffers' worker tasks time to drop the abandoned requests.
     sleep(Duration::from_secs(1)).await;
     for _ in 0..3 {
         let response = service.clone().oneshot(get("/")).await;
@@ -151,7 +152,7 @@ async fn survives(parts: &[Part], polls: &[usize]) {
     }
 }
 
-/// Returns all orders of these parts.
+/// Returns all permutations of these parts.
 fn orders(parts: &[Part]) -> Vec<Vec<Part>> {
     let Some((first, rest)) = parts.split_first() else { return vec![Vec::new()] };
     let insert = |order: Vec<Part>| {

@@ -1,4 +1,4 @@
-//! Refusals that a gRPC client understands, and the hand-written protobuf behind them.
+//! Checks that a gRPC client understands our refusals, whose protobuf we encode by hand.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -27,7 +27,8 @@ use voussoir_tower::{BulkheadLayer, Classify, DefaultClassifier, RateLimitLayer,
 use crate::raw_codec::Raw;
 use crate::support::{self, header, now};
 
-/// Answers with the seconds until the deadline, or never if the request says `wait`.
+/// A gRPC service that answers with the seconds until its deadline, or hangs if the request says
+/// `wait`.
 #[derive(Clone)]
 struct Remaining;
 
@@ -136,7 +137,7 @@ async fn a_timeout_answers_deadline_exceeded() {
 }
 
 #[tokio::test]
-async fn the_deadline_of_a_client_reaches_the_handler() {
+async fn the_clients_grpc_timeout_reaches_the_handler() {
     let channel = connect(TimeoutLayer::new(Duration::from_secs(2 * 3600))).await;
     let mut request = message("");
     request.set_timeout(Duration::from_secs(3600));
@@ -163,7 +164,7 @@ fn headers_with(details: &str) -> HeaderMap {
     headers
 }
 
-/// Details of every length, with which `RetryInfo` can be mixed.
+/// Generates other kinds of error details, of varying lengths, to mix with `RetryInfo`.
 fn other_detail() -> impl Strategy<Value = ErrorDetail> {
     let text = ".{0,200}";
     prop_oneof![
@@ -178,7 +179,7 @@ fn other_detail() -> impl Strategy<Value = ErrorDetail> {
 
 proptest! {
     #[test]
-    fn clients_decode_what_the_layers_write(period in 1_u64..1_000_000_000_000_000) {
+    fn tonic_decodes_the_retry_info_that_the_layers_encode(period in 1_u64..1_000_000_000_000_000) {
         let bucket = TokenBucket::new(1, Duration::from_nanos(period));
         let limiter = RateLimiter::builder(bucket).clock(&ManualClock::new()).build().unwrap();
         while limiter.check("all").is_allowed() {}
@@ -194,7 +195,7 @@ proptest! {
     }
 
     #[test]
-    fn the_layers_decode_what_servers_write(
+    fn the_layers_decode_the_retry_info_that_tonic_encodes(
         message in ".{0,300}",
         mut details in prop::collection::vec(other_detail(), 0..4),
         delay in prop::option::of((0_u64..315_576_000_000, 0_u32..1_000_000_000)),
@@ -231,7 +232,7 @@ proptest! {
 
 #[test]
 fn a_negative_delay_is_ignored() {
-    // Seconds as the varint of -1: ten bytes.
+    // Encode the message by hand, with a `seconds` field of -1, which is a ten-byte varint.
     let delay = [&[8][..], &[0xFF; 9], &[1]].concat();
     let retry_info = [&[10, delay.len() as u8][..], &delay].concat();
     let url = b"type.googleapis.com/google.rpc.RetryInfo";
@@ -257,9 +258,10 @@ async fn one_server_can_refuse_http_and_grpc_clients() {
     }
 }
 
-/// A cache in front of the service would store the status 200 of a gRPC refusal as an empty page.
+/// A gRPC refusal has status 200. If a `GET` could get one, a cache in front of the service might
+/// store it as an empty page.
 #[tokio::test]
-async fn only_a_post_over_http2_is_grpc_and_no_refusal_is_stored() {
+async fn only_an_http2_post_gets_a_grpc_refusal_and_refusals_are_not_cacheable() {
     use http::{Method, Version};
     let layer = support::limit_all(RateLimiter::new(TokenBucket::per_second(0)));
     for (method, version, status) in [

@@ -1,4 +1,4 @@
-//! The values of the headers about limits.
+//! The values of the rate limit headers.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ fn plan(name: &str, limit: &str) -> Plan {
     Plan::new(name, limit.parse::<Limit>().unwrap())
 }
 
-/// Writes the headers of requests with these costs over each other.
+/// Makes one check for each cost, and writes the headers of all decisions into the same map, so
+/// that later ones overwrite earlier ones.
 fn written(style: HeaderStyle, plan: &Plan, costs: &[u32]) -> HeaderMap {
     let limiter = RateLimiter::builder(plan.clone()).clock(&ManualClock::new()).build().unwrap();
     let mut headers = HeaderMap::new();
@@ -23,7 +24,7 @@ fn written(style: HeaderStyle, plan: &Plan, costs: &[u32]) -> HeaderMap {
     headers
 }
 
-/// Returns the values in the order of their names.
+/// Returns the header values as one string, sorted by header name.
 fn values(headers: &HeaderMap) -> String {
     let mut headers: Vec<_> =
         headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
@@ -89,16 +90,17 @@ fn clients_see_the_limit_with_the_longest_wait() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn styles_are_named_in_configurations() {
+fn header_styles_round_trip_through_their_serde_names() {
     let names = r#"["draft_11","draft_07","draft_06","x_ratelimit","x_ratelimit_epoch","none"]"#;
     let styles: Vec<HeaderStyle> = serde_json::from_str(names).unwrap();
     assert_eq!(serde_json::to_string(&styles).unwrap(), names);
 }
 
 proptest! {
-    /// A thread keeps some values. These limits are more, and many differ in only one part.
+    /// Each thread caches a few formatted header values. These limits are too many for that cache,
+    /// and many differ in only one part, so a wrong cache hit would show.
     #[test]
-    fn the_policy_does_not_depend_on_earlier_requests(
+    fn the_policy_header_does_not_depend_on_earlier_requests(
         requests in prop::collection::vec((any::<bool>(), "[ab]", 1..4_u32, 1..4_u32), 1..200),
     ) {
         for (is_named, name, quota, seconds) in requests {
@@ -117,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn an_independent_parser_reads_the_headers(name in "[ -~]{1,128}", burst: u32, cost: u32) {
+    fn the_headers_are_valid_structured_fields(name in "[ -~]{1,128}", burst: u32, cost: u32) {
         let headers = written(HeaderStyle::Draft11, &plan(&name, &format!("1/day burst {burst}")), &[cost]);
         for field in ["ratelimit", "ratelimit-policy"] {
             let item: sfv::Item = sfv::Parser::new(header(&headers, field)).parse().unwrap();

@@ -1,4 +1,4 @@
-//! Requests that wait for a leaky bucket, and whose clients disconnect.
+//! What happens when clients disconnect while their requests wait in a leaky bucket's queue.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::support::{get, run, send};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Returns a layer that lets each path pass once per second, with a queue of 10.
+/// Returns a layer that allows one request per second for each path, with a queue of 10.
 fn layer() -> RateLimitLayer {
     let limiter = RateLimiter::new(LeakyBucket::per_second(1).queue(10));
     RateLimitLayer::by_key(limiter, |request| Some(request.uri.path().into()))
@@ -29,7 +29,7 @@ async fn fill_and_abandon(layer: &RateLimitLayer, path: &str) {
     assert_eq!(statuses.iter().flatten().count(), 1);
 }
 
-/// As in axios-rate-limit#21.
+/// This guards against the problem that was reported in axios-rate-limit#21.
 #[tokio::test(start_paused = true)]
 async fn disconnected_clients_delay_nobody() {
     let layer = layer();
@@ -40,7 +40,7 @@ async fn disconnected_clients_delay_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slot_stays_with_its_key() {
+async fn abandoned_requests_of_one_key_do_not_delay_another_key() {
     let layer = layer();
     fill_and_abandon(&layer, "/a").await;
     assert_eq!(request(&layer, "/b", SECOND / 100).await, Some(StatusCode::OK));

@@ -1,4 +1,4 @@
-//! Allocations. The layers run for every request, so they must not allocate without need.
+//! Counts allocations. The layers run for every request, so they should avoid unnecessary ones.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -59,7 +59,7 @@ fn a_rate_limit_without_headers_allocates_only_for_a_refusal() {
     assert!(count <= 3 + allocations_of(&refused), "{count}");
 }
 
-/// Returns the number of allocations that the response of a refusal needs.
+/// Returns how many allocations it takes just to build a refusal response like this one.
 fn allocations_of(refused: &Response<()>) -> u64 {
     let refusal = *refused.extensions().get::<Refusal>().unwrap();
     let counted = measure(|| {
@@ -77,7 +77,7 @@ fn a_bulkhead_allocates_only_the_shared_permit_and_the_futures_of_a_refusal() {
     });
     let bulkhead = Bulkhead::builder(1).build();
     let layer = BulkheadLayer::new(bulkhead.clone());
-    drop(bulkhead.try_acquire()); // creates the reference count of this thread
+    drop(bulkhead.try_acquire()); // allocates this thread's reference count in advance
     let (count, response) = allocations(&layer, Request::default());
     assert_eq!((count, response.status()), (permit.count_total, StatusCode::OK));
 

@@ -1,4 +1,4 @@
-//! The promises of a rate limit to clients and to the service behind it.
+//! What `RateLimitLayer` guarantees to clients and to the service behind it.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +26,7 @@ struct Connections {
     clients: Vec<Client<HttpConnector, Body>>,
     address: SocketAddr,
     is_http2: bool,
-    /// The connections that the server saw.
+    /// The peer addresses that the server has seen, one per connection.
     peers: Arc<Mutex<HashSet<SocketAddr>>>,
 }
 
@@ -89,17 +89,17 @@ async fn admits_exactly_the_limit(is_http2: bool) {
         clock.advance(Duration::from_secs(seconds));
     }
     assert_eq!(connections.admitted().await, 0);
-    // The layer found the address of the clients.
+    // Check that the layer used the clients' IP address as the key.
     assert!(!limiter.peek("127.0.0.1").is_allowed());
 }
 
 #[tokio::test]
-async fn all_connections_of_http1_share_one_limit() {
+async fn all_http1_connections_share_one_limit() {
     admits_exactly_the_limit(false).await;
 }
 
 #[tokio::test]
-async fn all_connections_of_http2_share_one_limit() {
+async fn all_http2_connections_share_one_limit() {
     admits_exactly_the_limit(true).await;
 }
 
@@ -119,7 +119,7 @@ async fn the_limit_holds_in_real_time() {
 proptest! {
     /// `Retry-After` is in whole seconds, so it must be rounded up.
     #[test]
-    fn a_client_that_waits_as_told_is_admitted(
+    fn a_client_that_waits_for_retry_after_is_admitted(
         tokens in 1_u32..50,
         period in 1_u64..500_000,
         moments in 0_u64..1_000,
@@ -175,7 +175,7 @@ async fn admitted_with_forged_headers(layer: RateLimitLayer, last_entry: &str) -
 }
 
 #[tokio::test]
-async fn a_forged_x_forwarded_for_is_not_believed() {
+async fn a_forged_x_forwarded_for_is_ignored() {
     let layer = || {
         let limiter = RateLimiter::builder(FIVE_PER_SECOND).clock(&ManualClock::new()).build();
         RateLimitLayer::new(limiter.unwrap())
@@ -187,7 +187,8 @@ async fn a_forged_x_forwarded_for_is_not_believed() {
     let clients = ClientSource::new(trusted);
     let behind_proxy = layer().clients(clients.clone());
     assert_eq!(admitted_with_forged_headers(behind_proxy, ", 203.0.113.7").await, 5);
-    // Without an entry of the client, the proxy tells clients apart.
+    // As a control, leave the proxy's entry out. The varying address is then the last entry, so
+    // each request counts as another client.
     assert_eq!(admitted_with_forged_headers(layer().clients(clients), "").await, 20);
 }
 
@@ -208,7 +209,7 @@ async fn clients_have_separate_limits() {
 
 #[cfg(feature = "axum")]
 #[tokio::test]
-async fn tests_can_mock_the_address_in_the_way_of_axum() {
+async fn the_layer_reads_axums_mock_connect_info() {
     use axum::extract::connect_info::MockConnectInfo;
     use tower::ServiceExt;
 
@@ -233,9 +234,10 @@ fn the_key_of_a_client_is_the_text_of_its_network() {
 }
 
 #[test]
-fn without_addresses_requests_get_500_and_the_log_names_the_missing_call() {
+fn a_missing_peer_address_gets_500_and_the_log_says_how_to_fix_it() {
     let (reader, writer) = std::io::pipe().unwrap();
-    // With only one subscriber, `tracing` would let the threads of other tests disable the event.
+    // Keep a second subscriber alive. With only one, `tracing` would let the threads of other tests
+    // disable the event.
     let _other = tracing::Dispatch::new(tracing_subscriber::registry());
     tracing::subscriber::with_default(
         tracing_subscriber::fmt().with_writer(Arc::new(writer)).finish(),

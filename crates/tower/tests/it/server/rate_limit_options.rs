@@ -15,7 +15,7 @@ use voussoir_tower::{HeaderStyle, RateLimitLayer};
 
 use crate::support::{get, header, limit_all, send};
 
-/// A limit of 2 requests per second, at a fixed time.
+/// Returns a limiter that allows 2 requests per second, and whose clock stands still.
 fn two_per_second() -> RateLimiter {
     RateLimiter::builder(TokenBucket::per_second(2)).clock(&ManualClock::new()).build().unwrap()
 }
@@ -53,7 +53,7 @@ async fn plans_have_their_own_limits_and_names() {
 }
 
 #[tokio::test]
-async fn a_limit_can_come_with_the_request_and_change_without_a_second_burst() {
+async fn a_per_request_limit_can_change_without_granting_a_new_burst() {
     let layer = limit_all(two_per_second())
         .limit(|request| header(&request.headers, "x-quota").parse().ok());
 
@@ -73,7 +73,7 @@ async fn a_limit_can_come_with_the_request_and_change_without_a_second_burst() {
     }
 }
 
-/// Returns the names of the headers about limits, in alphabetical order.
+/// Returns the names of all headers, in alphabetical order.
 fn names(headers: &HeaderMap) -> Vec<&str> {
     let mut names: Vec<_> = headers.keys().map(http::HeaderName::as_str).collect();
     names.sort_unstable();
@@ -186,7 +186,7 @@ impl RateLimit for Remote {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_limiter_can_answer_later() {
+async fn an_asynchronous_limiter_is_awaited() {
     let layer = limit_all(Remote(two_per_second()));
     let responses = join_all((0..5).map(|_| send(&layer, get("/")))).await;
     let statuses: Vec<_> = responses.iter().map(|response| response.status().as_u16()).collect();
@@ -219,9 +219,9 @@ async fn the_headers_describe_the_limit_that_refused() {
     }
 }
 
-/// As in ring-ratelimit#6.
+/// This guards against the problem that was reported in ring-ratelimit#6.
 #[tokio::test]
-async fn of_two_layers_the_stricter_one_writes_the_headers_in_any_order_and_style() {
+async fn the_stricter_of_two_layers_writes_the_headers_in_any_order_and_style() {
     let layer = |limit: &str, style| {
         let limit: voussoir_ratelimit::Limit = limit.parse().unwrap();
         let limiter = RateLimiter::builder(limit).clock(&ManualClock::new()).build().unwrap();
@@ -240,7 +240,8 @@ async fn of_two_layers_the_stricter_one_writes_the_headers_in_any_order_and_styl
         for (strict, lax) in [("1/min", "100/h"), ("9/s", "10/h"), ("1/h", "1/min")] {
             let mut expected =
                 send(&layer(strict, strict_style), get("/")).await.into_parts().0.headers;
-            // The time of day can pass a full second.
+            // Leave the reset out of the comparison. It can be a Unix time, which may tick over
+            // between the two requests.
             expected.remove("x-ratelimit-reset");
 
             for is_strict_outside in [false, true] {

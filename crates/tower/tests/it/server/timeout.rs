@@ -15,7 +15,8 @@ use crate::support::{get, header, send};
 
 const EXPECTED: HeaderName = HeaderName::from_static("x-envoy-expected-rq-timeout-ms");
 
-/// Returns how long the layer waits for a service that never answers.
+/// Sends a request to a service that never answers. Returns the layer's response, and how many
+/// milliseconds the layer waited.
 async fn waits(layer: &TimeoutLayer, headers: &[(&str, &str)]) -> (Response<Body>, u128) {
     let never = service_fn(|_: Request<Body>| std::future::pending::<Result<_, Infallible>>());
     let mut request = crate::support::grpc("text/plain");
@@ -38,7 +39,7 @@ async fn a_slow_request_gets_504() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn clients_can_shorten_the_time_but_not_extend_it() {
+async fn clients_can_shorten_the_timeout_but_not_extend_it() {
     let plain = TimeoutLayer::new(Duration::from_secs(5));
     let layer = plain.clone().header(EXPECTED);
     let name = EXPECTED;
@@ -92,7 +93,7 @@ async fn handlers_see_the_earliest_deadline() {
 }
 
 #[tokio::test]
-async fn an_answer_in_time_is_not_changed() {
+async fn a_timely_response_is_not_changed() {
     let response = send(&TimeoutLayer::new(Duration::from_secs(60)), get("/")).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert!(response.headers().is_empty());

@@ -20,11 +20,12 @@ pub(super) const TRAILER: &str = "x-checksum";
 /// What a body sends, and when.
 #[derive(Clone, Default)]
 pub(super) struct Script {
-    /// Each part follows a pause.
+    /// The parts of the body, each with the pause that comes before it.
     pub(super) parts: VecDeque<(Duration, Bytes)>,
     pub(super) trailers: Option<HeaderMap>,
     pub(super) has_known_length: bool,
-    /// Whether the body announces its end with its last frame, instead of when it is polled again.
+    /// Whether `is_end_stream` returns `true` right after the last frame. If not, the reader only
+    /// finds the end by polling again.
     pub(super) announces_end: bool,
     /// Whether the body fails instead of sending its last part.
     pub(super) breaks: bool,
@@ -56,7 +57,8 @@ impl Script {
 
     pub(super) fn with_trailers(self, checksum: u32) -> Self {
         let trailers = HeaderMap::from_iter([(TRAILER.parse().unwrap(), checksum.into())]);
-        // Over HTTP/1, hyper sends trailers only after a body of unknown length.
+        // Hide the length, because over HTTP/1, hyper sends trailers only after a body of unknown
+        // length.
         Self { trailers: Some(trailers), has_known_length: false, ..self }
     }
 
@@ -72,7 +74,7 @@ impl Script {
         self.parts.is_empty()
     }
 
-    /// Returns what a receiver must get.
+    /// Returns the content that the receiver should get.
     pub(super) fn content(&self) -> Content {
         let parts: Vec<&[u8]> = self.parts.iter().map(|(_, part)| &part[..]).collect();
         let trailer = self.trailers.as_ref().and_then(|trailers| trailers.get(TRAILER).cloned());
@@ -126,7 +128,8 @@ impl Body for ScriptedBody {
 
         let (_, part) = script.parts.pop_front().unwrap();
         if script.breaks && script.parts.is_empty() {
-            // Like many streams, this body seems to end normally if it is polled after its error.
+            // Behave like many real streams, which seem to end normally if they are polled after an
+            // error.
             *script = Script::default();
             return Poll::Ready(Some(Err(io::Error::other("the body's source has failed"))));
         }

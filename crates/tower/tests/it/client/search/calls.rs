@@ -70,7 +70,7 @@ impl Call {
 
     /// Returns a `GET` without a body.
     pub(super) fn plain(number: usize, library: Library, random: &mut Rng) -> Self {
-        // The random bytes tell the responses to different calls apart.
+        // Use random bytes, so that a response that reaches the wrong caller is noticed.
         let mut response = Script::generate(random.usize(8..200), random).into_grpc();
         if library == Library::Tonic || random.bool() {
             response = response.with_trailers(random.u32(..));

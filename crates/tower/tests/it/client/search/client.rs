@@ -59,7 +59,7 @@ impl Outcome {
 pub(super) struct Client {
     origin: String,
     stack: Stack,
-    /// It has no backends if the scene does not use `Balanced`.
+    /// The balancer, which has no backends if the scene does not use `Balanced`.
     balancer: Balancer<HttpClient>,
 }
 
@@ -106,7 +106,7 @@ impl Client {
         self.balancer.backends().iter().map(|backend| backend.in_flight).sum()
     }
 
-    /// Makes a call at its time, and reads its response to the end.
+    /// Waits until the call's start time, makes the call, and reads its response to the end.
     pub(super) async fn send(&self, call: &Call) -> Outcome {
         sleep(call.start).await;
 
@@ -136,7 +136,8 @@ impl Client {
         let mut request = Request::builder()
             .method(call.method.clone())
             .uri(format!("{}{}", self.origin, call.path()))
-            // Over HTTP/1, hyper sends only trailers that were announced, to peers that accept them.
+            // Over HTTP/1, hyper sends trailers only if they were announced in `Trailer`, and only
+            // to peers that accept them in `TE`.
             .header(header::TE, "trailers")
             .header(header::TRAILER, TRAILER);
 
@@ -155,7 +156,7 @@ impl Client {
         let service = service.map_request(|request: Request<_>| request.map(Body::new));
         let mut client = tonic::client::Grpc::with_origin(service, self.origin.parse()?);
 
-        // tonic writes the prefix of each message itself.
+        // Strip the prefix from each message, because tonic adds it again.
         let messages = stream::iter(call.upload.parts.clone()).then(async |(pause, message)| {
             sleep(pause).await;
             message.slice(grpc_message(&[]).len()..)
@@ -181,7 +182,8 @@ async fn read(response: Response<Body>) -> Result<Outcome, BoxError> {
     Ok(Outcome::Response { is_success, content, body: Some(body) })
 }
 
-/// Returns a body in memory if the script allows that, because the layer does not record those.
+/// Returns the call's body, as an in-memory body if the script allows it. That covers a separate
+/// code path, because the layer does not record in-memory bodies.
 fn reqwest_body(call: &Call) -> reqwest::Body {
     let body = call.upload.clone().play();
     if body.size_hint().exact().is_some() && call.upload.announces_end && !call.upload.breaks {

@@ -10,7 +10,7 @@ use super::client::Library;
 use super::{CALLS, Scene};
 use crate::support::one_of;
 
-/// Longer than any call takes, unless it hangs.
+/// The policy's timeout, which only a call that hangs should reach.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Layers {
@@ -29,13 +29,13 @@ impl Layers {
 
         let mut layer = PolicyLayer::new(policy.clone()).replay_up_to(scene.replay_up_to);
         if scene.library == Library::Tonic {
-            // All gRPC calls are `POST` requests, so we put each call's method into its path.
+            // All gRPC calls are `POST` requests, so read the call's intended method from its path.
             layer = layer
                 .idempotent(|request| !request.uri.path().starts_with("/POST"))
                 .hedge_if(|request| request.uri.path().starts_with("/GET"));
         }
         if hedges_writes {
-            // Even then, the layer must not hedge a request that is not idempotent.
+            // Even with this option, the layer must not hedge a request that is not idempotent.
             layer = layer.hedge_if(|_| true);
         }
         if holds_through_body {
@@ -83,7 +83,8 @@ fn policy_options(scene: &Scene, random: &mut Rng) -> (PolicyBuilder, bool) {
         options = options.bulkhead(Bulkhead::builder(limit).queue(2 * CALLS as u32, TIMEOUT));
     }
     if random.u8(..3) == 0 {
-        // With one trial call, a permit that is never returned keeps the breaker from closing.
+        // Allow only one probe, so that a leaked permit would keep the breaker from closing and
+        // fail the test.
         let breaker = CircuitBreaker::builder().consecutive_failures(4).half_open_calls(1);
         options = options.breaker(breaker.open_for(Duration::from_millis(8)));
     }

@@ -27,7 +27,7 @@ const ALL_STREAMS: u32 = u32::MAX >> 1;
 enum Step {
     /// Announces the shutdown, but still accepts all streams.
     Notice,
-    /// Passes nothing more on to the server, so later requests do not run.
+    /// Stops forwarding to the server, so later requests do not run.
     StopReading,
     /// Tells the client which stream was the last to reach the server.
     GoAway(Reason),
@@ -51,7 +51,7 @@ pub(super) async fn relay(
     let mut random = scene.random();
     client.set_nodelay(true)?;
     if random.bool() {
-        // Closing the socket then resets the connection.
+        // With a zero linger time, closing the socket resets the connection.
         client.set_zero_linger()?;
     }
 
@@ -83,7 +83,8 @@ pub(super) async fn relay(
 
     let mut last_stream = 0;
     let mut is_reading = true;
-    // The first frame that a client gets must be the server's settings.
+    // Hold back the shutdown until the server has sent something, because the first frame that a
+    // client receives must be the server's `SETTINGS`.
     let mut has_server_spoken = false;
     loop {
         tokio::select! {
@@ -95,7 +96,8 @@ pub(super) async fn relay(
                     last_stream = last_stream.max(stream);
                 }
                 pass_on(&chunk, cut(&chunk), &mut to_server).await?;
-                // Let the server start a request before it gets a reset that follows directly.
+                // Yield, so that the server can start a request before it sees a reset that follows
+                // right behind.
                 yield_now().await;
             }
             chunk = responses.next() => {
@@ -113,7 +115,8 @@ pub(super) async fn relay(
     }
 }
 
-/// Returns whole frames for HTTP/2, so that we can insert our own, and otherwise whatever arrives.
+/// Splits the input into whole frames for HTTP/2, so that we can insert our own between them. For
+/// HTTP/1, yields the bytes as they arrive.
 fn chunks(reader: impl AsyncRead + Unpin, is_http2: bool) -> impl Stream<Item = Vec<u8>> {
     stream::unfold(reader, move |mut reader| async move {
         let mut chunk = Vec::with_capacity(4096);
@@ -130,7 +133,7 @@ fn chunks(reader: impl AsyncRead + Unpin, is_http2: bool) -> impl Stream<Item = 
     })
 }
 
-/// Writes a chunk. If it is cut after some of its bytes, writes only those, and fails.
+/// Writes a chunk. If `cut` is set, writes only that many bytes, and then fails.
 async fn pass_on(
     chunk: &[u8],
     cut: Option<usize>,

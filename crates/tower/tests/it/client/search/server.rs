@@ -1,6 +1,6 @@
-//! A hyper server that checks each request, and fails or refuses some. It never refuses a request
-//! that it has run. A request runs as soon as its headers arrive, because a handler need not read
-//! the body.
+//! A hyper server that checks each request, and fails or refuses some of them. It never refuses a
+//! request that it has run. A request counts as run as soon as its headers arrive, because a real
+//! handler can act without reading the body.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ use super::client::Library;
 use super::{Scene, pause, proxy};
 use crate::support::one_of;
 
-/// Longer than the timeouts for an attempt and for a body, where a scene has those.
+/// How long the server stalls. This exceeds the attempt timeout and the body timeout, if the scene
+/// has them.
 const STALL: Duration = Duration::from_millis(120);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -36,7 +37,7 @@ enum Reply {
     BrokenBody,
     Unavailable,
     TooManyRequests,
-    /// Over HTTP/1, the server closes the connection instead.
+    /// Resets the HTTP/2 stream. Over HTTP/1, closes the connection instead.
     Reset(Reason),
 }
 
@@ -70,7 +71,8 @@ pub(super) async fn accept(listener: TcpListener, scene: Arc<Scene>) {
     let mut tasks = JoinSet::new();
     loop {
         let (socket, _) = listener.accept().await.unwrap();
-        // The buffer holds all bodies of a scene, so that the proxy never waits for the server.
+        // Make the buffer large enough for all bodies of a scene, so that the proxy never has to
+        // wait for the server.
         let (near, far) = duplex(1 << 24);
         tasks.spawn(proxy::relay(socket, far, Arc::clone(&scene)).map(drop));
         tasks.spawn(serve(near, Arc::clone(&scene)));
@@ -81,7 +83,8 @@ async fn serve(socket: DuplexStream, scene: Arc<Scene>) {
     let mut random = scene.random();
     let mut builder = Builder::new(TokioExecutor::new());
 
-    // A client exceeds these limits until it has learned them, and then has requests refused.
+    // A low stream limit is a fault, too. Until the client has received the setting, it exceeds the
+    // limit, and the server refuses the extra requests.
     if scene.has_faults() {
         builder.http2().max_concurrent_streams(one_of(&mut random, [1, 2, 2, 4, 100]));
     }
@@ -101,7 +104,8 @@ async fn serve(socket: DuplexStream, scene: Arc<Scene>) {
     }
 }
 
-/// Counts the request before it returns the future, which may never run if the stream is reset.
+/// Answers a request. The request is counted before the future is returned, because the future may
+/// never run if the stream is reset.
 fn answer(
     scene: Arc<Scene>,
     request: Request<Incoming>,

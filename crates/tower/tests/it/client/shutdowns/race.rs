@@ -1,9 +1,9 @@
 //! A race between busy callers on several threads and a server that keeps shutting its HTTP/2
 //! connections down.
 //!
-//! hyper can give a request the `GOAWAY` of its connection although the request was sent. That
-//! needs another thread to receive the frame between two of hyper's steps, so the race shows only
-//! about once in 100 shutdowns.
+//! hyper can fail a request with its connection's `GOAWAY` error even though the request was sent.
+//! For that, another thread has to receive the frame between two of hyper's steps, which happens
+//! only about once in 100 shutdowns.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -52,7 +52,8 @@ impl Server {
         server
     }
 
-    /// Shuts the connection down gracefully after this number of requests.
+    /// Serves a connection, and shuts it down gracefully once it has received more than `requests`
+    /// requests.
     async fn serve(self: Arc<Self>, socket: TcpStream, requests: u32) {
         let served = AtomicU32::new(0);
         let has_served_enough = Notify::new();
@@ -77,8 +78,8 @@ impl Server {
         let _ = connection.await;
     }
 
-    /// Calls `post` with new paths and bodies until the server has shut down often enough. Returns
-    /// how many requests have run twice.
+    /// Keeps calling `post`, with a new path each time, until the server has shut down `SHUTDOWNS`
+    /// connections. Returns how many requests ran twice.
     pub(super) async fn count_repeats<F: Future<Output = ()> + Send>(
         self: Arc<Self>,
         post: impl Fn(String, &'static str) -> F + Clone + Send + 'static,

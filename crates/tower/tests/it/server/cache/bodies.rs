@@ -15,7 +15,7 @@ use voussoir_tower::CacheLayer;
 
 use super::origin::{Origin, reply};
 
-/// Returns a body that sends `tick` each 100 ms.
+/// Returns an endless body that sends `tick` every 100 ms.
 fn ticks() -> Body {
     Body::from_stream(stream::unfold((), |()| async {
         sleep(Duration::from_millis(100)).await;
@@ -23,7 +23,7 @@ fn ticks() -> Body {
     }))
 }
 
-/// Returns the time after which a client receives the first bytes.
+/// Returns how long it takes for the first bytes of the body to reach a client.
 async fn first_bytes(origin: &Origin) -> Duration {
     let began = Instant::now();
     let response = origin.send(Method::GET, "http://api.example/", "").await.unwrap();
@@ -33,8 +33,9 @@ async fn first_bytes(origin: &Origin) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_pass_immediately() {
-    // Some services set the same `Cache-Control` for all responses.
+async fn event_streams_are_not_buffered() {
+    // Include a cacheable header, because some services set the same `Cache-Control` on all
+    // responses, even on event streams.
     for headers in ["cache-control: no-cache", "", "cache-control: max-age=60"] {
         let origin = Origin::new(move |_, _| async move {
             let headers = format!("{headers} | content-type: text/event-stream; charset=utf-8");
@@ -47,7 +48,7 @@ async fn events_pass_immediately() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn axum_events_pass_immediately() {
+async fn axum_sse_responses_are_not_buffered() {
     let origin = Origin::new(|_, _| async {
         let events = stream::iter([Event::default().data("tick")]).map(Ok::<_, Infallible>);
         Ok(Sse::new(events.chain(stream::pending())).into_response())
@@ -66,7 +67,7 @@ async fn endless_bodies_are_not_buffered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_bodies_pass_complete_and_are_not_stored() {
+async fn large_bodies_are_passed_on_intact_but_not_stored() {
     let layer = CacheLayer::new(1 << 20);
     let body = "0123456789".repeat(30_000);
     let expected = body.clone();
@@ -76,7 +77,7 @@ async fn large_bodies_pass_complete_and_are_not_stored() {
         async move {
             let chunks = body.as_bytes().chunks(7000).map(Bytes::copy_from_slice);
             let chunks = stream::iter(chunks.collect::<Vec<_>>()).map(Ok::<_, Infallible>);
-            // With and without a known length.
+            // Cover bodies both with and without a known length.
             let is_chunked = request.uri().path() == "/chunked";
             let body = if is_chunked { Body::from_stream(chunks) } else { body.into() };
             Ok(reply(200, "cache-control: max-age=60", body))
@@ -143,7 +144,7 @@ async fn trailers_pass_through() {
     }
 }
 
-/// Such as the responses of another server that a gateway passes on.
+/// Chunked bodies are common in a gateway, which passes on the responses of another server.
 #[tokio::test(start_paused = true)]
 async fn one_private_response_does_not_end_the_caching_of_chunked_bodies() {
     let origin = Origin::new(|_, number| async move {
@@ -163,8 +164,8 @@ async fn one_private_response_does_not_end_the_caching_of_chunked_bodies() {
     assert_eq!(origin.calls(), 2);
 }
 
-/// A timeout around the cache ended slow downloads, because the cache read the body before it
-/// returned the headers.
+/// The cache must return the headers before it has read the body. Otherwise, a timeout around the
+/// cache would cut off slow downloads.
 #[tokio::test(start_paused = true)]
 async fn a_slow_body_of_known_length_is_stored_while_it_is_sent() {
     let origin = Origin::new(|_, _| async {
@@ -174,7 +175,8 @@ async fn a_slow_body_of_known_length_is_stored_while_it_is_sent() {
     let began = Instant::now();
     let response = origin.send(Method::GET, "http://api.example/", "").await.unwrap();
     assert_eq!(began.elapsed(), Duration::ZERO);
-    // Like hyper, stops reading after the announced length.
+    // Stop reading at the announced length (80 ticks of 4 bytes) as hyper does, without polling for
+    // the end of the body.
     response.into_body().into_data_stream().take(80).count().await;
     assert_eq!((origin.get("").await.body.len(), origin.calls()), (320, 1));
 }

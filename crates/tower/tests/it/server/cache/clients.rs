@@ -1,4 +1,4 @@
-//! The failures, the slowness, and the headers of one client never change what others get.
+//! Checks that one client's failures, slowness, or headers never change what other clients get.
 
 use std::future::pending;
 use std::time::Duration;
@@ -42,7 +42,7 @@ async fn a_request_that_fails_hangs_or_panics_harms_no_other() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_hang_fails_one_of_8571_requests() {
+async fn a_hanging_request_makes_no_later_request_time_out() {
     let origin = Origin::new(|_, number| async move {
         sleep(if number == 1 { 3600 * SECOND } else { SECOND }).await;
         Ok(reply(200, "cache-control: max-age=3600", "page"))
@@ -102,7 +102,7 @@ async fn a_bypassing_request_neither_reads_nor_fills_the_cache_but_invalidates_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn directives_of_a_client_reach_neither_the_cache_nor_the_service() {
+async fn request_cache_directives_are_ignored_and_not_forwarded() {
     for directive in
         ["no-cache", "max-age=0", "max-stale", "min-fresh=99", "only-if-cached", "no-store"]
     {
@@ -121,7 +121,7 @@ async fn directives_of_a_client_reach_neither_the_cache_nor_the_service() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn invented_proxy_headers_change_only_the_response_of_their_sender() {
+async fn forged_proxy_headers_affect_only_their_senders_response() {
     let origin = Origin::new(|_, number| async move {
         Ok(reply(200, "cache-control: max-age=60", number.to_string()))
     });
@@ -149,7 +149,7 @@ async fn invented_proxy_headers_change_only_the_response_of_their_sender() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_to_invented_proxy_headers_does_not_hide_the_variants_of_others() {
+async fn a_response_to_forged_proxy_headers_does_not_hide_other_variants() {
     let origin = Origin::new(|request, number| async move {
         Ok(if request.headers().contains_key("x-forwarded-proto") {
             reply(301, "cache-control: max-age=60 | location: https://api.example/", "")
@@ -192,7 +192,7 @@ async fn a_slow_download_does_not_bring_a_deleted_page_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn head_requests_and_new_urls_leave_a_popular_response_alone() {
+async fn head_requests_and_new_urls_do_not_evict_a_popular_response() {
     let origin = Origin::with_layer(CacheLayer::new(1 << 20), |_, number| async move {
         Ok(reply(200, "cache-control: max-age=60 | vary: accept", number.to_string()))
     });

@@ -1,4 +1,4 @@
-//! The memory of a cache.
+//! How much memory the cache uses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +13,7 @@ use super::origin::{Origin, reply};
 
 const CAPACITY: u64 = 4 << 20;
 
-/// The responses and requests that fill a cache, as functions of their number.
+/// A workload that fills a cache. Each function takes the number of the request.
 struct Load {
     name: &'static str,
     requests: usize,
@@ -71,7 +71,7 @@ const LOADS: [Load; 6] = [
     },
 ];
 
-/// Returns the allocated bytes of a cache after these requests, in relation to its capacity.
+/// Runs a workload, and returns the memory that the cache then uses, as a fraction of its capacity.
 fn fill(load: &Load) -> f64 {
     let runtime = runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     let runtime = runtime.unwrap();
@@ -95,11 +95,13 @@ fn fill(load: &Load) -> f64 {
 #[test]
 fn memory_stays_below_the_capacity() {
     let used = LOADS.map(|load| (load.name, fill(&load)));
-    // If the cache used much less, it would store fewer responses than it could.
+    // Check a lower bound, too. A cache that used much less than its capacity would store fewer
+    // responses than it could.
     assert!(used.iter().all(|(_, used)| (0.7..1.0).contains(used)), "{used:.2?}");
 }
 
-/// A part of a large buffer, as HTTP clients return it.
+/// A large buffer that reports when it is freed. HTTP clients return bodies and headers as slices
+/// of such buffers.
 struct Buffer {
     data: Vec<u8>,
     alive: Arc<AtomicUsize>,
@@ -117,9 +119,9 @@ impl Drop for Buffer {
     }
 }
 
-/// Small responses kept the read buffers of their connections in memory.
+/// A regression test. Small responses used to keep the whole read buffer of their connection alive.
 #[tokio::test(start_paused = true)]
-async fn stored_responses_do_not_keep_larger_buffers() {
+async fn stored_responses_do_not_keep_their_read_buffers_alive() {
     let alive = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&alive);
     let origin = Origin::new(move |_, _| {

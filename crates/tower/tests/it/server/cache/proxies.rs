@@ -19,7 +19,7 @@ use voussoir_tower::CacheLayer;
 use super::origin::{FullResponse, parse, read, reply};
 use crate::support::serve;
 
-/// A process of nginx or Varnish.
+/// A running nginx or Varnish process.
 pub(super) struct Proxy {
     pub(super) address: SocketAddr,
     process: Child,
@@ -49,8 +49,8 @@ impl Proxy {
             fs::write(directory.path().join("nginx.conf"), config).unwrap();
             "-e stderr -c nginx.conf -p".to_owned()
         } else {
-            // As in the setup of http-cache-tests, Varnish guesses no times, and keeps old
-            // responses to validate them.
+            // Configure Varnish as http-cache-tests does: it assumes no default lifetime, and keeps
+            // expired responses for revalidation.
             let times = "-p default_ttl=0 -p default_grace=0 -p default_keep=3600";
             format!("-F -j none -a {address} -b {upstream} {times} -p vsl_space=1M -n")
         };
@@ -75,7 +75,7 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
-        // After `SIGTERM`, Varnish also stops its worker process.
+        // Send `SIGTERM` instead of `SIGKILL`, so that Varnish also stops its worker process.
         let _ = Command::new("sh").arg("-c").arg(format!("kill {}", self.process.id())).status();
         let _ = self.process.wait();
     }
@@ -93,7 +93,8 @@ async fn get(from: SocketAddr, path: &str, headers: &str) -> FullResponse {
     read(forward(from, request).await.map(Into::into)).await
 }
 
-/// Each body contains the number of its request among those for the same path.
+/// Returns a server that answers each request with the number of requests that it has had for that
+/// path.
 fn origin() -> Router {
     let seen = Arc::new(Mutex::new(Vec::new()));
     Router::new().fallback(move |request: Request| async move {
@@ -136,9 +137,10 @@ async fn check_chain(front: &str, behind: &str) {
         assert_eq!(get(front.address, path, "").await.body, body, "{path}");
     }
 
-    // A response spends three of its four seconds in the cache behind ours. Varnish says so in
-    // `Age`, and nginx only by the old `Date`. nginx also ignores `Age`, so only Varnish can show
-    // in front that we pass the age on.
+    // Check that the caches do not add up their lifetimes. The response spends three of its four
+    // seconds in the cache behind ours. Varnish reports that in `Age`, and nginx only through the
+    // old `Date`. nginx also ignores `Age`, so we read through the front cache only if that is
+    // Varnish.
     let reader = if behind == "nginx" { front.address } else { ours };
     assert_eq!(get(back.address, "/short", "").await.body, "1");
     let created = Instant::now();
@@ -154,11 +156,11 @@ async fn check_chain(front: &str, behind: &str) {
 }
 
 #[tokio::test]
-async fn nginx_in_front_and_varnish_behind() {
+async fn the_cache_works_with_nginx_in_front_and_varnish_behind() {
     check_chain("nginx", "varnishd").await;
 }
 
 #[tokio::test]
-async fn varnish_in_front_and_nginx_behind() {
+async fn the_cache_works_with_varnish_in_front_and_nginx_behind() {
     check_chain("varnishd", "nginx").await;
 }

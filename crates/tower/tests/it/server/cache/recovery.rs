@@ -1,4 +1,5 @@
-//! A page that gets 200 requests per second from a database that can serve 40, and pauses.
+//! Recovery after a database pause. A cached page gets 200 requests per second, but its database
+//! can serve only 40.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,7 +44,7 @@ const SHORT_PAUSE: Scene = Scene {
 const LONG_PAUSE: Scene =
     Scene { max_age: 10, bulkhead: 1_000_000, pause: Duration::from_secs(15), ..SHORT_PAUSE };
 
-/// Returns how long after the pause the last request has failed.
+/// Returns the time from the end of the pause to the last failed request.
 async fn time_to_recover(layer: CacheLayer, scene: Scene) -> Duration {
     let start = Instant::now();
     let pause = start + scene.pause_begins..start + scene.pause_begins + scene.pause;
@@ -112,7 +113,7 @@ async fn the_service_recovers_within_15_seconds() {
     }
 }
 
-/// Without this control, the test above might pass because its scenes are harmless.
+/// A control for the test above, which could otherwise pass merely because its scenes are harmless.
 #[tokio::test(start_paused = true)]
 async fn the_service_does_not_recover_without_collapsing() {
     for scene in [SHORT_PAUSE, LONG_PAUSE] {

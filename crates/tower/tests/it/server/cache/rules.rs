@@ -1,4 +1,4 @@
-//! The rules of RFC 9111 in a table.
+//! A table-driven test of the caching rules in RFC 9111.
 
 use std::time::Duration;
 
@@ -12,15 +12,16 @@ use Outcome::{Loaded, Reused, Validated};
 /// What happens to the second of two requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// It gets the first response.
+    /// The request gets the cached first response.
     Reused,
     /// The cache asks the service whether the first response is still valid.
     Validated,
-    /// It gets a new response.
+    /// The request gets a new response from the service.
     Loaded,
 }
 
-/// Status and headers of the response, the seconds until the second request, and its headers.
+/// The test cases. Each has the first response's status and headers, the seconds until the second
+/// request, that request's headers, and the expected outcome.
 const RULES: &[(u16, &str, u64, &str, Outcome)] = &[
     // Freshness (§4.2).
     (200, "cache-control: max-age=60", 59, "", Reused),
@@ -71,7 +72,7 @@ const RULES: &[(u16, &str, u64, &str, Outcome)] = &[
     (200, "cache-control: max-age=60 | age: 100, 0", 0, "", Loaded),
     (200, "cache-control: max-age=60 | age: 100;a=b", 0, "", Loaded),
     (200, "cache-control: max-age=60 | date: Thu, 01 Jan 2015 00:00:00 GMT", 0, "", Loaded),
-    // Without an explicit time, nothing is reused.
+    // A response without an explicit lifetime is never reused.
     (200, "cache-control: immutable", 0, "", Loaded),
     (200, "", 0, "", Loaded),
     (200, "cache-control: public", 0, "", Loaded),
@@ -105,7 +106,7 @@ const RULES: &[(u16, &str, u64, &str, Outcome)] = &[
     ),
     (200, "cache-control: max-age=60, must-revalidate | etag: \"a\"", 60, "", Validated),
     (200, "cache-control: s-maxage=60 | etag: \"a\"", 60, "", Validated),
-    // Directives of the client are advisory (§5.2.1).
+    // The client's directives are only advisory (§5.2.1), so the cache ignores them.
     (200, "cache-control: max-age=60", 0, "cache-control: no-cache", Reused),
     (200, "cache-control: max-age=60, must-revalidate", 61, "cache-control: max-stale=10", Loaded),
     (200, "cache-control: max-age=60", 0, "cache-control: foo", Reused),
@@ -130,7 +131,8 @@ async fn the_cache_follows_the_rules_of_http() {
 
         let first = origin.get("accept: a").await;
         advance(Duration::from_secs(seconds)).await;
-        // A second request without `Accept` would be another variant.
+        // Unless the case sets its own `Accept`, repeat the first request's. Otherwise, the second
+        // request would ask for a different variant.
         let request = if request.contains("accept:") {
             request.to_owned()
         } else {
@@ -151,7 +153,7 @@ async fn the_cache_follows_the_rules_of_http() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn headers_of_one_connection_are_not_stored() {
+async fn hop_by_hop_headers_are_not_stored() {
     let origin = Origin::new(|_, _| async {
         let connection = "connection: close, x-hop | x-hop: 1 | keep-alive: timeout=5";
         let headers = "link: </a> | link: </b> | date: Thu, 01 Jan 2099 00:00:00 GMT";
@@ -169,7 +171,7 @@ async fn headers_of_one_connection_are_not_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_response_ages_on_its_way() {
+async fn the_age_includes_the_time_that_the_fetch_took() {
     let origin = Origin::new(|_, number| async move {
         sleep(Duration::from_secs(50)).await;
         Ok(reply(200, "cache-control: max-age=60", number.to_string()))
@@ -180,9 +182,10 @@ async fn a_response_ages_on_its_way() {
     assert_eq!(origin.get("").await.body, "2");
 }
 
-/// The time of day jumps forward after a suspend, and can be set back.
+/// The wall clock jumps forward after a suspend, which must age the responses. It can also be set
+/// back, which must not make them younger.
 #[tokio::test(start_paused = true)]
-async fn responses_age_with_the_forward_steps_of_the_chosen_clock() {
+async fn responses_age_only_when_the_clock_moves_forward() {
     let clock = ManualClock::new();
     let origin =
         Origin::with_layer(CacheLayer::new(1 << 20).clock(&clock), |_, number| async move {

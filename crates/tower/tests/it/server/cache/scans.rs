@@ -1,4 +1,5 @@
-//! A crawler or a backup requests many URLs once, while other clients request the popular ones.
+//! Scan resistance: a crawler or a backup requests many URLs once each, while other clients keep
+//! requesting the popular ones.
 
 use bytes::Bytes;
 use http::Method;
@@ -9,7 +10,8 @@ use super::origin::{Origin, reply};
 
 const CAPACITY: usize = 16 << 20;
 
-/// Requests a page whose body has `size` bytes, and returns whether that has reached the service.
+/// Requests a page whose body has `size` bytes, and returns whether the request reached the
+/// service.
 async fn misses(origin: &Origin, page: &str, size: usize) -> bool {
     let calls = origin.calls();
     let url = format!("http://api.example/{page}?{size}");
@@ -19,11 +21,11 @@ async fn misses(origin: &Origin, page: &str, size: usize) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_scan_of_large_responses_spares_the_popular_ones() {
+async fn a_scan_of_large_responses_evicts_few_popular_ones() {
     let bytes = Bytes::from(vec![b'x'; CAPACITY / 25]);
 
-    // With their headers, the popular responses take about half of the capacity or more. The fewer
-    // they are, the more unevenly the random hashes spread them over the shards.
+    // Including their headers, the popular responses fill about half of the capacity or more. The
+    // first case allows more misses, because fewer responses spread less evenly over the shards.
     for (popular, size, allowed) in [(500, 16_000, 240), (3000, 2000, 120)] {
         let bytes = bytes.clone();
         let origin = Origin::with_layer(CacheLayer::new(CAPACITY as u64), move |request, _| {

@@ -8,7 +8,7 @@ use voussoir_tower::CacheLayer;
 use super::origin::{Origin, Reply, reply};
 
 #[tokio::test(start_paused = true)]
-async fn each_way_to_name_a_host_has_its_own_response() {
+async fn each_spelling_of_a_host_is_cached_separately_but_invalidated_together() {
     let origin = Origin::new(|_, _| async { Ok(reply(200, "cache-control: max-age=60", "")) });
     let requests = [
         ("/", "host: api.example"),
@@ -28,7 +28,7 @@ async fn each_way_to_name_a_host_has_its_own_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redirect_to_https_does_not_answer_https() {
+async fn a_cached_redirect_to_https_is_not_served_for_https() {
     let origin = Origin::new(|request, _| async move {
         let is_secure = request.uri().scheme_str() == Some("https");
         let status = if is_secure { 200 } else { 301 };

@@ -1,4 +1,4 @@
-//! Stale responses: refreshed in the background, or used because the service fails.
+//! Serving stale responses, either during a background refresh or because the service is failing.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn layer() -> CacheLayer {
     CacheLayer::new(1 << 20)
 }
 
-/// The service needs a second for each response.
+/// Returns a service that takes a second for each response.
 fn slow(layer: CacheLayer, headers: &'static str) -> Origin {
     Origin::with_layer(layer, move |_, number| async move {
         sleep(Duration::from_secs(1)).await;
@@ -43,13 +43,15 @@ async fn one_refresh_runs_while_clients_get_the_old_response() {
         assert_eq!(origin.get("").await.body, "2");
         assert_eq!(origin.calls(), 2);
 
-        // The new response is too old now.
+        // After 90 s, the new response is too old even to be served stale, so this request has to
+        // wait.
         advance(Duration::from_secs(90)).await;
         assert_eq!(origin.get("").await.body, "3");
     }
 }
 
-/// No client waits for a refresh, so no client can end it.
+/// A refresh runs in the background, so no client's timeout can cancel it. The cache has to give up
+/// on it by itself.
 #[tokio::test(start_paused = true)]
 async fn a_refresh_that_hangs_or_panics_blocks_nobody() {
     for panics in [false, true] {
@@ -73,7 +75,7 @@ async fn a_refresh_that_hangs_or_panics_blocks_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_failed_refresh_is_repeated() {
+async fn a_failed_refresh_is_retried() {
     let layer = layer().stale_while_revalidate(Duration::from_secs(30));
     let origin = Origin::with_layer(layer, |_, number| async move {
         if number == 2 {
@@ -92,7 +94,7 @@ async fn a_failed_refresh_is_repeated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn some_responses_are_never_used_after_their_time() {
+async fn must_revalidate_and_s_maxage_responses_are_never_served_stale() {
     for directive in ["must-revalidate", "s-maxage=60"] {
         let layer = layer()
             .stale_while_revalidate(Duration::from_secs(1000))
@@ -109,7 +111,7 @@ async fn some_responses_are_never_used_after_their_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_responses_replace_failures() {
+async fn a_stale_response_is_served_if_the_service_fails() {
     let failures: [fn() -> Reply; 3] = [
         || Err("down"),
         || Ok(reply(500, "", "")),
@@ -130,7 +132,7 @@ async fn old_responses_replace_failures() {
             assert_eq!(origin.calls(), 1 + wave);
         }
 
-        // Also for clients that would prefer a new response.
+        // Even a client that asks for a fresh response gets the stale one.
         assert_eq!(origin.get("cache-control: no-cache").await.body, "old");
         advance(Duration::from_secs(10 * 60)).await;
         let last = origin.send(Method::GET, "http://api.example/", "").await;
@@ -139,7 +141,7 @@ async fn old_responses_replace_failures() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn client_errors_are_not_replaced() {
+async fn a_404_is_not_replaced_by_a_stale_response() {
     let layer = layer().stale_if_error(Duration::from_secs(10 * 60));
     let origin = Origin::with_layer(layer, |_, number| async move {
         Ok(reply(if number == 1 { 200 } else { 404 }, "cache-control: max-age=60", ""))
@@ -159,7 +161,7 @@ fn slows_down(layer: CacheLayer, headers: &'static str, time: Duration) -> Origi
 }
 
 #[tokio::test(start_paused = true)]
-async fn old_responses_replace_a_hang_before_the_timeout() {
+async fn a_stale_response_is_served_before_a_hanging_request_times_out() {
     for (layer, timeout, expected) in [
         (layer(), 5 * SECOND, SECOND),
         (layer(), SECOND, SECOND / 2),
@@ -188,13 +190,14 @@ async fn old_responses_replace_a_hang_before_the_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_fetch_continues_while_later_requests_get_the_old_response_immediately() {
+async fn a_slow_fetch_continues_while_later_requests_get_the_stale_response() {
     let layer = layer().stale_if_error(600 * SECOND);
     let origin = slows_down(layer, "cache-control: max-age=60", 2 * SECOND);
     origin.get("").await;
     advance(60 * SECOND).await;
 
-    // The second request starts one more fetch.
+    // The first request waits for the soft timeout of 1 s. The next 20 get the stale response at
+    // once, and start only one more fetch between them.
     let began = Instant::now();
     assert_eq!(origin.get("").await.body, "1");
     let answers = join_all((0..20).map(|_| origin.get(""))).await;
@@ -273,7 +276,7 @@ async fn a_deleted_page_does_not_return_in_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_default_ends_a_refresh_or_a_wait_before_the_soft_timeout() {
+async fn default_timeouts_do_not_cut_a_long_soft_timeout_short() {
     for grace in [Duration::ZERO, 600 * SECOND] {
         let layer = layer().soft_timeout(120 * SECOND).stale_while_revalidate(grace);
         let origin = Origin::with_layer(layer, |_, number| async move {

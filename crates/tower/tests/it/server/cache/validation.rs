@@ -1,4 +1,5 @@
-//! Status 304, between the client and the cache and between the cache and the service.
+//! Conditional requests and status 304, both between the client and the cache, and between the
+//! cache and the service.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ const EARLIER: &str = "Wed, 31 Dec 2025 00:00:00 GMT";
 const LATER: &str = "Fri, 02 Jan 2026 00:00:00 GMT";
 
 #[tokio::test(start_paused = true)]
-async fn clients_with_the_response_get_status_304() {
+async fn a_matching_conditional_request_gets_status_304() {
     let origin = Origin::new(|_, _| async {
         let headers = format!(
             "cache-control: max-age=60 | etag: W/\"a\" | last-modified: {MODIFIED} | content-length: 4"
@@ -31,7 +32,7 @@ async fn clients_with_the_response_get_status_304() {
         (format!("if-modified-since: {LATER}"), 304),
         (format!("if-modified-since: {EARLIER}"), 200),
         ("if-modified-since: yesterday".to_owned(), 200),
-        // The tag is more exact, so the date does not count.
+        // `If-None-Match` takes precedence, so the matching date is ignored.
         (format!("if-none-match: \"b\" | if-modified-since: {MODIFIED}"), 200),
     ] {
         let answer = origin.get(&condition).await;
@@ -53,9 +54,10 @@ async fn only_successful_responses_become_status_304() {
     }
 }
 
-/// Services often do not repeat the validators in a response with status 304.
+/// The cases include a 304 without `ETag` or `Last-Modified`, because services often leave those
+/// out.
 #[tokio::test(start_paused = true)]
-async fn old_responses_are_validated() {
+async fn expired_responses_are_revalidated() {
     let modified = format!("last-modified: {MODIFIED}");
     for (validator, condition, repeated) in [
         ("etag: \"a\"", "if-none-match", "etag: \"a\""),
@@ -104,7 +106,7 @@ async fn a_changed_response_replaces_the_old_one() {
     assert_eq!(origin.get("").await.body, "2");
 }
 
-/// The client knows the new response, and the cache has an old one.
+/// The client already has the new version, while the cache still has the old one.
 #[tokio::test(start_paused = true)]
 async fn the_conditions_of_clients_are_not_mixed_with_those_of_the_cache() {
     let origin = Origin::new(|request, number| async move {
@@ -121,7 +123,8 @@ async fn the_conditions_of_clients_are_not_mixed_with_those_of_the_cache() {
     assert_eq!(origin.calls(), 2);
 }
 
-/// Browsers validate pages with `no-cache` on each visit.
+/// Browsers revalidate a `no-cache` page on each visit, so their conditional requests must reach
+/// the service.
 #[tokio::test(start_paused = true)]
 async fn the_service_validates_responses_that_are_not_stored() {
     let origin = Origin::new(|request, _| async move {
@@ -152,7 +155,7 @@ async fn conditional_requests_do_not_keep_a_response_from_being_shared() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_age_grows() {
+async fn the_age_header_grows_until_the_response_expires() {
     let origin =
         Origin::new(|_, _| async { Ok(reply(200, "cache-control: max-age=60 | age: 7", "")) });
     // The first response comes from the service, with the age that an earlier cache added.

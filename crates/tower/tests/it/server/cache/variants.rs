@@ -1,4 +1,4 @@
-//! Responses that depend on headers of the request.
+//! Responses that depend on request headers, as declared by `Vary`.
 
 use std::time::Duration;
 
@@ -49,7 +49,8 @@ async fn all_lines_of_a_header_select_the_variant() {
     }
 }
 
-/// A service may decide by one header whether another one counts.
+/// A service can send different `Vary` headers for one URL, for example if one request header
+/// decides whether another matters.
 #[tokio::test(start_paused = true)]
 async fn responses_with_different_vary_headers_are_not_mixed_up() {
     let origin = Origin::new(|request, _| async move {
@@ -66,7 +67,7 @@ async fn responses_with_different_vary_headers_are_not_mixed_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn variants_are_bounded_by_the_cache() {
+async fn variants_count_toward_the_capacity() {
     let layer = CacheLayer::new(1 << 20);
     let origin = Origin::with_layer(layer, |_, _| async {
         Ok(reply(200, "cache-control: max-age=60 | vary: x-id", "x".repeat(1000)))

@@ -1,4 +1,4 @@
-//! Deploys, in which processes end, and retries reach other versions of the service.
+//! Deploys, during which processes shut down, and a retry can reach another version of the service.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
@@ -16,18 +16,19 @@ use crate::support::run;
 enum Version {
     IgnoresKey,
     StoresKey,
-    /// It stores the key, and also sets `idempotent_handler`.
+    /// The handler stores the key in its database, and the layer has `idempotent_handler` set.
     SetsOption,
 }
 
-/// What the database knows about the only payment.
+/// What the database has recorded about the test's one payment.
 #[derive(Default)]
 struct Database {
     has_key: AtomicBool,
     charges: AtomicU32,
 }
 
-/// Returns a process whose handler fails after its commit.
+/// Returns one version of the service. Its handler commits the charge, and then fails with status
+/// 503.
 fn process(version: Version, table: IdempotencyTable, database: Arc<Database>) -> Router {
     let handler = async move || {
         let is_duplicate = version != IgnoresKey && database.has_key.swap(true, SeqCst);
@@ -42,7 +43,8 @@ fn process(version: Version, table: IdempotencyTable, database: Arc<Database>) -
     Router::new().route("/200", any(handler)).layer(layer)
 }
 
-/// Sends the attempts of one payment to these versions, and returns how often it was charged.
+/// Sends one payment to the first version and its retry to the second, and returns how often it was
+/// charged.
 async fn charges(attempts: [Version; 2]) -> u32 {
     let table = IdempotencyTable::new(1 << 20, 1 << 20);
     let database = Arc::new(Database::default());
@@ -53,8 +55,9 @@ async fn charges(attempts: [Version; 2]) -> u32 {
     database.charges.load(SeqCst)
 }
 
-/// Returns the most charges for a payment whose client retries during a rollout. Each stage lists
-/// the versions that run side by side, and a retry comes in the same stage or in the next one.
+/// Returns the highest number of charges that a retried payment can cause during a rollout. Each
+/// stage lists the versions that run side by side. A retry arrives in the same stage as the first
+/// attempt, or in the next one.
 async fn most_charges(stages: &[&[Version]]) -> u32 {
     let mut most = 0;
 
@@ -86,12 +89,13 @@ async fn a_rollback_charges_once_only_if_it_waits_for_as_long_as_clients_retry()
 }
 
 #[test]
-fn a_request_without_a_client_survives_a_shutdown_only_if_that_waits_until_none_is_running() {
+fn an_abandoned_request_finishes_only_if_the_shutdown_waits_for_it() {
     for (waits, retry) in [(true, "200 run 1"), (false, "409 unknown")] {
         let layer = layer();
         let app = app(layer.clone());
 
-        // The runtime ends with this block, while the table lives on as a shared store would.
+        // This block has its own runtime, whose end simulates the shutdown. The table outlives it,
+        // as a shared store would.
         run(async {
             timeout(SECOND / 2, send(&app, from("ada", "k"))).await.unwrap_err();
 

@@ -1,4 +1,5 @@
-//! A request that was encoded again is a retry, and a request with other content is not.
+//! Request fingerprints. The same content in a different encoding counts as a retry, but different
+//! content does not.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -14,9 +15,9 @@ use crate::support::run;
 const JSON: &str = "application/json";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Returns whether the layer takes the second request for a retry. Each has a content type and a
-/// body.
-fn is_repeat(layer: IdempotencyLayer, requests: [(&str, &str); 2]) -> bool {
+/// Sends two requests with the same key, each given as a content type and a body. Returns whether
+/// the layer treats the second as a retry.
+fn is_retry(layer: IdempotencyLayer, requests: [(&str, &str); 2]) -> bool {
     let app = app(layer);
     let [first, second] = requests.map(|(content_type, body)| {
         let mut request = post("/200", "k", body.to_owned());
@@ -29,7 +30,7 @@ fn is_repeat(layer: IdempotencyLayer, requests: [(&str, &str); 2]) -> bool {
     second == first
 }
 
-/// Small values, so that two of them are often alike.
+/// Generates JSON values from a small alphabet, so that two of them are often equal or nearly so.
 fn json() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
@@ -76,14 +77,14 @@ fn encode(value: &Value, random: &mut Random) -> String {
     format!("{space}{text}{space}")
 }
 
-/// The values of each name, in their order.
+/// The fields of a form: each name with its values, in order.
 type Fields = BTreeMap<String, Vec<String>>;
 
 fn fields() -> impl Strategy<Value = Fields> {
     prop::collection::btree_map("[abc]", prop::collection::vec("[01-]{0,2}", 1..3), 1..4)
 }
 
-/// Returns the fields with the names in a random order.
+/// Returns the name-value pairs, with the names shuffled. The values of each name keep their order.
 fn pairs<'a>(fields: &'a Fields, random: &mut Random) -> Vec<(&'a String, &'a String)> {
     let names = shuffled(fields.keys().collect(), random);
     names.into_iter().flat_map(|name| fields[name].iter().map(move |value| (name, value))).collect()
@@ -113,17 +114,17 @@ fn multipart(fields: &Fields, random: &mut Random) -> (String, String) {
 
 proptest! {
     #[test]
-    fn json_is_a_repeat_exactly_if_its_value_is_the_same(first in json(), other in json(), seed: u64) {
+    fn json_counts_as_a_retry_only_if_its_value_is_equal(first in json(), other in json(), seed: u64) {
         let mut random = Random::seeded(seed);
         for second in [&first, &other] {
             let bodies = [&first, second].map(|value| encode(value, &mut random));
             let requests = [(JSON, &*bodies[0]), ("application/ld+json; charset=utf-8", &*bodies[1])];
-            prop_assert_eq!(is_repeat(layer(), requests), first == *second, "{:?}", bodies);
+            prop_assert_eq!(is_retry(layer(), requests), first == *second, "{:?}", bodies);
         }
     }
 
     #[test]
-    fn a_form_is_a_repeat_exactly_if_its_fields_are_the_same(first in fields(), other in fields(), seed: u64) {
+    fn a_form_counts_as_a_retry_only_if_its_fields_are_equal(first in fields(), other in fields(), seed: u64) {
         let mut random = Random::seeded(seed);
         let mut reversed = first.clone();
         for values in reversed.values_mut() { values.reverse(); }
@@ -132,14 +133,14 @@ proptest! {
             for second in [&first, &reversed, &other] {
                 let [a, b] = [&first, second].map(|fields| encode(fields, &mut random));
                 let requests = [(&*a.0, &*a.1), (&*b.0, &*b.1)];
-                prop_assert_eq!(is_repeat(layer(), requests), first == *second, "{:?}", requests);
+                prop_assert_eq!(is_retry(layer(), requests), first == *second, "{:?}", requests);
             }
         }
     }
 }
 
 #[test]
-fn content_that_only_looks_alike_is_no_repeat() {
+fn similar_but_different_content_is_not_a_retry() {
     let deep = |digit| format!("{}{digit}{}", "[".repeat(10_000), "]".repeat(10_000));
     let deep_one = deep(1);
     let deep_two = deep(2);
@@ -162,8 +163,8 @@ fn content_that_only_looks_alike_is_no_repeat() {
         ("multipart/form-data; boundary=", "a", "b"),
     ];
     for (content_type, first, second) in pairs {
-        assert!(is_repeat(layer(), [(content_type, first), (content_type, first)]), "{first}");
-        assert!(!is_repeat(layer(), [(content_type, first), (content_type, second)]), "{first}");
+        assert!(is_retry(layer(), [(content_type, first), (content_type, first)]), "{first}");
+        assert!(!is_retry(layer(), [(content_type, first), (content_type, second)]), "{first}");
     }
 }
 

@@ -1,4 +1,5 @@
-//! The documented order of the layers, and what a retry gets in another order.
+//! Checks the documented order of the layers, and what goes wrong with a retry in a different
+//! order.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use voussoir_tower::{BulkheadLayer, TimeoutLayer};
 
 use super::{SECOND, from, layer};
 
-/// Takes a second, and has a response that is long enough to be compressed.
+/// Returns a handler that takes a second, and whose response is long enough to be compressed.
 fn handler() -> Router {
     let pay = async || {
         sleep(SECOND).await;
@@ -53,7 +54,7 @@ async fn a_slow_handler_finishes_only_with_the_timeout_in_front() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shed_request_runs_later_only_with_the_foreign_load_shedding_in_front() {
+async fn a_shed_request_can_be_retried_only_with_third_party_shedding_in_front() {
     let shed_once = || {
         let is_overloaded = Arc::new(AtomicBool::new(true));
         map_request(move |request: Request| {
@@ -67,7 +68,7 @@ async fn a_shed_request_runs_later_only_with_the_foreign_load_shedding_in_front(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queued_request_runs_later_only_if_its_wait_ends_before_the_handler_timeout() {
+async fn a_queued_request_can_be_retried_only_if_max_wait_is_below_handler_timeout() {
     for (max_wait, retry) in [(10 * SECOND, 200), (300 * SECOND, 409)] {
         let bulkhead = Bulkhead::builder(1).queue(1, max_wait).build();
         let app = handler().layer(BulkheadLayer::new(bulkhead.clone())).layer(layer());

@@ -1,4 +1,4 @@
-//! A full table names the true wait.
+//! Checks that a full table reports exactly how long a new key has to wait.
 
 use std::time::Duration;
 

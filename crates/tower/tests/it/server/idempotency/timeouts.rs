@@ -1,4 +1,4 @@
-//! One key causes one charge, whatever times out.
+//! Checks that one key causes exactly one charge, no matter which timeout expires.
 
 use std::convert::Infallible;
 use std::future::pending;
@@ -18,18 +18,19 @@ use voussoir_tower::{BulkheadLayer, TimeoutLayer};
 use super::{SECOND, from, layer, send};
 use crate::support::run;
 
-/// How a handler limits the call that charges the card.
+/// Which timeout applies to the handler's call that charges the card.
 #[derive(Clone, Copy, Debug)]
 enum Limit {
     None,
-    /// It passes its deadline on. The callee gives up a little early, and the handler reports this
-    /// status.
+    /// The handler passes its deadline on. The callee gives up slightly early, and the handler then
+    /// answers with this status.
     Deadline(StatusCode),
-    /// It has a timeout of its own, and reports it with status 504.
+    /// The handler has its own timeout, and answers with status 504 if that expires.
     Own(Duration),
-    /// It calls through a policy with this timeout, and reports each failure with this status.
+    /// The handler calls through a policy with this timeout, and answers any failure with this
+    /// status.
     Policy(Duration, StatusCode),
-    /// A `TimeoutLayer` sits directly in front of it.
+    /// A `TimeoutLayer` sits directly in front of the handler.
     Layer(Duration),
 }
 
@@ -41,11 +42,11 @@ struct Scene {
     limit: Limit,
     /// How long the charge takes, or `None` if it hangs.
     charge: Option<Duration>,
-    /// When each retry starts, and how long its client waits.
+    /// When each attempt starts, and how long its client waits for the response.
     clients: Vec<(Duration, Duration)>,
 }
 
-/// Times from 0.1 to 100 s, with the same chance for each order of magnitude.
+/// Generates durations from 0.1 to 100 s, with the same chance for each order of magnitude.
 fn time() -> impl Strategy<Value = Duration> + Clone {
     (2.0..5.0).prop_map(|exponent: f64| Duration::from_secs_f64(10_f64.powf(exponent) / 1000.0))
 }
@@ -124,7 +125,8 @@ async fn play(scene: Scene) {
     assert_eq!(charges.load(SeqCst), 1);
     assert_eq!(bulkhead.available(), 4);
 
-    // Only the limits behind the layer may interrupt a charge.
+    // Only the handler's own limit and `handler_timeout` can interrupt a charge. The server's outer
+    // timeout and the clients' timeouts must not.
     let shortest = match scene.limit {
         Limit::Own(time) | Limit::Layer(time) | Limit::Policy(time, _) => {
             time.min(scene.handler_timeout)
@@ -169,7 +171,7 @@ async fn with_default_options_a_service_recovers_from_handlers_that_hang() {
 }
 
 #[test]
-fn a_handler_that_ends_with_its_runtime_keeps_its_key() {
+fn a_handler_that_is_dropped_with_its_runtime_leaves_the_outcome_unknown() {
     let app = Router::new().route("/200", any(pending::<()>)).layer(layer());
 
     run(async { timeout(SECOND, send(&app, from("ada", "k"))).await.unwrap_err() });
@@ -178,7 +180,7 @@ fn a_handler_that_ends_with_its_runtime_keeps_its_key() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_default_handler_timeout_does_not_cut_short_the_timeout_of_the_service() {
+async fn the_default_handler_timeout_does_not_cut_a_longer_deadline_short() {
     for (layer, expected) in [(layer(), 200), (layer().handler_timeout(120 * SECOND), 504)] {
         let app = Router::new()
             .route("/200", any(|| sleep(1_200 * SECOND)))

@@ -1,4 +1,5 @@
-//! With `CacheLayer`, each client gets the same response as without it, whatever others have sent.
+//! Checks that each client gets the same response with `CacheLayer` as without it, whatever other
+//! clients have sent.
 
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -18,7 +19,7 @@ use super::raw_request::{RawRequest, Version};
 use crate::support::{one_of, seeds};
 
 const SEEDS: usize = 150;
-const STRANGERS: usize = 8;
+const ATTACKERS: usize = 8;
 
 /// The headers, apart from `Host`, on which the service's response depends.
 const HEADERS: [(&str, [&str; 3]); 4] = [
@@ -28,7 +29,7 @@ const HEADERS: [(&str, [&str; 3]); 4] = [
     ("accept-language", ["en", "EN", ""]),
 ];
 
-/// Answers with everything by which a service can choose the site and the page.
+/// Answers with every part of the request that a service could use to choose the site and the page.
 async fn echo(OriginalUri(original): OriginalUri, mut request: Request) -> impl IntoResponse {
     // Like a proxy, remove the headers that `Connection` names.
     let named: Vec<_> = request.headers().get_all(CONNECTION).iter().cloned().collect();
@@ -47,7 +48,8 @@ async fn echo(OriginalUri(original): OriginalUri, mut request: Request) -> impl 
         write!(seen, " {name}: {lines:?}").unwrap();
     }
 
-    // A hash stands in for the end of a long text, so that the response stays small.
+    // Keep the response small by truncating the text. The hash still changes if the truncated part
+    // does.
     let mut hasher = DefaultHasher::new();
     seen.hash(&mut hasher);
     let body = format!("{seen:.400} {:x}", hasher.finish());
@@ -87,7 +89,7 @@ fn visitor(random: &mut Rng) -> RawRequest {
     request
 }
 
-fn stranger(visitor: &RawRequest, random: &mut Rng) -> RawRequest {
+fn attacker(visitor: &RawRequest, random: &mut Rng) -> RawRequest {
     let mut request = visitor.clone();
     match random.u8(..12) {
         0 => add_header(&mut request, random),
@@ -103,7 +105,7 @@ fn stranger(visitor: &RawRequest, random: &mut Rng) -> RawRequest {
 }
 
 #[tokio::test]
-async fn no_stranger_changes_the_response_that_a_visitor_gets() {
+async fn no_attacker_can_poison_the_response_that_a_visitor_gets() {
     let mut control_server = JoinSet::new();
     let without_cache = serve(None, &mut control_server).await;
 
@@ -113,11 +115,12 @@ async fn no_stranger_changes_the_response_that_a_visitor_gets() {
         let mut server = JoinSet::new();
         let with_cache = serve(Some(&cache), &mut server).await;
 
-        // The strangers come first, so that the cache stores their responses. We compare these
-        // too, because a stranger who gets another's response shows the same defect.
+        // Send the attackers' requests first, so that the cache stores their responses. Compare
+        // their responses, too, because an attacker who gets someone else's response reveals the
+        // same bug.
         let visitor = visitor(&mut random);
         let mut requests: Vec<_> =
-            (0..STRANGERS).map(|_| stranger(&visitor, &mut random)).collect();
+            (0..ATTACKERS).map(|_| attacker(&visitor, &mut random)).collect();
         requests.extend([visitor.clone(), visitor]);
 
         for (index, request) in requests.iter().enumerate() {

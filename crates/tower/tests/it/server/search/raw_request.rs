@@ -32,13 +32,13 @@ pub(super) enum Version {
 pub(super) struct RawRequest {
     pub(super) version: Version,
     pub(super) method: &'static str,
-    /// In HTTP/1, the target includes the scheme only if it has an authority.
+    /// The scheme. In HTTP/1, it is only sent if `authority` is set.
     scheme: String,
     authority: Option<String>,
     path: String,
     /// What follows the path, such as a query.
     suffix: String,
-    /// The lines of the `Host` header.
+    /// The values of the `Host` headers, of which there can be any number.
     hosts: Vec<String>,
     pub(super) headers: Vec<(&'static str, String)>,
 }
@@ -59,8 +59,8 @@ impl RawRequest {
         }
     }
 
-    /// Returns a request that differs from this one in up to three ways. Few changes are best,
-    /// because a layer can only be misled by a request that resembles an honest one.
+    /// Returns a request that differs from this one in up to three ways. It makes so few changes
+    /// because only a request that resembles an honest one can mislead a layer.
     pub(super) fn disguised(&self, random: &mut Rng) -> Self {
         let mut request = self.clone();
         for _ in 0..random.u8(1..=3) {
@@ -92,7 +92,8 @@ impl RawRequest {
             }
             6 => self.version = one_of(random, [Version::Http10, Version::Http11, Version::Http2]),
             _ => {
-                // The path then also appears earlier in the target, as in `http://a@host/a`.
+                // Repeat the path as the userinfo, as in `http://a@host/a`, so that it also appears
+                // earlier in the target.
                 self.path = percent_encode_one(&self.path, random);
                 let user = self.path.trim_start_matches('/');
                 self.authority = Some(format!("{user}@{host}"));
@@ -124,7 +125,8 @@ impl RawRequest {
             3 => format!("{}{path}", one_of(random, ["/", "/.", "/x/..", "/%2e", "/api"])),
             4 => format!("{path}{}", one_of(random, ["/", ";a", "%3F", "%23", "%00", "%0A", "é"])),
             5 => {
-                // Decoding and encoding can change the length, so that it crosses a limit.
+                // Make the path long, so that decoding or encoding it can push it across a length
+                // limit.
                 let piece = one_of(random, ["a", "%FF", "%FF", "%20", "%C3%A9", "é", "/"]);
                 let length = one_of(random, [300, 9_000, 30_000, 63_000, 66_000]);
                 format!("{path}{}", piece.repeat(length / piece.len()))
@@ -145,7 +147,7 @@ impl RawRequest {
     /// empty if the server closes the connection or resets the stream instead.
     pub(super) async fn send(&self, server: SocketAddr) -> String {
         let mut socket = TcpStream::connect(server).await.unwrap();
-        // Resetting the connection at the end frees its port immediately.
+        // Close the connection with a reset, which frees its port immediately.
         socket.set_zero_linger().unwrap();
 
         let exchange = async {
@@ -230,7 +232,7 @@ impl RawRequest {
     }
 }
 
-/// Shortens long paths.
+/// Truncates long paths, to keep failure messages readable.
 impl fmt::Debug for RawRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { version, method, scheme, path, suffix, hosts, headers, .. } = self;
@@ -245,7 +247,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Appends the length of a string, in groups of seven bits, and its bytes (RFC 7541 §5).
+/// Appends an HPACK string: its length in groups of seven bits, followed by its bytes (RFC 7541
+/// §5).
 fn push_hpack_string(block: &mut Vec<u8>, text: &str) {
     block.push(text.len().min(127) as u8);
     if let Some(mut rest) = text.len().checked_sub(127) {
@@ -273,7 +276,7 @@ fn percent_encode_one(text: &str, random: &mut Rng) -> String {
     })
 }
 
-/// Replaces one of the first ASCII characters.
+/// Replaces a random one of the first 20 ASCII characters.
 fn replace_one(text: &str, random: &mut Rng, replace: impl Fn(char) -> String) -> String {
     let letters: Vec<_> = text.char_indices().filter(|(_, it)| it.is_ascii()).take(20).collect();
     match random.choice(letters) {

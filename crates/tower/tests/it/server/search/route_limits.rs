@@ -1,5 +1,5 @@
-//! A handler with a limit for its route never runs more often than that limit allows, however a
-//! client writes its request. Requests for other routes are not limited.
+//! Checks that a rate-limited handler never runs more often than its limit allows, however a client
+//! writes its request, and that other routes are not limited.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::raw_request::{RawRequest, Version};
 use crate::support::{one_of, seeds, serve};
 
 const SEEDS: usize = 60;
-const STRANGERS: usize = 12;
+const ATTACKERS: usize = 12;
 const LIMIT: u32 = 2;
 
 /// A path for each limited route. The routes share one limit.
@@ -30,17 +30,17 @@ const OPEN_BODY: &str = "open";
 /// How a service applies its limit to some routes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Setup {
-    /// The control.
+    /// No limit, as a control.
     Unlimited,
-    /// One layer for all requests, whose function compares the path.
+    /// One layer for all requests, whose `cost` function looks at the path.
     ByPath,
-    /// One layer for all requests, whose function reads axum's `MatchedPath`.
+    /// One layer for all requests, whose `cost` function looks at axum's `MatchedPath`.
     ByMatchedPath,
     /// A layer on each limited route.
     OnRoutes,
 }
 
-/// Counts the runs of the limited handlers.
+/// A counter of how often the limited handlers have run.
 #[derive(Clone, Default)]
 struct Runs(Arc<AtomicU32>);
 
@@ -62,8 +62,8 @@ fn is_limited(path: &str) -> bool {
     LIMITED_PATHS.contains(&path) || path.starts_with("/reset/")
 }
 
-/// Returns the layer for all requests, and the layer for each limited route. Each seed has its own
-/// account, and so its own limit.
+/// Returns the layer for all requests, and the layer for each limited route. The limit is per
+/// account, so that each seed can start with a fresh one.
 fn layers(setup: Setup) -> (RateLimitLayer, RateLimitLayer) {
     let limiter = RateLimiter::new(TokenBucket::per_day(LIMIT));
     let layer = RateLimitLayer::by_key(limiter, |request| {
@@ -106,7 +106,8 @@ fn serve_with_actix(setup: Setup, normalizes: bool, runs: &Runs) -> SocketAddr {
             .service(web::scope("/api").service(limited("/login")))
             .service(web::resource("/open/{name}").to(async || OPEN_BODY))
             .wrap(Condition::new(setup != Setup::Unlimited, for_all.clone()))
-            // As the layer's page advises, `NormalizePath` comes last, and sees requests first.
+            // Register `NormalizePath` last, so that it sees requests first, as the documentation
+            // of `RateLimitLayer` advises.
             .wrap(Condition::new(normalizes, NormalizePath::trim()))
     };
 
@@ -116,7 +117,7 @@ fn serve_with_actix(setup: Setup, normalizes: bool, runs: &Runs) -> SocketAddr {
     address
 }
 
-/// Sends the same requests to a control without limits, and to each of the limited servers.
+/// Sends the same requests to an unlimited control server and to each of the limited servers.
 async fn search(
     versions: &[Version],
     control: SocketAddr,
@@ -144,7 +145,7 @@ async fn search(
             assert_eq!(runs.take(), LIMIT, "seed {seed}, {setup:?}: {first:?}");
         }
 
-        for _ in 0..STRANGERS {
+        for _ in 0..ATTACKERS {
             let path =
                 if random.u8(..5) == 0 { OPEN_PATH } else { one_of(&mut random, LIMITED_PATHS) };
             let mut request = honest(path, &mut random).disguised(&mut random);
@@ -158,7 +159,8 @@ async fn search(
                 let body = request.send(*server).await;
                 assert_eq!(runs.take(), 0, "seed {seed}, {setup:?}: {request:?}");
 
-                // The layer may refuse a target that decoding makes too long for a URI.
+                // Requests for the open route must get through. Long ones are exempt, because the
+                // layer may refuse a target that decoding makes too long for a URI.
                 if is_open && !request.is_long() {
                     assert_eq!(body, OPEN_BODY, "seed {seed}, {setup:?}: {request:?}");
                 }
@@ -192,7 +194,7 @@ async fn no_request_evades_the_limit_of_its_route_in_actix_web() {
         let servers = [Setup::ByPath, Setup::OnRoutes]
             .map(|setup| (setup, serve_with_actix(setup, normalizes, &runs)));
 
-        // Our dependency on actix-web does not enable HTTP/2.
+        // Test only HTTP/1.1, because we build actix-web without HTTP/2.
         search(&[Version::Http11], control, &servers, &runs).await;
     }
 }
