@@ -34,7 +34,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Starts a server that fails two of three requests.
+/// Starts a server that fails two out of every three requests.
 async fn start_unreliable_server() -> Result<String, std::io::Error> {
     static REQUESTS: AtomicU32 = AtomicU32::new(0);
     let user = |user: axum::extract::Path<u32>| async move {

@@ -1,4 +1,4 @@
-//! The payment program of the guide, in two processes of which one is killed.
+//! Tests the guide's payment program, including with two processes of which one is killed.
 #![cfg(unix)]
 
 use std::collections::HashMap;
@@ -23,7 +23,7 @@ fn serve() {
     }
 }
 
-/// Is killed with SIGKILL when it is dropped.
+/// A child process that is killed with `SIGKILL` when it is dropped.
 struct Process(Child);
 
 impl Drop for Process {
@@ -32,7 +32,8 @@ impl Drop for Process {
     }
 }
 
-/// Returns a process, its URL, and its output, which has one line for each run of the handler.
+/// Starts the payment program. Returns the process, its URL, and its output, which has one line for
+/// each run of the handler.
 fn start(redis: &str) -> (Process, String, impl Iterator<Item = String> + use<>) {
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["serve", "--ignored", "--nocapture"]).stdout(Stdio::piped());
@@ -43,7 +44,7 @@ fn start(redis: &str) -> (Process, String, impl Iterator<Item = String> + use<>)
     (process, url.unwrap(), lines.filter(|line| line.contains("receipt")))
 }
 
-/// Pays as many cents as the key says. After a failure, tries the other process.
+/// Pays `key` cents with the idempotency key `key`. After a failure, retries on the other process.
 async fn pay(client: &reqwest::Client, urls: &[String; 2], first: usize, key: usize) -> String {
     for url in urls.iter().cycle().skip(first).take(100) {
         let request = client.post(url).bearer_auth("secret").header("idempotency-key", key);
@@ -58,7 +59,7 @@ async fn pay(client: &reqwest::Client, urls: &[String; 2], first: usize, key: us
     panic!("no process accepted key {key}");
 }
 
-/// Returns a Redis server that is ready, and its URL.
+/// Starts a Redis server, waits until it is ready, and returns it with its URL.
 fn start_redis(directory: &Path) -> Option<(Process, String)> {
     let mut server = Command::new("redis-server");
     server.args(["--port", "0", "--unixsocket", "socket"]).current_dir(directory);
@@ -87,7 +88,8 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
     let (victim, first, mut runs) = start(&redis);
     let (survivor, second, other_runs) = start(&redis);
 
-    // The worst moment: a payment is committed, and its response is not stored yet.
+    // Kill the first process at the worst moment: when it has committed a payment, but not yet
+    // stored the response.
     let killer = thread::spawn(move || {
         runs.find(|line| line.rsplit(' ').next().unwrap().parse::<u32>().unwrap() >= 40);
         drop(victim);
@@ -98,7 +100,8 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
         let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
         let mut answers = Vec::new();
         for key in (connection..1000).step_by(20).map(|request| request / 10) {
-            // Key 80 makes sure that the victim runs a payment, even if it loses all other races.
+            // Always send key 80 to the victim first, so that it runs a late payment even if it
+            // loses all other races.
             let first = if key == 80 { 0 } else { connection % 2 };
             answers.push((key, pay(&client, &urls, first, key).await));
         }
@@ -144,13 +147,14 @@ async fn a_stranger_is_refused_before_the_idempotency_layer() {
     let (_process, url, _output) = start(&redis);
     let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
 
-    // The stranger repeats the owner's request, whose response is stored by then.
+    // The stranger repeats the owner's request, and must not get the stored response.
     for (token, status) in [("secret", 200), ("guess", 401)] {
         let request = client.post(&url).bearer_auth(token).header("idempotency-key", 1);
         assert_eq!(request.body("500").send().await.unwrap().status(), status);
     }
 
-    // A `GET` skips the key function. Status 405 means that the request has passed all layers.
+    // The idempotency layer does not look at a `GET`, but authentication must still apply. Status
+    // 405 means that the request has passed all layers.
     for (token, status) in [("secret", 405), ("guess", 401)] {
         let request = client.get(&url).bearer_auth(token);
         assert_eq!(request.send().await.unwrap().status(), status);

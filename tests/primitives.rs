@@ -1,4 +1,5 @@
-//! Uses each crate once through the umbrella, as its page shows it.
+//! Smoke tests that use each crate through the `voussoir` umbrella crate, as its documentation
+//! shows.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use voussoir::time::Nanos;
 
 #[cfg(feature = "ratelimit")]
 #[test]
-fn ratelimit() {
+fn ratelimit_works_through_the_umbrella_crate() {
     use voussoir::ratelimit::{RateLimiter, TokenBucket};
     use voussoir::time::ManualClock;
 
@@ -24,7 +25,7 @@ fn ratelimit() {
 
 #[cfg(feature = "breaker")]
 #[test]
-fn breaker() {
+fn breaker_works_through_the_umbrella_crate() {
     use voussoir::breaker::{BreakerState, CircuitBreaker, ManualClock};
 
     let options = CircuitBreaker::builder().consecutive_failures(1).clock(&ManualClock::new());
@@ -35,7 +36,7 @@ fn breaker() {
 
 #[cfg(feature = "balance")]
 #[test]
-fn balance() {
+fn balance_works_through_the_umbrella_crate() {
     use voussoir::balance::{Algorithm, Backend, Balancer};
 
     let balancer = Balancer::builder(Algorithm::RoundRobin).backend(Backend::new("a", 1)).build();
@@ -44,7 +45,7 @@ fn balance() {
 
 #[cfg(feature = "idgen")]
 #[test]
-fn idgen() {
+fn idgen_works_through_the_umbrella_crate() {
     use voussoir::idgen::{Layout, Snowflake};
 
     let ids = Snowflake::builder(Layout::TWITTER).worker(7).build().expect("valid");
@@ -53,7 +54,7 @@ fn idgen() {
 
 #[cfg(feature = "cache")]
 #[test]
-fn cache() {
+fn cache_works_through_the_umbrella_crate() {
     use voussoir::cache::Cache;
 
     let cache = Cache::<u32, u32>::builder(10).build().expect("valid");
@@ -63,7 +64,7 @@ fn cache() {
 
 #[cfg(feature = "hashring")]
 #[test]
-fn hashring() {
+fn hashring_works_through_the_umbrella_crate() {
     use voussoir::hashring::Ring;
 
     let ring = Ring::builder().nodes(["a", "b"]).build().expect("valid");
@@ -73,7 +74,7 @@ fn hashring() {
 
 #[cfg(feature = "trie")]
 #[test]
-fn trie() {
+fn trie_works_through_the_umbrella_crate() {
     use voussoir::trie::Index;
 
     let index = Index::build([("a", 1), ("ab", 2)]).expect("short strings");
@@ -82,7 +83,7 @@ fn trie() {
 
 #[cfg(feature = "quorum")]
 #[test]
-fn quorum() {
+fn quorum_works_through_the_umbrella_crate() {
     use voussoir::quorum::{Quorum, ReplicaSet, WriteOp, WriteStep};
 
     let mut write = WriteOp::new(&Quorum::majority(1).expect("valid"));
@@ -91,7 +92,7 @@ fn quorum() {
 }
 
 #[test]
-fn core() {
+fn core_works_through_the_umbrella_crate() {
     assert_eq!(voussoir::duration::parse("1m30s"), Ok(Duration::from_secs(90)));
     assert_eq!(Nanos::from_secs(90).as_duration(), Duration::from_secs(90));
 }

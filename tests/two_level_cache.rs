@@ -1,4 +1,4 @@
-//! The two-level cache of the guide, on two nodes.
+//! Tests the guide's two-level cache with two nodes.
 #![cfg(unix)]
 
 use std::env;
@@ -69,7 +69,7 @@ impl Drop for Server {
     }
 }
 
-/// Returns what `node` answers while the database has `row`.
+/// Reads the name through `node`. If that reaches the database, the query returns `row`.
 async fn read(node: &Names, row: &str) -> String {
     node.get(7, async { Ok(row.to_owned()) }).await.unwrap()
 }
@@ -90,7 +90,8 @@ async fn nodes_share_a_value_until_one_of_them_invalidates_it() {
     one.invalidate(7).await.unwrap();
     deliver_removals(&one, &other).await;
 
-    // A handler of a multi-threaded server needs a future that is `Send`.
+    // Read in a spawned task, to check that the future is `Send`, as a multi-threaded server
+    // requires.
     let name = tokio::spawn(async move { read(&other, "Grace").await });
     assert_eq!(name.await.unwrap(), "Grace");
 }
@@ -117,7 +118,8 @@ async fn a_read_during_an_invalidation_keeps_the_old_value_unless_redis_comes_fi
         writer.shared = server.patient_connection().await;
         read(&reader, "Ada").await;
 
-        // `BLPOP` holds back the later commands of the writer's connection until the read is done.
+        // `BLPOP` blocks the later commands on the writer's connection, which delays its `DEL`
+        // until the read is done.
         let delay = async { writer.shared.clone().blpop("read", 0.0).await.unwrap() };
         let invalidate = async {
             if is_redis_first {
@@ -141,7 +143,7 @@ async fn a_read_during_an_invalidation_keeps_the_old_value_unless_redis_comes_fi
 
 #[test]
 fn the_last_removal_of_a_process_is_lost_unless_it_flushes_before_it_exits() {
-    // Each runtime plays one process. Dropping it ends its tasks, as an exit does.
+    // Each runtime stands in for one process. Dropping it ends its tasks, just as exiting would.
     let new_process = || Builder::new_current_thread().enable_all().build().unwrap();
 
     for (flushes, expected) in [(true, "Grace"), (false, "Ada")] {
@@ -163,7 +165,7 @@ fn the_last_removal_of_a_process_is_lost_unless_it_flushes_before_it_exits() {
     }
 }
 
-/// The race that the guide names.
+/// The guide warns about this race.
 #[tokio::test]
 async fn a_query_that_overlaps_a_change_leaves_the_old_value_in_redis() {
     let Some(server) = Server::start() else { return };

@@ -1,4 +1,4 @@
-//! One bad client costs the others nothing, in the simulated network.
+//! Checks in a simulated network that one misbehaving client does not harm the others.
 
 use axum::body::Body;
 use axum::http::Request;
@@ -11,7 +11,8 @@ use crate::network::{Condition, Network, get, trickle};
 use crate::service::{MS, SECOND};
 use crate::traffic::{Phase, get_root};
 
-/// Lets a client misbehave in 60 concurrent requests, twice a second, while others send their requests.
+/// Runs `misbehave` 60 times concurrently, twice a second, and asserts that the other clients'
+/// requests stay fast, and that neither the breaker nor the balancer blames the servers.
 async fn assert_harmless<F>(misbehave: impl Fn(Network) -> F)
 where
     F: Future<Output: Send> + Send + 'static,
@@ -122,7 +123,7 @@ async fn uploads_that_stall_trickle_or_break_off_are_harmless() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_time_of_an_attempt_starts_again_with_each_part_of_an_upload() {
+async fn the_attempt_timeout_restarts_with_each_part_of_an_upload() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     assert_eq!(network.clone().time(put(trickle(9, 900 * MS, false))).await.as_secs(), 9);
     let stalled = network.clone().send(put(trickle(9, 2 * SECOND, false))).await.unwrap_err();
@@ -130,7 +131,7 @@ async fn the_time_of_an_attempt_starts_again_with_each_part_of_an_upload() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_may_cut_off_a_slow_reader() {
+async fn cutting_off_a_slow_reader_is_not_a_server_failure() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     network.set(1, Condition::BreaksBodies);
     let response = network.clone().send(get("/")).await.unwrap();
@@ -140,7 +141,7 @@ async fn a_server_may_cut_off_a_slow_reader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_upload_may_use_up_the_timeout_of_its_server() {
+async fn a_504_caused_by_a_slow_upload_is_not_a_server_failure() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let request = Request::post("/slow").body(trickle(10, 900 * MS, false)).unwrap();
     assert_eq!(network.clone().send(request).await.unwrap().status(), 504);
@@ -148,7 +149,7 @@ async fn an_upload_may_use_up_the_timeout_of_its_server() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slow_uploads_cannot_take_all_calls_of_a_half_open_breaker_for_long() {
+async fn slow_uploads_cannot_block_a_half_open_breaker_for_long() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     network.set(1, Condition::Dead);
     network.load(2).await.await;
@@ -161,7 +162,8 @@ async fn slow_uploads_cannot_take_all_calls_of_a_half_open_breaker_for_long() {
     sleep(MS).await;
     assert_eq!(network.breaker().state(), BreakerState::HalfOpen);
 
-    // Each tenth request passes without a slot.
+    // The uploads hold all probe permits, but a half-open breaker also admits every tenth request.
+    // So all requests after the first 12 must succeed.
     let times = network.load(1).await.await;
     assert!(times[12..].iter().all(|time| *time <= 15 * MS), "{times:?}");
 }

@@ -1,4 +1,4 @@
-//! Servers that fail, in the simulated network. `--nocapture` prints the measurements.
+//! Failing servers in a simulated network. Run with `--nocapture` to see the measurements.
 
 use std::future::pending;
 use std::io;
@@ -25,13 +25,15 @@ fn percent_over(limit: Duration, times: &[Duration]) -> f64 {
     100.0 * times.iter().filter(|time| **time > limit).count() as f64 / times.len() as f64
 }
 
-/// Returns the numbers of bad servers and of all servers, and whether the client hedges.
+/// Returns the setups to test, each as the number of bad servers, the total number of servers, and
+/// whether the client hedges.
 fn setups() -> impl Iterator<Item = (usize, usize, bool)> {
     let all = [(2, 5, false), (1, 3, true), (1, 3, false), (2, 5, true)];
     all.into_iter().take(rounds(2, 4) as usize)
 }
 
-/// Measures the minute that begins 2 s after one of three servers, or two of five, fall into this condition.
+/// Puts one of three servers, or two of five, into this condition. Asserts that at most 1% of the
+/// requests fail, and at most 2% are slow, in the minute that starts 2 s later.
 async fn assert_hardly_noticed(condition: Condition) {
     for &algorithm in Algorithm::ALL {
         for (bad, servers, hedges) in setups() {
@@ -123,7 +125,7 @@ async fn an_outage_of_all_servers_opens_the_breaker_and_long_streams_close_it() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_body_is_one_failure_and_a_long_one_also_a_success() {
+async fn a_broken_body_counts_as_a_failure_and_if_it_is_long_also_as_a_success() {
     let network = Network::new(1, Algorithm::RoundRobin, false);
     let counts = || (network.breaker().stats().calls, network.breaker().stats().failures);
 
@@ -167,12 +169,13 @@ async fn servers_that_refuse_attract_no_requests() {
     }
 }
 
-/// Streams in both directions, as in gRPC. Each lasts 30 s, and the request stream stays open.
+/// The calls are bidirectional streams, as in gRPC. Each lasts 30 s, and its request stream stays
+/// open.
 #[tokio::test(start_paused = true)]
 async fn open_request_streams_do_not_hide_a_server_that_hangs() {
     let servers = [true, false, false].map(|hangs| {
         server(move |request| async move {
-            // As the connection of an HTTP client does.
+            // Read the upload in the background, as an HTTP client's connection would.
             let upload = to_bytes(Body::new(request.into_body()), usize::MAX);
             tokio::spawn(timeout(30 * SECOND, upload));
 
@@ -193,7 +196,8 @@ async fn open_request_streams_do_not_hide_a_server_that_hangs() {
     let [first_minute, later] = network.failed_percent(phases, open_stream).await;
 
     println!("open request streams: {first_minute:.2}%, and then {later:.2}% failed");
-    // Only the five streams that eject the server fail, and then the probes. They end up at one per 10 s, or 2%.
+    // The only failures are the five streams that get the server ejected, and then the probes. The
+    // probes slow down to one per 10 s, which is 2% of the calls.
     assert!(first_minute <= 5.0);
     assert!(later < 2.5);
 }
@@ -212,7 +216,7 @@ async fn a_hedge_does_not_hide_a_slow_server_from_peak_ewma() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn impatient_clients_reveal_a_server_that_hangs_whatever_it_did_before() {
+async fn a_hanging_server_is_ejected_even_if_clients_cancel_early() {
     for slow_successes in [0, 3] {
         let network = Network::new(3, Algorithm::RoundRobin, false);
         join_all((0..slow_successes).map(|_| network.clone().time(get("/slow")))).await;

@@ -1,7 +1,9 @@
-//! `Cache` and `CacheLayer` in front of a simulated database, judged against the same service without a cache.
+//! `Cache` and `CacheLayer` in front of a simulated database, compared with the same service
+//! without a cache.
 //!
-//! voussoir-sim draws the faults, plays them, and judges "do no harm" and "recovery". This file draws what only matters
-//! with a cache: keys, lifetimes, writes, and a database that is too small for the traffic without it.
+//! voussoir-sim generates and runs the faults, and checks the `NoHarm` and `Recovery` properties.
+//! This module adds what matters only with a cache: keys, lifetimes, writes, and a database that
+//! could not handle the traffic without the cache.
 
 mod pool;
 mod pool_loads;
@@ -16,18 +18,21 @@ use voussoir_sim::{Call, Check, Cluster, Property};
 
 use self::workload::Workload;
 
-/// Returns the seeds to play. `VOUSSOIR_SEEDS=300..600` chooses others.
+/// Returns the seeds to run. Set `VOUSSOIR_SEEDS=300..600`, for example, to choose others.
 fn seeds() -> Range<u64> {
     let Ok(range) = env::var("VOUSSOIR_SEEDS") else {
-        // The short range contains seed 104, which a layer without request collapsing fails.
+        // The short range is chosen to include seed 104, which fails if the layer does not collapse
+        // requests.
         return if env::var_os("VOUSSOIR_LONG").is_some() { 0..300 } else { 90..120 };
     };
     let (start, end) = range.split_once("..").expect("a range such as 300..600");
     start.parse().unwrap()..end.parse().unwrap()
 }
 
-/// Asserts that at most 1% of the seeds violate a property. It also prints those that the simulator excuses, because
-/// the database works off canceled queries, and the service without a cache fails at least as often.
+/// Asserts that at most 1% of the seeds violate a property.
+///
+/// It also prints the seeds that the simulator excuses. In those, the database keeps working on
+/// canceled queries, and the service without a cache fails at least as often.
 fn simulate<C>(new_client: fn(Workload, Cluster) -> C)
 where
     C: AsyncFn(Call) -> bool + 'static,

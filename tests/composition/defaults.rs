@@ -1,5 +1,5 @@
-//! The numbers of the guide's page "What can go wrong" for attempts of up to 10 s. `--nocapture`
-//! prints them.
+//! Checks the numbers on the guide's page "What can go wrong", with an attempt timeout of 10 s. Run
+//! with `--nocapture` to print them.
 
 use std::time::Duration;
 
@@ -27,7 +27,8 @@ struct Minute {
     slowest: Duration,
 }
 
-/// Sends 6,000 requests in the first minute in which one of three servers is in this condition.
+/// Puts one of three servers into this condition, and measures the 6,000 requests of the following
+/// minute.
 async fn first_minute(condition: Condition) -> Minute {
     let network = network();
     network.load(2).await.await;
@@ -46,7 +47,7 @@ async fn first_minute(condition: Condition) -> Minute {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_is_down_fails_no_request() {
+async fn no_request_fails_if_one_server_is_down() {
     for condition in [Condition::Dead, Condition::Fails, Condition::Refuses] {
         let minute = first_minute(condition).await;
         assert_eq!((minute.failed, minute.delayed), (0, 0));
@@ -77,7 +78,7 @@ async fn a_server_that_breaks_half_of_its_bodies_is_avoided() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_timeout_ends_a_slow_body() {
+async fn a_slow_but_steady_body_does_not_time_out() {
     assert_eq!(network().time(get("/stream")).await.as_secs(), 60);
 }
 
@@ -100,6 +101,7 @@ async fn most_requests_fail_immediately_after_all_servers_have_hung() {
     }
 
     println!("all servers hang: {rejected} of 6000 requests failed immediately");
-    // A half-open breaker admits each tenth request, and five more every 10 s.
+    // A half-open breaker admits every tenth request, which leaves 5,400 rejections. It also admits
+    // five probes every 10 s, which is six times in this minute.
     assert!(rejected >= 5_400 - 5 * 6);
 }

@@ -1,4 +1,5 @@
-//! Every public error type, in one test: a report of its whole chain names each cause exactly once.
+//! Checks for every public error type that printing its whole chain of sources shows each cause
+//! exactly once.
 
 use std::any::type_name;
 use std::collections::BTreeSet;
@@ -37,7 +38,7 @@ const MS: Duration = Duration::from_millis(1);
 /// The messages of a [`QueryError`] and of its source.
 const CAUSES: [&str; 2] = ["query failed", "password rejected"];
 
-/// An error of the user's code.
+/// An error from the user's code.
 #[derive(Debug, thiserror::Error)]
 #[error("query failed")]
 struct QueryError(#[source] io::Error);
@@ -68,13 +69,13 @@ impl Store<u8, u8> for BrokenStore {
 struct Checked(BTreeSet<String>);
 
 impl Checked {
-    /// Checks an error that contains no other one.
+    /// Checks an error that has no source.
     fn leaf<E: Error + 'static>(&mut self, error: &E) {
         self.wrapper(error, &[&error.to_string()]);
         assert!(error.source().is_none(), "{error:?}");
     }
 
-    /// Checks that the chain of `error` names each of the `causes` once.
+    /// Checks that each of the `causes` appears exactly once in the chain of `error`.
     fn wrapper<E: Error + 'static>(&mut self, error: &E, causes: &[&str]) {
         let chain = iter::successors(Some(error as &dyn Error), |&error| error.source());
         let report = chain.map(ToString::to_string).collect::<Vec<_>>().join(": ");
@@ -135,7 +136,8 @@ fn check_policies(checked: &mut Checked) {
 
 async fn check_caches(checked: &mut Checked) {
     let cache = Cache::<u8, u8>::new(10);
-    // The chain ends at a `LoadError`, because the loader's error need not implement `Error`.
+    // Expect only the outer message. A `LoadError` has no source, because the loader's error does
+    // not have to implement `Error`.
     checked.wrapper(&cache.get_or_load(&1, |_| Err(query_error())).unwrap_err(), &CAUSES[..1]);
 
     // A cache in front of a policy, as in the README.
@@ -241,7 +243,7 @@ fn find_error_types(path: &Path, names: &mut BTreeSet<String>) {
             names.insert(rest.chars().take_while(char::is_ascii_alphanumeric).collect());
         }
 
-        // The attributes end with the first line of their item.
+        // A `derive` applies only to the next item, so forget it at that item's first line.
         derives_error &= !line.starts_with(char::is_alphabetic);
     }
 }

@@ -1,7 +1,7 @@
-//! How many copies of a caller's future each method holds.
+//! Checks how many copies of a caller's future each method's own future has room for.
 //!
-//! An async function reserves space for a future again each time that it moves it. Nested calls multiply these
-//! copies, until the future overflows the stack.
+//! Each time an async function moves a future, the compiler reserves space for another copy. Nested
+//! calls multiply these copies, until the future overflows the stack.
 
 use std::future::pending;
 use std::time::Duration;
@@ -14,7 +14,8 @@ use voussoir::ratelimit::Key;
 use voussoir::redis::SharedLock;
 use voussoir::tower::RateLimitLayer;
 
-/// The size of the caller's future. It is far more than what any method needs for itself.
+/// The size of the caller's future. It is far larger than any method's own state, so that state
+/// does not affect the count.
 const WORK_BYTES: usize = 8_000;
 
 type Users = Cache<u8, u8>;
@@ -31,7 +32,8 @@ fn query<T>() -> impl Future<Output = Result<T, ()>> {
     work()
 }
 
-/// Returns how many copies of `work` fit into the future of a call. Only its type is needed, so the call never runs.
+/// Returns how many copies of `work` fit into the future that a call returns. Only the future's
+/// type is needed, so the call never runs.
 fn copies<T: 'static, F: Future>(_call: impl FnOnce(&'static mut T) -> F) -> usize {
     size_of::<F>() / WORK_BYTES
 }
@@ -43,7 +45,8 @@ fn no_method_holds_more_than_two_copies_of_a_future() {
     let key = Key::new("ada");
     let classify = |(): &()| ErrorClass::Transient;
 
-    // A method without a copy keeps the future on the heap.
+    // The second column is the allowed number of copies. It is 0 for methods that keep the future
+    // on the heap.
     #[rustfmt::skip]
     let methods = [
         ("Cache::get_or_load_async", 0, copies::<Users, _>(|it| it.get_or_load_async(&1, |_| query()))),

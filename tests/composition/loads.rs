@@ -1,4 +1,4 @@
-//! Cancellation: calls whose futures are dropped, held, or shared.
+//! Cancellation safety: calls whose futures are dropped, left unpolled, or shared.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -14,7 +14,7 @@ use voussoir::ratelimit::{RateLimiter, TokenBucket};
 use crate::service::{MS, SECOND, Service, drop_after, progresses, random, rounds};
 
 #[tokio::test(start_paused = true)]
-async fn dropped_callers_lose_no_permit_and_block_nobody() {
+async fn dropped_callers_leak_no_permit_and_block_nobody() {
     let mut random = random();
     for round in 0..rounds(30, 3_000) {
         let service = Service::with_cache(|cache| cache.ttl(50 * MS));
@@ -45,7 +45,7 @@ async fn dropped_callers_lose_no_permit_and_block_nobody() {
         service.assert_idle();
         service.recover().await;
 
-        // Whatever the dropped callers were doing, a new client gets every key.
+        // No matter where the callers were dropped, a new client must be able to load every key.
         let start = Instant::now();
         let answers = join_all((0..20).map(|key| service.get(100, key))).await;
         assert!(answers.into_iter().eq((0..20).map(Ok)));
@@ -55,9 +55,10 @@ async fn dropped_callers_lose_no_permit_and_block_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn held_futures_do_not_block_others() {
+async fn unpolled_futures_do_not_block_other_calls() {
     let service = Service::new();
-    // While the body awaits another key, nobody polls the five calls of the stream.
+    // While the loop body awaits another key, nobody polls the five calls that the stream has
+    // buffered.
     let mut pages = pin!(stream::iter(0..50).map(|key| service.get(1, key)).buffer_unordered(5));
     progresses(async {
         while let Some(page) = pages.next().await {
@@ -83,7 +84,7 @@ async fn held_futures_do_not_block_others() {
     let mut rare: FuturesUnordered<_> = (0..20).map(|key| service.get(4, 3_000 + key)).collect();
     progresses(async {
         while let Some(answer) = rare.next().await {
-            // The other futures hold permits and places in the queue, and nobody polls them.
+            // Meanwhile, the remaining futures hold permits and queue slots, and nobody polls them.
             let other = answer.expect("the backends work") + 1_000;
             assert_eq!(service.get(5, other).await, Ok(other));
         }
@@ -106,7 +107,8 @@ async fn concurrent_callers_share_one_load_and_its_retries() {
     service.assert_idle();
 }
 
-/// The loader waits for the limit of a partner's API, and nobody polls the first futures in the queue.
+/// The loader waits for the rate limit of a partner's API. Unpolled futures at the front of that
+/// limit's queue must not block the others.
 #[tokio::test(start_paused = true)]
 async fn loaders_can_wait_for_a_limit() {
     let service = Service::new();
@@ -133,13 +135,14 @@ async fn loaders_can_wait_for_a_limit() {
     })
     .await;
 
-    // 41 loads at 10 per second, and a few more if a load in the buffer was canceled.
+    // There are 41 loads at 10 per second, and a few more if a buffered load was canceled.
     assert!(start.elapsed() < 6 * SECOND, "{:?}", start.elapsed());
     assert!(service.backends.calls.load(SeqCst) <= 60);
     service.assert_idle();
 }
 
-/// Threads block on the same keys and permits as the tasks of a runtime with one worker.
+/// Blocking threads compete for the same keys and permits as the tasks on a runtime with one
+/// worker.
 #[test]
 fn threads_and_tasks_share_a_service() {
     let mut builder = tokio::runtime::Builder::new_multi_thread();

@@ -1,4 +1,5 @@
-//! A simulated network in tokio's paused time, behind the stack that the page of `Balanced` recommends.
+//! Simulated servers in tokio's paused time, behind the client stack that the documentation of
+//! `Balanced` recommends.
 
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -19,7 +20,8 @@ use voussoir_core::internal::Random;
 
 use crate::service::{MS, SECOND};
 
-/// The servers obey the time in this header, or else time out after 10 s. It includes the upload.
+/// The header that tells a server its timeout in milliseconds, which includes the time for the
+/// upload. Without the header, the timeout is 10 s.
 const TIMEOUT: HeaderName = HeaderName::from_static("x-timeout-ms");
 
 /// The behavior of a server.
@@ -31,7 +33,7 @@ pub(crate) enum Condition {
     Dead,
     Fails,
     Hangs,
-    /// Needs this many milliseconds more.
+    /// Takes this many milliseconds longer to answer.
     Slow(u32),
     Refuses,
     BreaksBodies,
@@ -56,7 +58,7 @@ impl Network {
         Self::with_policy(servers, algorithm, policy)
     }
 
-    /// Adds retries and a breaker to the policy.
+    /// Creates a network of simulated servers, whose client adds retries and a breaker to `policy`.
     pub(crate) fn with_policy(servers: usize, algorithm: Algorithm, policy: PolicyBuilder) -> Self {
         let conditions = Arc::new(Mutex::new(vec![Condition::Well; servers]));
         let servers = (0..servers).map(|index| {
@@ -70,13 +72,14 @@ impl Network {
         Self { conditions, ..network }
     }
 
-    /// Puts the stack of the page of `Balanced` in front of servers of your own.
+    /// Puts the stack that the documentation of `Balanced` recommends in front of the given
+    /// servers.
     pub(crate) fn recommended(servers: impl IntoIterator<Item = Server>) -> Self {
         let policy = Policy::builder().timeout(30 * SECOND).attempt_timeout(SECOND);
         Self::with_servers(servers, Algorithm::LeastConnections, policy)
     }
 
-    /// Adds retries and a breaker to the policy.
+    /// Creates a network of the given servers, whose client adds retries and a breaker to `policy`.
     pub(crate) fn with_servers(
         servers: impl IntoIterator<Item = Server>,
         algorithm: Algorithm,
@@ -85,7 +88,8 @@ impl Network {
         Self::build(servers, algorithm, policy.retry(retry()).breaker(CircuitBreaker::builder()))
     }
 
-    /// Uses the policy as it is. Each network begins with the same random numbers.
+    /// Creates a network whose client uses `policy` unchanged. It also reseeds the random
+    /// generators, so that each network gets the same random numbers.
     pub(crate) fn build(
         servers: impl IntoIterator<Item = Server>,
         algorithm: Algorithm,
@@ -108,7 +112,7 @@ impl Network {
         self.policy.breaker().unwrap()
     }
 
-    /// Changes the condition of the first servers.
+    /// Puts the first `servers` servers into this condition.
     pub(crate) fn set(&self, servers: usize, condition: Condition) {
         self.conditions.lock().unwrap()[..servers].fill(condition);
     }
@@ -133,7 +137,8 @@ impl Network {
         }
     }
 
-    /// Starts 100 requests per second, whatever happens to them. The second future returns their latencies.
+    /// Starts 100 requests per second for `seconds`, without waiting for them. Await the returned
+    /// future to get their latencies.
     pub(crate) async fn load(&self, seconds: u32) -> impl Future<Output = Vec<Duration>> + use<> {
         let mut requests = Vec::new();
         for _ in 0..100 * seconds {
@@ -162,7 +167,8 @@ pub(crate) fn get(path: &str) -> Request<Body> {
     Request::get(path).body(Body::empty()).unwrap()
 }
 
-/// Returns a body whose parts each come after a pause. Then it ends, or breaks off.
+/// Returns a body that pauses before each part. After one more pause, it ends, or fails if `breaks`
+/// is set.
 pub(crate) fn trickle(parts: u32, pause: Duration, breaks: bool) -> Body {
     Body::from_stream(stream::unfold(0, move |sent| async move {
         sleep(pause).await;

@@ -7,7 +7,7 @@ use voussoir::cache::Cache;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
 
 #[test]
-fn all_observers_of_a_part_hear_its_events() {
+fn every_observer_receives_the_events() {
     static HEARD: Mutex<Vec<u8>> = Mutex::new(Vec::new());
     fn hear(observer: u8) {
         HEARD.lock().unwrap().push(observer);

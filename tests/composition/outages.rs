@@ -74,8 +74,10 @@ async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
     println!(
         "{delayed} of {callers} callers waited for a reload, and the backends got {calls} calls"
     );
-    // The first round makes 10 loads with 3 attempts. After that, rounds take turns. In one, the first failure opens the
-    // breaker. In the next, it is half-open, and admits 5 probes and each tenth caller, whose load the others join.
+    // The first round makes 10 loads with 3 attempts each. After that, two kinds of rounds
+    // alternate, up to 15 times each. In one kind, the first failure opens the breaker. In the
+    // other, the breaker is half-open, and admits 5 probes and every tenth caller, whose load the
+    // other callers join.
     assert!(calls <= 10 * 3 + 15 * (1 + 5 + 10));
     assert!(delayed <= 20 * (10 + 15 * (1 + 10)));
     service.assert_idle();
@@ -85,7 +87,8 @@ async fn an_outage_is_hidden_from_callers_and_not_made_worse() {
     service.assert_idle();
 }
 
-/// Backends with caches of their own: a key stays at its backend while others come and go.
+/// If backends have their own caches, a key should stay on its backend while other backends come
+/// and go.
 #[test]
 fn a_drained_backend_only_moves_its_own_keys() {
     let ids = ["a", "b", "c", "d"];

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::network::Network;
 
-/// A time with a constant mean rate of requests.
+/// A period with a constant average request rate.
 #[derive(Clone, Copy)]
 pub(crate) struct Phase {
     pub(crate) seconds: u32,
@@ -17,7 +17,7 @@ pub(crate) struct Phase {
 }
 
 impl Network {
-    /// Plays one phase after the other. Returns the percentage of each phase's requests that failed.
+    /// Runs the phases one after the other, and returns the percentage of failed requests in each.
     pub(crate) async fn failed_percent<const N: usize>(
         &self,
         phases: [Phase; N],

@@ -9,7 +9,7 @@ use voussoir::cache::write_behind::{BatchError, Store, Write, WriteBehind};
 
 use crate::service::{MS, Service, progresses, random, rounds};
 
-/// A table at the backends.
+/// A table that is stored on the backends.
 #[derive(Clone)]
 struct Table {
     service: Service,
@@ -69,7 +69,7 @@ async fn no_write_is_lost_in_an_outage() {
                         assert_eq!(value, expected.get(&key).copied());
                     }
                 }
-                // Writes what is due, and is dropped at a random time.
+                // Let the queue write whatever is due, and cancel it at a random moment.
                 _ => {
                     let patience = MS * random.below(30);
                     _ = timeout(patience, users.run()).await;

@@ -1,4 +1,4 @@
-//! Values that pass through `JSON.parse` and `JSON.stringify`.
+//! Checks that serialized values survive JavaScript's `JSON.parse` and `JSON.stringify`.
 
 use std::process::Command;
 

@@ -1,4 +1,5 @@
-//! Runs what the pages and the guide tell users to do in other programs, with those programs.
+//! Tests the documentation's advice for other programs, such as nginx and PostgreSQL, against the
+//! real programs.
 
 #![cfg(unix)]
 

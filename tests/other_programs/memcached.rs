@@ -1,4 +1,5 @@
-//! The advice of `RingLayout::Ketama` for uhashring. `crates/hashring` has libmemcached's answers.
+//! The advice in the documentation of `RingLayout::Ketama` for Python's uhashring. The comparison
+//! with libmemcached is in `crates/hashring`.
 
 use std::process::Command;
 
@@ -8,7 +9,8 @@ use crate::process::{require, run};
 
 const KEYS: usize = 1_000;
 
-/// Returns how many keys have the same owner, for each number of nodes.
+/// Returns, for each number of nodes in `sizes`, how many keys uhashring and our ring assign to the
+/// same node.
 fn agreement(sizes: &[usize], options: &str, label_suffix: &str) -> Vec<usize> {
     let script = format!(
         "from uhashring import HashRing
@@ -29,7 +31,7 @@ for size in {sizes:?}:
 }
 
 #[test]
-fn uhashring_agrees_under_the_conditions_of_the_page() {
+fn uhashring_agrees_with_our_ring_under_the_documented_conditions() {
     let Some(()) = require(&["python3", "-c", "import uhashring"]) else { return };
     let ketama = "hash_fn='ketama'";
     let sizes: Vec<_> = (1..=24).collect();

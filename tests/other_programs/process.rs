@@ -1,4 +1,4 @@
-//! Starts the programs of these tests.
+//! Helpers that run the external programs for these tests.
 
 use std::io::{Seek, Write};
 use std::net::TcpListener;
@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
-/// A process that ends with its test.
+/// A child process that is killed when it is dropped.
 pub(crate) struct Server(Child);
 
 impl Server {
@@ -26,7 +26,8 @@ impl Drop for Server {
     }
 }
 
-/// Returns `None` if the command fails, and then says that the test is skipped, or panics in CI.
+/// Checks that a required program works. If the command fails, reports the test as skipped and
+/// returns `None`, or panics in CI.
 pub(crate) fn require(command: &[&str]) -> Option<()> {
     let output = Command::new(command[0]).args(&command[1..]).output();
     if output.is_ok_and(|output| output.status.success()) {
@@ -42,7 +43,8 @@ pub(crate) fn require(command: &[&str]) -> Option<()> {
 /// Runs a command with this input, and returns the lines of its output.
 #[track_caller]
 pub(crate) fn run(command: &mut Command, input: &str) -> Vec<String> {
-    // Unlike a pipe, a file cannot fill up while nobody reads the output.
+    // Pass the input in a file. Writing it to a pipe could block while nobody is reading the
+    // command's output.
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(input.as_bytes()).unwrap();
     file.rewind().unwrap();

@@ -1,9 +1,9 @@
-//! A store that sends each write to all replicas, and reads from any one of them. It changes its
-//! nodes with the six steps of "Spread keys over nodes".
+//! A store that sends each write to all replicas, and reads from any one of them. It switches to a
+//! new ring with the six steps in the guide's chapter "Spread keys over nodes".
 //!
-//! Three processes write and delete, one message at a time, and take each step at different times.
-//! Nodes get lost, and switches are canceled. Whenever no write of a key is in progress, each
-//! replica that some process would read must have the key's last write.
+//! Three processes write and delete keys, one message at a time, and take each step at different
+//! times. Meanwhile, nodes are lost and switches are canceled. Whenever no write of a key is in
+//! progress, each replica that some process might read from must have the key's last write.
 
 mod store;
 
@@ -56,7 +56,7 @@ fn assert_no_read_is_stale(versions: Versions) {
     }
 }
 
-/// Plays one history. Returns the number of switches, or the first key that is stale.
+/// Runs one random history. Returns the number of switches, or the first key that has a stale read.
 fn play(versions: Versions, mistake: Option<Mistake>, seed: u64) -> Result<usize, Key> {
     let mut random = Rng::with_seed(seed);
     let mut rings = RandomRings::new(random.fork(), RingLayout::Absolute, REPLICAS);

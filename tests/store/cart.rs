@@ -36,13 +36,14 @@ impl Entry for Cart {
 }
 
 impl Store<Cart> {
-    /// Merges the sets of as many replicas as a read needs.
+    /// Reads the cart from a quorum of replicas, and merges their sets.
     pub(crate) fn fetch(&self) -> Cart {
         self.read(&self.rings, CART, |_| ()).expect("a quorum is up").unwrap_or_default()
     }
 
-    /// Replaces or deletes the items that a client has `seen`, with the three steps of "Keeping
-    /// concurrent writes" on the page of `quorum`. Returns `None` if there is nothing to delete.
+    /// Replaces or deletes the items that a client has `seen`, following the three steps under
+    /// "Keeping concurrent writes" in the documentation of `quorum`. Returns `None` if there is
+    /// nothing to delete.
     pub(crate) fn change(
         &mut self,
         coordinator: &str,
@@ -54,8 +55,8 @@ impl Store<Cart> {
         Some(self.write(coordinator, CART, cart))
     }
 
-    /// Replaces or deletes all items for a client that sends no context, as "Last write wins" on
-    /// the page of `DvvSet` describes.
+    /// Replaces or deletes all items for a client that sends no context, as described under "Last
+    /// write wins" in the documentation of `DvvSet`.
     pub(crate) fn overwrite(&mut self, coordinator: &str, change: Change) -> Option<WriteOutcome> {
         if !self.makes(Mistake::OverwritesWithoutFetching) {
             self.merge(coordinator, CART, &self.fetch()).expect("the clocks roughly agree");
@@ -84,7 +85,8 @@ impl Store<Cart> {
                 let stamp = Stamp::new(server.hlc.tick().unwrap(), *server.actor.id());
                 cart.put(context, &server.actor, Item { name, stamp }).unwrap();
             }
-            // A real store returns this error to the client, which reads the key again and retries.
+            // A real store would return this error to the client, which would read the key again
+            // and retry.
             Change::Delete => cart.delete(context).expect("a quorum has what the client has read"),
         }
         if cart.context().is_empty() && !self.makes(Mistake::StoresEmptySets) {
@@ -124,7 +126,7 @@ impl Store<Cart> {
         self.servers[id].get(CART).cloned().unwrap_or_default()
     }
 
-    /// Removes the writes from a client's context that a quorum of replicas does not know.
+    /// Trims a client's context to the writes that a quorum of replicas knows about.
     fn trim(&self, rings: &Rings, seen: &VectorClock) -> WriteContext {
         if self.makes(Mistake::TrustsTheClientsContext) {
             return Cart::from_parts(seen.clone(), []).unwrap().write_context();

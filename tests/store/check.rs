@@ -1,15 +1,15 @@
-//! The promises of the store: a read returns the last acknowledged write or a later one, and never
-//! a write that was reported as having no effect.
+//! Checks the store's guarantees: a read returns the last acknowledged write or a later one, and
+//! never a write that was reported as having had no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::store::Key;
 
-/// What the clients have been told. The check knows nothing about the servers.
+/// A record of what the clients have been told. It deliberately knows nothing about the servers.
 #[derive(Default)]
 pub(crate) struct Check {
-    /// The highest number among each key's acknowledged writes.
+    /// For each key, the highest number among its acknowledged writes.
     acknowledged: BTreeMap<Key, u64>,
     /// The numbers of the writes that had no effect. No two writes have the same number.
     failed: BTreeSet<u64>,

@@ -1,4 +1,5 @@
-//! The store keeps its promises in random histories, and breaks one if it leaves out a rule.
+//! Checks that the store keeps its guarantees in random histories, and that it breaks one if it
+//! leaves out any rule.
 
 use voussoir::hashring::RingLayout;
 
@@ -19,7 +20,7 @@ fn reads_are_correct_if_servers_reject_old_ring_versions() {
     assert_promises_are_kept(AreRejected, RingLayout::Absolute, 100);
 }
 
-/// With this layout, keys also move between nodes that have not changed.
+/// With the ketama layout, keys also move between nodes that have not changed.
 #[test]
 #[cfg(feature = "ketama")]
 fn reads_are_correct_with_ketama() {
@@ -27,7 +28,7 @@ fn reads_are_correct_with_ketama() {
 }
 
 #[test]
-fn each_mistake_in_the_steps_misses_writes() {
+fn each_mistake_in_the_steps_makes_a_read_miss_a_write() {
     for mistake in [
         Mistake::Skips(Step::UseBothRings),
         Mistake::Skips(Step::Copy),
@@ -44,18 +45,18 @@ fn each_mistake_in_the_steps_misses_writes() {
 }
 
 #[test]
-fn old_requests_miss_writes_if_they_are_neither_awaited_nor_rejected() {
+fn reads_miss_writes_if_old_requests_are_neither_awaited_nor_rejected() {
     assert_a_write_is_missed(AreAwaited, Mistake::IgnoresRequestsInProgress);
     assert_a_write_is_missed(AreRejected, Mistake::AcceptsOldRingVersions);
 }
 
 #[test]
-fn a_rejected_client_misses_writes_if_it_keeps_its_plan() {
+fn reads_miss_writes_if_a_rejected_client_keeps_its_old_plan() {
     assert_a_write_is_missed(AreRejected, Mistake::RepeatsOnlyTheRejectedRequest);
 }
 
 #[test]
-fn each_mistake_after_a_failure_misses_writes() {
+fn each_mistake_after_a_failure_makes_a_read_miss_a_write() {
     for mistake in [
         Mistake::RemovesALostNodeAtOnce,
         Mistake::ReplacesALostNodeFromOneSource,
@@ -67,7 +68,7 @@ fn each_mistake_after_a_failure_misses_writes() {
 }
 
 #[test]
-fn a_failed_write_becomes_visible_through_its_hints() {
+fn a_failed_write_becomes_visible_if_hints_are_kept_for_it() {
     let violation = first_violation(AreAwaited, Mistake::KeepsHintsForAFailedWrite);
     assert!(matches!(violation, Violation::VisibleFailedWrite { .. }), "{violation}");
 }

@@ -1,11 +1,11 @@
-//! The ways in which the store can depart from our pages.
+//! The ways in which the store can deviate from our documentation.
 
 use crate::switch::Step;
 
 /// One step or rule that the store leaves out.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Mistake {
-    // The steps of "Spread keys over nodes".
+    // Mistakes in the steps of the guide's chapter "Spread keys over nodes".
     Skips(Step),
     ClearsAfterStep1,
     ReadsOnlyTheOldRing,
@@ -18,25 +18,26 @@ pub(crate) enum Mistake {
     KeepsItsActor,
     SendsHintsToFormerReplicas,
 
-    // Finishing each step everywhere.
+    // Mistakes in making sure that each step is finished everywhere.
     IgnoresRequestsInProgress,
     AcceptsOldRingVersions,
     RepeatsOnlyTheRejectedRequest,
     RestartForgetsTheRingVersion,
     IgnoresReceivedRingVersions,
 
-    // The failures of that chapter.
+    // Mistakes in handling the failures that the same chapter describes.
     RemovesALostNodeAtOnce,
     ReplacesALostNodeFromOneSource,
     AnswersAfterLosingData,
     CancelKeepsTheCopies,
     RetryTrustsEarlierCopies,
 
-    // The pages of `WriteOp` and `WriteOutcome`.
+    // Mistakes that the documentation of `WriteOp` and `WriteOutcome` warns about.
     KeepsHintsForAFailedWrite,
     ForgetsEarlierAttempts,
 
-    // The pages of `DvvSet`, `Hlc`, `HintStore`, and `TombstoneGc`.
+    // Mistakes that the documentation of `DvvSet`, `Hlc`, `HintStore`, and `TombstoneGc` warns
+    // about.
     TrustsTheClientsContext,
     WritesToAFreshSet,
     StoresEmptySets,

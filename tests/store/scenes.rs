@@ -1,4 +1,5 @@
-//! Scripted scenes. Each is played twice: as the pages say, and without the rule that it tests.
+//! Scripted scenarios. Each runs twice: once as the documentation says, and once without the rule
+//! that it tests.
 
 mod anti_entropy;
 mod clocks;
@@ -18,13 +19,14 @@ use crate::mistake::Mistake;
 use crate::store::{Entry, Store};
 use crate::switch::{Step, Switch};
 
-/// Returns a store of the nodes a to d, of which a, b, and c are the replicas of the cart.
+/// Returns a store with the nodes a to d, of which a, b, and c are the cart's replicas.
 fn new_store(mistake: Option<Mistake>) -> Store<Cart> {
     Store::new(&ring_with_replicas(["a", "b", "c"]), Quorum::majority(3).unwrap(), mistake)
 }
 
-/// Returns a ring of the nodes a to d, in which these three store every key. The fourth has a
-/// weight of 0, so it keeps running, like a member of a large cluster that stores other keys.
+/// Returns a ring with the nodes a to d, in which the three `replicas` store every key. The fourth
+/// node has a weight of 0, so it keeps running, like a member of a large cluster that stores other
+/// keys.
 fn ring_with_replicas(replicas: [&str; 3]) -> Ring {
     let node = |id| Node::new(id).with_weight(u32::from(replicas.contains(&id)));
     ring_of(["a", "b", "c", "d"].map(node))
@@ -34,7 +36,7 @@ fn ring_of(nodes: impl IntoIterator<Item = impl Into<Node>>) -> Ring {
     Ring::builder().vnodes(8).nodes(nodes).build().unwrap()
 }
 
-/// Takes all steps of a switch.
+/// Switches the store to a new ring, by taking all steps.
 fn switch_to(store: &mut Store<impl Entry>, ring: Ring) {
     let mut switch = Switch::begin(store, ring);
     finish(store, &mut switch);
@@ -64,7 +66,7 @@ fn finish(store: &mut Store<impl Entry>, switch: &mut Switch) {
     }
 }
 
-/// Lets each node take the current step. A node that fails tries again a second later.
+/// Makes each node take the current step. A node that fails tries again a second later.
 fn take_step_everywhere(store: &mut Store<impl Entry>, switch: &mut Switch) {
     let deadline = store.now.saturating_add(Duration::from_secs(60));
     for id in switch.waits_for(store) {
@@ -86,7 +88,7 @@ fn while_down<E: Entry, T>(
     result
 }
 
-/// Adds an item for a client that has not read the cart, so that the other items stay.
+/// Adds an item on behalf of a client that has not read the cart, so that the other items stay.
 fn add(store: &mut Store<Cart>, coordinator: &str, name: &'static str) {
     assert_committed(store.change(coordinator, &VectorClock::new(), Change::Put(name)));
 }
@@ -97,8 +99,8 @@ fn assert_committed(outcome: impl Into<Option<WriteOutcome>>) {
     assert!(matches!(outcome, Some(WriteOutcome::Committed { .. })), "{outcome:?}");
 }
 
-/// Reads the cart from each pair of its replicas, and returns the different results in
-/// alphabetical order. A result looks like "eggs and milk", or is "nothing".
+/// Reads the cart from each pair of its replicas, and returns the distinct results in alphabetical
+/// order. Each is a description such as "eggs and milk" or "nothing".
 fn possible_reads(store: &Store<Cart>) -> Vec<String> {
     let read = |first| store.read(&store.rings, CART, |replies| replies.rotate_left(first));
     let carts = (0..3).map(|first| read(first).unwrap().unwrap_or_default());

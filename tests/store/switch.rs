@@ -1,4 +1,5 @@
-//! A switch from one ring to the next, as "Spread keys over nodes" describes it for quorums.
+//! Switching from one ring to the next, as the guide's chapter "Spread keys over nodes" describes
+//! it for a store with quorums.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
@@ -9,10 +10,10 @@ use voussoir::quorum::Actor;
 use crate::mistake::Mistake;
 use crate::store::{Entry, Key, Rings, Store, Unavailable};
 
-/// A step of the guide. A store with quorums skips step 4.
+/// One of the guide's steps. A store with quorums skips step 4.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Step {
-    /// Step 1: every process reads and writes with plans between the two rings.
+    /// Step 1: every process reads and writes with plans that cover both rings.
     UseBothRings,
     /// Step 2: each node deletes what it has in the ranges that it is about to copy.
     Clear,
@@ -70,12 +71,12 @@ impl Switch {
     }
 
     /// Returns the nodes that still have to take the current step. That includes nodes that are
-    /// down, but not those that are lost for good.
+    /// down, but not those that are permanently lost.
     pub(crate) fn waits_for(&self, store: &Store<impl Entry>) -> Vec<String> {
         store.servers.keys().filter(|id| !self.finished.contains(*id)).cloned().collect()
     }
 
-    /// Lets one node take the current step. After an error, the node has to try again.
+    /// Makes one node take the current step. After an error, the node has to try again.
     pub(crate) fn take_step(
         &mut self,
         store: &mut Store<impl Entry>,
@@ -90,7 +91,7 @@ impl Switch {
             Step::Clear => self.clear(store, id),
             Step::Copy => self.copy_ranges(store, id)?,
             Step::Release => self.delete(store, id, self.moves.released_by(id)),
-            // For these steps, it is enough to load the rings.
+            // For these steps, a node only has to load the new rings, which it did above.
             Step::UseBothRings | Step::UseNewRing | Step::UseOldRing => {}
         }
         self.finished.insert(id.to_owned());
@@ -114,7 +115,7 @@ impl Switch {
         }
     }
 
-    /// Returns whether the switch can still go back, which it can until step 5 begins.
+    /// Returns whether the switch can still be canceled, which is possible until step 5 begins.
     pub(crate) fn can_cancel(&self) -> bool {
         self.steps.iter().skip(1).any(|&step| step == Step::UseNewRing)
     }
@@ -125,7 +126,7 @@ impl Switch {
         receivers.any(|id| store.is_lost(id) && !self.copied.contains(id))
     }
 
-    /// Undoes step 1, and then takes step 2 again to delete the copies.
+    /// Cancels the switch, by undoing step 1 and then taking step 2 again to delete the copies.
     pub(crate) fn cancel(&mut self, store: &mut Store<impl Entry>) {
         self.steps = [Step::UseOldRing, Step::Clear].into();
         if store.makes(Mistake::CancelKeepsTheCopies) {
@@ -138,7 +139,8 @@ impl Switch {
         self.publish_step(store);
     }
 
-    /// Makes the mistake of adding a node without a switch of its own.
+    /// Makes the mistake of adding a node in the middle of this switch, instead of in a separate
+    /// one.
     pub(crate) fn add_node(&mut self, store: &mut Store<impl Entry>, node: Node) {
         store.start_servers(std::slice::from_ref(&node));
         self.new = Rc::new(self.new.with_node(node).unwrap());
@@ -204,7 +206,8 @@ impl Switch {
                 store.server(id).disk.remove(&key);
             }
 
-            // If the node's clock rejects an entry, the copy is not complete.
+            // If the node's clock rejects an entry, the copy is incomplete, so the step must fail
+            // and be retried.
             let merged = store.merge(id, key, &entry);
             if !store.makes(Mistake::CopySkipsRejectedEntries) {
                 merged?;
@@ -213,7 +216,7 @@ impl Switch {
         Ok(())
     }
 
-    /// Takes step 2 or step 6 on one node, which needs a new actor afterward.
+    /// Deletes ranges on one node for step 2 or step 6, and then gives the node a new actor.
     fn delete(
         &self,
         store: &mut Store<impl Entry>,
@@ -235,7 +238,7 @@ impl Switch {
 }
 
 /// Returns the nodes to copy a range from: the transfer's `from`, or all other sources if that node
-/// is lost for good.
+/// is permanently lost.
 fn sources<'a>(store: &Store<impl Entry>, transfer: &'a Transfer) -> Vec<&'a str> {
     let from = transfer.from().expect("the old ring has nodes").id();
     let others = transfer.sources().iter().map(Node::id).filter(|&id| id != from);

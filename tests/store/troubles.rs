@@ -21,7 +21,7 @@ const EVENTS: usize = 6_000;
 /// The guide's two ways to make sure that no request of an earlier step still takes effect.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum OldRequests {
-    /// Each step waits for all processes and their requests. Servers check no ring versions.
+    /// Each step waits for all processes and their requests. Servers do not check ring versions.
     AreAwaited,
     /// Servers reject old ring versions, so no step waits for clients or requests.
     AreRejected,
@@ -34,7 +34,8 @@ pub(crate) struct Setup {
     pub(crate) mistake: Option<Mistake>,
 }
 
-/// How much has happened in the histories. A store that refused all work would also miss no write.
+/// How much has happened in the histories. The tests check these counts, because a store that
+/// refused all work would never miss a write either.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) reads: usize,
@@ -45,7 +46,7 @@ pub(crate) struct Counts {
     pub(crate) lost_disks: usize,
 }
 
-/// Plays one history, and stops at the first read that breaks a promise of the store.
+/// Runs one history, and stops at the first read that violates one of the store's guarantees.
 pub(crate) fn play(setup: Setup, seed: u64, counts: &mut Counts) -> Result<(), Violation> {
     let mut history = History::new(setup, seed, counts);
     for key in 0..KEYS {
@@ -66,7 +67,7 @@ struct History<'a> {
     new_rings: RandomRings,
     store: Store<u64>,
     switch: Option<Switch>,
-    /// The rings of a client that is cut off from the place where they are stored.
+    /// The outdated rings of a client that is cut off from where the latest rings are stored.
     stale_rings: Rings,
     writes: Vec<Write<u64>>,
     /// The network delays requests until about this many writes are in progress.
@@ -162,7 +163,8 @@ impl<'a> History<'a> {
             self.store.deliver(&mut write, node);
         }
 
-        // The remaining requests of a committed write are lost, so that it has no spare copy.
+        // Drop a committed write with its remaining requests, so that it has no more copies than
+        // the quorum requires.
         if write.is_committed() {
             self.counts.acknowledged_writes += 1;
             self.check.on_acknowledged(write.key, write.entry);
@@ -171,7 +173,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Ends a write that is not committed, although all its nodes have responded or failed.
+    /// Ends a write that was not committed, even though all of its nodes have responded or failed.
     fn give_up(&mut self, write: &Write<u64>) {
         let coordinator = self.random.choice(self.store.servers.keys()).unwrap().clone();
         self.store.keep_hints(&coordinator, write);
@@ -182,7 +184,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Lets one node take the current step, or begins the next step or the next switch.
+    /// Makes one node take the current step, or begins the next step or the next switch.
     fn advance_switch(&mut self) {
         let Some(switch) = &self.switch else { return self.begin_switch() };
         if switch.can_cancel() && switch.must_cancel(&self.store) {
@@ -234,7 +236,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Destroys a disk, unless an earlier loss is not repaired yet. A write may have only two
+    /// Destroys a disk, unless an earlier loss has not been repaired yet. A write may have only two
     /// copies, so no store could survive two overlapping losses.
     fn lose_disk(&mut self, id: &str) {
         let Some(switch) = &self.switch else { return };
@@ -244,7 +246,7 @@ impl<'a> History<'a> {
         }
     }
 
-    /// Ends the outages, after which every read has to succeed.
+    /// Brings all servers back up and reads every key. All of these reads must succeed.
     fn recover_and_read_all_keys(&mut self) -> Result<(), Violation> {
         for server in self.store.servers.values_mut() {
             server.is_up = true;
@@ -258,7 +260,8 @@ impl<'a> History<'a> {
     }
 }
 
-/// Sorts the replies of a read so that it misses a write if any order of replies can.
+/// Sorts the replies to a read from oldest to newest, which is the order most likely to make it
+/// miss a write.
 pub(crate) fn stalest_first(replies: &mut [(u8, Option<&u64>)]) {
     replies.sort_by_key(|(_, number)| number.copied());
 }
@@ -297,7 +300,8 @@ impl RandomRings {
             nodes.push(self.new_node());
         }
 
-        // Few points make the test fast, but ketama needs its usual number.
+        // Use few virtual nodes to keep the test fast, except with ketama, which needs its usual
+        // number.
         let vnodes = if self.layout == RingLayout::Absolute { 4 } else { 160 };
         Ring::builder().layout(self.layout).vnodes(vnodes).nodes(nodes).build().unwrap()
     }

@@ -1,4 +1,4 @@
-//! What the tests of several library crates share. This crate is not published.
+//! Helpers that the tests of several library crates share. This crate is not published.
 
 mod logs;
 
@@ -7,10 +7,11 @@ use std::thread;
 
 pub use logs::capture_logs;
 
-/// Prints the name of the running test, and why it checks nothing.
+/// Prints that the running test was skipped, and why.
 pub fn report_skipped_test(reason: &str) {
     let line = format!("SKIPPED {}: {reason}\n", thread::current().name().unwrap_or("a test"));
-    // `cargo test` hides the output of `eprintln!` if a test passes.
+    // Write to stderr directly, because `cargo test` hides the output of `eprintln!` if a test
+    // passes.
     _ = stderr().write_all(line.as_bytes());
 }
 

@@ -1,7 +1,8 @@
 //! Captures what a test logs with `tracing`.
 //!
-//! The subscriber is global, and each thread has its own lines. `tracing` caches for each call site whether anybody
-//! listens, so a subscriber for one thread would miss events that a concurrent test has logged first.
+//! There is one global subscriber, which keeps each thread's lines separate. A subscriber per
+//! thread would not work, because `tracing` caches for each call site whether anybody is listening.
+//! It would miss the events whose call site a concurrent test has reached first.
 
 use std::cell::RefCell;
 use std::fmt::{Debug, Write};

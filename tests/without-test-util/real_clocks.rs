@@ -1,4 +1,5 @@
-//! All other tests are built with tokio's `test-util`, with which `Clock::system` never reads the coarse clock.
+//! Runs the real-clock tests without tokio's `test-util` feature. All other tests are built with
+//! that feature, which keeps `Clock::system` from ever reading the coarse clock.
 
 #[path = "../../crates/balance/tests/it/real_clock.rs"]
 mod balance;

@@ -1,4 +1,4 @@
-//! Each recipe in its own server, with the same requests.
+//! Runs each recipe in a real server, and sends the same requests to all of them.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -11,7 +11,8 @@ use voussoir::tower::{ClientSource, RateLimitLayer, TrustedProxies};
 use voussoir_frameworks::{with_poem, with_rocket, with_salvo};
 
 const PROXY: &str = "127.0.0.1";
-/// A client that connects directly. Linux routes all of 127.0.0.0/8 to the loopback interface.
+/// The address of a client that connects without the proxy. Linux routes all of 127.0.0.0/8 to the
+/// loopback interface.
 const STRANGER: &str = "127.0.0.2";
 
 #[tokio::test]
@@ -88,7 +89,7 @@ async fn rocket() {
     limits_requests(address.await.unwrap(), &HANDLED).await;
 }
 
-/// Returns limits whose clock stands still. All paths but `/spaced` have the plan `login`.
+/// Returns limits whose clock stands still. All paths except `/spaced` use the `login` plan.
 fn limits() -> RateLimitLayer {
     let plan = |name: &str, limit: &str| Plan::new(name, limit.parse::<Limit>().unwrap());
     let limiter = RateLimiter::builder(plan("login", "2/min"))
@@ -107,7 +108,8 @@ fn handle(handled: &AtomicU32) -> &'static str {
 }
 
 async fn limits_requests(server: SocketAddr, handled: &AtomicU32) {
-    // Each client forges another address in each request. The proxy appends to the line, or adds a line.
+    // Each request forges a different address, which must not get it a new limit. The proxy adds
+    // the real address, either on the same header line or on a new one.
     for (peer, appended) in
         [(STRANGER, ""), (PROXY, ", 203.0.113.7"), (PROXY, "\r\nX-Forwarded-For: 203.0.113.8")]
     {
@@ -128,7 +130,7 @@ async fn limits_requests(server: SocketAddr, handled: &AtomicU32) {
     }
     assert_eq!(handled.load(Ordering::Relaxed), 6);
 
-    // A leaky bucket delays the second request.
+    // The leaky bucket for `/spaced` should delay the second request by 200 ms.
     let start = Instant::now();
     for _ in 0..2 {
         assert!(get(server, STRANGER, "/spaced", "Accept: */*").await.ends_with("hello"));

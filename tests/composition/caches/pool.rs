@@ -1,4 +1,4 @@
-//! A bounded pool of connections that the loads of a cache share with queries that are not cached.
+//! A simulated connection pool, which a cache's loads share with uncached queries.
 
 use std::future::pending;
 use std::ops::Range;
@@ -13,11 +13,12 @@ use crate::service::{MS, SECOND};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Fault {
     None,
-    /// A query never gets an answer. Only its cancellation frees its connection.
+    /// A query never gets an answer, and holds its connection until it is canceled.
     Failover,
     /// A query waits for the end of the fault.
     LockedTable,
-    /// A quarter of the keys is on a server that hangs, and that has its own connections.
+    /// A quarter of the keys are on a separate server, which hangs. Their queries do not use this
+    /// pool.
     HungShard,
 }
 
@@ -73,8 +74,8 @@ impl Pool {
         }
     }
 
-    /// Sends other queries until a minute after the fault. Returns the time from the end of the
-    /// fault to the last one that timed out.
+    /// Sends uncached queries until a minute after the fault. Returns the time from the end of the
+    /// fault to the last query that timed out.
     pub(super) async fn time_to_recover(&self, request_timeout: Duration) -> Duration {
         let mut recovery = Duration::ZERO;
         while self.fault.end.elapsed() < 60 * SECOND {

@@ -1,4 +1,4 @@
-//! A `Cache` must not prolong the outage of a pool.
+//! Checks that a `Cache` does not prolong the outage of a connection pool.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -18,12 +18,12 @@ use super::workload::one_of;
 use crate::service::{MS, SECOND};
 
 #[test]
-fn loads_that_hang_release_a_pool_that_they_share_with_other_queries() {
+fn hanging_loads_release_their_connections_after_the_background_timeout() {
     seeds().map(Scene::idle).for_each(assert_recovery);
 }
 
 #[test]
-fn without_a_background_timeout_loads_that_hang_keep_the_pool() {
+fn without_a_background_timeout_hanging_loads_exhaust_the_pool() {
     let scene = |seed| Scene { background_timeout: Duration::MAX, ..Scene::idle(seed) };
     assert!((90..120).map(scene).any(stays_overloaded));
 }
@@ -32,7 +32,8 @@ fn without_a_background_timeout_loads_that_hang_keep_the_pool() {
 fn stale_keys_do_not_keep_a_busy_pool_overloaded() {
     for seed in seeds() {
         let scene = Scene::busy(seed, Fault::LockedTable);
-        // No caller joins a refresh, so a key that expires during one has two queries in the queue.
+        // Allow twice the time with refresh-ahead. Callers do not join a running refresh, so a key
+        // that expires during one has two queries in the queue.
         let queries_per_key = if scene.refresh_ahead.is_zero() { 1 } else { 2 };
         let bar = queries_per_key * scene.background_timeout + 5 * SECOND;
 
@@ -90,10 +91,10 @@ struct Scene {
     seed: u64,
     database: Database,
     keys: u32,
-    /// Whether the cache has all keys at the start, with evenly spread ages.
+    /// Whether the cache starts with all keys, with evenly spread ages.
     is_warm: bool,
     reads_per_second: u32,
-    /// The share of the reads that accept a stale value. The others can wait for the same loads.
+    /// The share of the reads that accept a stale value. The other reads wait for the load.
     stale_share: f64,
     ttl: Duration,
     refresh_ahead: Duration,
@@ -107,13 +108,13 @@ struct Scene {
 
 struct Report {
     recovery: Duration,
-    /// The longest time from the first read that got a stale value to the last one, without the
-    /// keys of the shard that can hang.
+    /// The longest time for which one stale value was served, not counting the keys on the shard
+    /// that can hang.
     longest_stale_time: Duration,
 }
 
 impl Scene {
-    /// Draws a failover of a database with short queries.
+    /// Generates a scene in which a mostly idle database with short queries fails over.
     fn idle(seed: u64) -> Self {
         let random = &mut Random::seeded(Random::seeded(seed).next_u64());
         let ttl = SECOND * one_of(random, &[1, 10, 60, 120]);
@@ -140,7 +141,8 @@ impl Scene {
         }
     }
 
-    /// Draws a pool that the reloads keep up to half busy, and that could not serve all reads.
+    /// Generates a scene in which reloads keep the pool up to half busy. Without the cache, the
+    /// pool could not serve all reads.
     fn busy(seed: u64, fault: Fault) -> Self {
         const MAX_QUERIES_PER_SECOND: u32 = 10;
         let random = &mut Random::seeded(Random::seeded(seed).next_u64());
@@ -173,7 +175,8 @@ impl Scene {
         }
     }
 
-    /// Draws a busy pool whose readers accept no stale values, and whose queries have a timeout.
+    /// Generates a busy scene whose readers do not accept stale values, and whose queries have a
+    /// timeout.
     fn plain(seed: u64) -> Self {
         Self {
             stale_share: 0.0,
@@ -190,7 +193,7 @@ impl Scene {
     #[tokio::main(flavor = "current_thread", start_paused = true)]
     async fn play(self) -> Report {
         Random::seed_thread(self.seed);
-        // With one shard, the seed alone decides which reads refresh.
+        // Use one shard, so that the seed alone decides which reads trigger a refresh.
         let cache = Cache::<u32, LoadTime>::builder(10_000)
             .max_shards(1)
             .ttl(self.ttl)
@@ -254,7 +257,8 @@ impl Scene {
     }
 }
 
-/// The value of a key, which tells its loads apart.
+/// The cached value is the time of its load, so that the values from different loads of a key
+/// differ.
 type LoadTime = Instant;
 
 #[derive(Default)]
@@ -273,7 +277,7 @@ impl StaleReads {
 }
 
 struct Loader {
-    /// Replaces the bulkhead and the timeout.
+    /// If set, the policy takes the place of `bulkhead` and `timeout`.
     policy: Option<Policy>,
     pool: Pool,
     bulkhead: Option<Bulkhead>,

@@ -1,4 +1,5 @@
-//! The first example of `CacheLayer`, with a handler whose pool is a third busy.
+//! The first example in the documentation of `CacheLayer`, with a handler whose connection pool is
+//! normally one third busy.
 
 use std::time::Duration;
 
@@ -30,7 +31,7 @@ const DATABASE: Database = Database {
 };
 
 #[test]
-fn a_bulkhead_behind_the_cache_ends_an_overload_with_its_fault() {
+fn with_a_bulkhead_behind_the_cache_the_overload_ends_with_the_fault() {
     for stale_if_error in [Duration::ZERO, 600 * SECOND] {
         let recovery = time_to_recover(stale_if_error, Some(bulkhead()));
         assert!(recovery <= 3 * SECOND, "{recovery:?} with {stale_if_error:?}");
@@ -38,7 +39,7 @@ fn a_bulkhead_behind_the_cache_ends_an_overload_with_its_fault() {
 }
 
 #[test]
-fn without_a_bulkhead_the_overload_outlasts_its_fault() {
+fn without_a_bulkhead_the_overload_outlasts_the_fault() {
     for stale_if_error in [Duration::ZERO, 600 * SECOND] {
         let recovery = time_to_recover(stale_if_error, None);
         assert!(recovery > 55 * SECOND, "{recovery:?} with {stale_if_error:?}");
@@ -46,7 +47,7 @@ fn without_a_bulkhead_the_overload_outlasts_its_fault() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_bulkhead_lets_a_crowd_read_a_page_that_has_expired() {
+async fn the_bulkhead_rejects_none_of_2000_requests_for_an_expired_page() {
     let app = app(
         Pool::new(Database { fault: Fault::None, ..DATABASE }),
         Duration::ZERO,
@@ -89,7 +90,7 @@ async fn time_to_recover(stale_if_error: Duration, bulkhead: Option<Bulkhead>) -
     let app = app(pool.clone(), stale_if_error, bulkhead);
 
     tokio::spawn(async move {
-        // The cache fills in the minute before the fault.
+        // Request each page once, to fill the cache in the minute before the fault.
         for page in 0..PAGES {
             tokio::spawn(read(app.clone(), page));
             sleep(100 * MS).await;

@@ -1,4 +1,5 @@
-//! The two services with a cache. Like the baseline, each has a timeout and makes no retries.
+//! The two services under test, one with `Cache` and one with `CacheLayer`. Like the baseline, each
+//! has a timeout and does not retry.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -84,7 +85,7 @@ pub(super) fn layer(workload: Workload, database: Cluster) -> impl AsyncFn(Call)
     })
 }
 
-/// Adds the timeout and the impatient callers to a service.
+/// Wraps a service in a timeout, and adds the extra calls of the workload's impatient callers.
 fn with_callers(
     workload: Workload,
     time: Duration,

@@ -1,24 +1,25 @@
-//! Draws the scenario of a seed, and what its calls ask for.
+//! Generates the scenario for a seed, and the keys that its calls ask for.
 
 use std::time::Duration;
 
 use voussoir_core::internal::Random;
 use voussoir_sim::{Call, CallKind, FaultKind, Ingredient, Scenario, Simulation};
 
-/// The keys of the calls, and the options of the cache.
+/// How the calls choose their keys, and how the cache is configured.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Workload {
     seed: u64,
-    /// The number of keys that are read repeatedly. The first ones are the most popular.
+    /// The number of keys that are read repeatedly. Lower keys are more popular.
     hot_keys: u32,
-    /// The share of the calls whose key no other call has.
+    /// The share of the calls that ask for a key that no other call uses.
     cold_share: f64,
-    /// The share of the reads of the most popular key that come just after a caller who cancels early.
+    /// The share of the reads of the most popular key that are directly preceded by an impatient
+    /// caller, who cancels early.
     impatient_share: f64,
     pub(super) impatience: Duration,
     pub(super) ttl: Duration,
     pub(super) mode: Mode,
-    /// Whether `CacheLayer` can see the deadline.
+    /// Whether there is a `TimeoutLayer`, whose deadline `CacheLayer` can see.
     pub(super) has_deadline: bool,
 }
 
@@ -34,18 +35,19 @@ impl Workload {
     pub(super) fn key(&self, call: Call) -> u64 {
         let mut random = self.random(call);
         if !matches!(call.kind(), CallKind::Get | CallKind::Post) {
-            // The broken page of a noisy neighbor.
+            // All other calls come from a noisy neighbor, and ask for the same broken page.
             u64::MAX
         } else if random.fraction() < self.cold_share {
             u64::from(self.hot_keys) + call.key()
         } else {
-            // Zipf's law: each order of magnitude is equally likely.
+            // Choose a hot key by Zipf's law, under which each order of magnitude is equally
+            // likely.
             whole(log_uniform(&mut random, 1.0, f64::from(self.hot_keys + 1))) as u64 - 1
         }
     }
 
-    /// Returns whether an impatient caller asks for the same key just before this call. The baseline does not have that
-    /// extra load.
+    /// Returns whether an impatient caller asks for the same key just before this call. The
+    /// baseline does not get these extra calls.
     pub(super) fn follows_impatient_caller(&self, call: Call) -> bool {
         let mut random = Random::seeded(self.random(call).next_u64());
         call.kind() == CallKind::Get
@@ -80,7 +82,8 @@ pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
         has_deadline: one_of(random, &[true, true, false]),
     };
 
-    // In half of the seeds, the database is only large enough for the misses, but for at least an eighth of the calls.
+    // In half of the seeds, size the database for the cache misses only, though never for less than
+    // an eighth of the calls.
     let write_share = if calls_per_write == 0 { 0.0 } else { 1.0 / calls_per_write as f64 };
     let expiries = f64::from(workload.hot_keys) / workload.ttl.as_secs_f64();
     let misses = rate * (workload.cold_share + 2.0 * write_share) + expiries;
@@ -105,7 +108,8 @@ pub(super) fn draw(seed: u64) -> (Workload, Scenario) {
         .ingredient(Ingredient::ShortPatience, 0.2)
         .ingredient(Ingredient::SlowStart, 0.1);
 
-    // The faults that keep a fetch waiting matter most, so they are more frequent than in other simulations.
+    // Faults that keep a fetch waiting matter most for a cache, so choose them more often than
+    // other simulations do.
     let slow = FaultKind::Slow { factor: log_uniform(random, 2.0, 30.0) };
     let fault = one_of(
         random,

@@ -1,4 +1,4 @@
-//! The advice to authenticate in a separate layer, as the guide's design of a rate limiter does.
+//! The advice to authenticate in a separate layer, as in the guide's rate limiter design.
 
 use std::net::Ipv4Addr;
 
@@ -48,7 +48,7 @@ fn limiter() -> RateLimiter {
     RateLimiter::new(TokenBucket::per_minute(100))
 }
 
-/// Returns what ordinary edits might leave of a limit by account.
+/// Returns what the guide's per-account limit might become after an ordinary edit.
 fn edited_limits() -> [(&'static str, Option<RateLimitLayer>); 3] {
     let by_address = RateLimitLayer::new(limiter()).peer(|_| Some(Ipv4Addr::LOCALHOST.into()));
     let for_all = RateLimitLayer::by_key(limiter(), |_| Some("all".into()));
@@ -62,7 +62,7 @@ async fn status(app: &Router, key: &str) -> StatusCode {
 }
 
 #[tokio::test]
-async fn removing_or_changing_the_limit_lets_no_stranger_in() {
+async fn with_a_separate_layer_editing_the_limit_cannot_disable_authentication() {
     for (edit, limits) in edited_limits() {
         let app = with_authentication_layer(limits);
 
@@ -72,7 +72,7 @@ async fn removing_or_changing_the_limit_lets_no_stranger_in() {
 }
 
 #[tokio::test]
-async fn the_same_edits_open_a_service_that_authenticates_in_its_key_function() {
+async fn editing_the_limit_disables_authentication_that_is_in_the_key_function() {
     let checks_keys = RateLimitLayer::by_key(limiter(), |request| {
         (request.headers.get("authorization")? == "Bearer key-1").then_some("ada".into())
     });

@@ -1,5 +1,5 @@
-//! The advice for a batch whose API does not say how long to wait. `benches/quota` runs the same
-//! classifier against nginx.
+//! The advice for a batch job whose API refuses calls without saying how long to wait.
+//! `benches/quota` runs the same classifier against nginx.
 
 #[path = "../../../benches/quota/src/one_quota.rs"]
 mod one_quota;
@@ -23,8 +23,8 @@ use crate::service::{MS, SECOND};
 
 type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 
-/// Sends 2,000 calls with 100 workers to an API that allows 60 per minute, and that answers the
-/// others with nothing but the status `refusal`. Returns how many calls fail.
+/// Sends 2,000 calls from 100 workers to an API that allows 60 per minute, and refuses the rest
+/// with the status `refusal` and no headers. Returns how many calls fail.
 async fn failed_calls(layer: PolicyLayer, refusal: StatusCode) -> usize {
     let quota = RateLimiter::new(TokenBucket::per_minute(60));
     let client = layer.layer(service_fn(move |_: Request<ReplayBody<Body>>| {

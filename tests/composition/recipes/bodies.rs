@@ -1,4 +1,5 @@
-//! The clients of "Call an API with a quota" against response bodies that never end, over real sockets.
+//! Tests the clients from the guide's chapter "Call an API with a quota" against response bodies
+//! that never end, over real sockets.
 
 use std::error::Error;
 use std::io;
@@ -16,7 +17,7 @@ use crate::service::SECOND;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// The seconds between two events of a stream.
+/// The seconds between two events of a stream that trickles.
 const TRICKLES: u32 = 5;
 const STALLS: u32 = 86_400;
 
@@ -36,7 +37,8 @@ async fn seconds_until_error(client: &ClientWithMiddleware, gap: u32) -> Result<
     let url = format!("http://{}/{gap}", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, Router::new().route("/{gap}", get(events))).into_future());
 
-    // Paused time would skip ahead while the client connects.
+    // Pause time only after the response has arrived. A paused clock would skip ahead while the
+    // client connects.
     let response = client.get(url).send().await?;
     time::pause();
     let start = Instant::now();
@@ -48,7 +50,7 @@ async fn seconds_until_error(client: &ClientWithMiddleware, gap: u32) -> Result<
 }
 
 #[tokio::test]
-async fn the_batch_ends_a_body_that_stalls_or_trickles() -> Result<()> {
+async fn the_batch_client_times_out_on_a_body_that_stalls_or_trickles() -> Result<()> {
     let policy = Policy::batch(120 * SECOND).build()?;
     let plain =
         ClientBuilder::new(reqwest::Client::new()).with(PolicyLayer::new(policy.clone())).build();
@@ -70,7 +72,7 @@ async fn the_batch_ends_a_body_that_stalls_or_trickles() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_crawler_ends_a_body_that_stalls_or_trickles() -> Result<()> {
+async fn the_crawler_times_out_on_a_body_that_stalls_or_trickles() -> Result<()> {
     as_shown_in! { "src/guide/quota.md":
         let policy = Policy::builder()
             .timeout(Duration::from_secs(600))
@@ -95,8 +97,7 @@ async fn the_crawler_ends_a_body_that_stalls_or_trickles() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_service_ends_a_stream_of_keep_alive_events_only_with_the_clients_timeout() -> Result<()>
-{
+async fn only_reqwests_timeout_ends_a_stream_of_keep_alive_events() -> Result<()> {
     let policy = Policy::builder().timeout(20 * SECOND).build()?;
     let only_body_timeout = PolicyLayer::new(policy.clone()).body_timeout(60 * SECOND);
     let plain = ClientBuilder::new(reqwest::Client::new()).with(only_body_timeout).build();

@@ -1,4 +1,5 @@
-//! The advice for keeping a cache in step with its database, including the five caching patterns.
+//! The advice for keeping a cache consistent with its database, including the five caching
+//! patterns.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -16,7 +17,7 @@ use crate::service::{MS, SECOND};
 type TestResult<T = ()> = Result<T, Box<dyn Error>>;
 type Names = Cache<u32, Option<String>>;
 
-/// The time that a request takes to the database, and that its reply takes back.
+/// The network delay to or from the database.
 const ONE_WAY: Duration = Duration::from_millis(100);
 const TTL: Duration = Duration::from_secs(300);
 
@@ -42,7 +43,7 @@ impl Database {
         self.0.lock().unwrap()
     }
 
-    /// The reply is slow enough for a whole write to overtake it.
+    /// Reads the row. The reply takes long enough for a whole write to finish in the meantime.
     async fn read(self) -> io::Result<Option<String>> {
         self.state().reads += 1;
         let name = self.state().name.clone();
@@ -108,7 +109,7 @@ async fn cache_aside(names: &Names, database: &Database) -> TestResult {
     Ok(())
 }
 
-/// Returns whether a reader gets something other than what the database has.
+/// Returns whether a read through the cache returns a different name than the database has.
 async fn is_outdated(names: &Names, database: &Database) -> TestResult<bool> {
     let name = read_through(names, database).await?;
     Ok(name != database.state().name)
@@ -120,7 +121,7 @@ enum Writer {
     Removes,
     WritesThrough,
     UsesInvalidator,
-    // The rest are the controls.
+    // The remaining variants are the controls, which do not follow the advice.
     IgnoresCache,
     RemovesFirst,
     RemovesOnlyAfterSuccess,
@@ -152,7 +153,8 @@ impl Writer {
                 }
             }
             Self::UsesInvalidator => {
-                // These scenes have only one node, whose removals need no server.
+                // This test has only one node, and local removals work without a server, so use a
+                // dead address.
                 let redis = Redis::connect_lazy("redis://127.0.0.1:1")?;
                 let invalidator = CacheInvalidator::start(&redis, "names", names);
                 as_shown_in! { "crates/redis/src/invalidation.rs":
@@ -175,8 +177,8 @@ impl Writer {
     }
 }
 
-/// Starts a load at each moment before, during, and after a write. Returns how many of these orders
-/// leave the old name in the cache.
+/// Starts a load at many different moments before, during, and after a write. Returns how many of
+/// these interleavings leave the old name in the cache.
 async fn outdated_orders(writer: Writer) -> TestResult<u32> {
     let mut outdated = 0;
     for start in (25..700).step_by(50) {
@@ -224,7 +226,7 @@ async fn a_lost_reply_leaves_no_old_value_if_writers_remove_the_key_after_an_err
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_ttl_ends_the_old_value_that_a_canceled_writer_leaves() -> TestResult {
+async fn a_canceled_writer_leaves_an_old_value_until_the_ttl_expires() -> TestResult {
     for writer in ADVISED_WRITERS {
         for (names, stays_outdated) in [(names()?, false), (Names::new(10_000), true)] {
             let database = Database::with_ada();
@@ -254,8 +256,8 @@ async fn a_running_refresh_stores_no_old_value_if_the_writer_removes_the_key() -
         let database = Database::with_ada();
         read_through(&names, &database).await?;
 
-        // Chance decides which read starts the refresh. If none did, the value would expire, and
-        // the next read would time out.
+        // Keep reading until a read starts the refresh, which happens at random. If none did, the
+        // value would expire, and the next read would hit the 1 ms timeout.
         while database.state().reads == 1 {
             timeout(MS, read_through(&names, &database)).await??;
             sleep(ONE_WAY / 2).await;
@@ -295,7 +297,8 @@ async fn write_through_keeps_the_latest_value_only_if_writers_take_turns() -> Te
         let names = names()?;
         let database = Database::with_ada();
 
-        // This writer has a faster connection.
+        // The second writer has a faster connection, so it can finish while the first still waits
+        // for its reply.
         let second_write = async {
             sleep(second_start).await;
             database.state().name = Some("Edsger".to_owned());
@@ -315,8 +318,7 @@ async fn write_through_keeps_the_latest_value_only_if_writers_take_turns() -> Te
 }
 
 #[tokio::test(start_paused = true)]
-async fn write_behind_shows_and_stores_a_change_only_with_its_own_loader_and_a_flush() -> TestResult
-{
+async fn write_behind_needs_its_loader_to_show_a_change_and_a_flush_to_store_it() -> TestResult {
     let names = names()?;
     let database = Database::with_ada();
     let read_name = |_| database.clone().read();
@@ -334,14 +336,15 @@ async fn write_behind_shows_and_stores_a_change_only_with_its_own_loader_and_a_f
     }
     assert_eq!(name.as_deref(), Some("Grace"));
 
-    // A program that ended here would lose the change.
+    // The change has not reached the database yet, so a program that exited here would lose it.
     assert_eq!(database.state().name.as_deref(), Some("Ada"));
     as_shown_in! { "crates/cache/docs/patterns.md":
         writes.flush_within(Duration::from_secs(20)).await?;
     }
     assert_eq!(database.state().name.as_deref(), Some("Grace"));
 
-    // A loader that bypasses the queue caches the old row, which then outlasts the write.
+    // As a control, use a loader that bypasses the queue. It caches the old row, which stays cached
+    // after the write.
     writes.put(7, "Edsger".to_owned())?;
     names.remove(&7);
     read_through(&names, &database).await?;
@@ -369,8 +372,8 @@ async fn write_behind_stores_the_latest_change_only_if_one_queue_has_the_key() -
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_outlasts_a_wrong_password_unless_the_store_calls_that_permanent() -> TestResult {
-    // The store calls only `InvalidData` permanent.
+async fn a_write_survives_an_error_unless_the_store_classifies_it_as_permanent() -> TestResult {
+    // The store's `is_permanent` returns `true` only for `InvalidData`.
     for (error, stored) in [(ErrorKind::PermissionDenied, "Grace"), (ErrorKind::InvalidData, "Ada")]
     {
         let database = Database::with_ada();
@@ -420,7 +423,8 @@ fn a_feed_that_is_being_loaded_misses_a_post_unless_the_push_removes_it() {
     let feed_after = |push: fn(&Feeds, u32)| {
         let feeds = Feeds::new(10);
 
-        // Post 2 is stored and pushed after the query has read the table.
+        // Simulate post 2 being stored and pushed while the load is running, after its query has
+        // read the table.
         feeds.get_or_insert_with(&"ada", |_| {
             push(&feeds, 2);
             vec![1]
@@ -433,7 +437,7 @@ fn a_feed_that_is_being_loaded_misses_a_post_unless_the_push_removes_it() {
 }
 
 #[test]
-fn a_feed_shows_a_post_once_although_it_was_both_loaded_and_pushed() {
+fn dedup_hides_a_post_that_was_both_loaded_and_pushed() {
     let feeds = Feeds::new(10);
     feeds.insert("ada", vec![2, 1]);
     push_to_feeds(&feeds, 1);

@@ -1,4 +1,4 @@
-//! The advice for servers: "Protect an endpoint", and the order of layers.
+//! The advice for servers in the guide's chapter "Protect an endpoint", and on the order of layers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,7 +14,8 @@ use voussoir::tower::{IdempotencyLayer, IdempotencyTable, RateLimitLayer, Timeou
 
 use crate::service::{MS, SECOND};
 
-/// For 3 s, one client sends 1,000 requests per second, and 20 others send one each. Returns how many of their 60 are denied.
+/// Floods the app from one client with 1,000 requests per second for 3 s, while 20 other clients
+/// each send one per second. Returns how many of those 60 requests are denied.
 async fn denied_during_a_flood(app: Router) -> u32 {
     let is_served = async |client: u8| {
         let address = ConnectInfo(SocketAddr::from(([192, 0, 2, client], 80)));
@@ -71,7 +72,7 @@ async fn with_its_address_in_the_key_an_attacker_cannot_lock_an_account() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stated_handler_timeout_lets_a_handler_outlast_a_long_timeout_in_front() {
+async fn an_explicit_handler_timeout_lets_a_handler_outlast_a_long_outer_timeout() {
     let finishes = async |once: IdempotencyLayer| {
         let has_finished = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&has_finished);

@@ -1,4 +1,4 @@
-//! The advice against password guessing: "Count only failed logins".
+//! The guide's advice against password guessing, under "Count only failed logins".
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::thread;
@@ -11,10 +11,10 @@ use crate::service::{MS, SECOND};
 
 type Answer = Result<(), &'static str>;
 
-/// The answer to a guess that has passed both limits.
+/// The answer to a wrong guess that both limits have allowed.
 const WRONG: Answer = Err("wrong name or password");
 
-/// A wrong password that takes as long to verify as with a real password hash.
+/// A wrong password whose verification is as slow as with a real password hash.
 const SLOW_GUESS: &str = "slow";
 
 #[expect(clippy::items_after_statements, reason = "the macro checks the page first")]

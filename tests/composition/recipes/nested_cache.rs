@@ -19,7 +19,7 @@ async fn get_users(app: &Router) -> Bytes {
 }
 
 #[tokio::test(start_paused = true)]
-async fn invalidate_finds_a_url_only_without_the_prefix_of_the_router() {
+async fn invalidate_needs_the_url_without_the_nested_routers_prefix() {
     let version = Arc::new(AtomicU32::new(1));
     let users = get(move || {
         let body = format!("version {}", version.fetch_add(1, Relaxed));

@@ -1,4 +1,4 @@
-//! The advice under "Known limits" in "What can go wrong".
+//! The advice under "Known limits" in the guide's chapter "What can go wrong".
 
 use std::future::{pending, ready};
 use std::io;
@@ -34,8 +34,8 @@ async fn a_deadline_does_not_end_a_grpc_stream_whose_server_ignores_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bulkhead_helps_a_server_that_queues_only_if_admitted_requests_finish_in_time() {
-    // Each server runs 4 requests of 200 ms at a time, and its clients wait for a second.
+async fn a_servers_bulkhead_helps_only_if_admitted_requests_finish_in_time() {
+    // Each server runs 4 requests of 200 ms at a time, and its clients time out after a second.
     let queueing_server = |limit| {
         let workers = Arc::new(Semaphore::new(4));
         let handler = server(move |_| {
@@ -56,13 +56,13 @@ async fn a_bulkhead_helps_a_server_that_queues_only_if_admitted_requests_finish_
         percent
     };
 
-    // The excess is 17%.
+    // 17% of the requests exceed the servers' capacity, so about that many have to fail.
     assert!(failed_percent(12).await < 22.0);
     assert!(failed_percent(100).await > 30.0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_noisy_client_harms_no_other_if_the_limit_is_no_more_than_the_server_grants() {
+async fn a_noisy_client_harms_no_other_if_our_limit_is_within_the_servers() {
     let failed_quiet_calls = async |limit| {
         let server = RateLimiter::single(TokenBucket::per_second(25));
         let policy = Policy::builder()
@@ -85,6 +85,7 @@ async fn a_noisy_client_harms_no_other_if_the_limit_is_no_more_than_the_server_g
     };
 
     assert_eq!(failed_quiet_calls(24).await, 0);
-    // The count depends on the jitter of the retries. In 300 runs, it was between 37 and 48.
+    // The threshold is low because the count depends on the retries' jitter. In 300 runs, it was
+    // between 37 and 48.
     assert!(failed_quiet_calls(100).await > 20);
 }

@@ -1,4 +1,5 @@
-//! The advice of "Make a payment endpoint safe to retry", with its client and its server together.
+//! The advice in the guide's chapter "Make a payment endpoint safe to retry", testing its client
+//! and its server together.
 
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -23,8 +24,8 @@ enum Fault {
     HandlerHangs,
 }
 
-/// Pays with a client that retries, and once more after five minutes. Returns the two statuses,
-/// and the number of payments.
+/// Sends a payment with a client that retries, and sends it again five minutes later. Returns both
+/// statuses, and the number of payments that were made.
 async fn pay(fault: Fault, once: IdempotencyLayer, stores_key: bool) -> ([Option<u16>; 2], usize) {
     let payments = Arc::new(Mutex::new(Vec::new()));
     let database = Arc::clone(&payments);
@@ -76,7 +77,7 @@ async fn pay(fault: Fault, once: IdempotencyLayer, stores_key: bool) -> ([Option
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_payment_happens_once_unless_a_handler_that_is_called_idempotent_ignores_the_key() {
+async fn a_payment_happens_once_unless_idempotent_handler_is_set_wrongly() {
     let once = || {
         IdempotencyLayer::by_key(IdempotencyTable::new(1 << 20, 1 << 20), |_| Some("ada".into()))
     };

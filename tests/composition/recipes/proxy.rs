@@ -1,4 +1,4 @@
-//! The stack of `examples/proxy.rs`, in front of servers in paused time.
+//! The client stack of `examples/proxy.rs`, in front of simulated servers in paused time.
 
 use std::error::Error;
 use std::future::pending;
@@ -25,7 +25,7 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 enum Reply {
     Status(u16),
     Error(ErrorKind),
-    /// Status 200 after so many seconds.
+    /// Status 200 after this many seconds.
     Slow(u32),
     Hang,
 }
@@ -41,7 +41,8 @@ async fn respond(reply: Reply) -> io::Result<Response<Body>> {
     Ok(Response::builder().status(status).body(Body::empty()).unwrap())
 }
 
-/// Returns a balancer for servers with these replies, and the number of requests that they get.
+/// Returns a balancer for two servers with these replies, and a counter of the requests that they
+/// get.
 fn servers(replies: [Reply; 2]) -> (Balancer<Server>, Arc<AtomicU32>) {
     let requests = Arc::new(AtomicU32::new(0));
     let backends = (0..).zip(replies).map(|(id, reply)| {
@@ -97,8 +98,7 @@ async fn is_served(
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_proxy_does_not_repeat_what_a_server_has_answered_or_may_still_be_doing() -> Result<()>
-{
+async fn the_proxy_retries_no_request_that_was_answered_or_may_still_be_running() -> Result<()> {
     let usual = Policy::builder().timeout(60 * SECOND).attempt_timeout(10 * SECOND);
     let usual = usual.retry(Retry::default());
     let keyed_post: fn() -> Request<Body> =
@@ -120,8 +120,8 @@ async fn the_proxy_does_not_repeat_what_a_server_has_answered_or_may_still_be_do
     Ok(())
 }
 
-/// Sends a request every 500 ms, from 10 s after the first server has failed. Returns how many of
-/// the 60 fail.
+/// Sends 60 requests, one every 500 ms, starting 10 s after the first server has failed. Returns
+/// how many of them fail.
 async fn failed_requests(layer: &PolicyLayer, fault: Reply, checks_health: bool) -> usize {
     let (servers, _) = servers([fault, Reply::Status(200)]);
 
@@ -148,11 +148,11 @@ async fn failed_requests(layer: &PolicyLayer, fault: Reply, checks_health: bool)
 }
 
 #[tokio::test(start_paused = true)]
-async fn health_checks_spare_requests_the_outages_that_the_proxy_does_not_retry() -> Result<()> {
+async fn health_checks_hide_the_failures_that_the_proxy_does_not_retry() -> Result<()> {
     for fault in [Reply::Status(500), Reply::Hang] {
         assert_eq!(failed_requests(&proxy()?, fault, true).await, 0, "{fault:?}");
 
-        // Even so, the balancer soon avoids the server.
+        // Without health checks, some requests fail, but outlier detection soon ejects the server.
         let failed = failed_requests(&proxy()?, fault, false).await;
         assert!((1..=12).contains(&failed), "{fault:?}: {failed}");
     }

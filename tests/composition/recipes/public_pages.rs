@@ -1,4 +1,5 @@
-//! The advice of `CacheLayer` for public pages, in a service whose users sign in with a cookie.
+//! The advice in the documentation of `CacheLayer` for public pages, in a service whose users sign
+//! in with a cookie.
 
 use axum::body::{Body, Bytes};
 use axum::extract::Request;
@@ -14,7 +15,7 @@ use voussoir::tower::CacheLayer;
 #[derive(Clone)]
 struct User(String);
 
-/// Like a session layer, passes the owner of a cookie on in the request's extensions.
+/// Acts as a session layer, which adds the cookie's user to the request's extensions.
 async fn find_user(mut request: Request) -> Request {
     if let Some(cookie) = request.headers().get(COOKIE) {
         let user = User(cookie.to_str().unwrap().replace("session=", ""));
@@ -68,7 +69,7 @@ async fn visit(app: &Router, path: &str, user: &str) -> Page {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_public_page_shows_another_user_unless_its_route_has_no_session_layer() {
+async fn a_cached_public_page_leaks_a_user_if_its_route_has_a_session_layer() {
     let sessions_everywhere = shop().layer(map_request(find_user));
 
     for (app, text) in [(shop(), "prices for a guest"), (sessions_everywhere, "prices for ada")] {

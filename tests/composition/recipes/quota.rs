@@ -1,4 +1,4 @@
-//! The advice of "Call an API with a quota", against a model of the provider.
+//! The advice in the guide's chapter "Call an API with a quota", against a simulated provider.
 
 use std::cell::Cell;
 use std::error::Error;
@@ -30,7 +30,7 @@ enum Reply {
     /// Status 429 with `Retry-After: 60`.
     Refusal,
     Hang,
-    /// An event stream that lasts for so many seconds.
+    /// An event stream that lasts this many seconds.
     Stream(u32),
 }
 
@@ -51,8 +51,8 @@ async fn respond(reply: Reply) -> io::Result<Response<Body>> {
     Ok(response.unwrap())
 }
 
-/// Sends a request, reads its response, and returns whether both have succeeded. The provider answers with `fault` until
-/// the time `until`, and with status 200 afterward.
+/// Sends a request and reads its response, and returns whether that succeeded. The provider answers
+/// with `fault` until the time `until`, and with status 200 afterward.
 async fn send(layer: &PolicyLayer, request: Request<Body>, fault: Reply, until: Instant) -> bool {
     let provider = service_fn(move |_: Request<ReplayBody<Body>>| {
         respond(if Instant::now() < until { fault } else { Reply::Status(200) })
@@ -74,7 +74,7 @@ fn idempotent_layer(options: PolicyBuilder) -> PolicyLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outage_fails_no_post_of_a_batch_if_the_layer_calls_it_idempotent() {
+async fn a_batchs_posts_survive_an_outage_if_the_layer_marks_them_idempotent() {
     for fault in [Reply::Status(503), Reply::Hang] {
         let failed = async |layer: PolicyLayer| {
             let until = Instant::now() + 10 * SECOND;
@@ -109,7 +109,8 @@ async fn with_a_timeout_a_batch_soon_stops_against_a_provider_that_stays_down() 
     }
 }
 
-/// Crawls 500 pages, a fifth of which are on one bad host. Returns how many of the 400 others are done after 20 s.
+/// Crawls 500 pages, a fifth of which are on one bad host. Returns how many of the other 400 are
+/// done after 20 s.
 async fn crawl(options: PolicyBuilder, fault: Reply, calls_per_host: usize) -> u32 {
     let layer = PolicyLayer::by_host(PolicyRegistry::new(options, 10_000).unwrap());
     let hosts: Vec<_> = (0..25).map(|_| Semaphore::new(calls_per_host)).collect();
@@ -173,7 +174,7 @@ fn layer_for_tenants() -> Result<PolicyLayer, Box<dyn Error>> {
     Ok(layer)
 }
 
-/// Starts `count` chats of a tenant, one after each `interval`, and returns how many fail.
+/// Starts `count` chats for a tenant, one every `interval`, and returns how many fail.
 async fn failed_chats(
     layer: &PolicyLayer,
     tenant: &'static str,
@@ -209,7 +210,7 @@ async fn a_tenant_that_floods_or_opens_long_streams_does_not_lock_out_another() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn beside_a_tenant_with_many_long_streams_a_new_tenant_starts_with_one_stream() {
+async fn a_new_tenant_gets_only_one_stream_while_another_holds_many_long_ones() {
     let layer = layer_for_tenants().unwrap();
     let greedy = failed_chats(&layer, "greedy", 200, 25 * MS, Reply::Stream(30));
     let new =

@@ -1,4 +1,5 @@
-//! The advice of "Replicate a register", with the loops of its two programs.
+//! The advice in the guide's chapter "Replicate a register", using the read and write loops of its
+//! two programs.
 
 use std::cell::Cell;
 use std::future::pending;
@@ -30,7 +31,7 @@ enum Condition {
     Hung,
 }
 
-/// Three replicas, and a client. The default follows all advice of the page.
+/// Three replicas and a client. The default settings follow all of the chapter's advice.
 struct Register {
     disks: [Cell<Option<Value>>; 3],
     conditions: [Condition; 3],
@@ -131,7 +132,7 @@ impl Register {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_read_survives_a_replica_that_is_down_only_if_it_reports_the_failure_with_on_fail() {
+async fn a_read_survives_a_dead_replica_only_if_it_calls_on_fail() {
     let page = include_str!("../../../src/guide/register.md");
     super::assert_shows(page, "Some(Ok((replica, _, Err(_)))) => read.on_fail(replica),");
 
@@ -163,7 +164,7 @@ async fn without_a_quorum_reads_and_writes_end_only_if_requests_have_a_timeout()
 }
 
 #[tokio::test(start_paused = true)]
-async fn repeating_an_indeterminate_write_with_its_stamp_does_not_undo_a_later_write() {
+async fn retrying_a_write_with_its_original_stamp_does_not_undo_a_later_write() {
     let mut register = Register { conditions: [Up, Hung, Hung], ..Register::default() };
     let red = register.stamp("red");
     assert!(matches!(register.write(red).await, WriteOutcome::Indeterminate { .. }));

@@ -46,7 +46,8 @@ async fn the_503_of_a_proxy_repeats_a_charge_unless_it_is_classified_as_transien
     assert_eq!(charges(three_attempts(), unavailable).await, 3);
 }
 
-/// A server that takes each order, answers it with one status, and refuses all other requests.
+/// A server that accepts every order and answers it with `status_of_orders`. It refuses all other
+/// requests with status 429.
 #[derive(Clone)]
 struct Shop {
     status_of_orders: StatusCode,
@@ -69,8 +70,8 @@ impl Shop {
     }
 }
 
-/// Places one order with a client that follows redirects by hand, and returns how many orders the
-/// shop has taken.
+/// Places one order with a client that follows redirects manually, and returns how many orders the
+/// shop has accepted.
 async fn orders(layer: PolicyLayer, status_of_orders: StatusCode, redirects: Redirects) -> u32 {
     let orders = Arc::new(AtomicU32::new(0));
     let shop = Shop { status_of_orders, orders: Arc::clone(&orders) };
@@ -96,7 +97,7 @@ async fn orders(layer: PolicyLayer, status_of_orders: StatusCode, redirects: Red
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_redirect_that_is_followed_by_hand_repeats_a_post_only_behind_the_layer() {
+async fn following_a_redirect_behind_the_layer_can_repeat_a_post() {
     let layer = || PolicyLayer::new(three_attempts().build().unwrap());
 
     assert_eq!(orders(layer(), StatusCode::SEE_OTHER, Redirects::InFrontOfLayer).await, 1);
@@ -104,7 +105,7 @@ async fn a_redirect_that_is_followed_by_hand_repeats_a_post_only_behind_the_laye
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_repeats_a_post_that_may_have_run_only_if_the_layer_calls_it_idempotent() {
+async fn a_batch_retries_a_post_after_503_only_if_it_is_marked_idempotent() {
     let layer = || PolicyLayer::new(Policy::batch(SECOND).build().unwrap());
     let status = StatusCode::SERVICE_UNAVAILABLE;
 
@@ -113,7 +114,7 @@ async fn a_batch_repeats_a_post_that_may_have_run_only_if_the_layer_calls_it_ide
 }
 
 /// Forwards one order with an idempotency key to a slow server that ignores the key, and returns
-/// how many orders the server has taken.
+/// how many orders the server has accepted.
 async fn orders_behind_gateway(layer: PolicyLayer) -> u32 {
     let orders = Arc::new(AtomicU32::new(0));
     let taken = Arc::clone(&orders);

@@ -1,4 +1,4 @@
-//! The advice of "Suggest as you type".
+//! The advice in the guide's chapter "Suggest as you type".
 
 use voussoir::trie::{Fold, Fuzzy, Index, Suggester};
 
@@ -15,7 +15,7 @@ fn rows(cities: &Suggester, typed: &str) -> Vec<u64> {
 }
 
 #[test]
-fn a_click_reaches_one_of_two_rows_with_the_same_name_only_with_the_whole_string() {
+fn increase_needs_the_whole_string_if_two_rows_have_the_same_name() {
     let rows_after_a_click = |text| {
         let cities = Suggester::new(index(&[(17, "Valencia"), (42, "Valencia")]));
         let cities = cities.fuzzy(Fuzzy::auto());

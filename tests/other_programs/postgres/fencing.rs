@@ -1,4 +1,5 @@
-//! The fencing statements of `SharedLock`, judged by comparing a balance with its ledger.
+//! Tests the fencing SQL in the documentation of `SharedLock`, by checking that an account's
+//! balance matches its ledger.
 
 use std::time::Duration;
 
@@ -11,13 +12,14 @@ use crate::redis::Node;
 const PAGE: &str = include_str!("../../../crates/redis/src/lock.rs");
 const COLUMN: &str = "fence BIGINT NOT NULL DEFAULT 0";
 
-/// A control, which compares the tokens only when it writes.
+/// The statements for a control, which compares the fencing tokens only when it writes.
 const CHECKS_ONLY_THE_WRITE: [&str; 2] = [
     "SELECT balance FROM accounts WHERE id = :id",
     "UPDATE accounts SET balance = :balance, fence = :fence WHERE id = :id AND fence <= :fence",
 ];
 
-/// An account whose deposits are 1 each, so that its balance should equal its rows in the ledger.
+/// An account in which every deposit is 1, so its balance should equal its number of rows in the
+/// ledger.
 struct Account {
     session: Session,
     read: String,
@@ -40,8 +42,8 @@ impl Account {
         Self::open(db, statements_of(PAGE).try_into().unwrap())
     }
 
-    /// Reads the balance, and returns the rest of the work, which commits the new balance together
-    /// with a row in the ledger.
+    /// Starts a deposit by reading the balance. Returns a closure that finishes it, by committing
+    /// the new balance together with a row in the ledger.
     fn begin_deposit(&self, fence: u64) -> impl Fn() {
         let rows = self.session.query(&bind(&self.read, &[(":id", &1), (":fence", &fence)]));
 
@@ -63,7 +65,8 @@ impl Account {
     }
 }
 
-/// When the write of a process that has lost the lock arrives, as its successor sees it.
+/// When the write of a process that has lost the lock arrives, relative to the next holder's read
+/// and write.
 #[derive(Clone, Copy, PartialEq)]
 enum LateWrite {
     BeforeRead,
@@ -71,12 +74,14 @@ enum LateWrite {
     AfterWrite,
 }
 
-/// With this ttl, no renewal tells a holder that its lock is gone.
+/// Returns locks with a ttl of an hour, so that no renewal happens, and a holder does not find out
+/// that its lock is gone.
 async fn locks(redis: &Node) -> SharedLock {
     SharedLock::new(&redis.connect().await).ttl(Duration::from_secs(3600)).unwrap()
 }
 
-/// Restarts Redis during three deposits. Each time, a second process gets the lock and deposits.
+/// Makes three deposits, and restarts Redis during each, so that a second process gets the same
+/// lock and makes a deposit, too.
 async fn deposit_through_three_restarts(account: &Account, redis: &mut Node) {
     for late_write in [LateWrite::BeforeRead, LateWrite::InBetween, LateWrite::AfterWrite] {
         let first_process = locks(redis).await;
@@ -101,7 +106,8 @@ async fn deposit_through_three_restarts(account: &Account, redis: &mut Node) {
             assert!(ran.is_some(), "Redis has kept the lock");
         };
 
-        // The first process learns of its loss only if it has reconnected by the end of its work.
+        // Ignore the result. The first process only finds out that it lost the lock if it has
+        // reconnected by the end of its work.
         _ = first_process.try_run("account", first_work).await;
     }
 }
@@ -125,14 +131,16 @@ fn no_deposit_is_missing_if_a_token_is_repeated_or_lost() {
     let Some(db) = Postgres::start() else { return };
     let account = Account::as_printed(&db);
 
-    // Redis can repeat a token if it loses its data while its clock is behind.
+    // Two holders have the same token, which can happen if Redis loses its data while its clock is
+    // behind.
     let finish_first = account.begin_deposit(1);
     let finish_second = account.begin_deposit(1);
     finish_first();
     finish_second();
     assert_eq!(account.balance_and_deposits(), [1, 1]);
 
-    // A failover of the database loses the second token, so the first holder can still write.
+    // Simulate a database failover that loses the second holder's token, so that the first holder
+    // can still write.
     let finish_first = account.begin_deposit(2);
     let finish_second = account.begin_deposit(3);
     account.session.query("UPDATE accounts SET fence = 2");
@@ -142,7 +150,7 @@ fn no_deposit_is_missing_if_a_token_is_repeated_or_lost() {
 }
 
 #[test]
-fn a_deposit_during_the_work_is_overwritten_unless_it_also_uses_the_statements() {
+fn a_concurrent_deposit_is_lost_unless_it_also_uses_the_fencing_sql() {
     let Some(db) = Postgres::start() else { return };
 
     let account = Account::as_printed(&db);

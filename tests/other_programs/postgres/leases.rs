@@ -1,4 +1,5 @@
-//! The SQL and the function of `WorkerLease`, with real generators in simulated time.
+//! Tests the SQL and the `keep_leased` function in the documentation of `WorkerLease`, with real
+//! generators in simulated time.
 
 use std::collections::HashSet;
 use std::error::Error;
@@ -112,7 +113,8 @@ struct Damage {
     repeated: u32,
 }
 
-/// Lets each process call `keep_leased` every 10 s, and ask for an id every second.
+/// Simulates `seconds` seconds, in which each process calls `keep_leased` every 10 s, and asks for
+/// an id every second.
 fn run(database: &Database, processes: &[Process], seconds: u32) -> Damage {
     let options = SnowflakeBuilder::default()
         .clock(&database.clock)
@@ -160,8 +162,8 @@ fn all_processes_make_ids_again_after_an_outage() {
     assert_eq!(run(&database, veterans, 50), Damage::default(), "the leases are still valid");
     assert_eq!(run(&database, veterans, 40), Damage { failed: 5 * 40, repeated: 0 });
 
-    // Five new processes come first. PostgreSQL may give them any free worker id, so this order of
-    // the rows makes sure that they take the ids whose leases have ended.
+    // After the outage, the five new processes ask first. PostgreSQL may give them any free worker
+    // id, so reorder the rows to make sure that they take the ones whose leases have expired.
     db.listen();
     db.query("CREATE INDEX used_first ON workers (until DESC)");
     db.query("CLUSTER workers USING used_first; DROP INDEX used_first");
@@ -172,7 +174,8 @@ fn all_processes_make_ids_again_after_an_outage() {
     assert!(old_generator.next().is_err(), "renewing alone would have been enough");
 }
 
-/// Loses the lease of a process after 10 s. Returns a new process, and the one that had the lease.
+/// Lets a process hold a lease for 10 s, and then loses that lease in a failover. Returns the
+/// database and two processes: a new one, and the one that had the lease.
 fn lose_a_lease(db: &Postgres, page: &str) -> (Database, [Process; 2]) {
     let mut database = Database::create(db, page, 2);
     let processes: [Process; 2] = Default::default();
@@ -186,11 +189,12 @@ fn lose_a_lease(db: &Postgres, page: &str) -> (Database, [Process; 2]) {
 }
 
 #[test]
-fn after_a_failover_two_processes_share_a_worker_id_only_until_the_lost_lease_ends() {
+fn a_failover_duplicates_a_worker_id_only_until_the_lost_lease_ends() {
     let Some(db) = Postgres::start() else { return };
     let (database, mut processes) = lose_a_lease(&db, PAGE);
 
-    // In the worst case, the holder cannot reach the new server, and so does not learn of its loss.
+    // In the worst case, the holder cannot reach the new server, so it does not find out that its
+    // lease is lost.
     processes[1].is_cut_off = true;
     assert_eq!(run(&database, &processes, 50), Damage { failed: 0, repeated: 50 });
     assert_eq!(run(&database, &processes, 30), Damage { failed: 30, repeated: 0 });
@@ -211,7 +215,7 @@ fn a_process_stops_using_a_lost_lease_at_its_next_renewal() {
 
 /// The control for the two tests above.
 #[test]
-fn with_a_fence_that_only_counts_two_processes_share_a_worker_id_for_good() {
+fn with_a_plain_counter_as_fence_a_failover_duplicates_a_worker_id_forever() {
     let Some(db) = Postgres::start() else { return };
     let page = PAGE.replace("GREATEST(fence + 1, :now)", "fence + 1");
     let (database, processes) = lose_a_lease(&db, &page);

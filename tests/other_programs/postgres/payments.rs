@@ -1,11 +1,12 @@
-//! The transaction of "Make a payment endpoint safe to retry", with attempts that overlap.
+//! Tests the transaction in the guide's chapter "Make a payment endpoint safe to retry" with
+//! overlapping attempts.
 
 use super::session::{Session, bind, has_error};
 use super::{Postgres, statements_of};
 
 const CENTS: i64 = 500;
 
-/// A control, which looks the key up, and stores it only after the debit.
+/// The transaction for a control, which first looks the key up, and stores it only after the debit.
 const LOOKS_THE_KEY_UP: [&str; 5] = [
     "BEGIN",
     "UPDATE accounts SET balance = balance - :cents
@@ -19,14 +20,14 @@ const LOOKS_THE_KEY_UP: [&str; 5] = [
 #[derive(Clone, Copy, Debug)]
 struct Scene {
     balance: i64,
-    /// Arrives between the starts of the two attempts.
+    /// An amount that is deposited between the starts of the two attempts.
     deposit: i64,
-    /// How many statements each attempt sends before the first attempt continues.
+    /// How many statements each attempt sends before the first attempt resumes.
     head_starts: [usize; 2],
     first_dies: bool,
 }
 
-/// What a scene means for the client.
+/// The answers that the client got in a scene, and how much it was charged.
 #[derive(Debug)]
 struct Outcome {
     answers: Vec<String>,
@@ -72,13 +73,14 @@ impl Bank {
         self.observer.query(&select)[0].parse().unwrap()
     }
 
-    /// Lets a session run these statements as far as the locks of the other sessions allow.
+    /// Sends statements in a session, and waits until they have run or are blocked by another
+    /// session's lock.
     fn advance(&self, session: &Session, statements: &[String]) {
         session.send(&statements.join(";"));
         session.wait_until_idle_or_blocked(&self.observer);
     }
 
-    /// Plays two overlapping attempts, and a third attempt after both have ended.
+    /// Runs two overlapping attempts, and a third attempt after both have ended.
     fn play(&self, scene: Scene) -> Outcome {
         let Scene { balance, deposit, head_starts, first_dies } = scene;
         self.observer.query("DELETE FROM payments; DELETE FROM accounts");
@@ -103,7 +105,8 @@ impl Bank {
         self.advance(second, second_rest);
         assert!(!has_error(&self.depositor.output()));
 
-        // An attempt with an error answers with status 503, which tells the client nothing.
+        // Ignore attempts with an error. They would answer with status 503, which makes no claim
+        // about the payment.
         let outputs = self.attempts.iter().map(Session::output);
         let mut answers: Vec<_> = outputs.filter(|output| !has_error(output)).flatten().collect();
         answers.push(self.pay("ada", "k", CENTS));
@@ -116,7 +119,7 @@ impl Bank {
         let mut scenes = Vec::new();
 
         for (balance, deposit) in [(0, CENTS), (0, 0), (CENTS, 0), (10 * CENTS, 0)] {
-            // The first statement is `BEGIN`, which does nothing by itself.
+            // Start at 2, because the first statement is `BEGIN`, which does nothing by itself.
             for first in 2..length {
                 for second in 2..=length {
                     for first_dies in [false, true] {
@@ -160,7 +163,8 @@ fn no_overlap_charges_twice_or_charges_a_client_who_was_declined() {
         }
     }
 
-    // The first control keeps no row for a declined payment.
+    // Two controls show that the scenes can detect mistakes. The first keeps no row for a declined
+    // payment, so a declined client can be charged later.
     let commit = bank.transaction.len() - 1;
     bank.transaction.insert(commit, "DELETE FROM payments WHERE outcome = 'declined'".into());
     assert!(bank.has_outcome(|it| it.charged == CENTS && it.answers[0] == "declined"));
@@ -170,7 +174,7 @@ fn no_overlap_charges_twice_or_charges_a_client_who_was_declined() {
 }
 
 #[test]
-fn a_key_stands_for_one_amount_of_one_account() {
+fn a_key_is_bound_to_one_account_and_one_amount() {
     let Some(db) = Postgres::start() else { return };
     let bank = Bank::open(&db);
     db.query("INSERT INTO accounts VALUES ('ada', 1000), ('bob', 1000)");
@@ -181,7 +185,7 @@ fn a_key_stands_for_one_amount_of_one_account() {
     assert_eq!(bank.pay("ada", "other", 600), "declined");
     assert_eq!(bank.pay("ada", "k", 500), "paid");
 
-    // A negative amount would add to the balance.
+    // A negative amount must be rejected, because it would add to the balance.
     bank.observer.send(&bank.statements("ada", "negative", -100).join(";"));
     assert!(has_error(&bank.observer.output()));
 
@@ -189,7 +193,7 @@ fn a_key_stands_for_one_amount_of_one_account() {
 }
 
 #[test]
-fn an_interrupted_attempt_misleads_its_client_unless_it_answers_after_a_single_commit() {
+fn a_payment_needs_one_transaction_and_must_answer_only_after_the_commit() {
     let Some(db) = Postgres::start() else { return };
     let bank = Bank::open(&db);
     db.query("INSERT INTO accounts VALUES ('ada', 1000)");
@@ -201,11 +205,12 @@ fn an_interrupted_attempt_misleads_its_client_unless_it_answers_after_a_single_c
     assert_eq!(run_and_die(before_commit), ["paid"]);
     assert_eq!(bank.balance("ada"), 1000);
 
-    // The transaction has left nothing behind, so the key is free for any amount.
+    // The transaction was rolled back, so the key can still be used for any amount.
     assert_eq!(bank.pay("ada", "early", 300), "paid");
     assert_eq!(bank.balance("ada"), 700);
 
-    // Without `BEGIN`, the inserted row stays, and the client is both refused and charged.
+    // Without `BEGIN`, the inserted row would survive. A retry with another amount is then refused,
+    // but still charged.
     let only_insert = &bank.statements("ada", "split", 500)[1..2];
     run_and_die(only_insert);
     assert_eq!(bank.pay("ada", "split", 300), "different amount");

@@ -12,12 +12,13 @@ use std::time::Duration;
 use super::Postgres;
 use crate::process::wait_until;
 
-/// The line that follows the output of each request.
+/// A marker that psql prints after the output of each request, so that we know where the output
+/// ends.
 const END: &str = "end-of-reply";
 
 pub(super) struct Session {
     psql: Child,
-    /// The id of the server's process for this connection.
+    /// The id of the server process that handles this connection.
     backend: String,
     lines: Receiver<String>,
     unanswered: Cell<u32>,
@@ -70,13 +71,14 @@ impl Session {
         });
     }
 
-    /// Waits until all statements have run, and takes their rows and errors.
+    /// Waits until all statements have run, and returns their rows and errors.
     pub(super) fn output(&self) -> Vec<String> {
         assert!(self.receive(Duration::from_secs(30)), "no reply after {:?}", self.output);
         self.output.take()
     }
 
-    /// Collects replies until the server is silent for `patience`. Returns whether all have come.
+    /// Collects replies until all have arrived, or the server has been silent for `patience`.
+    /// Returns whether all have arrived.
     fn receive(&self, patience: Duration) -> bool {
         while self.unanswered.get() > 0 {
             match self.lines.recv_timeout(patience) {

@@ -15,7 +15,8 @@ use crate::support::{Counter, block_on, cancel, clock};
 /// A breaker that is closed, open, or half-open, and its running calls.
 struct Calls {
     breaker: CircuitBreaker,
-    /// The calls from before the race. They are all alike, so it does not matter which one ends.
+    /// The calls that started before the race. They are all alike, so it does not matter which of
+    /// them ends.
     earlier: Mutex<Vec<Permit>>,
     later: Mutex<Vec<Permit>>,
 }
@@ -28,7 +29,8 @@ impl Calls {
         let breaker = builder.clock(clock(move || now.get())).build().unwrap();
         let start = |calls| (0..calls).flat_map(|_| breaker.try_acquire()).collect::<Vec<_>>();
 
-        // The tenth success opens the tally.
+        // After ten successes, the breaker counts further successes without taking its lock, which
+        // is the path to test.
         start(10).into_iter().for_each(Permit::success);
         if random.below(2) == 0 {
             start(*draw(&[0, 1, 2, 2], random)).into_iter().for_each(Permit::failure);
@@ -122,7 +124,8 @@ impl Budget {
         let policy = policy().retry(retry).idempotent().build().unwrap();
         let budget = Self { policy, earned: Counter::default(), spent: Counter::default() };
 
-        // Retries that time out are the quickest way to use up the budget's reserve.
+        // Use up the budget's initial reserve. Retries that time out are the quickest way to do
+        // that.
         while budget.retries(Err(ErrorClass::TimedOut)) > 0 {}
         for _ in 0..random.below(3) {
             budget.succeed();
@@ -163,12 +166,13 @@ fn a_retry_budget_allows_exactly_the_retries_that_were_earned() {
     });
 }
 
-/// Returns a registry with room for two more names, each of which gets a single permit.
+/// Returns a registry with room for two more names. Each name's bulkhead has a single permit.
 fn registry(_: &mut Random) -> PolicyRegistry {
     let registry = PolicyRegistry::new(policy().bulkhead(Bulkhead::builder(1)), 3).unwrap();
 
-    // The first clone of a policy switches threads. That must not happen later, under a lock of the
-    // registry's `DashMap`, which has no stand-in and would block all threads.
+    // Clone a policy once now, because the first clone can switch threads. That must not happen
+    // during the race, while a lock of the registry's `DashMap` is held. That lock has no stand-in,
+    // so it would block all threads.
     drop(registry.get("first"));
     registry
 }
@@ -184,7 +188,7 @@ fn threads_that_ask_for_a_new_name_get_the_same_policy() {
 }
 
 #[test]
-fn a_registry_has_exactly_its_room_after_names_have_come_and_gone() {
+fn a_registry_keeps_its_exact_capacity_after_inserts_and_removals() {
     let any = role!(|registry: PolicyRegistry| [
         drop(registry.get("a")),
         drop(registry.get("b")),

@@ -14,7 +14,8 @@ const REFUSED: ErrorClass = ErrorClass::Refused { retry_after: Some(SECOND) };
 
 #[test]
 fn hedges_stay_within_their_budget() {
-    /// Polls a call twice, so that the hedge's timer fires. Only a hedge can answer it.
+    /// Returns whether a call was hedged. It polls the call twice, so that the hedge's timer fires,
+    /// and only a hedge can complete the call.
     fn is_hedged(policy: &Policy) -> bool {
         let work = async |attempt: Attempt| {
             if attempt.is_hedge { Ok::<_, ()>(()) } else { pending().await }
@@ -28,7 +29,8 @@ fn hedges_stay_within_their_budget() {
         let policy = Policy::builder().no_timeout().hedge(hedge).clock(hasty_clock());
         let policy = policy.build().unwrap();
 
-        // The budget has a reserve of ten hedges.
+        // The budget has a reserve of ten hedges. Use nine, so that the threads race for the last
+        // one.
         assert!((0..9).all(|_| is_hedged(&policy)));
         policy
     };

@@ -16,7 +16,7 @@ struct Replica {
 
 impl Replica {
     fn new(random: &mut Random) -> Self {
-        // Without any drift, `tick` fails if it acts on an outdated reading of the clock.
+        // Allow no drift, so that `tick` would fail if it acted on an outdated clock reading.
         let wall = if random.below(2) == 0 { fast_clock() } else { clock(|| 0) };
         let hlc = Hlc::builder().max_drift(Duration::ZERO).clock(wall).build().unwrap();
         Self { hlc, actor: Actor::from_id(1), times: Unique::default(), dots: Unique::default() }

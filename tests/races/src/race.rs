@@ -1,4 +1,5 @@
-//! Lets a few threads take random steps in a small scene, and judges the result.
+//! Runs a few threads that perform random operations ("steps") on some shared state (a "scene"),
+//! and checks the result.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -11,17 +12,18 @@ use voussoir_core::internal::Random;
 use crate::scheduler::{self, explore};
 
 thread_local! {
-    /// The starts and ends of the steps in this run. Its threads share one real thread.
+    /// The starts and ends of the steps in this run. A thread-local works because all simulated
+    /// threads run on one real thread.
     static LOG: RefCell<Vec<String>> = RefCell::default();
 }
 
-/// Something that a thread can do with the scene `S`. It returns its result as text.
+/// An operation that a thread can perform on the scene `S`. It returns its result as text.
 pub(crate) struct Step<S> {
     pub(crate) text: &'static str,
     pub(crate) take: fn(&S) -> String,
 }
 
-/// The steps of which one thread takes one or two.
+/// The steps that a thread can choose from. Each thread takes one or two of them at random.
 pub(crate) type Role<S> = &'static [Step<S>];
 
 macro_rules! role {
@@ -33,7 +35,7 @@ macro_rules! role {
     };
 }
 
-/// A step that a thread has taken. Its times are positions in the log.
+/// A step that a thread has taken. `start` and `end` are positions in the log.
 struct Call<S: 'static> {
     step: &'static Step<S>,
     result: String,
@@ -41,13 +43,14 @@ struct Call<S: 'static> {
     end: usize,
 }
 
-/// Checks that all threads end, and that the scene then passes `check`.
+/// Runs one thread per role, and checks that all threads finish, and that the scene then passes
+/// `check`.
 pub(crate) fn race<S: Send + Sync>(new: fn(&mut Random) -> S, roles: &[Role<S>], check: fn(&S)) {
     race_and_judge(new, roles, move |_, scene, _| check(scene));
 }
 
-/// Checks that the steps are linearizable: a single thread can get the same results and the same
-/// final `state`, by taking the steps in an order that only swaps those that overlapped.
+/// Checks that the steps are linearizable: a single thread must be able to get the same results and
+/// the same final `state` by taking the same steps, reordering only those that overlapped.
 pub(crate) fn linearizable<S: Send + Sync, T: Debug + PartialEq + 'static>(
     new: fn(&mut Random) -> S,
     roles: &[Role<S>],
@@ -113,7 +116,8 @@ fn log(line: String) -> usize {
     })
 }
 
-/// Tries the possible orders of the calls after the first `fixed` ones.
+/// Returns whether `test` passes for any allowed order of the calls. The first `fixed` calls keep
+/// their positions.
 fn any_order<S>(calls: &mut [Call<S>], fixed: usize, test: &dyn Fn(&[Call<S>]) -> bool) -> bool {
     let Some(first_end) = calls[fixed..].iter().map(|call| call.end).min() else {
         return test(calls);

@@ -8,10 +8,12 @@ use shuttle::scheduler::{Schedule, Scheduler, Task, TaskId};
 use shuttle::{Config, FailurePersistence, Runner};
 use voussoir_core::internal::Random;
 
-/// Calls `run` many times, each time with another seed and another order of its threads.
+/// Calls `run` many times, each time with a different seed and a different interleaving of its
+/// threads.
 pub(crate) fn explore(run: impl Fn(u64) + Send + Sync + 'static) {
     let runs = if env::var_os("VOUSSOIR_LONG").is_some() { 100_000 } else { 4_000 };
-    // Each long run has its own seed, so that it tries orders that no earlier run has tried.
+    // Map each `VOUSSOIR_SEED` to its own range of seeds, so that a run with a new one tries
+    // interleavings that earlier runs have not.
     let first = seed() % (u64::MAX / runs) * runs;
     let seeds = first..first + runs;
 
@@ -26,16 +28,17 @@ pub(crate) fn seed() -> u64 {
     env::var("VOUSSOIR_SEED").map_or(0, |seed| seed.parse().expect("a number as seed"))
 }
 
-/// Runs the thread with the highest priority for a short or a long time, and then gives it the
-/// lowest priority. So one thread can stand still in the middle of a call while the others finish.
+/// A scheduler that runs the thread with the highest priority for a random time, and then gives it
+/// the lowest priority. That lets one thread stand still in the middle of a call while the others
+/// finish.
 ///
-/// Shuttle's `PctScheduler` has the same idea, but changes priorities only a few times, so it would
-/// never leave a loop that waits for another thread.
+/// Shuttle's `PctScheduler` uses the same idea, but changes priorities only a few times, so it
+/// would get stuck in a loop that waits for another thread.
 struct Priorities {
     seeds: Range<u64>,
     random: Random,
     by_thread: [i64; 8],
-    /// The chances to switch threads that pass before the running one loses its priority.
+    /// How many more scheduling points the running thread gets before it loses its priority.
     time_slice: u32,
 }
 
@@ -60,7 +63,8 @@ impl Scheduler for Priorities {
     }
 
     fn next_task(&mut self, tasks: &[&Task], current: Option<TaskId>, _: bool) -> Option<TaskId> {
-        // The main thread goes first, so that it starts all the others before one of them runs.
+        // Always run the main thread first, so that it has spawned all other threads before any of
+        // them runs.
         let ids = || tasks.iter().map(|task| task.id());
         if let Some(main) = ids().find(|&id| usize::from(id) == 0) {
             return Some(main);

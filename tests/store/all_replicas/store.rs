@@ -1,4 +1,4 @@
-//! The store without quorums. The numbers of its steps are those of the guide.
+//! The store without quorums. Its steps are numbered as in the guide.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,7 +10,7 @@ use crate::store::Key;
 pub(super) const PROCESSES: usize = 3;
 pub(super) const REPLICAS: usize = 2;
 
-/// The time before step 1, in which a process uses only the old ring.
+/// The value of `step` before step 1, while a process uses only the old ring.
 const NO_STEP: u8 = 0;
 
 /// Whether nodes compare the versions of entries.
@@ -36,27 +36,27 @@ pub(super) struct Store {
     mistake: Option<Mistake>,
     old: Ring,
     new: Ring,
-    /// The entries of each node. A node that is lost for good is missing here.
+    /// The entries on each node. A node that is permanently lost is removed from this map.
     disks: BTreeMap<String, BTreeMap<Key, Entry>>,
     processes: [Process; PROCESSES],
     /// The steps that have not begun yet.
     steps: VecDeque<u8>,
-    /// What remains to be done in the current step, in any order.
+    /// The remaining tasks of the current step, which can run in any order.
     tasks: Vec<Task>,
 }
 
 #[derive(Clone, Copy)]
 struct Entry {
     version: u32,
-    /// `None` for a tombstone.
+    /// The value, or `None` for a tombstone.
     value: Option<u32>,
 }
 
 #[derive(Default)]
 struct Process {
-    /// The last step that has changed which rings the process uses.
+    /// The last step that changed which rings the process uses.
     step: u8,
-    /// The requests of its current write that have not arrived yet.
+    /// The requests of the process's current write that have not arrived yet.
     requests: Vec<Request>,
 }
 
@@ -67,13 +67,13 @@ struct Request {
 }
 
 enum Task {
-    /// Steps 1, 4, and 5.
+    /// Steps 1, 4, and 5, in which a process changes the rings that it uses.
     ChangeRings { process: usize, step: u8 },
-    /// Steps 2 and 6.
+    /// Steps 2 and 6, in which a node deletes ranges.
     Delete { id: String, ranges: Vec<HashRange> },
     /// The first half of step 3, in which a node reads from its sources.
     Fetch(Vec<Transfer>),
-    /// The second half of step 3, for one entry.
+    /// The second half of step 3, in which a node stores one of the entries that it has read.
     StoreCopy(Request),
 }
 
@@ -95,7 +95,7 @@ impl Store {
         }
     }
 
-    /// Returns the value on each replica from which the process could read.
+    /// Returns the value on each replica that the process could read from.
     pub(super) fn possible_reads(&self, process: usize, key: Key) -> Vec<Option<u32>> {
         let ring = if self.processes[process].step >= 4 { &self.new } else { &self.old };
         let disks = replicas(ring, key).into_iter().filter_map(|id| self.disks.get(&id));
@@ -134,7 +134,8 @@ impl Store {
         }
     }
 
-    /// Lets one request arrive. Without versions, the old replicas must get theirs first.
+    /// Delivers one of the process's requests. Without versions, the old replicas must get their
+    /// requests first.
     pub(super) fn deliver_request(&mut self, process: usize, random: &mut Rng) {
         let in_any_order = self.versions == Versions::With || self.makes(Mistake::WritesInAnyOrder);
         let keeps_tombstones = !self.makes(Mistake::DeletesWithoutTombstones);
@@ -157,7 +158,7 @@ impl Store {
         !self.steps.is_empty() || !self.tasks.is_empty()
     }
 
-    /// Returns the nodes that the last switch has left in use, apart from a lost one.
+    /// Returns the nodes that are in use after the last switch, except for a lost one.
     pub(super) fn remaining_nodes(&self) -> Vec<Node> {
         self.final_ring().nodes().iter().filter(|node| !self.is_lost(node)).cloned().collect()
     }
@@ -188,7 +189,8 @@ impl Store {
         }
     }
 
-    /// Unless step 5 has begun, undoes step 4, then undoes step 1, and then takes step 2 again.
+    /// Cancels the switch, unless step 5 has begun. That means undoing step 4, undoing step 1, and
+    /// then taking step 2 again.
     pub(super) fn cancel_switch(&mut self) {
         if !self.steps.contains(&5) {
             return;
@@ -201,7 +203,7 @@ impl Store {
         }
     }
 
-    /// Loses a node for good, unless an earlier loss is not repaired yet.
+    /// Permanently loses a random node, unless an earlier loss has not been repaired yet.
     pub(super) fn lose_node(&mut self, random: &mut Rng) {
         let nodes = [self.old.nodes(), self.new.nodes()].concat();
         if !nodes.iter().any(|node| self.is_lost(node)) {
@@ -231,7 +233,8 @@ impl Store {
 
     fn carry_out(&mut self, task: Task) {
         match task {
-            // A process has only taken a step once its earlier requests have ended.
+            // A process cannot finish a step while its earlier requests are in flight, so put the
+            // task back.
             Task::ChangeRings { process, .. } if !self.processes[process].requests.is_empty() => {
                 self.tasks.push(task);
             }
@@ -252,7 +255,8 @@ impl Store {
     }
 
     fn fetch(&mut self, transfer: &Transfer) {
-        // The first source is `from`. If that node is lost, any other has all writes, too.
+        // Read from the first source that is not lost. Normally that is the transfer's `from`, but
+        // the other sources have all writes, too.
         let source = transfer.sources().iter().find_map(|node| self.disks.get(node.id()));
 
         for (&key, &entry) in source.expect("at most one node is lost") {

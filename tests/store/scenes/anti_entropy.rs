@@ -1,4 +1,4 @@
-//! Merkle trees differ if a replica has missed a change, and otherwise they agree.
+//! Two replicas' Merkle trees must differ if one has missed a change, and must be equal otherwise.
 
 use voussoir::quorum::{MerkleTree, Quorum};
 
@@ -23,7 +23,7 @@ fn trees_reveal_a_missed_deletion_only_if_they_hash_the_version_bytes() {
 }
 
 #[test]
-fn nodes_that_agree_have_equal_trees_only_if_these_cover_just_the_shared_keys() {
+fn nodes_in_sync_have_equal_trees_only_over_the_keys_that_they_share() {
     let ring = ring_of(["a", "b", "c", "d", "e"]);
     let mut store = Store::new(&ring, Quorum::majority(3).unwrap(), None);
     for key in 0..100 {
@@ -41,10 +41,10 @@ fn nodes_that_agree_have_equal_trees_only_if_these_cover_just_the_shared_keys() 
     assert_ne!(tree(&store, "a", |_| true, bytes), tree(&store, "b", |_| true, bytes));
 }
 
-/// Returns the bytes that a tree hashes for a cart.
+/// A function that returns the bytes that a tree hashes for a cart.
 type Bytes = fn(&Cart) -> Vec<u8>;
 
-/// Builds a tree of those keys on a server that it `covers`.
+/// Builds a Merkle tree from those of a server's keys for which `covers` returns `true`.
 fn tree(store: &Store<Cart>, id: &str, covers: impl Fn(Key) -> bool, bytes: Bytes) -> MerkleTree {
     let mut tree = MerkleTree::new(2, *b"shared by nodes!").unwrap();
     for (&key, row) in store.servers[id].disk.iter().filter(|(key, _)| covers(**key)) {

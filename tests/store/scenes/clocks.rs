@@ -1,4 +1,5 @@
-//! Clocks that disagree may change which of two concurrent writes wins, but lose nothing else.
+//! Clock skew may change which of two concurrent writes wins, but must not cause any other data
+//! loss.
 
 use std::time::Duration;
 
@@ -19,14 +20,15 @@ fn last_write_wins_deletes_the_key_unless_replicas_keep_the_losing_siblings() {
         set_clock_back(&mut store, "b", 50);
         set_clock_back(&mut store, "c", 20);
 
-        // The eggs replace the milk, but have an earlier stamp. The tea is concurrent with both,
-        // and its stamp lies between theirs.
+        // The eggs replace the milk, but have an earlier timestamp. The tea is concurrent with
+        // both, and its timestamp lies between theirs.
         let tea = put_locally(&mut store, "c", "tea");
         let milk = put_locally(&mut store, "a", "milk");
         store.merge("b", CART, &milk).unwrap();
         let eggs = put_locally(&mut store, "b", "eggs");
 
-        // Node a now prefers the milk to the tea, whereas b prefers the tea to the eggs.
+        // Once the tea arrives, last write wins picks the milk over the tea on node a, but the tea
+        // over the eggs on node b.
         assert_committed(store.write("c", CART, tea));
         if drops_losers {
             drop_losers(&mut store, "a");
@@ -44,7 +46,7 @@ fn last_write_wins_deletes_the_key_unless_replicas_keep_the_losing_siblings() {
 }
 
 #[test]
-fn a_write_through_a_slow_clock_loses_to_an_earlier_write_unless_it_fetches_first() {
+fn a_write_with_a_slow_clock_loses_to_an_earlier_one_unless_it_fetches_first() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         set_clock_back(&mut store, "c", 50);
@@ -59,7 +61,7 @@ fn a_write_through_a_slow_clock_loses_to_an_earlier_write_unless_it_fetches_firs
 }
 
 #[test]
-fn a_new_replica_with_a_slow_clock_misses_a_write_unless_it_retries_rejected_entries() {
+fn a_new_replica_with_a_slow_clock_must_retry_the_entries_that_it_rejects() {
     let play = |mistake| {
         let mut store = new_store(mistake);
         set_clock_back(&mut store, "d", 2_000);
@@ -73,7 +75,7 @@ fn a_new_replica_with_a_slow_clock_misses_a_write_unless_it_retries_rejected_ent
     assert_eq!(play(Some(Mistake::CopySkipsRejectedEntries)), ["milk", "nothing"]);
 }
 
-/// A register that keeps only the latest write, for which the stamp also serves as the value.
+/// A register that keeps only the latest write. The stamp doubles as the value.
 impl Entry for Stamp {
     fn time(&self) -> Option<HlcTime> {
         Some(self.time)
@@ -81,7 +83,7 @@ impl Entry for Stamp {
 }
 
 #[test]
-fn a_write_after_a_restart_is_lost_unless_the_clock_observes_the_newest_stored_timestamp() {
+fn a_write_after_a_restart_is_lost_unless_the_hlc_observes_stored_timestamps() {
     let stamp = |hlc: &Hlc| Stamp::new(hlc.tick().unwrap(), ActorId::random());
 
     let is_kept = |set_back_millis, mistake| {
@@ -97,7 +99,8 @@ fn a_write_after_a_restart_is_lost_unless_the_clock_observes_the_newest_stored_t
         store.read(&store.rings, CART, |_| ()) == Ok(Some(second))
     };
 
-    // The second time is more than `max_drift`, so `observe` fails at first.
+    // 5,000 ms exceeds `max_drift`, so in that case `observe` fails at first, and the server has to
+    // wait.
     for set_back_millis in [200, 5_000] {
         assert!(is_kept(set_back_millis, None));
         assert!(!is_kept(set_back_millis, Some(Mistake::RestartIgnoresStoredTimestamps)));
@@ -115,7 +118,7 @@ fn put_locally(store: &mut Store<Cart>, id: &str, name: &'static str) -> Cart {
     store.change_locally(id, &context, Change::Put(name)).unwrap()
 }
 
-/// Chooses the value to show, as the page of `DvvSet` does.
+/// Chooses the value to show, as the documentation of `DvvSet` does.
 fn winner(set: &Cart) -> Option<&Item> {
     set.values().max_by_key(|value| value.stamp)
 }

@@ -1,8 +1,10 @@
-//! A request for step 2 that arrives during step 1 must not erase an acknowledged write.
+//! A late request for step 2 (deleting the ranges that a node is about to copy) must not erase a
+//! write that was acknowledged during step 1, which follows step 2 in this store.
 //!
-//! In both scenes, node d replaces node c. A first request for step 2 was stuck on its way to d, so
-//! it has been repeated. A client then loads the rings of step 1 before any node does, and writes.
-//! Nodes a and d acknowledge that write, the request to b is lost, and the request to c is slow.
+//! In both scenes, node d replaces node c. The first request for step 2 got stuck on its way to d,
+//! so it was sent again, and the original is still in flight. A client then loads the rings of step
+//! 1 before any node does, and writes. Nodes a and d acknowledge that write, the request to b is
+//! lost, and the request to c is slow.
 
 use voussoir::quorum::Quorum;
 
@@ -16,7 +18,7 @@ const KEY: Key = 7;
 const VALUE: u64 = 1;
 
 #[test]
-fn a_late_step_2_erases_a_write_unless_nodes_remember_the_versions_that_they_receive() {
+fn a_late_step_2_erases_a_write_unless_nodes_remember_received_versions() {
     let play = |mistake| {
         let mut scene = Scene::in_step_1(mistake);
         let mut write = scene.write_to_a_and_d();
@@ -34,7 +36,7 @@ fn a_late_step_2_erases_a_write_unless_nodes_remember_the_versions_that_they_rec
 }
 
 #[test]
-fn a_late_step_2_erases_a_write_unless_nodes_finish_it_before_they_accept_a_higher_version() {
+fn a_late_step_2_erases_a_write_unless_it_ends_before_newer_requests_start() {
     let play = |finishes_first| {
         let mut scene = Scene::in_step_1(None);
 
@@ -84,7 +86,7 @@ impl Scene {
         Self { store, switch, version_of_step_2 }
     }
 
-    /// Returns a write that still needs the acknowledgment of node c.
+    /// Starts a write that nodes a and d acknowledge, and that still needs node c's acknowledgment.
     fn write_to_a_and_d(&mut self) -> Write<u64> {
         let mut write = self.store.begin_write(&self.store.rings, KEY, VALUE);
         write.on_fail(write.number_of("b"));
@@ -95,13 +97,14 @@ impl Scene {
         write
     }
 
-    /// Carries out the request of a write that node c has already accepted.
+    /// Stores a write whose request node c has already accepted, and acknowledges it.
     fn store_on_c(&mut self, write: &mut Write<u64>) {
         self.store.merge("c", KEY, &VALUE).unwrap();
         write.on_ack(write.number_of("c"));
     }
 
-    /// Finishes step 1, and lets node d take step 3 before the other nodes have loaded its rings.
+    /// Finishes step 1, and makes node d take step 3 before the other nodes have loaded that step's
+    /// rings.
     fn copy_from_c_to_d(&mut self) {
         take_step_everywhere(&mut self.store, &mut self.switch);
         self.switch.begin_next_step(&mut self.store);

@@ -1,4 +1,4 @@
-//! Each item that a client has added stays in the cart, and is there only once.
+//! Each item that a client has added must stay in the cart, and must be there only once.
 
 use voussoir::quorum::{Dot, Quorum, VectorClock, WriteOutcome};
 
@@ -16,7 +16,8 @@ fn a_node_that_gets_a_range_back_erases_its_own_write_unless_it_has_a_new_actor(
         let mut store = new_store(mistake);
         while_down(&mut store, "c", |store| add(store, "a", "milk"));
 
-        // The cart leaves node a, and returns to it from c, which has missed the milk.
+        // Move the cart away from node a, and then back. Node a copies it from node c, which has
+        // missed the milk.
         switch_to(&mut store, ring_with_replicas(["b", "c", "d"]));
         switch_to(&mut store, ring_with_replicas(["a", "b", "d"]));
 
@@ -106,7 +107,7 @@ fn a_failed_write_takes_effect_twice_unless_its_retry_sends_the_same_set() {
         let outcome = while_down(&mut store, "c", |store| store.change("a", &seen, put_milk));
         assert!(matches!(outcome, Some(WriteOutcome::NotStored { .. })), "{outcome:?}");
 
-        // The coordinator has stored the write anyway, and a read need not reveal that.
+        // The coordinator has stored the write anyway, but a read may or may not see it.
         assert_eq!(possible_reads(&store), ["milk", "nothing"]);
 
         if sends_the_same_set {

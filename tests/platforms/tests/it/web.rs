@@ -1,4 +1,4 @@
-//! What is different in a JavaScript host.
+//! Behavior that is specific to JavaScript hosts.
 
 use std::io;
 use std::time::Duration;
@@ -13,7 +13,7 @@ fn succeed() -> io::Result<()> {
     Ok(())
 }
 
-/// `.ci/platforms` runs this test twice, and checks that no line repeats.
+/// `.ci/platforms` runs this test twice, and checks that the random values differ between the runs.
 #[test]
 #[ignore = "only prints"]
 fn print_random_values() {
@@ -41,38 +41,38 @@ fn next_gives_up_if_the_clocks_stand_still() {
 
 #[test]
 #[should_panic(expected = "use `until_ready_within` instead")]
-fn until_ready_blocking_names_its_alternative() {
+fn until_ready_blocking_panics_and_names_its_async_alternative() {
     let limiter = RateLimiter::new(TokenBucket::per_second(1));
     let _ = limiter.until_ready_blocking("ada", 1, Duration::from_secs(1));
 }
 
 #[test]
 #[should_panic(expected = "use `call_async` instead")]
-fn retry_call_names_its_alternative() {
+fn retry_call_panics_and_names_its_async_alternative() {
     let _ = Retry::default().call(succeed);
 }
 
 #[test]
 #[should_panic(expected = "use `call_async_if` instead")]
-fn retry_call_if_names_its_alternative() {
+fn retry_call_if_panics_and_names_its_async_alternative() {
     let _ = Retry::default().call_if(succeed, |_, delay| Some(delay));
 }
 
 #[test]
 #[should_panic(expected = "use `call_async` instead")]
-fn policy_call_names_its_alternative() {
+fn policy_call_panics_and_names_its_async_alternative() {
     let _ = Policy::builder().no_timeout().build().unwrap().call(|_| succeed());
 }
 
 #[test]
 #[should_panic(expected = "use `call_async_with` instead")]
-fn policy_call_with_names_its_alternative() {
+fn policy_call_with_panics_and_names_its_async_alternative() {
     let policy = Policy::builder().no_timeout().build().unwrap();
     let _ = policy.call_with(|_| succeed(), |_| ErrorClass::Transient, |_, _| {});
 }
 
 #[test]
 #[should_panic(expected = "use `acquire_async` instead")]
-fn bulkhead_acquire_names_its_alternative() {
+fn bulkhead_acquire_panics_and_names_its_async_alternative() {
     let _ = Bulkhead::builder(1).build().acquire();
 }

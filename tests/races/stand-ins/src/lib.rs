@@ -1,5 +1,5 @@
-//! What the primitives use of `std`, `parking_lot`, `arc_swap`, and `ahash`, with a chance to
-//! switch threads before each access to shared memory.
+//! Stand-ins for the parts of `std`, `parking_lot`, `arc_swap`, and `ahash` that the primitives
+//! use. They let the scheduler switch threads before each access to shared memory.
 
 pub mod sync;
 
@@ -20,7 +20,7 @@ pub mod thread {
     pub use shuttle::thread::*;
 }
 
-/// A hasher without a secret seed, so that a failure can be repeated.
+/// A hasher without a random seed, so that a failure can be reproduced.
 pub type RandomState = hash::BuildHasherDefault<hash::DefaultHasher>;
 
 /// Lets the scheduler run another thread.

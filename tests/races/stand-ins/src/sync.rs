@@ -1,5 +1,5 @@
-//! The stand-in for `std::sync`. It leaves out the types that the primitives do not use, so that a
-//! new use fails to compile instead of going unchecked.
+//! The stand-in for `std::sync`. It leaves out the types that the primitives do not use, so that
+//! code that starts using one fails to compile instead of going unchecked.
 
 pub use std::sync::{Arc, LazyLock, Weak};
 
@@ -7,7 +7,8 @@ use shuttle::sync::Condvar;
 
 use crate::{Mutex, switch};
 
-/// Shuttle has atomics too, but tests that run in parallel cannot share those in a `static`.
+/// Atomics that can switch threads. Shuttle has its own, but tests that run in parallel cannot
+/// share those in a `static`.
 pub mod atomic {
     pub use std::sync::atomic::Ordering;
 
