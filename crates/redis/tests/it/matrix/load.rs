@@ -151,7 +151,8 @@ async fn stall_fleet(
     // Subtract the connection that `server.info` itself opens.
     let new_connections = connections() - connections_before - 1;
     println!(
-        "fleet of {processes} | {early} fallbacks, and {late} after {recovery:?} | {new_connections} connections"
+        "fleet of {processes} | {early} fallbacks, and {late} after {recovery:?} | \
+         {new_connections} connections"
     );
     assert!(early > 0, "nobody has noticed the stall");
     assert!(late < u64::from(rate) * WATCHED.as_secs() / 20);
