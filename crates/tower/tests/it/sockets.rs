@@ -177,7 +177,8 @@ async fn expect_100_continue_works_through_all_layers() {
     let address = serve(service.app.clone()).await;
     let upload = |length: usize| {
         format!(
-            "POST /upload HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\ncontent-length: {length}\r\n\r\n"
+            "POST /upload HTTP/1.1\r\nhost: a\r\nexpect: 100-continue\r\n\
+             content-length: {length}\r\n\r\n"
         )
     };
 

@@ -51,7 +51,10 @@ proptest! {
             select(&["GET", "POST"][..]),
             select(&["/login", "/%2Flogin?a", "http://a/api", "/other"][..]),
             prop::option::weighted(0.9, select(&["10.0.0.1:80", "192.0.2.1:80"][..])),
-            prop::collection::vec((select(&["x-key", "x-forwarded-for"][..]), "192\\.0\\.2\\.[12]"), 0..3),
+            prop::collection::vec(
+                (select(&["x-key", "x-forwarded-for"][..]), "192\\.0\\.2\\.[12]"),
+                0..3,
+            ),
         ), 1..12),
     ) {
         let layer = limits(style, is_by_key);
@@ -67,7 +70,8 @@ proptest! {
             }
             let response = now(send(&layer, request.body("".into()).unwrap()));
 
-            let head = RequestHead::new(method, target).headers(headers).peer(peer.map(|peer| peer.ip()));
+            let head =
+                RequestHead::new(method, target).headers(headers).peer(peer.map(|peer| peer.ip()));
             let verdict = now(checker.check(head));
 
             prop_assert_eq!(verdict.status(), response.status().as_u16());

@@ -311,7 +311,9 @@ proptest! {
         hops: u8,
     ) {
         for field in ["x-forwarded-for", "forwarded"] {
-            prop_assert!(counted_hops(field, hops).address(Some(ip("10.0.0.1")), [&line]).is_some());
+            prop_assert!(
+                counted_hops(field, hops).address(Some(ip("10.0.0.1")), [&line]).is_some()
+            );
         }
     }
 

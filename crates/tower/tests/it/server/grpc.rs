@@ -190,7 +190,10 @@ proptest! {
         prop_assert_eq!(response.status(), StatusCode::OK);
         let status = Status::from_header_map(response.headers()).unwrap();
         prop_assert_eq!(status.code(), Code::ResourceExhausted);
-        prop_assert_eq!(status.check_error_details().unwrap().retry_info().unwrap().retry_delay, exact);
+        prop_assert_eq!(
+            status.check_error_details().unwrap().retry_info().unwrap().retry_delay,
+            exact
+        );
         prop_assert_eq!(read(response.headers()), exact);
     }
 

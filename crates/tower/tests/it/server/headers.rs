@@ -120,7 +120,8 @@ proptest! {
 
     #[test]
     fn the_headers_are_valid_structured_fields(name in "[ -~]{1,128}", burst: u32, cost: u32) {
-        let headers = written(HeaderStyle::Draft11, &plan(&name, &format!("1/day burst {burst}")), &[cost]);
+        let headers =
+            written(HeaderStyle::Draft11, &plan(&name, &format!("1/day burst {burst}")), &[cost]);
         for field in ["ratelimit", "ratelimit-policy"] {
             let item: sfv::Item = sfv::Parser::new(header(&headers, field)).parse().unwrap();
             prop_assert_eq!(item.bare_item.as_string().unwrap().as_str(), &name);

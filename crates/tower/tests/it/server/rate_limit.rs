@@ -129,7 +129,8 @@ proptest! {
         let limiter = RateLimiter::builder(bucket).clock(&clock).build().unwrap();
         let layer = limit_all(limiter.clone());
         while limiter.check("all").is_allowed() {}
-        clock.advance(limiter.check("all").into_result().unwrap_err().retry_after().unwrap().mul_f64(moments as f64 / 1_000.0));
+        let full_wait = limiter.check("all").into_result().unwrap_err().retry_after().unwrap();
+        clock.advance(full_wait.mul_f64(moments as f64 / 1_000.0));
         let exact = limiter.peek("all").into_result().unwrap_err().retry_after().unwrap();
 
         let refused = now(send(&layer, get("/")));

@@ -40,7 +40,8 @@ impl Proxy {
                      server {{
                          listen {address};
                          location / {{
-                             proxy_pass http://{upstream}; proxy_set_header Host $host; proxy_pass_header Date;
+                             proxy_pass http://{upstream}; proxy_set_header Host $host; \
+                             proxy_pass_header Date;
                              proxy_cache pages; proxy_cache_revalidate on;
                          }}
                      }}
@@ -105,7 +106,10 @@ fn origin() -> Router {
             "/private" => "cache-control: private, max-age=600",
             "/cookie" => "cache-control: max-age=600 | set-cookie: a=b",
             "/short" => "cache-control: max-age=4",
-            _ => "cache-control: max-age=600 | vary: accept-language | etag: \"a\" | link: </a> | link: </b>",
+            _ => {
+                "cache-control: max-age=600 | vary: accept-language | etag: \"a\" | \
+                 link: </a> | link: </b>"
+            }
         };
         reply(200, headers, number.to_string())
     })

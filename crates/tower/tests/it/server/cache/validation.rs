@@ -16,7 +16,8 @@ const LATER: &str = "Fri, 02 Jan 2026 00:00:00 GMT";
 async fn a_matching_conditional_request_gets_status_304() {
     let origin = Origin::new(|_, _| async {
         let headers = format!(
-            "cache-control: max-age=60 | etag: W/\"a\" | last-modified: {MODIFIED} | content-length: 4"
+            "cache-control: max-age=60 | etag: W/\"a\" | last-modified: {MODIFIED} | \
+             content-length: 4"
         );
         Ok(reply(200, &headers, "text"))
     });

@@ -114,17 +114,26 @@ fn multipart(fields: &Fields, random: &mut Random) -> (String, String) {
 
 proptest! {
     #[test]
-    fn json_counts_as_a_retry_only_if_its_value_is_equal(first in json(), other in json(), seed: u64) {
+    fn json_counts_as_a_retry_only_if_its_value_is_equal(
+        first in json(),
+        other in json(),
+        seed: u64,
+    ) {
         let mut random = Random::seeded(seed);
         for second in [&first, &other] {
             let bodies = [&first, second].map(|value| encode(value, &mut random));
-            let requests = [(JSON, &*bodies[0]), ("application/ld+json; charset=utf-8", &*bodies[1])];
+            let requests =
+                [(JSON, &*bodies[0]), ("application/ld+json; charset=utf-8", &*bodies[1])];
             prop_assert_eq!(is_retry(layer(), requests), first == *second, "{:?}", bodies);
         }
     }
 
     #[test]
-    fn a_form_counts_as_a_retry_only_if_its_fields_are_equal(first in fields(), other in fields(), seed: u64) {
+    fn a_form_counts_as_a_retry_only_if_its_fields_are_equal(
+        first in fields(),
+        other in fields(),
+        seed: u64,
+    ) {
         let mut random = Random::seeded(seed);
         let mut reversed = first.clone();
         for values in reversed.values_mut() { values.reverse(); }

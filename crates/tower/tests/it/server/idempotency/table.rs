@@ -31,7 +31,8 @@ proptest! {
         requests in prop::collection::vec((0..3_u8, 0..MAX_RECORD, 0..20_u32), 1..60),
     ) {
         let clock = ManualClock::new();
-        let table = IdempotencyTable::new(capacity, per_client).retention(retention * SECOND).clock(&clock);
+        let table =
+            IdempotencyTable::new(capacity, per_client).retention(retention * SECOND).clock(&clock);
 
         for (key, (client, size, pause)) in requests.into_iter().enumerate() {
             clock.advance(pause * SECOND);
