@@ -47,7 +47,8 @@ async fn assert_hardly_noticed(condition: Condition) {
             let failed = percent_over(1_100 * MS, &times);
             let slow = percent_over(500 * MS, &times);
             println!(
-                "{condition:?}, {bad} of {servers}, {algorithm}, hedges {hedges}: {failed:.2}% failed, {slow:.2}% slow"
+                "{condition:?}, {bad} of {servers}, {algorithm}, hedges {hedges}: \
+                 {failed:.2}% failed, {slow:.2}% slow"
             );
             assert!(failed <= 1.0 && slow <= 2.0);
             assert!(network.balancer.backends().iter().all(|backend| backend.in_flight == 0));

@@ -2,7 +2,8 @@ use rocket::request::{FromRequest, Outcome, Request};
 use rocket::{fairing::AdHoc, http::Status};
 use voussoir::tower::{RateLimitLayer, RateLimitVerdict, RequestHead};
 
-/// A request guard. Use it as `fn login(_limit: RateLimit)`, with `.manage(limits).attach(headers())`.
+/// A request guard. Use it as `fn login(_limit: RateLimit)`, and set up your server with
+/// `.manage(limits).attach(headers())`.
 pub struct RateLimit;
 
 #[rocket::async_trait]

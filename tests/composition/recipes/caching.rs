@@ -86,7 +86,8 @@ impl Store<u32, String> for Database {
 
 fn names() -> TestResult<Names> {
     as_shown_in! { "crates/cache/docs/patterns.md":
-        let names = Cache::<u32, Option<String>>::builder(10_000).ttl(Duration::from_secs(300)).build()?;
+        let names =
+            Cache::<u32, Option<String>>::builder(10_000).ttl(Duration::from_secs(300)).build()?;
     }
     Ok(names)
 }
@@ -411,7 +412,8 @@ fn push_to_feeds(feeds: &Feeds, post: u32) {
     as_shown_in! { "src/guide/designs.md":
         for follower in ["ada", "bob"] {
             feeds.update(follower, |feed| match feed {
-                Some(feed) => Update::Change([post].iter().chain(feed).take(500).copied().collect()),
+                Some(feed) =>
+                    Update::Change([post].iter().chain(feed).take(500).copied().collect()),
                 None => Update::Remove,
             });
         }
