@@ -100,8 +100,8 @@ async fn each_payment_happens_once_although_a_process_is_killed() {
         let client = reqwest::Client::builder().timeout(Duration::from_secs(30)).build().unwrap();
         let mut answers = Vec::new();
         for key in (connection..1000).step_by(20).map(|request| request / 10) {
-            // Always send key 80 to the victim first, so that it runs a late payment even if it
-            // loses all other races.
+            // Always send key 80 to the victim first. The victim is only killed once it runs
+            // payment number 40 or later, and it might otherwise lose the race for all of those.
             let first = if key == 80 { 0 } else { connection % 2 };
             answers.push((key, pay(&client, &urls, first, key).await));
         }

@@ -162,8 +162,8 @@ async fn slow_uploads_cannot_block_a_half_open_breaker_for_long() {
     sleep(MS).await;
     assert_eq!(network.breaker().state(), BreakerState::HalfOpen);
 
-    // The uploads hold all probe permits, but a half-open breaker also admits every tenth request.
-    // So all requests after the first 12 must succeed.
+    // The uploads hold all probe permits, but a half-open breaker also admits every tenth request,
+    // whose success closes it. All requests after the first 12 must therefore succeed.
     let times = network.load(1).await.await;
     assert!(times[12..].iter().all(|time| *time <= 15 * MS), "{times:?}");
 }

@@ -52,7 +52,8 @@ impl Elements {
     /// Returns the details from the cache, or else downloads them.
     pub async fn details(&self, name: &str) -> Result<String, JsError> {
         let load = |_| self.server.call_async(|_attempt| download(name));
-        // The futures of a browser are not `Send`, and only the scoped method accepts those.
+        // Use the scoped method, because a browser's futures are not `Send`, and
+        // `get_or_load_async` only accepts futures that are.
         Ok(self.details.get_or_load_scoped_async(name, load).await?)
     }
 }

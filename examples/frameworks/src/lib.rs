@@ -1,4 +1,5 @@
-//! Rate limiting in frameworks that do not use tower. `src/guide/frameworks.md` shows each module as it is.
+//! Rate limiting in frameworks that do not use tower. `src/guide/frameworks.md` quotes each module
+//! exactly.
 
 pub mod with_poem;
 pub mod with_rocket;

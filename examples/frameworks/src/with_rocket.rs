@@ -16,7 +16,7 @@ impl<'r> FromRequest<'r> for RateLimit {
             .headers(
                 request.headers().iter().map(|it| (it.name.into_string(), it.value.into_owned())),
             )
-            .peer(request.remote().map(|peer| peer.ip())); // `client_ip` believes X-Real-IP
+            .peer(request.remote().map(|peer| peer.ip())); // `client_ip()` would trust X-Real-IP
 
         match request.local_cache_async(async { Some(limits.check(head).await) }).await {
             Some(it) if !it.is_allowed() => Outcome::Error((Status::new(it.status()), ())),

@@ -152,7 +152,7 @@ async fn health_checks_hide_the_failures_that_the_proxy_does_not_retry() -> Resu
     for fault in [Reply::Status(500), Reply::Hang] {
         assert_eq!(failed_requests(&proxy()?, fault, true).await, 0, "{fault:?}");
 
-        // Without health checks, some requests fail, but outlier detection soon ejects the server.
+        // Without health checks, some requests fail, but the balancer still soon avoids the server.
         let failed = failed_requests(&proxy()?, fault, false).await;
         assert!((1..=12).contains(&failed), "{fault:?}: {failed}");
     }

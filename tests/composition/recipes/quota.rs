@@ -74,7 +74,7 @@ fn idempotent_layer(options: PolicyBuilder) -> PolicyLayer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batchs_posts_survive_an_outage_if_the_layer_marks_them_idempotent() {
+async fn posts_in_a_batch_survive_an_outage_if_the_layer_marks_them_idempotent() {
     for fault in [Reply::Status(503), Reply::Hang] {
         let failed = async |layer: PolicyLayer| {
             let until = Instant::now() + 10 * SECOND;

@@ -2,9 +2,9 @@
 //! write that was acknowledged during step 1, which follows step 2 in this store.
 //!
 //! In both scenes, node d replaces node c. The first request for step 2 got stuck on its way to d,
-//! so it was sent again, and the original is still in flight. A client then loads the rings of step
-//! 1 before any node does, and writes. Nodes a and d acknowledge that write, the request to b is
-//! lost, and the request to c is slow.
+//! so it was sent again, and the original is still in flight. A client then loads the rings for the
+//! next step (step 1) before any node does, and writes. Nodes a and d acknowledge that write, the
+//! request to b is lost, and the request to c is slow.
 
 use voussoir::quorum::Quorum;
 

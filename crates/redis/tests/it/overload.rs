@@ -1,5 +1,5 @@
-//! A flood of calls for one key must not count as a Redis outage. A server that is too slow for the
-//! calls of many different keys must.
+//! A flood of calls for one key must not count as a Redis outage. But if the server is too slow for
+//! the calls of many different keys, that must count as an outage.
 //!
 //! A proxy adds latency, so that working through the queue takes longer than the timeout even on a
 //! fast machine.

@@ -27,8 +27,8 @@ const FAULT: Duration = Duration::from_secs(12);
 
 /// The number of commands that a task sends during the fault if it waits for each reply.
 const ROUND_TRIPS: usize = FAULT.as_millis().div_ceil(LATENCY.as_millis()) as usize;
-/// The number of commands that a task sends during the fault if it gives up on each reply after 1
-/// s, which is the timeout for calls on a lease.
+/// The number of commands that a task sends during the fault if it gives up on each reply after one
+/// second, which is the timeout for calls on a lease.
 const LEASE_TIMEOUTS: usize = FAULT.as_secs() as usize;
 /// The most commands that the connection itself may send during the fault. It sends at most two
 /// probes per second, and its handshakes must fit within that number, too.

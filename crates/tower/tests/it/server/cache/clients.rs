@@ -69,7 +69,7 @@ async fn a_slow_download_does_not_replace_a_newer_response() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_downloads_share_a_budget_that_small_responses_do_not_need() {
+async fn stalled_downloads_keep_only_large_responses_from_being_stored() {
     let origin = Origin::new(|request, _| async move {
         let length = if request.uri().path() == "/" { 500_000 } else { 60_000 };
         Ok(reply(200, "cache-control: max-age=60", Body::from(vec![b'x'; length])))

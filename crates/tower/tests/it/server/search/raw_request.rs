@@ -247,8 +247,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// Appends an HPACK string: its length in groups of seven bits, followed by its bytes (RFC 7541
-/// §5).
+/// Appends an HPACK string (RFC 7541 §5): its length in groups of seven bits, and then its bytes.
 fn push_hpack_string(block: &mut Vec<u8>, text: &str) {
     block.push(text.len().min(127) as u8);
     if let Some(mut rest) = text.len().checked_sub(127) {
