@@ -5,12 +5,14 @@ use voussoir_balance::{
 };
 use voussoir_core::ManualClock;
 
-/// Returns `short`, or `short` × 20 if `VOUSSOIR_LONG` is set.
+/// Returns the number of iterations for a test, which is `short`, or 20 times as many if
+/// `VOUSSOIR_LONG` is set.
 pub(crate) fn scaled(short: u64) -> u64 {
     if std::env::var_os("VOUSSOIR_LONG").is_some() { short * 20 } else { short }
 }
 
-/// Returns backends with the ids `0`, `1`, … and these weights. The value is the index.
+/// Returns backends with the ids `0`, `1`, … and the given weights. Each backend's value is its
+/// index.
 pub(crate) fn weighted(weights: &[u32]) -> impl Iterator<Item = Backend<usize>> {
     let weights = weights.iter().enumerate();
     weights.map(|(index, weight)| Backend::new(index.to_string(), index).with_weight(*weight))
@@ -21,7 +23,8 @@ pub(crate) fn builder(algorithm: Algorithm, count: usize) -> BalancerBuilder<usi
     Balancer::builder(algorithm).backends(weighted(&vec![1; count]))
 }
 
-/// Returns the ids of the next picks. Each call ends without an outcome before the next one begins.
+/// Makes `picks` picks and returns their ids, joined into one string. Each call ends without an
+/// outcome before the next one begins.
 pub(crate) fn picked<T>(balancer: &Balancer<T>, picks: usize) -> String {
     let next = |_| {
         let pick = balancer.pick().expect("a backend is available");
@@ -32,14 +35,14 @@ pub(crate) fn picked<T>(balancer: &Balancer<T>, picks: usize) -> String {
     (0..picks).map(next).collect()
 }
 
-/// Like [`picked`], but sorted, because a round robin begins at a random turn.
+/// Like [`picked`], but sorts the ids, because a round robin starts at a random backend.
 pub(crate) fn picked_sorted<T>(balancer: &Balancer<T>, picks: usize) -> String {
     let mut ids: Vec<_> = picked(balancer, picks).chars().collect();
     ids.sort_unstable();
     ids.into_iter().collect()
 }
 
-/// Asserts that `count` is within six standard deviations of this share of the picks.
+/// Asserts that `count` is within six standard deviations of `share * picks`.
 #[track_caller]
 pub(crate) fn assert_share(count: u64, picks: u64, share: f64) {
     let mean = picks as f64 * share;
@@ -48,8 +51,8 @@ pub(crate) fn assert_share(count: u64, picks: u64, share: f64) {
     assert!(is_close, "{count} of {picks}, expected {mean} ± {deviation}");
 }
 
-/// Calls `pick` this often, and asserts the share of each backend. Each call ends without an
-/// outcome.
+/// Calls `pick` `picks` times, and asserts that each backend gets its entry in `shares`. Each call
+/// ends without an outcome.
 #[track_caller]
 pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -> Pick<usize>) {
     let mut counts = vec![0; shares.len()];
@@ -64,13 +67,13 @@ pub(crate) fn assert_shares(picks: u64, shares: &[f64], mut pick: impl FnMut() -
     }
 }
 
-/// Picks this backend as if the balancer had chosen it. If the backend is ejected, a probe must be
-/// due.
+/// Picks the backend `id` as if the balancer had chosen it. Panics if the backend is ejected and no
+/// probe is due.
 pub(crate) fn pick_at<T>(balancer: &Balancer<T>, id: &str) -> Pick<T> {
     balancer.pick_if(|backend| backend.id() == id).expect("the backend accepts a call")
 }
 
-/// Lets calls to a backend fail until the default policy ejects it.
+/// Reports five failed calls for a backend, which is enough to eject it with the default options.
 pub(crate) fn eject<T>(balancer: &Balancer<T>, id: &str) {
     (0..5).for_each(|_| pick_at(balancer, id).failure());
 }
@@ -81,7 +84,8 @@ pub(crate) fn available<T>(balancer: &Balancer<T>) -> String {
     available.map(|backend| backend.id.to_string()).collect()
 }
 
-/// Reports health checks: `S` for a success, `F` for a failure.
+/// Reports one health check for each letter in `checks`, where `S` is a success and `F` is a
+/// failure.
 pub(crate) fn check<T>(balancer: &Balancer<T>, id: &str, checks: &str) {
     for check in checks.chars() {
         let outcome = if check == 'S' { Outcome::Success } else { Outcome::Failure };
@@ -89,7 +93,7 @@ pub(crate) fn check<T>(balancer: &Balancer<T>, id: &str, checks: &str) {
     }
 }
 
-/// The text of all events, for tests that run on a manual clock.
+/// A log of a balancer's events, as text.
 #[derive(Clone, Default)]
 pub(crate) struct Events(Arc<Mutex<Vec<String>>>);
 
@@ -108,7 +112,8 @@ impl Events {
     }
 }
 
-/// Returns a round robin over `count` backends on a manual clock, and its events.
+/// Returns a builder for a round robin over `count` backends, together with its manual clock and
+/// its event log.
 pub(crate) fn observed(count: usize) -> (BalancerBuilder<usize>, ManualClock, Events) {
     let clock = ManualClock::new();
     let events = Events::default();
@@ -116,7 +121,7 @@ pub(crate) fn observed(count: usize) -> (BalancerBuilder<usize>, ManualClock, Ev
     (builder.clock(&clock).observer(events.observer()), clock, events)
 }
 
-/// Like [`observed`], with the remote backend `0` and the local backend `1`.
+/// Like [`observed`], but backend `1` is in the balancer's own zone and backend `0` is not.
 pub(crate) fn two_zones() -> (BalancerBuilder<usize>, ManualClock, Events) {
     let (builder, clock, events) = observed(1);
     (builder.backend(Backend::new("1", 1).with_zone("here")).zone("here"), clock, events)

@@ -1,4 +1,4 @@
-//! Options: their ranges, and their form in configuration files.
+//! Tests of the options' valid ranges, and of reading options from configuration files.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ fn options_out_of_range_are_errors() {
 }
 
 #[test]
-fn algorithms_have_names() {
+fn algorithm_names_round_trip_and_the_parse_error_lists_them() {
     for &algorithm in Algorithm::ALL {
         assert_eq!(algorithm.to_string().parse(), Ok(algorithm));
         #[cfg(feature = "serde")]
@@ -49,7 +49,7 @@ fn algorithms_have_names() {
 }
 
 #[test]
-fn the_error_for_an_algorithm_of_another_balancer_says_what_to_use() {
+fn the_error_for_a_foreign_algorithm_name_suggests_our_equivalent() {
     for (name, hint) in [
         ("weighted_round_robin", "round_robin, which honors weights"),
         ("weighted_random", "random, which honors weights"),

@@ -2,7 +2,7 @@
 
 use voussoir_balance::{Algorithm, Backend, Balancer};
 
-/// A value can be a client that holds a password.
+/// A backend's value can be a client that holds a password, so it must stay out of the logs.
 #[test]
 fn debug_output_names_the_backend_but_hides_its_value() {
     let backend = Backend::new("primary", 987_654_usize);

@@ -1,4 +1,4 @@
-//! The latency that `PeakEwma` measures, and how it chooses by it.
+//! How `PeakEwma` measures latency, and how it uses the latency to choose a backend.
 
 use std::f64::consts::E;
 use std::time::Duration;
@@ -40,7 +40,8 @@ fn latency_is_exact_with_a_coarse_clock() {
 fn the_mean_rises_immediately_and_recovers_with_a_time_constant_of_10_s() {
     let left = 100.0 / E;
 
-    // A call that ends 10 s after a success of 100 ms, and the mean after it, in milliseconds.
+    // After a success that took 100 ms, a second call ends 10 s later. Each case gives that call's
+    // outcome and latency, and the expected mean afterward, in milliseconds.
     for (outcome, millis, expected) in [
         (Outcome::Ignored, 200, left),
         (Outcome::Success, 200, 200.0),
@@ -72,7 +73,7 @@ fn the_lower_product_of_latency_and_calls_in_flight_wins() {
     pick_at(&balancer, "0").report(Outcome::Success, latencies[0]);
     pick_at(&balancer, "1").report(Outcome::Success, latencies[1]);
 
-    // The first tie would come after 45 calls.
+    // The two costs would first be equal after 45 calls, so stop before that tie.
     let mut in_flight = [0_u32; 2];
     let mut held = Vec::new();
     for _ in 0..40 {

@@ -1,4 +1,5 @@
-//! Each mode that overrides the algorithm or the zone reports its beginning and its end once.
+//! Some modes override the algorithm or the preference for the local zone. Each mode must be
+//! reported once when it begins, and once when it ends.
 
 use std::time::Duration;
 
@@ -24,12 +25,13 @@ fn traffic(balancer: &Balancer<usize>, clock: &ManualClock, seconds: u32, failur
     }
 }
 
-/// Returns the events that are not about one backend.
+/// Returns the events about modes, leaving out those about a single backend.
 fn modes(events: &Events) -> Vec<String> {
     events.take().into_iter().filter(|event| !event.starts_with('`')).collect()
 }
 
-/// At 60%, the success rates keep crossing the threshold.
+/// With 60% failures, the success rates keep crossing the threshold, which must not produce an
+/// event each time.
 #[test]
 fn failures_on_all_backends_are_reported_once() {
     for percent in [60, 100] {
@@ -45,7 +47,7 @@ fn failures_on_all_backends_are_reported_once() {
 }
 
 #[test]
-fn a_single_backend_has_no_modes() {
+fn a_balancer_with_one_backend_reports_no_mode_changes() {
     let (builder, clock, events) = observed(0);
     let builder = builder.backend(Backend::new("0", 0).with_zone("here")).zone("here");
     let balancer = builder.build().expect("valid");
@@ -71,7 +73,7 @@ fn spillover_after_local_failures_is_reported() {
 }
 
 #[test]
-fn spillover_from_an_unavailable_backend_is_reported_even_without_outlier_detection() {
+fn spillover_after_draining_is_reported_even_if_ejection_is_off() {
     let (builder, clock, events) = two_zones();
     let balancer =
         builder.ejection(EjectionOptions::default().max_share(0.0)).build().expect("valid");

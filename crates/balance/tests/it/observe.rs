@@ -8,7 +8,8 @@ use voussoir_balance::BalancerEvent;
 
 use crate::common::{check, eject, observed, pick_at, two_zones};
 
-/// Ejects a backend, lets it return, makes both backends unhealthy, and one healthy again.
+/// Ejects a backend and lets it return. Then makes both backends unhealthy, and one of them healthy
+/// again.
 fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     let (builder, clock, _) = observed(2);
     let balancer = builder.observer(observer).build().expect("valid");
@@ -19,7 +20,8 @@ fn cause_events(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     check(&balancer, "1", "FFFSS");
 }
 
-/// Lets calls spill over, and then fail on all backends.
+/// Makes all calls fail, so that they first spill over to the other zone, and then fail on all
+/// backends.
 fn cause_modes(observer: impl Fn(&BalancerEvent) + Send + Sync + 'static) {
     let balancer = two_zones().0.observer(observer).build().expect("valid");
     (0..20).for_each(|_| balancer.pick().expect("a backend").failure());
@@ -35,7 +37,7 @@ mod metrics_adapter {
         Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit,
     };
 
-    /// Keeps the values by name and labels.
+    /// A metrics recorder that stores each value under its name and labels.
     #[derive(Default)]
     struct Values(Mutex<BTreeMap<String, Arc<AtomicU64>>>);
 
@@ -96,7 +98,7 @@ mod metrics_adapter {
                 "Key(balance_ejections_total, [balancer = shop]) 1",
                 "Key(balance_health_changes_total, [balancer = shop, to = healthy]) 1",
                 "Key(balance_health_changes_total, [balancer = shop, to = unhealthy]) 2",
-                // The bits of 0.0: panic mode began and ended.
+                // Panic mode began and ended, so the gauge is back at 0.0, whose bits print as 0.
                 "Key(balance_panic, [balancer = shop]) 0",
                 "Key(balance_returns_total, [balancer = shop]) 1",
             ]

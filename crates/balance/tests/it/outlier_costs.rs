@@ -1,4 +1,5 @@
-//! What outlier detection costs with calls that overlap. A proxy relies on these bounds.
+//! Upper bounds on the harm that a wrong or late ejection can do when calls overlap. A proxy relies
+//! on these bounds.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +68,8 @@ fn a_wrong_ejection_rejects_no_call_and_ends_within_15_s() {
             let balancer =
                 builder(algorithm, 1).backend(standby).clock(&clock).build().expect("valid");
 
-            // Clients cancel their long polls: first together, and then one by one.
+            // Cause a wrong ejection with clients that cancel their long polls, first ten at once,
+            // and then one by one.
             drop([(); 10].map(|()| balancer.pick()));
             assert_eq!(available(&balancer), "1");
             let mut random = Random::seeded(!seed);
@@ -98,7 +100,7 @@ fn one_broken_backend_of_three_fails_at_most_2_percent_of_the_calls() {
             let balancer = builder(algorithm, 3).clock(&clock).build().expect("valid");
             traffic(&balancer, &clock, 20, 5, |_| GOOD);
 
-            // The count begins 5 s after the first call has failed.
+            // Start counting 5 s after the first call has failed.
             let serve = |index| if index == 0 { fault } else { GOOD };
             traffic(&balancer, &clock, 20, 5 + fault.1.as_secs() as u32, serve);
             let failed = traffic(&balancer, &clock, 20, 60, serve);
@@ -108,7 +110,7 @@ fn one_broken_backend_of_three_fails_at_most_2_percent_of_the_calls() {
 }
 
 #[test]
-fn a_busy_backend_that_fails_most_calls_does_not_flap_with_each_of_them() {
+fn a_busy_backend_that_fails_most_calls_flaps_only_at_a_limited_rate() {
     Random::seed_thread(1);
     let mut random = Random::seeded(2);
     let (builder, clock, events) = observed(3);

@@ -1,7 +1,7 @@
 //! A pick that overlaps with a change behaves as if it came before that change, or after it.
 //!
-//! Threads rarely hit the short time between the choice of a backend and the start of its call. So
-//! these tests make the change themselves, in the iterator or the closure that the pick calls.
+//! Real threads rarely hit the short window between choosing a backend and starting its call. These
+//! tests therefore make the change from inside the iterator or closure that the pick calls.
 
 use std::sync::Once;
 

@@ -1,4 +1,4 @@
-//! The successes that take no lock, with real threads and the clocks of the operating system.
+//! Tests the lock-free path for successes, with real threads and the operating system's clocks.
 
 use std::thread;
 
@@ -35,7 +35,7 @@ fn each_call_counts_once_and_exactly_five_failures_eject_a_busy_backend() {
             scope.spawn(|| (0..CALLS).for_each(|_| pick_at(&balancer, "b").success()));
         }
 
-        // Each success makes up for one failure, even within one tick.
+        // Each success must make up for one failure, even if both fall in the same clock tick.
         for _ in 0..1_000 {
             pick_at(&balancer, "a").failure();
             pick_at(&balancer, "a").success();

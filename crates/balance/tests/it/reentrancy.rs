@@ -1,4 +1,4 @@
-//! User code that the balancer calls may use the balancer: no lock is held.
+//! The balancer holds no lock while it calls user code, so that code can use the balancer.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, OnceLock};
@@ -20,7 +20,8 @@ fn an_observer_may_use_the_balancer() {
         let balancer = inside.get().expect("set after the build");
         balancer.undrain("2").expect("known id");
         balancer.pick().expect("a backend").ignore();
-        // Last: a panic in an observer does not fail the test.
+        // The balancer catches panics in observers. Record the event last, so that a panic above
+        // fails the test through the missing event.
         seen.push(format!("{event}, {} available", available(balancer)));
     };
     let balancer = builder.observer(observer).build().expect("valid");
@@ -56,7 +57,8 @@ fn a_panicking_observer_harms_no_call() {
     check(&balancer, "0", "FFF");
     assert_eq!(available(&balancer), "12");
 
-    // A second panic would abort the process if it left the destructor.
+    // The observer now panics inside a destructor that runs during another panic. If the balancer
+    // did not catch that second panic, the process would abort.
     let call = || {
         let _fail = FailOnDrop(&balancer);
         panic!("in the call");
@@ -66,7 +68,7 @@ fn a_panicking_observer_harms_no_call() {
 }
 
 #[test]
-fn an_accepts_closure_may_use_the_balancer_and_panic() {
+fn a_pick_if_closure_may_use_the_balancer_and_panic() {
     for &algorithm in Algorithm::ALL {
         let builder = Balancer::builder(algorithm).backends(weighted(&[1_000_003, 999_983, 7]));
         let balancer = builder.build().expect("valid");
@@ -86,7 +88,8 @@ fn an_accepts_closure_may_use_the_balancer_and_panic() {
     }
 }
 
-/// The destructor of a value, such as a connection pool, runs when the last call has ended.
+/// A backend's value, such as a connection pool, is dropped once the backend has been removed and
+/// its last call has ended.
 #[test]
 fn the_destructor_of_a_value_may_use_the_balancer() {
     struct Value(Arc<Mutex<Option<Balancer<Self>>>>);

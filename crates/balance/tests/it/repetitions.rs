@@ -1,4 +1,5 @@
-//! Successes within one tick of the clock skip the lock of their backend. That must change nothing.
+//! Repeated successes within one clock tick skip their backend's lock. This shortcut must not
+//! change which backends are ejected.
 
 use std::time::Duration;
 
@@ -19,8 +20,8 @@ fn history(bursts: &[Burst], step: Duration) -> Vec<String> {
 
     for &(backend, outcome, calls) in bursts {
         for _ in 0..calls {
-            // With a new key for each call, all failures count. An ejected backend gets the call
-            // anyway.
+            // Use a new key for each call, so that every failure counts. The backend is the only
+            // real candidate, so it gets the call even while it is ejected.
             let candidates = [backend.to_string(), format!("key {}", history.len())];
             balancer.pick_ordered(candidates).expect("healthy").finish(outcome);
 

@@ -1,4 +1,5 @@
-//! Many threads: no call is lost or counted twice while backends change.
+//! Stress tests with many threads, which check that no call is lost or counted twice while backends
+//! change.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Barrier};
@@ -30,7 +31,7 @@ fn while_changing(work: impl Fn() + Sync, change: impl FnOnce()) {
     });
 }
 
-/// Backends that count their calls themselves.
+/// Returns backends whose values are counters, so that a test can count their calls independently.
 fn counting(count: u32) -> impl Iterator<Item = Backend<AtomicU64>> {
     let backend = |index: u32| Backend::new(index.to_string(), AtomicU64::new(0));
     (0..count).map(move |index| backend(index).with_weight(index + 1))
@@ -39,7 +40,7 @@ fn counting(count: u32) -> impl Iterator<Item = Backend<AtomicU64>> {
 fn make_calls(balancer: &Balancer<AtomicU64>) {
     let picks = [
         balancer.pick(),
-        // All the others may be ejected.
+        // All backends except `1` might be ejected, so fall back to a plain pick.
         balancer.pick_if(|other| other.id() != "1").or_else(|_| balancer.pick()),
         balancer.pick(),
         balancer.pick_ordered(["1", "0", "2", "3", "4", "new"]),
@@ -112,7 +113,8 @@ fn replacing_all_backends_fails_no_pick() {
     }
 }
 
-/// A drained backend may be stopped as soon as it is idle.
+/// An operator can stop a drained backend as soon as it is idle, so no call must reach it
+/// afterward.
 #[test]
 fn a_drained_idle_backend_gets_no_more_calls() {
     for &algorithm in Algorithm::ALL {
@@ -196,13 +198,14 @@ fn only_one_thread_sends_a_probe_that_is_due() {
     assert_eq!(balancer.backends()[0].calls, 5 + rounds);
 }
 
-/// The set of broken backends keeps changing, from none to all, and so do the weights.
+/// The set of broken backends keeps changing, and ranges from none to all of them. The weights keep
+/// changing, too.
 #[test]
 fn ejections_stay_consistent_under_threads_and_end_after_the_fault() {
     const BACKENDS: usize = 5;
 
     for &algorithm in Algorithm::ALL {
-        // Ejections and returns, for each backend.
+        // For each backend, the number of ejections and the number of returns.
         let events = Arc::new([(); BACKENDS].map(|()| [AtomicU64::new(0), AtomicU64::new(0)]));
         let counts = Arc::clone(&events);
         let observer = move |event: &BalancerEvent| {
@@ -233,7 +236,8 @@ fn ejections_stay_consistent_under_threads_and_end_after_the_fault() {
                             let id = (number % BACKENDS as u64).to_string();
                             balancer.set_weight(&id, number as u32 % 3 + 1).expect("known id");
                         }
-                        // One bit for each backend.
+                        // The argument is a bit mask of the broken backends, which changes every
+                        // 300 calls.
                         call(number / 300 * 11 % 32);
                     }
                 });

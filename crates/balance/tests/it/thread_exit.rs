@@ -1,4 +1,4 @@
-//! Destructors of thread-locals may pick.
+//! It is safe to pick a backend in the destructor of a thread-local.
 
 use std::process::Command;
 use std::sync::LazyLock;
@@ -34,7 +34,8 @@ impl Drop for PickOnDrop {
 
 thread_local!(static PICK_ON_DROP: PickOnDrop = const { PickOnDrop });
 
-/// A panic in such a destructor aborts the process, so the threads run in a child process.
+/// A panic in a thread-local's destructor aborts the process, so this test reruns itself in a child
+/// process.
 #[test]
 fn a_pick_in_the_destructor_of_a_thread_local_does_not_abort() {
     if std::env::var_os(VARIABLE).is_none() {
@@ -48,7 +49,8 @@ fn a_pick_in_the_destructor_of_a_thread_local_does_not_abort() {
 
     for _ in 0..3 {
         let thread = thread::spawn(|| {
-            // Destructors run in an unspecified order: cover both.
+            // Thread-locals are destroyed in an unspecified order, so initialize ours before the
+            // first pick here, and after it in the next thread.
             PICK_ON_DROP.with(|_| ());
             pick_from_all();
         });
