@@ -9,7 +9,7 @@ use voussoir_breaker::{Backoff, CircuitBreaker, ManualClock};
 use crate::common::SECOND;
 
 #[test]
-fn delays_follow_their_text() {
+fn a_parsed_backoff_gives_the_expected_delays() {
     for (text, expected) in [
         ("5m", [300; 6]),
         ("fixed 5s cap 2s", [2; 6]),
@@ -30,7 +30,8 @@ fn delays_follow_their_text() {
     }
 }
 
-/// agenda#1748: half of all clients waited for exactly the cap, and returned together.
+/// Jitter must also apply at the cap. In agenda#1748, half of all clients waited for exactly the
+/// cap, and so retried at the same moment.
 #[test]
 fn delays_and_open_times_vary_at_the_cap_and_never_exceed_it() {
     let backoff = Backoff::exponential(100 * SECOND).cap(10 * SECOND).jitter();
@@ -53,7 +54,7 @@ fn delays_and_open_times_vary_at_the_cap_and_never_exceed_it() {
 }
 
 #[test]
-fn the_error_names_the_wrong_word() {
+fn a_parse_error_gives_the_position_of_the_invalid_word() {
     for (text, word) in [
         ("", 1),
         ("linear 1s", 1),
@@ -73,7 +74,7 @@ fn the_error_names_the_wrong_word() {
 
 proptest! {
     #[test]
-    fn delays_begin_with_the_first_and_never_shrink(
+    fn exponential_delays_start_at_the_first_delay_and_never_shrink(
         first: Duration,
         factor in prop_oneof![0.0..4.0, prop::num::f64::ANY],
         failures in 1..200_u32,
@@ -85,7 +86,7 @@ proptest! {
     }
 
     #[test]
-    fn any_backoff_is_read_back_and_obeys_its_cap(first: Duration, cap: Duration, failures: u32) {
+    fn any_backoff_round_trips_through_text_and_obeys_its_cap(first: Duration, cap: Duration, failures: u32) {
         for backoff in [first.into(), Backoff::exponential(first), Backoff::steps([cap, first]).unwrap()] {
             let capped = backoff.clone().cap(cap).jitter();
             prop_assert!(capped.delay(failures) <= cap);

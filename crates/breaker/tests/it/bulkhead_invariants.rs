@@ -32,12 +32,12 @@ enum Step {
     Acquire(Client),
     Release(usize),
     Cancel(usize),
-    /// Stops polling a waiting call, or begins again.
+    /// Stops polling a waiting call, or resumes polling it.
     TogglePolling(usize),
     SetLimit(u32),
     Advance(u32),
-    /// Polls the calls that were woken. Without this step, calls are canceled and permits returned
-    /// in between.
+    /// Polls the calls that have been woken. This is a separate step, so that other steps can
+    /// cancel calls and release permits between a wake-up and its poll.
     Run,
 }
 
@@ -91,7 +91,8 @@ struct World {
     bulkhead: Bulkhead,
     calls: Vec<Call>,
     permits: Vec<(Client, BulkheadPermit)>,
-    /// Whether a future was ever left unpolled, so that a permit may be reserved for it.
+    /// Whether a future has ever been left unpolled, in which case a permit might be reserved for
+    /// it.
     has_neglected_a_call: bool,
 }
 
@@ -193,13 +194,14 @@ impl World {
         panic!("calls wake each other without an end");
     }
 
-    /// Runs the executor, and checks that no permit stays free while a call waits that may have it.
+    /// Runs the executor, and checks that no permit stays free while an eligible call is waiting.
     ///
-    /// Unless a future was neglected, no time passes. So a timer cannot make up for a lost wake-up.
+    /// The clock advances only if a future has been left unpolled. Otherwise, a timer could hide a
+    /// lost wake-up.
     fn settle(&mut self) {
         self.poll_woken_calls();
         if self.has_neglected_a_call {
-            // Each round skips at least one neglected call.
+            // Each round lets the reservation of at least one unpolled call expire.
             for _ in 0..self.calls.len() {
                 if self.eligible_call().is_some() {
                     self.clock.advance(SECOND);
@@ -213,8 +215,8 @@ impl World {
         }
     }
 
-    /// Returns a waiting call that may have a free permit by the documented rules, whether or not
-    /// its key is slow.
+    /// Returns the client of a waiting call that the documented rules entitle to a free permit,
+    /// even if its key counts as slow.
     fn eligible_call(&self) -> Option<Client> {
         let free = self.bulkhead.available();
         let headroom = (self.bulkhead.limit() / 5).max(1);
@@ -231,7 +233,7 @@ impl World {
         clients.filter(|_| free > 0).find(is_eligible)
     }
 
-    /// Returns all permits until no call is left.
+    /// Keeps releasing all permits until no call is left waiting.
     fn drain(mut self) {
         self.calls.iter_mut().for_each(|call| call.is_polled = true);
         for _ in 0..=self.calls.len() {

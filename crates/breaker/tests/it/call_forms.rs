@@ -1,5 +1,5 @@
-//! The calls that real programs make. Each runs inside `tokio::spawn`, which needs a future that is
-//! `Send`.
+//! The ways in which real programs call a policy. Many of these tests use `tokio::spawn`, to check
+//! that the futures are `Send`.
 
 use std::error::Error;
 use std::future::{pending, ready};
@@ -118,7 +118,7 @@ async fn a_retry_loop_counts_the_attempts_that_were_canceled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_future_that_exists_once_runs_once_behind_all_parts() {
+async fn call_once_async_applies_the_breaker_and_timeout_but_never_retries() {
     let task = tokio::spawn(async {
         let path = String::from("/");
         let mut client = Client::default();
@@ -136,7 +136,7 @@ async fn a_future_that_exists_once_runs_once_behind_all_parts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_future_that_exists_once_counts_for_the_breaker_by_its_class() {
+async fn call_once_async_with_reports_the_error_class_to_the_breaker() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
     let policy = Policy::builder().timeout(30 * SECOND).breaker(breaker).build().unwrap();
 
@@ -202,7 +202,8 @@ async fn plain_retries_have_no_timeout_and_return_the_error_of_the_work() {
 
 #[test]
 fn plain_retries_ask_the_condition_before_each_retry() {
-    // The number of attempts, the call that succeeds, the error that is final, and the result.
+    // Each case gives `max_attempts`, the number of the attempt that succeeds, the number of the
+    // attempt whose error is not retried, and the expected result.
     for (max_attempts, good, last, expected) in [
         (3, 2, 9, Ok(2)),
         (3, 9, 9, Err(3)),
@@ -241,7 +242,7 @@ async fn a_plain_retry_waits_as_long_as_its_closure_says() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_timeout_makes_all_attempts_and_ends_none() {
+async fn with_no_timeout_all_attempts_run_to_completion() {
     let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(10);
     let options = Policy::builder().retry(retry).idempotent().no_timeout();
     let slow = |_| async {
@@ -277,7 +278,8 @@ async fn delays_advance_an_automatic_clock_but_timeouts_and_hedges_do_not() {
         .hedge(Hedge::new(MS))
         .clock(&clock);
 
-    // The work waits for something other than the clock, as real I/O does.
+    // The work sleeps on tokio's timer rather than on the manual clock, so that it behaves like
+    // real I/O.
     let work = |attempt: voussoir_breaker::Attempt| async move {
         tokio::time::sleep(2 * MS).await;
         Err::<(), _>(attempt.is_hedge)

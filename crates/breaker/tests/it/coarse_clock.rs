@@ -1,4 +1,5 @@
-//! A breaker whose coarse clock lags as much as it may, against one with the exact clock.
+//! Compares a breaker whose coarse clock has the maximum lag with a breaker that has an exact
+//! clock.
 
 use std::time::Duration;
 
@@ -33,8 +34,8 @@ proptest! {
             let outcome = if is_success { Outcome::Success } else { Outcome::Failure };
 
             for _ in 0..calls {
-                // This takes the lock, so each outcome of the exact breaker passes through the
-                // rules.
+                // `stats` takes the lock, which keeps the exact breaker off its lock-free path, so
+                // that every outcome goes through the full rules.
                 exact.stats();
 
                 match (exact.try_acquire(), lagging.try_acquire()) {
@@ -48,7 +49,8 @@ proptest! {
             }
         }
 
-        // The usual gap is no count: it comes from the coarse times of the successes.
+        // Leave `usual_gap` out of the comparison. It is computed from the coarse times of the
+        // successes, so it can differ.
         let mut stats = lagging.stats();
         stats.usual_gap = exact.stats().usual_gap;
         prop_assert_eq!(stats, exact.stats());
@@ -75,7 +77,7 @@ fn would_admit_and_try_acquire_agree_after_the_clock_was_set_back() {
     let (breaker, clock) = build(CircuitBreaker::builder().open_for(5 * SECOND));
     trip(&breaker, &clock);
 
-    // The open time starts again.
+    // Setting the clock back restarts the time for which the breaker stays open.
     clock.set(clock.now().saturating_sub(SECOND));
     assert!(!breaker.would_admit());
 

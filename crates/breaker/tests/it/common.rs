@@ -1,4 +1,4 @@
-//! Helpers of several tests.
+//! Helpers that several test modules share.
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -55,13 +55,13 @@ impl Events {
         move |event| events.lock().expect("no panic").push(*event)
     }
 
-    /// Returns the events since the last call.
+    /// Returns the events that have arrived since the previous `take`.
     pub(crate) fn take(&self) -> Vec<BreakerEvent> {
         std::mem::take(&mut self.0.lock().expect("no panic"))
     }
 }
 
-/// Returns the larger size with `VOUSSOIR_LONG=1`.
+/// Returns `long` if `VOUSSOIR_LONG=1` is set, and `short` otherwise.
 pub(crate) fn sized(short: usize, long: usize) -> usize {
     if std::env::var_os("VOUSSOIR_LONG").is_some_and(|value| value == "1") { long } else { short }
 }

@@ -1,5 +1,5 @@
-//! Futures that are held without being polled, dropped at random, or mixed with threads. A call may
-//! wait only while what it needs is busy.
+//! Futures that are held without being polled, dropped at random, or mixed with threads. In each
+//! case, a call must only wait while the resource that it needs is busy.
 
 use std::future::{Future, poll_fn};
 use std::pin::pin;
@@ -30,13 +30,13 @@ async fn work(pool: &Bulkhead) {
     sleep(MS).await;
 }
 
-/// Fails if the future needs more than an hour of tokio's paused time.
+/// Awaits the future, and panics if it takes more than an hour of tokio's paused time.
 async fn progresses<F: Future>(future: F) -> F::Output {
     timeout(Duration::from_secs(3600), future).await.expect("no deadlock")
 }
 
-/// A crawler that fetches ten pages at a time and, for each page, another one. While it awaits the
-/// other page, nobody polls the ten futures.
+/// This simulates a crawler that fetches ten pages at a time, and follows a link from each page in
+/// the body of its loop. While the body waits, nobody polls the ten buffered futures.
 #[tokio::test(start_paused = true)]
 async fn buffered_calls_do_not_block_the_body_of_the_loop() {
     for limit in [1, 3] {
@@ -57,9 +57,9 @@ async fn buffered_calls_do_not_block_the_body_of_the_loop() {
     }
 }
 
-/// Regression: each waiting call started a timer every 10 ms.
+/// This is a regression test. Each waiting call used to start a timer every 10 ms.
 #[tokio::test(start_paused = true)]
-async fn waiting_calls_cause_little_work() {
+async fn waiting_calls_start_few_timers() {
     static TIMERS: AtomicU32 = AtomicU32::new(0);
     let counted = |time| {
         TIMERS.fetch_add(u32::from(time < Duration::MAX), Ordering::Relaxed);
@@ -96,10 +96,10 @@ async fn the_other_branch_of_a_select_does_not_wait_for_a_held_future() {
     progresses(held).await;
 }
 
-/// Regression: held futures were woken one after the other, with a longer pause the more of them
-/// waited: 100 delayed another call by 100 seconds.
+/// This is a regression test. Unpolled futures used to be woken one after the other, with a pause
+/// that grew with their number, so that 100 of them delayed another call by 100 seconds.
 #[tokio::test(start_paused = true)]
-async fn many_held_futures_delay_another_only_a_little() {
+async fn many_unpolled_futures_delay_another_call_only_a_little() {
     let pool = pool(1);
     let running = acquire(&pool).await;
     let mut held: FuturesUnordered<_> = (0..100).map(|_| work(&pool)).collect();
@@ -111,9 +111,9 @@ async fn many_held_futures_delay_another_only_a_little() {
     assert!(start.elapsed() <= 100 * MS, "{:?}", start.elapsed());
 }
 
-/// Futures that are held for long do not cause more than one wake-up for each permit.
+/// Futures that stay unpolled for a long time must not cause more than one wake-up per permit.
 #[tokio::test(start_paused = true)]
-async fn held_futures_cause_little_work() {
+async fn unpolled_futures_cause_few_extra_polls_for_other_calls() {
     let pool = pool(1);
     let running = acquire(&pool).await;
     let mut held: FuturesUnordered<_> = (0..50).map(|_| work(&pool)).collect();
@@ -138,8 +138,8 @@ async fn held_futures_cause_little_work() {
     assert!(polls <= 200, "{polls} polls for 50 calls");
 }
 
-/// Regression: calls that waited for the bulkhead still reached the callee after its breaker had
-/// opened.
+/// This is a regression test. Calls that were waiting for the bulkhead used to reach the server
+/// even after its breaker had opened.
 #[tokio::test(start_paused = true)]
 async fn waiting_calls_notice_that_the_breaker_opened() {
     let breaker = CircuitBreaker::builder().consecutive_failures(1);
@@ -183,9 +183,9 @@ async fn joined_calls_and_rarely_polled_calls_all_end() {
     assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }
 
-/// Futures that are dropped at a random time lose no permit and leave no call behind.
+/// Dropping a call's future at a random time must not leak a permit or leave an attempt running.
 #[tokio::test(start_paused = true)]
-async fn policies_can_be_dropped_at_any_time() {
+async fn calls_through_a_policy_can_be_dropped_at_any_time() {
     let breaker = CircuitBreaker::builder().failure_rate(1.0);
     drop_calls(Policy::builder().breaker(breaker), 40).await;
 }
@@ -200,7 +200,8 @@ async fn calls_that_wait_for_the_breaker_can_be_dropped_at_any_time() {
     assert!(events.take().iter().any(|event| matches!(event, BreakerEvent::CircuitOpen(_))));
 }
 
-/// Drops each call after up to `max_millis`.
+/// Starts many calls, drops each one after a random time of up to `max_millis`, and checks that all
+/// permits are free afterward.
 async fn drop_calls(options: PolicyBuilder, max_millis: u32) {
     let policy = options
         .timeout(Duration::from_secs(30))
@@ -250,7 +251,7 @@ impl<F: FnMut()> Drop for OnDrop<F> {
     }
 }
 
-/// Threads block while tasks wait on a runtime with one worker.
+/// Blocking threads compete for the permits with tasks on a runtime that has a single worker.
 #[test]
 fn threads_and_tasks_share_a_bulkhead() {
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -287,7 +288,8 @@ fn threads_and_tasks_share_a_bulkhead() {
     assert_eq!((pool.available(), pool.waiting()), (2, 0));
 }
 
-/// In real time. The open time is an hour, so the calls must also notice the reset.
+/// This test runs in real time. The breaker stays open for an hour, so the calls can only finish if
+/// they notice the reset.
 #[test]
 fn threads_and_tasks_wait_for_one_breaker() {
     let runtime = tokio::runtime::Builder::new_multi_thread()

@@ -95,7 +95,7 @@ fn the_chain_of_a_rate_limited_call_has_one_error() {
 }
 
 #[test]
-fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
+fn an_error_has_the_right_retry_after_whatever_ended_the_call() {
     let clock = ManualClock::new();
     let options = || Policy::builder().timeout(30 * SECOND).idempotent().clock(&clock);
     let retry = || Retry::new(SECOND);
@@ -118,7 +118,7 @@ fn an_error_says_when_to_come_back_whatever_has_ended_the_call() {
 }
 
 #[test]
-fn without_retries_only_a_rejection_says_when_to_come_back() {
+fn without_retries_an_open_breaker_gives_the_error_a_retry_after() {
     let clock = ManualClock::new();
     let breaker = CircuitBreaker::builder().consecutive_failures(2).open_for(10 * SECOND);
     let policy =
@@ -176,7 +176,7 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_earlier_error_hides_no_timeout_that_the_caller_must_know_of() {
+async fn an_earlier_attempts_error_does_not_hide_a_timeout_that_matters() {
     let options = |delay| Policy::builder().timeout(10 * SECOND).retry(Retry::new(delay));
     let patient = options(8 * SECOND).idempotent().build().unwrap();
     let cases = [

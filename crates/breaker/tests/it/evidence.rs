@@ -17,7 +17,7 @@ fn reasons(events: &Events) -> Vec<String> {
 }
 
 #[test]
-fn an_opening_by_canceled_calls_shows_its_evidence() {
+fn events_and_stats_explain_why_canceled_calls_opened_the_breaker() {
     let events = Events::default();
     let (breaker, clock) = build(CircuitBreaker::builder().observer(events.observer()));
     for _ in 0..100 {
@@ -41,7 +41,7 @@ fn an_opening_by_canceled_calls_shows_its_evidence() {
 }
 
 #[test]
-fn each_rule_names_its_own_evidence() {
+fn each_rule_gives_its_own_reason_for_opening() {
     let options = || CircuitBreaker::builder().min_calls(4).half_open_calls(3);
     let cases = [
         (
@@ -75,9 +75,10 @@ fn each_rule_names_its_own_evidence() {
     }
 }
 
-/// Otherwise, a consumer that stops while the breaker is open would never start again.
+/// `state` must report `HalfOpen` without waiting for a call. Otherwise, a consumer that stops
+/// calling while the breaker is open would never start again.
 #[test]
-fn the_state_is_half_open_after_the_open_time_and_its_event_comes_with_the_next_call() {
+fn the_state_turns_half_open_on_time_but_its_event_waits_for_a_call() {
     let events = Events::default();
     let (breaker, clock) =
         build(CircuitBreaker::builder().open_for(SECOND).observer(events.observer()));

@@ -1,4 +1,4 @@
-//! Noisy neighbors at a bulkhead, in paused time.
+//! Simulations in paused time that check how well a bulkhead protects clients from noisy neighbors.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,10 +22,10 @@ struct Scene {
     groups: Vec<Group>,
 }
 
-/// Clients whose calls arrive at random, whatever happens to earlier ones.
+/// A group of clients whose calls arrive at random, regardless of how their earlier calls went.
 #[derive(Clone, Copy, Debug)]
 struct Group {
-    /// 0 for calls without a key.
+    /// The number of distinct keys, or 0 if the calls have no key.
     keys: u32,
     per_second: f64,
     /// The mean time for which a call needs a worker.
@@ -37,7 +37,7 @@ struct Group {
 }
 
 impl Group {
-    /// Creates clients that would keep this many workers busy.
+    /// Creates a group whose load would keep `workers` workers busy.
     fn new(keys: u32, workers: f64, work: Duration) -> Self {
         let per_second = workers / work.as_secs_f64();
         Self { keys, per_second, work, upload: Duration::ZERO, patience: 100 * SECOND }
@@ -63,7 +63,8 @@ fn exponential(random: &mut Random) -> f64 {
 }
 
 impl Scene {
-    /// Returns what the well-behaved clients get.
+    /// Runs the scene, and returns the success rate and the median latency of the well-behaved
+    /// clients.
     fn play(&self, seed: u64) -> Answers {
         in_paused_time(async {
             let bulkhead = self.bulkhead.clone().build();
@@ -125,7 +126,7 @@ fn whole_millis(time: Duration) -> Duration {
     Duration::from_millis((time + MS / 2).as_millis() as u64)
 }
 
-/// Returns the latency of a call that succeeded.
+/// Makes one call, and returns its latency if it succeeded.
 async fn call(
     bulkhead: Bulkhead,
     workers: Arc<Semaphore>,
@@ -149,7 +150,7 @@ fn database(seconds: u32, groups: &[Group]) -> Scene {
     Scene { bulkhead, workers: 8, seconds: seconds * sized(1, 10) as u32, groups: groups.to_vec() }
 }
 
-/// Returns well-behaved clients that use this share of the database.
+/// Returns well-behaved clients that use the share `load` of the database's 8 workers.
 fn good(keys: u32, load: f64) -> Group {
     Group::new(keys, 8.0 * load, 10 * MS)
 }
@@ -161,23 +162,23 @@ fn assert_answers(scene: &Scene, share: f64) {
 }
 
 #[test]
-fn one_key_that_sends_three_times_the_capacity_harms_no_other() {
+fn one_key_that_sends_three_times_the_capacity_harms_no_other_key() {
     assert_answers(&database(2, &[good(50, 0.5), Group::new(1, 24.0, 10 * MS)]), 0.97);
 }
 
 #[test]
-fn eight_keys_with_costly_calls_harm_no_other() {
+fn eight_keys_with_costly_calls_harm_no_other_key() {
     assert_answers(&database(8, &[good(50, 0.5), Group::new(8, 24.0, 200 * MS)]), 0.97);
 }
 
 #[test]
-fn without_keys_the_same_calls_crowd_out_the_others() {
+fn without_keys_costly_calls_crowd_out_cheap_ones() {
     let answers = database(4, &[good(0, 0.5), Group::new(0, 24.0, 200 * MS)]).play(1);
     assert!(answers.share < 0.5, "{answers:?}");
 }
 
 #[test]
-fn one_key_with_sixty_slow_uploads_harms_no_other() {
+fn one_key_with_sixty_slow_uploads_harms_no_other_key() {
     for good_keys in [50, 1] {
         let uploads = Group::uploads(1, 10.0, 6 * SECOND);
         assert_answers(&database(8, &[good(good_keys, 0.3), uploads]), 0.97);
@@ -189,8 +190,8 @@ fn a_key_that_is_alone_can_use_nine_tenths_of_the_workers() {
     assert_answers(&database(4, &[good(1, 0.9)]), 0.97);
 }
 
-/// Nothing distinguishes these keys from those of new clients, so they do harm. But they must not
-/// starve the known keys.
+/// An attacker who uses a new key for each call looks just like many new clients, so some harm is
+/// unavoidable. The known keys must not starve, though.
 #[test]
 fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
     let scene = Scene {
@@ -201,7 +202,7 @@ fn a_new_key_for_each_call_does_not_starve_keys_that_return() {
 }
 
 #[test]
-fn newest_first_answers_as_many_calls_in_an_overload_and_most_of_them_quickly() {
+fn in_an_overload_newest_first_cuts_latency_without_losing_throughput() {
     for keys in [0, 20] {
         let in_order = Scene {
             bulkhead: Bulkhead::builder(2).queue(500, 500 * MS),
@@ -217,7 +218,8 @@ fn newest_first_answers_as_many_calls_in_an_overload_and_most_of_them_quickly() 
     }
 }
 
-/// Draws attackers, and good clients whose load is at most half of what is theirs.
+/// Returns a random scene with attackers, and with good clients who use at most half of their fair
+/// share.
 fn draw_scene(seed: u64) -> Scene {
     let random = &mut Random::seeded(seed);
     let mut one_of = |values: &[u32]| values[random.below(values.len() as u32) as usize];
@@ -228,7 +230,8 @@ fn draw_scene(seed: u64) -> Scene {
     let work = 10 * MS * limit;
 
     let (attack, fair_share, longest_turn) = if limit > 1 && one_of(&[0, 1, 1]) == 0 {
-        // Each further key takes one permit of the headroom.
+        // Each attacking key after the first takes one of the permits that the bulkhead keeps as
+        // headroom, which leaves fewer for the good clients.
         let keys = one_of(&[1, headroom.div_ceil(2)]);
         let forever = Group::uploads(keys, 20.0, 100_000 * SECOND);
         (forever, f64::from(headroom + 1 - keys), work)
@@ -248,7 +251,7 @@ fn draw_scene(seed: u64) -> Scene {
 }
 
 #[test]
-fn no_drawn_attacker_harms_clients_that_stay_within_their_share() {
+fn random_attackers_do_not_harm_clients_that_stay_within_their_share() {
     for seed in 0..sized(12, 300) as u64 {
         let scene = draw_scene(seed);
         let answers = scene.play(seed);
@@ -304,7 +307,8 @@ fn keys_that_always_have_work_hold_permits_for_about_the_same_time() {
         let cheap = busy(Some(0), 10);
         let costly = busy(Some(1), 200);
         let urgent = Loop { priority: 0, concurrency: limit / 2, ..busy(Some(2), 50) };
-        // Between its calls, such a key has neither a permit nor a waiting call.
+        // This key makes one call at a time, so between two calls it has neither a permit nor a
+        // place in the queue.
         let returning = Loop { concurrency: 1, ..costly };
 
         let mut scenes =

@@ -1,5 +1,5 @@
-//! What the documentation promises about the cost of a call: few reads of the clock, and no lock
-//! for most successes.
+//! Checks what the documentation promises about the cost of a call. A call reads the clock only a
+//! few times, and most successes take no lock.
 
 use std::fmt::{self, Write};
 use std::future::pending;
@@ -14,7 +14,7 @@ use voussoir_core::Nanos;
 
 use crate::common::{MS, SECOND, build};
 
-/// Returns a clock that stands still, and the number of its reads.
+/// Returns a clock that stands still, and a counter of how often it has been read.
 fn counting_clock() -> (Clock, Arc<AtomicU32>) {
     let reads = Arc::new(AtomicU32::new(0));
     let counter = Arc::clone(&reads);
@@ -56,7 +56,7 @@ fn calls_without_a_key_do_not_read_the_clock_while_nobody_waits() {
     assert_eq!(reads.load(Relaxed), 0);
 }
 
-/// A log that runs a closure for each string that it gets.
+/// A writer that runs a closure for each string that is written to it.
 struct SlowLog<F>(F);
 
 impl<F: FnMut() -> fmt::Result> Write for SlowLog<F> {
@@ -65,7 +65,8 @@ impl<F: FnMut() -> fmt::Result> Write for SlowLog<F> {
     }
 }
 
-/// `Debug` holds the locks of the breaker and of the retry budget while it writes their state.
+/// `Debug` holds the locks of the breaker and the retry budget while it writes their state. The
+/// test uses that to make calls on another thread while those locks are held.
 #[test]
 fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
     let clock = ManualClock::new();
@@ -78,7 +79,8 @@ fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
     let policy = policy.clock(&clock).build().unwrap();
     let succeed = |calls: u32| (0..calls).for_each(|_| policy.call(|_| Ok::<_, ()>(())).unwrap());
 
-    // Neither a reset, nor a failure, nor another thread may end the fast path for good.
+    // Start with a reset and a failure, and later switch to another thread. None of that must
+    // disable the fast path permanently.
     policy.breaker().unwrap().reset();
     succeed(20);
     policy.call(|attempt| if attempt.number == 1 { Err(()) } else { Ok(()) }).unwrap();
@@ -109,7 +111,7 @@ fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
 }
 
 #[test]
-fn successes_within_one_tick_teach_the_breaker_as_much_as_others() {
+fn the_breaker_opens_at_the_same_call_with_or_without_the_fast_path() {
     let failures_until_open = |burst: u32, takes_lock: bool| {
         let (breaker, clock) = build(CircuitBreaker::builder());
         for _ in 0..3 {

@@ -1,4 +1,4 @@
-//! The paths without a lock, with real threads and the clocks of the operating system.
+//! Tests the lock-free paths, with real threads and the operating system's clocks.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Barrier};
@@ -9,13 +9,14 @@ use voussoir_breaker::{Bulkhead, CircuitBreaker, Clock, Outcome, Permit};
 
 const THREADS: u64 = 4;
 
-/// No call leaves its window during a test.
+/// Returns a breaker whose window is so long that no call drops out of it during a test.
 fn breaker() -> CircuitBreaker {
     let options = CircuitBreaker::builder().window(Duration::from_secs(36_000));
     options.clock(Clock::unpausable()).build().unwrap()
 }
 
-/// Runs `work` on all threads, and `disturb` again and again until they have ended.
+/// Runs `work` on several threads, while another thread calls `disturb` in a loop until they have
+/// finished.
 fn race(work: impl Fn(u64) + Sync, disturb: impl Fn() + Sync) {
     let is_done = AtomicBool::new(false);
 
@@ -77,9 +78,9 @@ fn no_success_from_before_a_reset_counts_after_it() {
 }
 
 #[test]
-fn an_open_breaker_admits_no_call_early_and_each_one_that_has_waited() {
+fn an_open_breaker_admits_calls_after_retry_after_and_never_earlier() {
     let work = |index| {
-        // Shorter and longer than the lag of the coarse clock.
+        // The threads use open times that are both shorter and longer than the coarse clock's lag.
         let open_for = Duration::from_millis(3 + 20 * index);
         let options = CircuitBreaker::builder().consecutive_failures(1).open_for(open_for);
         let breaker = options.clock(Clock::unpausable()).build().unwrap();
@@ -121,7 +122,8 @@ fn a_bulkhead_neither_exceeds_its_limit_nor_loses_a_permit() {
     });
     let bulkhead = options.clock(Clock::unpausable()).build();
 
-    // Only the permits order these accesses.
+    // The counters use relaxed ordering on purpose, so that only the bulkhead's permits synchronize
+    // them.
     let running = AtomicU64::new(0);
     let served = AtomicU64::new(0);
     let work = |_| {

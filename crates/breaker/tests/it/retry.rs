@@ -95,7 +95,7 @@ async fn a_task_can_log_each_error_with_its_delay() {
     );
 }
 
-/// The servers behind a balancer, which share a rate limit.
+/// A caller whose servers all share one rate limit, so that each of them refuses the call.
 struct SharedLimit;
 
 impl Caller<()> for SharedLimit {
@@ -109,7 +109,7 @@ impl Caller<()> for SharedLimit {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_after_counts_from_the_second_refusal_even_if_other_servers_are_left() {
+async fn a_second_refusal_honors_retry_after_even_if_other_servers_are_left() {
     let policy =
         Policy::builder().timeout(30 * SECOND).retry(Retry::new(100 * MS)).build().unwrap();
     let start = Instant::now();
