@@ -33,7 +33,7 @@ enum Code {
     Drop,
 }
 
-/// The kinds of code that panic together in a scene.
+/// For each scene, the kinds of user code that can panic in it.
 const FAULTS: [&[Code]; 6] = [
     &[],
     &[Code::Closure, Code::Clone],
@@ -83,7 +83,8 @@ impl Hash for Key {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         perhaps_panic(Code::HashOrEq);
 
-        // Some keys collide, and some have a different hash each time.
+        // Break the hash function on purpose, so that some keys collide, and others get a different
+        // hash each time.
         match self.0 % 50 {
             10 => hasher.write_u64(10),
             11 => hasher.write_u64(Random::from_entropy().next_u64()),
@@ -92,7 +93,8 @@ impl Hash for Key {
     }
 }
 
-/// Each value and each error holds a clone, so the reference count shows leaks.
+/// A leak detector. Each value and each error holds a clone, so the reference count shows whether
+/// any are still alive.
 type Token = Arc<()>;
 
 struct Value {
@@ -109,7 +111,8 @@ impl Clone for Value {
 
 impl Drop for Value {
     fn drop(&mut self) {
-        // A destructor that panics during another panic would abort the process.
+        // Do not panic during unwinding, because a second panic in a destructor would abort the
+        // process.
         if !thread::panicking() {
             perhaps_panic(Code::Drop);
         }
@@ -121,9 +124,10 @@ struct Options {
     faults: &'static [Code],
     /// How many values of the usual weight fit.
     entries: u64,
-    /// `None` if the cache has no weigher.
+    /// The typical weight of a value, or `None` if the cache has no weigher.
     usual_weight: Option<u64>,
-    /// If no load hangs, some callers wait without a limit.
+    /// Whether some loads never finish. If so, all async callers give up after a few polls.
+    /// Otherwise, half of them wait for as long as it takes.
     loads_can_hang: bool,
 }
 
@@ -150,7 +154,8 @@ impl Scene {
             faults,
             entries: pick(random, &[8, 40, 1100, 5000]),
             usual_weight: pick(random, &[None, Some(1), Some(200), Some(4 << 20)]),
-            // A `Drop` that panics can leave callers waiting, as the page of `Cache` says.
+            // As the documentation of `Cache` says, a panicking `Drop` can leave callers waiting,
+            // so treat that like a load that hangs.
             loads_can_hang: random.below(2) == 0 || faults.contains(&Code::Drop),
         };
         let clock = ManualClock::new();
@@ -315,7 +320,8 @@ impl Scene {
         if random.below(4) == 0 { Err(Arc::clone(&self.token)) } else { Ok(self.value(weight)) }
     }
 
-    /// No load is running, so none of these calls may wait.
+    /// Asserts that each load method still works. No other load is running, so none of these calls
+    /// should have to wait.
     fn assert_that_loads_work(&self) {
         let load = |_| ready(Ok::<_, ()>(self.value(1)));
         for key in (0..40).map(Key) {
@@ -328,7 +334,8 @@ impl Scene {
         }
     }
 
-    /// `weight` is at most the capacity, so a drift upward may show only in an empty cache.
+    /// Asserts that the recorded weight matches the entries. `weight` never reports more than the
+    /// capacity, which could hide a drift upward, so also check it after emptying the cache.
     fn assert_that_the_weight_is_exact(&self) {
         let recorded = self.cache.weight();
         self.removed_weight.store(0, Relaxed);
@@ -355,8 +362,8 @@ impl Scene {
         drop(self.cache);
         assert!(weak_cache.upgrade().is_none(), "the cache has leaked");
 
-        // If a local variable panics when it is dropped, the return value leaks
-        // (rust-lang/rust#47949).
+        // Skip this check if `Drop` can panic, because Rust leaks a function's return value when
+        // one of its locals panics on drop (rust-lang/rust#47949).
         if !self.options.faults.contains(&Code::Drop) {
             assert_eq!(Arc::strong_count(&self.token), 1, "values or errors have leaked");
         }
@@ -373,7 +380,8 @@ fn observer(
         let CacheEvent::Removed { key, value, .. } = event else { return };
         removed_weight.fetch_add(value.weight.max(1), Relaxed);
 
-        // The checks at the end run without faults, and need a cache that stays empty.
+        // Only insert while faults are enabled. The final checks run without faults, and need the
+        // cache to stay empty after they have emptied it.
         if key.0 % 20 == 3
             && FAULT.with_borrow(Option::is_some)
             && let Some(cache) = own_cache.get().and_then(WeakCache::upgrade)
@@ -388,7 +396,7 @@ fn play(faults: &'static [Code], seed: u64) {
     let scene = Scene::new(faults, random);
     println!("seed {seed}: {:?}", scene.options);
 
-    // The threads alone would not fill a large cache.
+    // Fill the cache first, because the threads alone would not fill a large one.
     for key in (0..scene.options.entries).map(Key) {
         scene.cache.insert(key, scene.value(scene.options.usual_weight.unwrap_or(1)));
     }
@@ -444,8 +452,9 @@ async fn load_with(method: Method, cache: Cache<Key, u32>, result: Result<u32, (
     }
 }
 
-/// Threads rarely meet between the lookup of a key and the start of its load. So here, the observer
-/// of the miss lets a second caller join at that moment.
+/// Real threads rarely hit the window between a key's lookup and the start of its load. This test
+/// therefore lets a second caller join from inside the observer of the miss, which runs in that
+/// window.
 #[test]
 fn a_key_that_panics_in_one_caller_leaves_no_other_waiting() {
     for method in [Method::Owned, Method::Scoped, Method::Stale] {
@@ -462,7 +471,8 @@ fn join_and_panic(method: Method, result: Result<u32, ()>, harmless_calls: u32) 
     let second_caller = Arc::new(Mutex::new(Vec::<Polled<_>>::new()));
     let joining = Arc::clone(&second_caller);
     let join = move |event: &CacheEvent<'_, Key, u32>| {
-        // The second caller reports a miss, too, while the lock is held.
+        // The second caller's miss calls this observer again while `joining` is locked. `try_lock`
+        // skips that nested call.
         if let CacheEvent::Miss { .. } = event
             && let Some(mut callers) = joining.try_lock()
             && let Some(caller) = callers.first_mut()

@@ -1,5 +1,6 @@
-//! Futures of the cache inside `buffer_unordered`, `select!`, and `join!`, rarely polled, dropped,
-//! and mixed with threads. A caller waits only while the key that it needs is being loaded.
+//! The cache's futures inside `buffer_unordered`, `select!`, and `join!`, and futures that are
+//! rarely polled, dropped, or mixed with threads. In each case, a caller must only wait while its
+//! key is being loaded.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -15,7 +16,7 @@ use voussoir_core::internal::Random;
 use crate::support::is_long;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
-/// Only a deadlock takes that long, in the paused time of the tests.
+/// A timeout that only a deadlock can reach, since the tests run in paused time.
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 async fn load(cache: &Cache<u32, u32>, key: u32) -> u32 {
@@ -26,7 +27,8 @@ async fn load(cache: &Cache<u32, u32>, key: u32) -> u32 {
     cache.get_or_load_async(&key, slow).await.unwrap()
 }
 
-/// The loop used to wait forever for a load in its own buffer, which nobody polled (moka#240).
+/// This is a regression test. The loop's body used to wait forever for a load in the loop's own
+/// buffer, which nobody was polling (see also moka#240).
 #[tokio::test(start_paused = true)]
 async fn the_body_of_a_buffered_loop_may_need_a_key_in_the_buffer() {
     let cache = Cache::<u32, u32>::builder(1000).build().unwrap();
@@ -57,16 +59,17 @@ async fn a_load_that_select_holds_delays_no_other_task() {
         tokio::spawn(async move { load(&cache, 1).await })
     };
 
-    // Holds the first load for a day without polling it.
+    // Nobody polls `held` while we wait for the other task, which must finish anyway.
     let started = Instant::now();
     assert_eq!(timeout(DAY, other).await.unwrap().unwrap(), 1);
     assert!(started.elapsed() < MS(100), "{:?}", started.elapsed());
     assert_eq!(held.await, 1);
 }
 
-/// All workers used to wait for a task that needed one of them.
+/// This is a regression test. Blocking calls used to occupy all of the runtime's workers while they
+/// waited for a task that needed a worker to finish its load.
 #[test]
-fn a_thread_never_waits_for_a_task_that_may_need_it() {
+fn a_blocking_call_does_not_deadlock_with_an_async_load() {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime = builder.worker_threads(1).enable_time().build().unwrap();
     runtime.block_on(async {
@@ -85,7 +88,8 @@ fn a_thread_never_waits_for_a_task_that_may_need_it() {
     });
 }
 
-/// Pairs of loads that are dropped at random polls or rarely polled.
+/// Starts pairs of loads, and either drops them after a random number of polls, or leaves them
+/// unpolled for a while.
 #[tokio::test(start_paused = true)]
 async fn futures_that_are_dropped_or_rarely_polled_block_nobody() {
     let rounds = if is_long() { 5000 } else { 300 };

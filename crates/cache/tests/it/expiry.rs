@@ -1,4 +1,4 @@
-//! Entries expire exactly in time.
+//! Entries expire exactly on time.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const fn nanos(nanos: u64) -> Duration {
 }
 
 #[test]
-fn an_entry_expires_at_its_nanosecond() {
+fn an_entry_expires_at_the_exact_nanosecond() {
     for policy in POLICIES {
         let clock = ManualClock::new();
         let builder = Cache::<u8, u8>::builder(10).eviction(policy).clock(&clock);
@@ -32,7 +32,7 @@ fn an_entry_expires_at_its_nanosecond() {
 }
 
 #[test]
-fn a_read_keeps_an_idle_entry_and_other_calls_do_not() {
+fn get_resets_the_time_to_idle_but_get_stale_and_contains_key_do_not() {
     let clock = ManualClock::new();
     let cache = Cache::<u8, u8>::builder(10).tti(nanos(100)).clock(&clock).build().unwrap();
     cache.insert(1, 1);
@@ -66,9 +66,10 @@ fn a_small_step_of_the_clock_backward_revives_nothing() {
     assert_eq!(cache.get(&2), Some(2));
 }
 
-/// An entry with 60 s to live was served for 23 hours.
+/// This is a regression test. After the clock had jumped ahead and back, an entry with a time to
+/// live of 60 s was served for 23 hours.
 #[test]
-fn a_clock_that_was_wrong_for_a_moment_does_not_extend_lives() {
+fn a_clock_that_jumps_ahead_and_back_does_not_extend_ttls() {
     let day = 86_400 * SEC;
     let hour = 3_600 * SEC;
     for wrong_insertion in [false, true] {
@@ -114,7 +115,7 @@ fn the_longest_times_do_not_overflow() {
     assert_eq!((cache.len(), cache.stats().misses), (1, 0));
 }
 
-/// Paused time simulates a suspended machine: only the wall clock advances.
+/// Pausing tokio's time simulates a suspended machine, on which only the wall clock advances.
 #[tokio::test(start_paused = true)]
 async fn values_expire_during_a_suspend_with_the_wall_clock() {
     let cache = Cache::builder(10).ttl(SEC / 100).clock(Clock::wall()).build().unwrap();
@@ -172,7 +173,7 @@ fn entries_can_have_their_own_ttl() {
 }
 
 #[test]
-fn a_value_lives_from_the_moment_it_is_made() {
+fn the_ttl_starts_when_the_load_ends() {
     let clock = ManualClock::new();
     let builder = Cache::<u32, u32>::builder(10).ttl(5 * SEC);
     let cache = builder.clock(&clock).build().unwrap();
@@ -202,7 +203,7 @@ fn an_update_can_keep_the_remaining_time_to_live() {
 }
 
 #[test]
-fn a_coarse_clock_ends_lives_early_by_at_most_its_lag_and_never_late() {
+fn a_coarse_clock_expires_entries_early_by_at_most_its_lag_and_never_late() {
     let lag = SEC * 32 / 1000;
     let mut random = voussoir_core::internal::Random::seeded(1);
     for round in 0..2000 {
@@ -218,7 +219,7 @@ fn a_coarse_clock_ends_lives_early_by_at_most_its_lag_and_never_late() {
         clock.advance(random.up_to(SEC));
         cache.insert(1, 1);
 
-        // Short lives are exact.
+        // Lifetimes under a second must be exact, so check those 1 ms before they end.
         let early = if life < SEC { lag / 32 } else { lag.min(life) };
         clock.advance(life.saturating_sub(early));
         assert!(cache.contains_key(&1), "round {round}");
@@ -230,7 +231,7 @@ fn a_coarse_clock_ends_lives_early_by_at_most_its_lag_and_never_late() {
 }
 
 #[test]
-fn ttl_by_does_not_apply_to_a_change() {
+fn ttl_by_does_not_apply_to_update_change() {
     let clock = ManualClock::new();
     let builder = Cache::<u8, u32>::builder(10).ttl_by(|_, &seconds| Some(seconds * SEC));
     let cache = builder.clock(&clock).build().unwrap();
@@ -245,7 +246,7 @@ fn ttl_by_does_not_apply_to_a_change() {
 }
 
 #[test]
-fn keys_that_nobody_reads_still_expire_after_a_step_back() {
+fn unread_keys_still_expire_after_the_clock_is_set_back() {
     let clock = ManualClock::new();
     let origin = clock.now();
     clock.advance(Duration::from_secs(86_400));

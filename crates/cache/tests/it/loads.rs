@@ -1,4 +1,5 @@
-//! Single flight: a missing value is loaded once, whatever happens meanwhile.
+//! Tests of single flight, in which concurrent callers share one load of a missing value, even if
+//! some of them panic or are canceled.
 
 use std::future::{pending, poll_fn, ready};
 use std::pin::pin;
@@ -27,7 +28,7 @@ async fn get(cache: &Numbers, value: u32) -> Loaded {
     cache.get_or_load_async(&1, load).await
 }
 
-/// Requests key 1 with a loader that wakes after each of three seconds.
+/// Requests key 1 with a loader that takes three seconds, and wakes up once per second.
 async fn get_slowly(cache: Numbers, value: u32) -> Loaded {
     let load = move |_| async move {
         for _ in 0..3 {
@@ -38,7 +39,7 @@ async fn get_slowly(cache: Numbers, value: u32) -> Loaded {
     cache.get_or_load_async(&1, load).await
 }
 
-/// Returns the results of 100 threads that run `call` with their number.
+/// Runs `call` on 100 threads, passing each its number, and returns their results.
 fn on_threads<T: Send>(call: impl Fn(u32) -> T + Sync) -> Vec<thread::Result<T>> {
     let call = &call;
     thread::scope(|scope| {
@@ -246,9 +247,10 @@ async fn a_load_is_dropped_when_all_callers_are_canceled() {
     }
 }
 
-/// A value takes 1 s to load, requests may take 2 s, and one arrives every 7 ms.
+/// A load normally takes 1 s, but the first one hangs. A request arrives every 7 ms, and times out
+/// after 2 s.
 #[tokio::test(start_paused = true)]
-async fn one_load_that_hangs_fails_at_most_2_percent_of_the_requests_of_a_minute() {
+async fn one_hanging_load_fails_at_most_2_percent_of_a_minutes_requests() {
     let cache = Numbers::new(10);
     let mut requests = Vec::new();
     for (number, cache) in vec![cache; 8571].into_iter().enumerate() {
@@ -277,7 +279,7 @@ async fn callers_that_all_time_out_early_still_fill_the_cache() {
 }
 
 #[test]
-fn a_change_during_a_load_keeps_its_value_from_later_callers() {
+fn after_a_change_later_callers_do_not_get_the_running_loads_value() {
     let changes: [fn(&Numbers); 6] = [
         |cache| _ = cache.insert(1, 2),
         |cache| _ = cache.update(1, |_| Some(2)),
@@ -294,7 +296,8 @@ fn a_change_during_a_load_keeps_its_value_from_later_callers() {
         assert_eq!(run_all(vec![early, Polled::new(get(&cache, 2))]), [Ok(1), Ok(2)]);
         assert_eq!(cache.remove(&1), Some(2));
 
-        // The closure can read the data before its future exists.
+        // A loader can read the data before it even returns its future, so a change at that early
+        // point must also discard the load.
         let read = |key| {
             change(&cache);
             Ok::<_, &str>(key)
@@ -361,7 +364,7 @@ async fn a_loader_that_requests_its_own_key_gets_an_error() {
 }
 
 #[test]
-fn two_loads_that_wait_for_each_other_end() {
+fn two_loads_that_wait_for_each_other_fail_instead_of_deadlocking() {
     let cache = Numbers::new(10);
     let load = |key: u32| {
         let cache = cache.clone();
@@ -396,7 +399,7 @@ async fn only_a_load_with_many_callers_runs_in_a_task_of_its_own() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_key_is_cached_only_if_the_timeout_of_its_callers_leaves_time_for_a_load() {
+async fn a_key_is_cached_only_if_its_callers_wait_long_enough_for_a_load() {
     for (limit, is_cached) in [(SEC, false), (4 * SEC, true)] {
         let cache = Numbers::new(10);
         let load = async |key| {

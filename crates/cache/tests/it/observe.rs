@@ -4,7 +4,7 @@ use voussoir_cache::{Cache, CacheEvent, ManualClock, observe};
 
 use crate::support::SEC;
 
-/// Removes an entry for each cause, and then fails to load one.
+/// Triggers one removal for each `RemovalCause`, and then a failed load.
 fn cause_events(observer: impl Fn(&CacheEvent<'_, u8, u64>) + Send + Sync + 'static) {
     let clock = ManualClock::new();
     let builder = Cache::<u8, u64>::builder(1).weigher(|_, &weight| weight).ttl(SEC);

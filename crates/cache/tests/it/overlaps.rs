@@ -1,4 +1,4 @@
-//! Several loads of one key, and one load with callers on several runtimes.
+//! Overlapping loads of the same key, and loads whose callers are on different runtimes.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn get(
 }
 
 #[test]
-fn the_later_load_decides_whichever_ends_first() {
+fn the_later_of_two_loads_wins_unless_it_fails() {
     for (result, expected) in [(Ok(None), None), (Err("down"), Some("Ada"))] {
         for is_overtaken in [false, true] {
             let clock = ManualClock::new();

@@ -47,7 +47,7 @@ fn an_observer_may_call_everything_and_hears_of_each_entry_once() {
     let count = Arc::clone(&seen);
     let builder = Cache::<u32, Arc<u32>>::builder(20).observer(removals(move |&key, _, _| {
         count.fetch_add(1, Ordering::Relaxed);
-        // Its own calls are reported, too: two levels are enough.
+        // The observer's own calls cause more events, so limit the recursion to two levels.
         if depth.fetch_add(1, Ordering::Relaxed) < 2
             && let Some(cell) = inner.upgrade()
             && let Some(cache) = cell.get()
@@ -68,12 +68,12 @@ fn an_observer_may_call_everything_and_hears_of_each_entry_once() {
     assert_eq!(stats.inserted, gone + cache.len() as u64);
 }
 
-/// Calls its cache when it is dropped.
-struct Restless(Weak<OnceLock<Cache<u32, Arc<Self>>>>);
+/// A value that calls its cache when it is dropped.
+struct Reentrant(Weak<OnceLock<Cache<u32, Arc<Self>>>>);
 
 static DROPS: AtomicU64 = AtomicU64::new(0);
 
-impl Drop for Restless {
+impl Drop for Reentrant {
     fn drop(&mut self) {
         let Some(cell) = self.0.upgrade() else { return };
         let Some(cache) = cell.get() else { return };
@@ -93,9 +93,9 @@ impl Drop for Restless {
 fn a_value_may_call_its_cache_when_it_is_dropped() {
     for policy in POLICIES {
         let cell = Arc::new(OnceLock::new());
-        let builder = Cache::<u32, Arc<Restless>>::builder(20).eviction(policy);
+        let builder = Cache::<u32, Arc<Reentrant>>::builder(20).eviction(policy);
         let cache = cell.get_or_init(|| builder.build().unwrap());
-        let value = || Arc::new(Restless(Arc::downgrade(&cell)));
+        let value = || Arc::new(Reentrant(Arc::downgrade(&cell)));
         DROPS.store(0, Ordering::Relaxed);
 
         for key in 0..40 {
@@ -119,7 +119,7 @@ fn a_value_may_call_its_cache_when_it_is_dropped() {
 }
 
 #[test]
-fn what_a_retain_closure_owns_may_call_the_cache_however_a_running_load_ends() {
+fn a_retain_closures_destructor_may_call_the_cache_however_a_load_ends() {
     struct Owned {
         cache: Cache<u32, u32>,
         report: mpsc::Sender<()>,

@@ -1,5 +1,5 @@
-//! Random calls of tasks and threads while the data changes: after a `remove`, `clear`, or
-//! `retain`, no later call returns an older value.
+//! Tasks and threads make random calls while the data changes. Once a `remove`, `clear`, or
+//! `retain` has returned, no later call must get an older value.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -11,12 +11,13 @@ use voussoir_core::internal::Random;
 
 use crate::support::{SEC, YieldTimes, is_long};
 
-/// The versions of three keys.
+/// A cache in front of a database with three keys, whose values are version numbers.
 struct Model {
     cache: Cache<usize, u64>,
     clock: ManualClock,
     database: [AtomicU64; 3],
-    /// The removal of all older versions has returned.
+    /// For each key, the oldest version that a call is still allowed to get, because the removal of
+    /// all older ones has completed.
     oldest: [AtomicU64; 3],
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn removals<K: 'static, V: 'static>(
     }
 }
 
-/// A future that a test polls by hand, to drop it at any await.
+/// A future that a test polls by hand, so that it can be dropped at any await point.
 pub(crate) struct Polled<F> {
     future: Pin<Box<F>>,
     flag: Arc<Flag>,
@@ -61,7 +61,7 @@ impl<F: Future> Polled<F> {
     }
 }
 
-/// Polls a future once, and checks that it waits.
+/// Polls a future once, asserts that it is pending, and returns it.
 pub(crate) fn started<F: Future>(future: F) -> Polled<F> {
     let mut future = Polled::new(future);
     assert!(future.poll().is_pending());
@@ -90,7 +90,7 @@ pub(crate) fn run<F: Future>(future: F) -> F::Output {
     run_all(vec![Polled::new(future)]).remove(0)
 }
 
-/// Is pending this many times, and wakes itself each time.
+/// A future that returns `Pending` the given number of times, and wakes itself each time.
 pub(crate) struct YieldTimes(pub(crate) usize);
 
 impl Future for YieldTimes {
