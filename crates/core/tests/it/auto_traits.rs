@@ -1,4 +1,5 @@
-//! `Send`, `Sync`, and `Copy` of the public types, which are part of the API.
+//! Checks at compile time that the public types stay `Send`, `Sync`, and `Copy`, because that is
+//! part of the API.
 
 use voussoir_core::{Clock, ConfigError, ManualClock, Nanos, Outcome};
 

@@ -13,7 +13,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_panics(text in "\\PC*") {
+    fn parsing_arbitrary_text_does_not_panic(text in "\\PC*") {
         let _ = duration::parse(&text);
     }
 

@@ -1,4 +1,4 @@
-//! When the successes of a server are overdue.
+//! When `FailureDetector` considers a server's successes overdue.
 
 use std::time::Duration;
 
@@ -48,7 +48,7 @@ fn successes_are_overdue_after_six_gaps_but_at_least_a_second() {
 }
 
 #[test]
-fn a_success_or_a_restart_ends_the_streak() {
+fn a_success_or_a_restart_resets_the_failure_streak() {
     let at = Nanos::from_secs;
     let mut detector = FailureDetector::default();
     (0..100).for_each(|_| detector.success(at(0)));
@@ -61,9 +61,10 @@ fn a_success_or_a_restart_ends_the_streak() {
     assert_eq!([30, 39].map(|time| detector.failure(at(time))), [0, 2]);
 }
 
-/// One client fails all the time, and another one calls rarely.
+/// The scenario is one client whose calls always fail, and another client that succeeds but calls
+/// rarely.
 #[test]
-fn the_wait_for_the_first_success_counts_as_a_gap_until_there_are_more() {
+fn the_wait_for_the_first_success_counts_as_a_gap_until_the_second() {
     let mut server = Server::new();
     server.detector.failure(server.now);
     server.succeed(1, 5 * SECOND);

@@ -1,4 +1,4 @@
-//! The window of recent calls, compared with a list of all calls.
+//! Compares `FailureWindow` with a model that keeps a list of all calls.
 
 use std::time::Duration;
 

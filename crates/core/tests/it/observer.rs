@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use voussoir_core::internal::Observer;
 
 #[test]
-fn all_listeners_hear_each_event_in_order_although_one_panics() {
+fn all_listeners_get_each_event_in_order_even_if_one_panics() {
     let (first, heard) = mpsc::channel();
     let last = first.clone();
     let mut observer = Observer::<dyn Fn(&str) + Send + Sync>::new();

@@ -1,5 +1,5 @@
-//! The clocks of the operating system agree with each other. The gate also runs this file without
-//! `test-util`.
+//! Checks that the operating system's clocks agree with each other. CI also runs this file without
+//! the `test-util` feature.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,8 @@ fn the_recent_time_never_goes_back_and_is_at_most_the_lag_behind() {
     }
 }
 
-/// Timers get an `Instant`, which is converted from the time of the clock.
+/// A timeout converts the clock's time to an `Instant` for its timer. That conversion must not make
+/// the timer fire early.
 #[tokio::test]
 async fn a_timeout_is_never_early() {
     let clock = Clock::unpausable();
