@@ -1,4 +1,5 @@
-//! Which types are `Send`, `Sync`, and `Copy` is part of the public API.
+//! Checks at compile time which types are `Send`, `Sync`, and `Copy`, because that is part of the
+//! public API.
 
 use voussoir_hashring::{
     HashRange, Jump, Maglev, MigrationPlan, Node, Rendezvous, Ring, RingBuilder, RingLayout,

@@ -1,4 +1,4 @@
-//! The numbers for balance and memory in the documentation.
+//! Checks the figures that the documentation gives for load balance and memory use.
 
 use std::collections::HashSet;
 
@@ -33,7 +33,8 @@ fn shares_follow_weights() {
 
     for (node, share) in rendezvous.shares() {
         let expected = f64::from(node.weight()) / f64::from(total);
-        // 3.5 standard deviations of a sample of 100,000 keys.
+        // Allow 3.5 standard deviations, because the share is estimated from a sample of 100,000
+        // keys.
         let tolerance = 3.5 * (expected / 100_000.0).sqrt();
         assert!((share - expected).abs() < tolerance, "{node:?}: {share} {expected}");
     }
@@ -69,7 +70,7 @@ fn memory_is_as_documented() {
 }
 
 #[test]
-fn a_prefix_makes_the_second_level_independent_of_the_first() {
+fn a_key_prefix_makes_two_levels_of_sharding_independent() {
     let hosts = Jump::new(["a", "b", "c", "d"]).expect("valid");
     let disks = Jump::new(["sda", "sdb", "sdc", "sdd"]).expect("valid");
     let disks_in_use = |prefix: &str| {

@@ -1,4 +1,4 @@
-//! Maglev and rendezvous hashing against simple implementations of their definitions.
+//! Compares Maglev and rendezvous hashing with naive implementations of their definitions.
 
 use proptest::prelude::*;
 use voussoir_core::internal::Random;
@@ -7,8 +7,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::common::{nodes, size};
 
-/// The table of the paper, with an explicit list of all slots for each node. In each round, nodes
-/// earn their weight, and a turn costs the highest weight.
+/// Builds the lookup table as in the Maglev paper, with an explicit permutation of all slots for
+/// each node. To honor weights, each node earns its weight in credit per round, and pays the
+/// highest weight to claim a slot.
 fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
     let mut nodes: Vec<&Node> = nodes.iter().filter(|node| node.weight() > 0).collect();
     nodes.sort_by_key(|node| node.id());
@@ -40,10 +41,12 @@ fn maglev_table(nodes: &[Node], slots: u32) -> Vec<Option<String>> {
     table
 }
 
-/// The cost `-ln(score) / weight`. The node with the lowest cost owns the key.
+/// Returns the node's cost for a key, which is `-ln(score) / weight`. The node with the lowest cost
+/// owns the key.
 fn rendezvous_cost(node: &Node, hash: u64) -> f64 {
     let seed = xxh3_64(node.label().as_bytes());
-    // The generator adds the constant before it mixes, and the score is `seed ^ hash` mixed.
+    // The score is `seed ^ hash` passed through the mixing function of `Random`. `next_u64` adds
+    // this constant before it mixes, so subtract it first.
     let score = Random::seeded((seed ^ hash).wrapping_sub(0x9E37_79B9_7F4A_7C15)).next_u64();
     let score = (score | 1) as f64 / 2.0_f64.powi(64);
     -score.ln() / f64::from(node.weight())
@@ -66,8 +69,8 @@ proptest! {
         }
     }
 
-    /// Except for almost equal costs, because the integer logarithm has an error of up to 1 in
-    /// 2,000.
+    /// Nodes with almost equal costs can be in either order, because the real implementation uses
+    /// an integer logarithm with an error of up to 1 in 2,000.
     #[test]
     fn rendezvous_prefers_the_lowest_cost(nodes in nodes(14), keys in any::<[[u8; 8]; 20]>()) {
         let without_zones: Vec<Node> = nodes

@@ -1,4 +1,4 @@
-//! The ring against a simple model that searches its sorted points from the start.
+//! Compares the ring with a simple model that does a linear search of its sorted points.
 
 use proptest::prelude::*;
 use voussoir_core::internal::Random;

@@ -41,7 +41,8 @@ fn nodes_and_options_have_defaults() {
     assert!(serde_json::from_str::<RingBuilder>(r#"{"vnode":1}"#).is_err());
 }
 
-/// JavaScript would round the hashes if they were numbers.
+/// The hashes are written as strings, because JavaScript would round them if they were JSON
+/// numbers.
 #[test]
 fn ranges_are_written_with_hexadecimal_strings() {
     let ring = Ring::builder().nodes(["a", "b"]).vnodes(20).build().expect("valid");

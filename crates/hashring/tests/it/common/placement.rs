@@ -1,10 +1,10 @@
-//! Lets one test check all algorithms.
+//! A common trait for all algorithms, so that one test can check each of them.
 
 use std::collections::HashMap;
 
 use voussoir_hashring::{Jump, Maglev, Node, Rendezvous, Ring};
 
-/// The lookups of an algorithm.
+/// The lookup methods that the tests need from each algorithm.
 pub(crate) trait Placement {
     fn get(&self, key: &[u8]) -> Option<&Node>;
 
@@ -14,7 +14,8 @@ pub(crate) trait Placement {
         self.get(key).into_iter().collect()
     }
 
-    /// Returns the share of all keys that each node owns, by default from a sample of 100,000.
+    /// Returns the share of all keys that each node owns. The default implementation estimates it
+    /// from 100,000 keys.
     fn shares(&self) -> HashMap<&Node, f64> {
         sum((0..100_000_u32).filter_map(|key| Some((self.get(&key.to_le_bytes())?, 1e-5))))
     }
