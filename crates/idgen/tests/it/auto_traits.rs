@@ -1,4 +1,4 @@
-//! Which types cross threads, and which are copied.
+//! Checks at compile time which types can move between threads, and which are `Copy`.
 
 use std::convert::Infallible;
 

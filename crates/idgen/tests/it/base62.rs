@@ -1,4 +1,5 @@
-//! Text forms of numbers and ids: decoding accepts exactly what encoding returns.
+//! The text forms of numbers and ids. Decoding must accept exactly the strings that encoding can
+//! return.
 
 use std::collections::HashMap;
 
@@ -21,7 +22,8 @@ fn encode_slowly(mut number: u64) -> String {
     String::from_utf8(digits).unwrap()
 }
 
-/// Returns `None` if the text has leading zeros or invalid digits, or is too large.
+/// Decodes `text` naively. Returns `None` if it is empty, has leading zeros or invalid digits, or
+/// is too large.
 fn decode_slowly(text: &[u8]) -> Option<u64> {
     if text.is_empty() || text.len() > 1 && text[0] == b'0' {
         return None;
@@ -33,7 +35,7 @@ fn decode_slowly(text: &[u8]) -> Option<u64> {
     u64::try_from(number?).ok()
 }
 
-/// Numbers of every length, and the neighbors of powers of 62.
+/// Generates numbers of every length, as well as powers of 62 and their neighbors.
 fn numbers() -> impl Strategy<Value = u64> {
     let beside =
         (0..11_u32, -1..=1_i64).prop_map(|(power, by)| 62_u64.pow(power).wrapping_add_signed(by));
@@ -77,7 +79,7 @@ fn numbers_from_2_to_the_64_are_rejected() {
     assert_eq!(Base62::decode_fixed(&next), error);
 }
 
-/// fbernier/base62 accepts any number of leading zeros.
+/// Unlike fbernier/base62, we reject leading zeros, so that each number has only one text.
 #[test]
 fn errors_say_what_was_given_and_what_was_expected() {
     let error = |text: &str| Base62::decode(text).unwrap_err().to_string();
@@ -90,7 +92,8 @@ fn errors_say_what_was_given_and_what_was_expected() {
     assert_eq!(error("000000000000"), "invalid length 12: expected 1 to 11 characters");
     assert_eq!(Base62::decode("0"), Ok(0));
 
-    // This said "allowed: 11 digits or more", although more were not allowed.
+    // This is a regression test. The message used to say "11 digits or more", although longer texts
+    // were rejected, too.
     let short = SnowflakeId::from_base62("1ptWyK4WgZ").unwrap_err();
     assert_eq!(short.to_string(), "invalid length 10: expected 11 characters");
     let large = SnowflakeId::from_base62("zzzzzzzzzzz").unwrap_err();
@@ -148,7 +151,8 @@ proptest! {
     }
 }
 
-/// Returns the text with each byte replaced, removed, inserted, or exchanged with its neighbor.
+/// Returns every variant of `text` with one byte replaced, removed, inserted, or swapped with its
+/// neighbor.
 fn mutations(text: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     let mut mutations = Vec::new();
     for at in 0..=text.len() {

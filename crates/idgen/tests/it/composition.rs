@@ -1,5 +1,5 @@
-//! Futures of this crate inside combinators, held without being polled, dropped at any poll, and
-//! mixed with threads. A caller waits only while what it needs is unavailable.
+//! This crate's futures inside combinators, held without being polled, dropped at any poll, and
+//! mixed with threads. In each case, a caller must only wait while what it needs is unavailable.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -21,7 +21,7 @@ use voussoir_idgen::{
     Clock, ClockStrategy, Layout, Nanos, NextError, RangeAllocator, RangeError, Snowflake,
 };
 
-/// A source that takes 50 ms of tokio's time for each block.
+/// Returns a source that takes 50 ms of tokio's time to reserve each block.
 fn slow_counter() -> impl Fn(u64) -> BoxFuture<'static, Result<Range<u64>, Infallible>> {
     let next = Arc::new(AtomicU64::new(0));
     move |n| {
@@ -34,7 +34,7 @@ fn slow_counter() -> impl Fn(u64) -> BoxFuture<'static, Result<Range<u64>, Infal
     }
 }
 
-/// Counts how often it is woken.
+/// A waker that counts how often it is woken.
 #[derive(Default)]
 struct Woken(AtomicUsize);
 
@@ -44,7 +44,7 @@ impl Wake for Woken {
     }
 }
 
-/// A request that is pending until the switch is on, and then wakes the allocator.
+/// A switch that keeps a request pending until the test turns it on, which wakes the allocator.
 #[derive(Clone, Default)]
 struct Switch {
     is_on: Arc<AtomicBool>,
@@ -72,9 +72,9 @@ impl Switch {
     }
 }
 
-/// Each waiting task was compared with all others, so 80,000 took 9 seconds.
-/// Each task may only be woken and polled a constant number of times, and the source only once per
-/// wake-up.
+/// Each task must be woken and polled only a constant number of times, and the source only once per
+/// wake-up. We used to compare each waiting task with all the others, so that 80,000 tasks took 9
+/// seconds.
 #[test]
 fn work_per_waiting_task_is_constant() {
     const TASKS: usize = 100_000;
@@ -111,9 +111,10 @@ fn work_per_waiting_task_is_constant() {
     assert_eq!(switch.polls.load(SeqCst), 2);
 }
 
-/// A future that has begun the request and is not polled any more used to block all others.
+/// This is a regression test. If the future that had started the request was no longer polled, all
+/// other callers were blocked.
 #[tokio::test(start_paused = true)]
-async fn future_that_is_held_blocks_no_other_caller() {
+async fn an_unpolled_future_blocks_no_other_caller() {
     let keys = RangeAllocator::builder(slow_counter()).build().unwrap();
     let mut held = pin!(keys.next());
     assert!(poll_fn(|context| Poll::Ready(held.as_mut().poll(context))).await.is_pending());
@@ -131,7 +132,7 @@ async fn select_in_a_loop_makes_progress() {
     let number = loop {
         tokio::select! {
             number = &mut first => break number,
-            // Uses the same allocator while `first` is not polled.
+            // This branch uses the same allocator while `first` is not being polled.
             () = tokio::time::sleep(Duration::from_millis(10)) => {
                 ticks += 1;
                 if ticks == 2 {
@@ -151,7 +152,8 @@ async fn streams_and_joins_get_each_number_once() {
     let mut numbers: Vec<_> = stream::iter(0..100)
         .map(|_| async {
             let number = keys.next().await.unwrap();
-            // The stream does not poll finished futures, and polls the others only between items.
+            // Hold each number for a varying time, so that the buffered futures finish out of
+            // order.
             tokio::time::sleep(Duration::from_millis(number % 7)).await;
             number
         })
@@ -197,7 +199,8 @@ async fn futures_dropped_at_random_polls_lose_no_wake_up() {
     assert!(numbers.insert(last.expect("progress").unwrap()));
 }
 
-/// A request that nobody waits for must not keep its database connection.
+/// Once nobody is waiting for a request, it must be dropped, so that it releases its database
+/// connection.
 #[test]
 fn request_is_canceled_with_its_last_caller() {
     struct Connection(Arc<AtomicUsize>);
@@ -266,7 +269,8 @@ fn all_waiting_callers_share_a_failure() {
     assert_eq!(block_on(keys.next()), Ok(0));
 }
 
-/// tokio makes a task yield after some operations. Polling again immediately would never end.
+/// tokio makes a task yield once it has used up its budget. If the allocator reacted by polling the
+/// source again at once, it would spin forever.
 #[tokio::test]
 async fn source_may_yield_to_the_runtime() {
     let source = |n| async move {
@@ -313,7 +317,7 @@ fn threads_and_tasks_share_an_allocator() {
 
     let mut numbers: Vec<u64> = thread::scope(|scope| {
         let next = || {
-            // `yield_now` needs the runtime.
+            // The source calls `yield_now`, which needs a runtime context.
             let _entered = runtime.enter();
             (0..1_000).map(|_| block_on(keys.next()).unwrap()).collect::<Vec<_>>()
         };
@@ -327,7 +331,8 @@ fn threads_and_tasks_share_an_allocator() {
     assert_eq!(numbers.iter().collect::<HashSet<_>>().len(), 8_000);
 }
 
-/// A blocking `next` on each worker once left no thread to run the source.
+/// This is a regression test. When `next` was blocking, a caller on each worker left no thread free
+/// to run the source.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_callers_than_workers_do_not_stop_the_runtime() {
     let keys = RangeAllocator::builder(slow_counter()).build().unwrap();
@@ -336,7 +341,7 @@ async fn more_callers_than_workers_do_not_stop_the_runtime() {
     assert_eq!(numbers.into_iter().flatten().collect::<HashSet<_>>(), (0..8).collect());
 }
 
-/// 4 ids per millisecond.
+/// Returns a layout with only 4 ids per millisecond.
 fn tiny() -> Layout {
     Layout::new(40, 0, 2).unwrap()
 }
@@ -358,7 +363,7 @@ fn with_sleep(
 }
 
 #[tokio::test]
-async fn next_async_sleeps_exactly_until_the_next_step() {
+async fn next_async_sleeps_exactly_until_the_next_millisecond() {
     let start = Nanos::from_secs(1);
     let clock = ManualClock::new();
     clock.set(start);
@@ -393,8 +398,8 @@ async fn next_async_gives_up_if_the_clock_stands_still() {
     assert_eq!(sleeps.load(SeqCst), 5);
 }
 
-/// The limit used to include the time in which nobody polled the future. After that, the first step
-/// without free ids made it fail, although it had hardly waited.
+/// This is a regression test. The wait limit used to include the time in which nobody polled the
+/// future, so a call that had hardly waited failed as soon as a millisecond had no free ids.
 #[test]
 fn time_without_a_poll_does_not_count_as_waiting() {
     let clock = ManualClock::new();
@@ -408,7 +413,8 @@ fn time_without_a_poll_does_not_count_as_waiting() {
     let mut poll = || next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(poll().is_pending());
 
-    // The first sleep takes longer than the limit, and others use up the ids in the meantime.
+    // The future is not polled for 10 ms, which is longer than the limit of 5 ms. Meanwhile, other
+    // callers use up the new millisecond's ids.
     clock.advance(Duration::from_millis(10));
     assert!((0..4).all(|_| ids.next().is_ok()));
     assert!(poll().is_pending());
@@ -448,7 +454,7 @@ fn a_long_wait_for_the_clock_does_not_use_up_the_wait_for_free_ids() {
     let mut poll = || next.as_mut().poll(&mut Context::from_waker(Waker::noop()));
     assert!(poll().is_pending());
 
-    // Other callers that have waited take the ids of the first millisecond.
+    // Once the clock has caught up, other waiting callers take all ids of the first millisecond.
     clock.advance(Duration::from_secs(1));
     assert!((0..4).all(|_| ids.next().is_ok()));
     assert!(poll().is_pending());

@@ -1,4 +1,4 @@
-//! A generator whose time the test chooses for each id.
+//! A wrapper around `Snowflake` that lets a test choose the clock's time for each id.
 
 use std::ops::Deref;
 

@@ -14,7 +14,8 @@ fn parts(layout: Layout, id: SnowflakeId) -> (u64, u64, u64) {
     (parts.timestamp, parts.worker, parts.sequence)
 }
 
-/// A post of @Wikipedia of 2022-06-28 16:07:40.105 UTC, from the article "Snowflake ID".
+/// The id is the example in Wikipedia's article "Snowflake ID", a post by @Wikipedia at 2022-06-28
+/// 16:07:40.105 UTC.
 #[test]
 fn documented_twitter_id_has_the_documented_parts() {
     let id = id(1_541_815_603_606_036_480);
@@ -22,7 +23,8 @@ fn documented_twitter_id_has_the_documented_parts() {
     assert_eq!(Layout::TWITTER.time(id), Nanos::from_millis(1_656_432_460_105));
 }
 
-/// From "Convert Snowflake to `DateTime`" in Discord's reference: 2016-04-30 11:18:25.796 UTC.
+/// The id is the example under "Convert Snowflake to `DateTime`" in Discord's API reference, with
+/// the time 2016-04-30 11:18:25.796 UTC.
 #[test]
 fn documented_discord_id_has_the_documented_parts() {
     let id = id(175_928_847_299_117_063);
@@ -30,7 +32,7 @@ fn documented_discord_id_has_the_documented_parts() {
     assert_eq!(Layout::DISCORD.time(id), Nanos::from_millis(1_462_015_105_796));
 }
 
-/// From "Sharding & IDs at Instagram": `1387263000 << 23 | 1341 << 10 | 5001 % 1024`.
+/// The id is the example in the article "Sharding & IDs at Instagram".
 #[test]
 fn documented_instagram_id_has_the_documented_parts() {
     let id = id(1_387_263_000 << 23 | 1_341 << 10 | (5_001 % 1_024));
@@ -127,7 +129,7 @@ fn host_names_that_end_with_an_ip_address_have_no_worker() {
 }
 
 #[test]
-fn a_layout_that_has_ended_names_the_remedy() {
+fn the_error_for_a_layout_that_has_run_out_suggests_with_epoch() {
     let ids = Snowflake::builder(Layout::new(40, 5, 8).unwrap()).worker(1).build().unwrap();
     assert!(ids.next().unwrap_err().to_string().contains("with_epoch"));
 }
@@ -149,7 +151,7 @@ proptest! {
     }
 
     #[test]
-    fn a_part_that_does_not_fit_is_named(
+    fn the_error_from_compose_names_the_part_that_is_too_large(
         layout in any_layout(), excess in prop_oneof![Just(0), any::<u64>()],
     ) {
         let zero = layout.parts(id(0));

@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::{from_str, json, to_value};
 use voussoir_idgen::{ClockStrategy, Layout, Nanos, Snowflake, SnowflakeBuilder, SnowflakeId};
 
-/// 2^53 + 1, the first number that browsers do not read exactly.
+/// 2^53 + 1, the first integer that JavaScript cannot represent exactly.
 const NUMBER: u64 = 9_007_199_254_740_993;
 
 #[test]

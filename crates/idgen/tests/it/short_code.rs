@@ -1,4 +1,5 @@
-//! Codes are a permutation of the numbers, and the same in every version.
+//! Short codes are a permutation of the numbers, and must stay the same in every version of the
+//! crate.
 
 use std::collections::HashSet;
 
@@ -20,10 +21,11 @@ fn every_number_has_its_own_code() {
     }
 }
 
-/// There are too many codes of 7 characters to try all. But the cycles of a permutation return to
-/// their first number, while a function that is not one runs into the middle of its own trail.
+/// There are too many 7-character codes to try them all, so this test repeatedly feeds each code
+/// back in as a number. A permutation can only come back to its starting number, so hitting any
+/// other number twice would prove that two numbers share a code.
 #[test]
-fn cycles_of_seven_characters_close_at_their_first_number() {
+fn repeatedly_encoding_seven_character_codes_finds_no_collision() {
     let steps = if std::env::var_os("VOUSSOIR_LONG").is_some() { 10_000_000 } else { 100_000 };
     let codes = ShortCode::new(7, 0xC0FF_EE07).unwrap();
     let mut digits = [0_u64; 128];
@@ -46,7 +48,8 @@ fn cycles_of_seven_characters_close_at_their_first_number() {
     assert!(trail.len() > 1_000, "the cycle is too short to prove anything");
 }
 
-/// Later versions must read stored codes. Never change these lines.
+/// Users store these codes, so later versions must still decode them. Never change the expected
+/// values.
 #[test]
 fn codes_are_those_of_the_first_version() {
     let key = 0x0123_4567_89AB_CDEF_FEDC_BA98_7654_3210;
@@ -94,7 +97,7 @@ fn invalid_codes_are_rejected_with_their_column() {
     }
 }
 
-/// Two codes share a character by chance in 1 of 62 cases.
+/// Two random codes have the same character at a given position in 1 of 62 cases.
 #[test]
 fn consecutive_codes_are_no_more_similar_than_chance() {
     let codes = ShortCode::new(7, 42).unwrap();
@@ -102,7 +105,7 @@ fn consecutive_codes_are_no_more_similar_than_chance() {
     for at in 0..7 {
         let equal = |number: &u64| text(*number).as_bytes()[at] == text(number + 1).as_bytes()[at];
         let same = (0..62_000).filter(equal).count();
-        // Expected: 1,000 with a standard deviation of 31.
+        // By chance, we expect 1,000 matches, with a standard deviation of 31.
         assert!((850..1_150).contains(&same), "{same} of 62000 at {at}");
     }
 }

@@ -75,7 +75,7 @@ fn ids_are_unique_and_increasing_under_each_policy() {
 }
 
 #[test]
-fn threads_make_exactly_the_ids_of_a_step() {
+fn threads_together_get_exactly_the_ids_of_each_millisecond() {
     let clock = ManualClock::new();
     clock.set(Nanos::from_secs(1_700_000_000));
     let builder =
@@ -99,7 +99,7 @@ fn threads_borrow_exactly_up_to_the_limit() {
     let ids = builder.clock(&clock).build().unwrap();
 
     for _ in 0..3 {
-        // Later than all that the last round borrowed.
+        // Move past all the milliseconds that the previous round has borrowed.
         clock.advance(Duration::from_secs(1));
         let made = on_all_threads(|_| std::iter::from_fn(|| ids.next().ok()).collect());
         assert_increasing_and_unique(&made);
@@ -109,7 +109,7 @@ fn threads_borrow_exactly_up_to_the_limit() {
 
 /// The clock goes back and jumps ahead while eight threads take ids.
 #[test]
-fn no_clock_causes_duplicates_between_threads() {
+fn a_jumping_clock_causes_no_duplicates_between_threads() {
     let start = Nanos::from_secs(1_700_000_000);
     for (lead, sequence) in [(0, 12), (30, 12), (200, 12), (5, 16)] {
         let layout = Layout::new(41, 1, sequence).unwrap();
@@ -141,11 +141,12 @@ fn no_clock_causes_duplicates_between_threads() {
     }
 }
 
-/// A thread that is preempted between reading the clock and the generator's state must not report
-/// this.
+/// A thread can be preempted between reading the clock and reading the generator's state. Its
+/// outdated time must not be mistaken for a clock that was set back.
 #[test]
 fn clock_that_only_advances_is_never_reported_as_set_back() {
-    // A millisecond of this clock lasts a microsecond.
+    // This clock runs 1,000 times as fast as real time, so that even a short delay crosses a
+    // millisecond.
     let start = std::time::Instant::now();
     let fast = Clock::new(move || Nanos::from_duration(start.elapsed() * 1_000), |_| async {});
     let layout = Layout::new(50, 1, 10).unwrap();
@@ -170,7 +171,8 @@ fn no_thread_makes_an_id_after_the_mark_of_a_closed_generator() {
         for _ in 0..20 {
             let ids = Snowflake::builder(layout).worker(1).build().unwrap();
             let mark = Mutex::new(Nanos::MAX);
-            // On a busy machine, the generator can be closed before another thread has begun.
+            // Make one id up front, because on a busy machine, the generator can be closed before
+            // any other thread has started.
             let first = ids.next().unwrap();
 
             let made = on_all_threads(|thread| {
