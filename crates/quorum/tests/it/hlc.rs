@@ -13,7 +13,8 @@ fn clock_at(now: Nanos) -> (Hlc, ManualClock) {
 }
 
 proptest! {
-    /// Remote times are at the limit of the drift, with the last counters of their millisecond.
+    /// The remote times are right at the drift limit of 500 ms, and use the last counter values of
+    /// their millisecond.
     #[test]
     fn errors_blame_the_clock_that_is_wrong(
         remotes in prop::collection::vec((499..=501_u64, 65_533..=65_535_u16), 1..6),
@@ -43,7 +44,8 @@ proptest! {
             let remote = HlcTime::new(remote.unwrap_or(0), 0).unwrap();
             prop_assert_eq!(clock.check(remote).is_ok(), remote.millis() <= now + 500);
 
-            // Also shows that earlier errors have left the clock unchanged.
+            // The expected reading depends only on the last successful one, so this also checks
+            // that earlier errors have left the clock unchanged.
             let millis = now.max(last.millis()).max(remote.millis());
             let reading = clock.observe(remote);
             prop_assert_eq!(reading.is_ok(), millis <= now + 500);
@@ -67,7 +69,7 @@ fn the_counter_of_a_busy_millisecond_carries_and_never_wraps() {
 }
 
 #[test]
-fn a_wall_clock_that_was_a_year_ahead_spreads_no_reading_after_its_repair() {
+fn readings_from_a_year_ahead_are_rejected_once_the_wall_clock_is_fixed() {
     let now = Nanos::from_secs(1_000);
     let year = Duration::from_secs(365 * 24 * 3600);
     let (broken, wall) = clock_at(now.saturating_add(year));
@@ -106,7 +108,7 @@ fn threads_never_share_a_reading() {
     assert_eq!(all.len(), 80_000);
 }
 
-/// Regression: only strings and bits could create a time.
+/// This is a regression test. A time could once only be created from a string or from raw bits.
 #[test]
 fn a_time_is_created_from_milliseconds_and_a_counter() {
     let time = HlcTime::new(1_735_689_600_000, 7).unwrap();

@@ -9,7 +9,7 @@ use voussoir_quorum::{
     HintStore, MerkleExchange, MerkleTree, Nanos, SweepRound, TombstoneGc, TombstoneStatus,
 };
 
-/// The memory that the store adds to each hint.
+/// Returns the bytes of overhead that the store counts for each hint.
 fn overhead() -> usize {
     let mut hints = HintStore::new();
     hints.push(Nanos::ZERO, 0_u8, 0_usize, 0).unwrap();
@@ -17,7 +17,7 @@ fn overhead() -> usize {
 }
 
 proptest! {
-    /// A range differs if and only if its contents do.
+    /// `diff` must report a range if and only if the two trees have different contents in it.
     #[test]
     fn trees_differ_exactly_where_their_contents_do(
         ours in prop::collection::btree_map(any::<u64>(), 0..3_u8, 0..60),
@@ -68,7 +68,7 @@ proptest! {
         prop_assert_eq!(changed, b);
     }
 
-    /// Nobody calls `expire`, and the times are not in order.
+    /// The test never calls `expire`, and pushes hints with times that are out of order.
     #[test]
     fn expired_hints_are_never_delivered(
         pushed in prop::collection::vec(0..10_u64, 0..10),
@@ -180,7 +180,7 @@ fn a_sweep_removes_nothing_without_a_valid_answer_of_every_node() {
 }
 
 #[test]
-fn a_sweep_repeats_the_removal_until_no_node_has_had_the_tombstone_but_not_forever() {
+fn a_sweep_repeats_the_removal_until_it_is_confirmed_but_not_forever() {
     let absent = Some(TombstoneStatus::Absent);
     let stored = Some(stored_for(11));
 
@@ -257,7 +257,7 @@ fn an_exchange_returns_a_range_as_soon_as_no_response_can_extend_it() {
     assert_eq!(round_trip(), [(15, 16)], "leaves 16 to 31");
 }
 
-/// Requests come from other replicas, so they can name any node.
+/// Requests come from other replicas, so `children` must cope with any level and index.
 #[test]
 fn leaves_and_nodes_that_do_not_exist_have_no_children() {
     let tree = MerkleTree::new(2, [7; 16]).unwrap();

@@ -1,5 +1,5 @@
-//! A key is deleted while a replica is down. Tombstones are removed, the replica returns, and
-//! replicas synchronize.
+//! A model in which a key is deleted while a replica is down. Tombstones are removed, the replica
+//! returns, and the replicas synchronize, in every possible order.
 
 use std::time::Duration;
 
@@ -104,7 +104,8 @@ impl Model for World {
                     sweep.on_reply(&node, &[state.status(node, &tombstone)]);
                 }
 
-                // Only this replica receives the removal. The others may follow at any time.
+                // Apply the removal only to this replica. The others can remove their tombstones in
+                // later actions, in any order.
                 if sweep.next_round()?.removes(state.status(at, &tombstone)) {
                     state.replicas[at] = Key::new();
                 }
