@@ -9,10 +9,12 @@ use voussoir_core::internal::Random;
 const LIMIT: u32 = 100;
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// Returns the mean relative error of the estimate, and how often the estimate and the true count
-/// are on different sides of the limit. There are 100,000 requests, at `load` times the limit.
+/// Sends 100,000 requests at `load` times the limit. Returns the mean relative error of the
+/// counter's estimate, and how often the estimate and the true count were on different sides of the
+/// limit.
 fn errors(load: f64, seed: u64) -> (f64, usize) {
-    // High enough to deny nothing.
+    // Give the limiter such a high limit that it denies nothing, so that `remaining` reveals its
+    // estimate.
     const NEVER: u32 = 250_000;
     let (counter, clock) = crate::manual(&format!("sliding {NEVER}/min"));
     let mut random = Random::seeded(seed);

@@ -1,9 +1,9 @@
 //! Waiting futures inside `buffer_unordered`, `select!`, `join!`, and streams that are rarely
 //! polled.
 //!
-//! If the first future in line held a lock while it slept, and nobody polled it, all others would
-//! wait forever. These tests run under the paused time of tokio, so a deadlock ends them after a
-//! virtual day.
+//! If the first future in the queue held a lock while it slept, and nobody polled it, all other
+//! futures would wait forever. These tests run in tokio's paused time, so such a deadlock ends with
+//! a timeout after one simulated day.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -67,7 +67,8 @@ async fn a_held_future_does_not_block_its_own_task() {
             let start = Instant::now();
             let ready = time::timeout(DAY, limiter.until_ready("all")).await;
             assert!(matches!(ready, Ok(())), "deadlock");
-            // The held future has 10 ms to take its turn.
+            // The next token arrives 90 ms after `start`. It is kept for the held future for 10 ms,
+            // and only then goes to us.
             assert_eq!(start.elapsed(), Duration::from_millis(100));
         }
     }
@@ -78,8 +79,8 @@ async fn a_held_future_does_not_block_its_own_task() {
     assert_eq!(start.elapsed(), Duration::from_millis(90));
 }
 
-/// The first future leaves early, and nobody polls the next one. The third one then slept until the
-/// time of the first one.
+/// This is a regression test. The first future is dropped, and nobody polls the second one. The
+/// third one used to keep sleeping until the time at which the first would have been served.
 #[tokio::test(start_paused = true)]
 async fn a_held_future_does_not_block_others_after_a_large_one_gave_up() {
     let limiter = limiter("10/s burst 1000");
@@ -147,7 +148,8 @@ async fn joined_futures_make_progress() {
     assert_eq!(start.elapsed(), Duration::from_millis(400));
 }
 
-/// However late futures are polled, the limit holds: their tokens are not reserved.
+/// Waiting futures do not reserve their tokens in advance, so the limit holds however late they are
+/// polled.
 #[tokio::test(start_paused = true)]
 async fn late_futures_do_not_cause_a_burst() {
     let limiter = limiter("10/s burst 2");
@@ -155,7 +157,7 @@ async fn late_futures_do_not_cause_a_burst() {
 
     let mut served = Vec::new();
     while !waiting.is_empty() {
-        // Poll rarely: all timers have fired by now.
+        // Poll only once per second, so that the timers of many futures have fired in the meantime.
         time::sleep(Duration::from_secs(1)).await;
         while let Ok(Some(())) = time::timeout(Duration::ZERO, waiting.next()).await {
             served.push(Instant::now());
@@ -166,7 +168,8 @@ async fn late_futures_do_not_cause_a_burst() {
     assert_eq!((served.len(), most), (20, Some(2)));
 }
 
-/// Futures are dropped at random polls. The others then get all tokens, and nobody is left behind.
+/// Some futures are dropped at random times. The remaining ones must get all the tokens, and none
+/// of them must wait forever.
 #[tokio::test(start_paused = true)]
 async fn futures_dropped_at_random_lose_no_tokens() {
     for seed in 0..crate::size(20, 2_000) {
@@ -199,7 +202,8 @@ async fn futures_dropped_at_random_lose_no_tokens() {
             served += u32::from(is_served);
         }
 
-        // Each key serves 10 per second while somebody waits.
+        // Each key serves 10 callers per second while any are waiting, so allow 100 ms per served
+        // caller, plus a margin.
         let most = Duration::from_millis(100) * served + Duration::from_millis(200);
         assert!(start.elapsed() <= most, "seed {seed}: {served} in {:?}", start.elapsed());
     }
@@ -219,7 +223,8 @@ fn threads_and_tasks_share_a_limiter() {
             scope.spawn(|| {
                 while served.load(Ordering::Relaxed) < 200 {
                     let _ = limiter.check("all");
-                    // Leave tokens for the tasks: checks do not wait in line.
+                    // `check` does not wait in the queue, so pause to leave some tokens for the
+                    // tasks.
                     std::thread::sleep(Duration::from_millis(1));
                 }
             });

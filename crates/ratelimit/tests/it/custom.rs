@@ -1,4 +1,4 @@
-//! Limits that come with the call.
+//! Custom limits, which the caller passes with each check.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -79,14 +79,15 @@ fn lowering_a_limit_grants_no_new_burst_and_raising_it_only_the_difference() {
 }
 
 #[test]
-fn a_downgrade_locks_a_key_out_no_longer_than_the_old_limit_and_an_upgrade_helps_immediately() {
+fn a_downgrade_does_not_prolong_a_lockout_and_an_upgrade_shortens_it() {
     for old in ["N/day", "fixed N/day", "log N/day"] {
         let (limiter, clock) = manual("blocked");
         assert!(limiter.check_n(&ada(old, 1_000), 1_000).is_allowed());
         let wait = retry_after(limiter.check(&ada("N/day", 1))).unwrap();
         assert_eq!(wait, Duration::from_secs(86_400), "{old}");
 
-        // 901 tokens must come back, at 100 per second.
+        // The key has used 1,000 tokens, and the new limit holds 100. So 901 tokens must refill, at
+        // 100 per second, before a request fits.
         let upgraded = ada("N/s", 100);
         let wait = retry_after(limiter.check(&upgraded)).unwrap();
         assert_eq!(wait, Duration::from_millis(9_010), "{old}");
@@ -132,7 +133,8 @@ fn a_flood_of_keys_and_limits_resets_nobody_and_stays_within_the_bound() {
         assert!(limiter.check(&Key::new(&key).with_limit(slow)).is_allowed());
     }
 
-    // Keys with large limits use far more tokens than Bob, but must not displace him.
+    // Flood the limiter with keys that have large limits. They use far more tokens than Bob, but a
+    // smaller share of their limits, so they must not get him evicted.
     let mut allowed_for_bob = 0;
     for key in 1_000..20_000 {
         clock.advance(Duration::from_millis(10));
@@ -152,7 +154,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(size(300, 30_000)))]
 
     #[test]
-    fn switching_without_time_allows_only_the_largest_capacity(
+    fn switching_limits_while_no_time_passes_grants_no_extra_tokens(
         steps in prop::collection::vec((prop::sample::select(&FORMS[..]), 1..30_u32, 1..9_u32), 1..60),
     ) {
         let (limiter, clock) = manual("blocked");
@@ -166,7 +168,8 @@ proptest! {
         }
     }
 
-    /// Windows with a fixed start are missing, because they return all tokens at their usual time.
+    /// This leaves out windows with a fixed start, because they return all tokens at their usual
+    /// reset time, however late the tokens were taken.
     #[test]
     fn switching_allows_at_most_the_largest_burst_plus_the_highest_rate(
         limits in prop::collection::vec(

@@ -1,4 +1,5 @@
-//! Decisions that other limiters create and combine, and decisions on a cost of 0.
+//! Creating and combining decisions, as other limiter implementations do, and decisions for a cost
+//! of 0.
 
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ fn a_created_decision_returns_its_arguments() {
 }
 
 #[test]
-fn the_strictest_decision_has_the_longest_wait_then_delay_then_the_fewest_tokens() {
+fn strictest_ranks_by_retry_after_then_delay_then_fewest_tokens() {
     let ascending = [
         Decision::allow(9, 2, 5, SECOND, Duration::ZERO),
         Decision::allow(9, 2, 1, SECOND, Duration::ZERO),

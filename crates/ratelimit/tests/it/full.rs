@@ -1,4 +1,4 @@
-//! Generated scenes in which threads fill a limiter while its plans and its bound change.
+//! Random scenarios in which threads fill a limiter while its plans and its `max_keys` change.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -18,7 +18,8 @@ const DAY: Duration = Duration::from_secs(86_400);
 const TOKENS: u32 = 4;
 const LIMITS: [&str; 5] = ["4/h", "fixed 4/h", "sliding 4/h", "log 4/h", "4/h, log 9/h"];
 
-/// The plans `free` and `pro`, and the keys with a custom limit, which each have their own bound.
+/// The number of groups of keys to which `max_keys` applies separately. They are the plans `free`
+/// and `pro`, and the keys with a custom limit.
 const SCOPES: usize = 3;
 
 struct Scene {
@@ -40,7 +41,7 @@ impl Scene {
         Self { limiter, clock, forgotten }
     }
 
-    /// Lets threads call `visit` for each id, and change the plans now and then.
+    /// Calls `visit` for each id on several threads, which also change the plans now and then.
     fn play(&self, ids: &[u64], random: &mut Random, visit: impl Fn(u64, &mut Random) + Sync) {
         thread::scope(|scope| {
             for ids in ids.chunks(ids.len().div_ceil(THREADS)) {
@@ -100,7 +101,7 @@ fn the_keys_stay_bounded_and_none_is_denied_because_of_others() {
     for seed in 0..size(10, 300) {
         println!("seed {seed}");
         let random = &mut Random::seeded(seed);
-        // The first bound determines the number of shards.
+        // Vary the initial `max_keys`, because it determines the number of shards.
         let scene = Scene::new(random_plans(random).max_keys(pick(&[1, 600, 9_000], random)));
         let limiter = &scene.limiter;
 
@@ -113,8 +114,8 @@ fn the_keys_stay_bounded_and_none_is_denied_because_of_others() {
                 }
             });
 
-            // Keys that arrive during a change of plans can exceed the bound until the next new
-            // key.
+            // Keys that arrive during a change of plans can push the limiter over `max_keys` until
+            // the next new key arrives. So add new keys before checking the size.
             for id in 0..20 {
                 for key in in_each_scope(&(round, id)) {
                     assert!(limiter.check_n(&key, TOKENS).is_allowed());
@@ -137,7 +138,7 @@ fn a_limiter_that_is_at_most_half_full_forgets_only_idle_keys() {
         let scene = Scene::new(random_plans(random).max_keys(max_keys));
         let limiter = &scene.limiter;
 
-        // These keys take all places, but are idle by the time that the others arrive.
+        // Fill the limiter with keys that will be idle by the time that the later keys arrive.
         for id in 0..max_keys {
             assert!(in_each_scope(&id).iter().all(|key| limiter.check(key).is_allowed()));
         }

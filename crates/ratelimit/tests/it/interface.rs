@@ -11,7 +11,8 @@ use crate::{manual, plan};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Returns a limiter, and the key `ada` under each of three limits of 100 per hour.
+/// Returns a limiter, and the key `ada` in three forms, for the default plan, the `pro` plan, and a
+/// custom limit. Each allows 100 requests per hour.
 fn limiter_and_keys() -> (Arc<dyn RateLimit>, [Key<'static>; 3]) {
     let builder = RateLimiter::builder(plan("free", "100/h")).plan(plan("pro", "100/h, 999/day"));
     let limiter = builder.clock(&ManualClock::new()).build().unwrap();
@@ -64,7 +65,7 @@ fn a_check_of_a_known_key_does_not_allocate_with_any_plan_or_limit() {
 }
 
 #[test]
-fn only_a_request_that_can_succeed_has_a_time_to_retry_in_seconds_rounded_up() {
+fn retry_after_secs_rounds_up_and_is_none_if_no_retry_can_succeed() {
     for (limit, cost, expected) in [
         ("1/1ns", 1, Some(1)),
         ("1/s", 1, Some(1)),
@@ -122,7 +123,7 @@ fn a_file_has_a_limit_or_plans_and_can_be_reloaded() {
 
 #[cfg(feature = "serde")]
 #[test]
-fn a_file_sets_the_bound_of_keys() {
+fn a_config_file_can_set_max_keys() {
     let read: RateLimiterBuilder = toml::from_str("limit = '5/day' \n max_keys = 9").unwrap();
     assert_eq!(read, RateLimiter::builder(TokenBucket::per_day(5)).max_keys(9));
 }
@@ -167,7 +168,8 @@ fn debug_output_shows_the_plan_but_never_the_key() {
     }
 }
 
-/// Users of governor keep their limiter in an `Arc`.
+/// Users who come from governor keep their limiter in an `Arc`. With the `RateLimit` trait in
+/// scope, their calls must still resolve to the limiter's own methods.
 #[test]
 fn the_trait_shadows_no_method_of_a_limiter_in_an_arc() {
     let limiter = Arc::new(RateLimiter::single(TokenBucket::per_day(10)));

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use voussoir_ratelimit::{Decision, Limit, ManualClock, Plan, RateLimiter};
 
-/// Returns a plan with the limits in `text`, which commas separate.
+/// Returns a plan with the comma-separated limits in `text`.
 fn plan(name: &str, text: &str) -> Plan {
     let mut limits = text.split(',').map(|text| text.parse::<Limit>().expect(text));
     let first = Plan::new(name, limits.next().unwrap());

@@ -5,8 +5,8 @@ use std::time::Duration;
 use voussoir_core::ManualClock;
 use voussoir_ratelimit::{Key, RateLimiter, SlidingWindowLog, TokenBucket};
 
-/// A table with up to 64 slots never shrinks, and a machine with 16 CPUs has 1,024 shards. The
-/// flood must make the tables larger than that on every machine.
+/// The number of keys in a flood. Tables with up to 64 slots never shrink, so the flood has to
+/// exceed that in every shard, even on a machine with 16 CPUs and thus 1,024 shards.
 const FLOOD: u64 = 200_000;
 
 fn flooded(clock: &ManualClock) -> RateLimiter {
@@ -25,7 +25,7 @@ fn new_keys_release_the_memory_of_a_flood() {
     let limiter = flooded(&clock);
     let full = limiter.memory_bytes();
 
-    // A thousand clients use the service from now on, one after the other.
+    // From now on, a new client arrives every 60 ms, so about a thousand are active at any time.
     for key in (0..FLOOD).map(|request| FLOOD + request) {
         let _ = limiter.check(&key);
         clock.advance(Duration::from_millis(60));
@@ -81,7 +81,8 @@ fn the_reported_memory_grows_by_what_the_keys_allocate() {
             for key in (0..50_u32).cycle().take(250) {
                 assert!(limiter.check(&key).is_allowed());
             }
-            // Half of the keys with a custom limit do not fit.
+            // Add twice as many keys with a custom limit as `max_keys` allows, so that some are
+            // evicted.
             for key in 1..=100_u32 {
                 let key = Key::new(&key).with_limit(SlidingWindowLog::per_hour(key));
                 assert!(limiter.check(&key).is_allowed());

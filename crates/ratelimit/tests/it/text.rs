@@ -107,7 +107,7 @@ fn serde_reads_and_writes_the_text() {
     assert!(serde_json::from_str::<Limit>("10").is_err());
 }
 
-/// `denied.to_string()` contained nanoseconds, so every log line was different.
+/// The message used to show the wait in nanoseconds, which made every log line different.
 #[test]
 fn messages_round_the_wait_up_to_milliseconds() {
     let bucket = TokenBucket::new(1, Duration::from_nanos(29_967_248_883));
