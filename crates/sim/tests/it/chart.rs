@@ -1,4 +1,4 @@
-//! A report as SVG.
+//! Rendering reports as SVG charts.
 
 use voussoir_sim::{CallKind, FaultKind, Neighbor, Scenario, Simulation};
 

@@ -41,7 +41,7 @@ pub(crate) fn one_attempt(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     async move |call| attempt(&cluster, call).await
 }
 
-/// Chooses the servers in turn, and makes one attempt.
+/// Returns a client that chooses the servers in turn, and makes one attempt.
 pub(crate) fn round_robin(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     async move |call: Call| {
         let servers = cluster.servers();
@@ -50,7 +50,7 @@ pub(crate) fn round_robin(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     }
 }
 
-/// Retries every call, without a delay and without a budget.
+/// Returns a client that makes up to three attempts per call, without a delay or a retry budget.
 pub(crate) fn three_attempts(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     async move |call| {
         for _ in 0..3 {
@@ -62,7 +62,8 @@ pub(crate) fn three_attempts(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     }
 }
 
-/// Rejects all calls for `open_for` after each failure.
+/// Returns a client with a crude circuit breaker, which rejects all calls for `open_for` after each
+/// failure.
 pub(crate) fn breaker(cluster: Cluster, open_for: Duration) -> impl AsyncFn(Call) -> bool {
     let open_until = Cell::new(Instant::now());
     async move |call| {
@@ -86,7 +87,7 @@ pub(crate) fn assert_violates(report: &Report, property: Property) {
     assert!(check_of(report, property).is_some_and(|check| check.is_violation()), "{report}");
 }
 
-/// Also fails if the property does not apply.
+/// Asserts that the property holds. This also fails if the property does not apply to the scenario.
 #[track_caller]
 pub(crate) fn assert_holds(report: &Report, property: Property) {
     assert!(

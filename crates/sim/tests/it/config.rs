@@ -168,8 +168,8 @@ fn fault_kind() -> impl Strategy<Value = FaultKind> {
     ]
 }
 
-/// Sets up to three options to the edges of their ranges, or beyond. More would hardly ever be
-/// valid together.
+/// Generates a scenario with up to three options at the edges of their ranges, or beyond. With more
+/// such options, the scenario would hardly ever be valid.
 fn scenario() -> impl Strategy<Value = Scenario> {
     let option = (0..22, count(), count(), time(), period(), number(), fault_kind());
     prop::collection::vec(option, 1..4).prop_map(|options| {
@@ -181,7 +181,7 @@ fn scenario() -> impl Strategy<Value = Scenario> {
                 1 => it.workers(count),
                 2 => it.queue(count),
                 3 => it.service_time(time).finish_canceled(true),
-                // The highest rates are valid, but slow.
+                // Scale the rate down, because the highest rates are valid but slow to simulate.
                 4 => it.rate(number / 100.0),
                 5 => it.timeout(time),
                 6 => it.patience(time),

@@ -1,11 +1,12 @@
-//! A seed gives the same result each time, wherever it is played.
+//! A seed gives the same result every time, whichever thread or runtime runs it.
 
 use std::time::Duration;
 
 use voussoir_breaker::{Backoff, CircuitBreaker, Policy, Retry};
 use voussoir_sim::{Report, Simulation};
 
-/// Plays a client with jitter and with a sliding window.
+/// Runs the seed's scenario with a client that depends on randomness (jitter) and on time (a
+/// sliding window).
 fn play(seed: u64) -> Report {
     let scenario = Simulation::new().rate(1.0).all_ingredients().scenario(seed).unwrap();
     let report = scenario.run(|cluster| {
@@ -38,9 +39,10 @@ async fn a_runtime_around_the_test_changes_nothing() {
     assert_eq!(play(1), std::thread::spawn(|| play(1)).join().unwrap());
 }
 
-/// Lists of known seeds rely on this. Change it only together with them.
+/// Lists of known seeds rely on each seed always producing the same scenario. If you change this
+/// test, update those lists, too.
 #[test]
-fn a_seed_keeps_its_meaning() {
+fn a_seed_still_generates_the_same_scenario() {
     assert_eq!(
         Simulation::new().scenario(166).unwrap().to_string(),
         "seed 166; servers: 20 x 1 workers, 200 ms exponential, queue 8, finish canceled calls; \

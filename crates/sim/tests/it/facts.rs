@@ -1,4 +1,5 @@
-//! What users state about their dependency holds in each scenario.
+//! The facts that users state about their dependency, such as its queue length, hold in every
+//! generated scenario.
 
 use std::sync::Arc;
 

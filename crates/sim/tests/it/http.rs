@@ -40,7 +40,8 @@ fn http_and_grpc_fail_the_same_calls_as_a_closure() {
     }
 }
 
-/// Returns how a real classifier sees the last error response.
+/// Runs an outage of the given kind, and returns the class that `DefaultClassifier` gives its last
+/// error response.
 fn class_of(kind: FaultKind, is_grpc: bool) -> Option<ErrorClass> {
     let class = Arc::new(Mutex::new(None));
     let report = outage(1, all_servers(kind)).rate(1.0).grpc(is_grpc).run(|cluster| {
@@ -83,7 +84,8 @@ fn the_method_or_the_grpc_path_tells_whether_a_call_is_idempotent() {
         let neighbor = Neighbor::new(CallKind::StalledUpload, secs(0)..secs(1));
         let scenario = Scenario::new().rate(5.0).calls(GOOD_KINDS).neighbor(neighbor).grpc(is_grpc);
 
-        // A failed assertion is a call that never ends, which the check reports.
+        // If an assertion panics inside the client, the simulator sees a call that never ends, and
+        // `check` returns an error.
         let result = scenario.check(|cluster| {
             async move |call: Call| {
                 let service = cluster.clone().map_request(|request: Request<SimBody>| {

@@ -1,5 +1,5 @@
-//! Weights, zones, cold servers, membership, and callers act as documented, and cause no false
-//! alarms.
+//! Weights, zones, cold servers, membership changes, and caller behavior all work as documented,
+//! and cause no false alarms.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use voussoir_tower::PolicyLayer;
 
 use crate::common::*;
 
-/// Sends all calls to one of the first servers, whatever happens to it.
+/// Returns a client that sends all calls to the initial server with the given index, whatever
+/// happens to that server.
 fn only(server: usize, cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
     let server = cluster.servers().swap_remove(server);
     async move |call| tokio::time::timeout(secs(1), server.call(call)).await == Ok(Ok(()))
@@ -27,7 +28,8 @@ fn mean_latency(scenario: &Scenario, server: usize) -> Duration {
     totals.waited / u32::try_from(totals.calls).unwrap()
 }
 
-/// Each unit of weight can serve 10 calls per second, and 30 arrive.
+/// Returns a scenario with 30 calls per second, in which a server can handle 10 calls per second
+/// for each unit of its weight.
 fn busy() -> Scenario {
     Scenario::new().servers(2).workers(1).service_time(millis(100)).rate(30.0)
 }
@@ -78,7 +80,8 @@ fn only_a_server_that_restarts_is_cold() {
     let restart = Fault::new(FaultKind::Down, Duration::ZERO..millis(1)).on(0..1);
     let scenario = outage(2, restart).warm_up(secs(35));
 
-    // It is twice as slow on average, during half of the 70 s.
+    // The restarted server is twice as slow on average during the first half of the 70 s, so expect
+    // a ratio of about 1.5.
     let ratio = mean_latency(&scenario, 0).div_duration_f64(mean_latency(&scenario, 1));
     assert!((1.4..1.6).contains(&ratio), "{ratio}");
 }
@@ -141,7 +144,7 @@ fn a_client_that_starts_in_an_outage_sees_no_success_first() {
 }
 
 #[test]
-fn a_breaker_that_ignores_canceled_calls_does_not_fail_fast_for_impatient_callers() {
+fn a_breaker_that_ignores_cancellations_violates_fail_fast() {
     let scenario = outage(1, all_servers(FaultKind::Hang)).rate(50.0);
     let run = |scenario: &Scenario| scenario.run(|cluster| breaker(cluster, secs(5))).unwrap();
 
@@ -150,7 +153,7 @@ fn a_breaker_that_ignores_canceled_calls_does_not_fail_fast_for_impatient_caller
 }
 
 #[test]
-fn a_batch_loses_no_call_to_a_rate_limit_only_if_the_policy_knows_it() {
+fn a_batch_loses_calls_to_a_rate_limit_unless_the_policy_knows_it() {
     // About 1,000 calls arrive within a second.
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
     let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(50, 25).deadline(secs(120));
@@ -178,7 +181,7 @@ fn a_batch_loses_no_call_to_a_rate_limit_only_if_the_policy_knows_it() {
 }
 
 #[test]
-fn a_rate_limit_far_above_the_traffic_does_not_turn_load_shedding_into_an_outage() {
+fn pausing_on_refusals_does_not_turn_load_shedding_into_an_outage() {
     let failed = |scenario: &Scenario, policy: PolicyBuilder| {
         let client = |cluster: Cluster| {
             let policy = policy.clone().attempt_timeout(cluster.timeout()).retry(Retry::default());
@@ -213,8 +216,8 @@ fn run_layer(scenario: &Scenario, policy: &PolicyBuilder) -> Report {
 }
 
 #[test]
-fn workers_wait_for_their_own_calls_however_long_the_backlog_is() {
-    // The server needs over 20 minutes for these calls.
+fn a_worker_pool_does_not_count_time_in_its_backlog_as_waiting() {
+    // The single worker needs over 20 minutes for this scenario's calls.
     let scenario = Scenario::new().workers(1).service_time(millis(400));
     assert!(scenario.run(one_attempt).unwrap().client().failed > 3_000);
 
@@ -224,7 +227,7 @@ fn workers_wait_for_their_own_calls_however_long_the_backlog_is() {
 }
 
 #[test]
-fn a_worker_pool_loses_no_call_to_an_unknown_quota_only_as_a_batch() {
+fn a_worker_pool_needs_policy_batch_to_survive_an_unknown_quota() {
     let batch = Fault::new(FaultKind::Spike { factor: 1_000.0 }, Duration::ZERO..secs(1));
     let scenario = Scenario::new().rate(1.0).fault(batch).rate_limit(20, 20).worker_pool(32);
     let failed = |policy| run_layer(&scenario, &policy).client().failed;

@@ -1,4 +1,5 @@
-//! A client that hangs, spins, lies, or panics gets a verdict, too.
+//! The simulator still gives a verdict for a client that hangs, spins, fakes its successes, or
+//! panics.
 
 use std::time::Duration;
 
@@ -59,7 +60,7 @@ fn endless_retries_without_a_delay_are_counted_and_end() {
 }
 
 #[test]
-fn a_success_that_no_server_had_counts_as_a_failure() {
+fn a_faked_success_counts_as_a_failure() {
     let report = Scenario::new().rate(10.0).run(|_| async |_| true).unwrap();
 
     assert_eq!(report.client().failed, report.client().calls);

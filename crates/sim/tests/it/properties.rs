@@ -1,4 +1,4 @@
-//! Each property is violated by a bad client, and held by a good one in the same scenario.
+//! For each property, a bad client violates it and a good client satisfies it in the same scenario.
 
 use std::time::Duration;
 
@@ -22,8 +22,8 @@ fn assert_tells_apart<B, G>(
     assert_holds(&scenario.run(good).unwrap(), property);
 }
 
-/// Asks the servers in the order of their ids, so that the first one takes all calls while it
-/// works.
+/// Returns a client that tries the servers in the order of their ids, so that the first server gets
+/// all calls while it works.
 fn first_that_works(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
     async move |call| {
         for server in cluster.servers() {
@@ -36,27 +36,27 @@ fn first_that_works(cluster: Cluster) -> impl AsyncFn(Call) -> bool {
 }
 
 #[test]
-fn a_breaker_that_opens_for_a_few_errors_does_harm() {
+fn a_breaker_that_opens_for_a_few_errors_violates_no_harm() {
     let scenario = outage(1, all_servers(SOME_ERRORS));
     assert_tells_apart(Property::NoHarm, &scenario, |it| breaker(it, secs(2)), one_attempt);
 }
 
 #[test]
-fn a_breaker_that_stays_open_does_not_recover() {
+fn a_breaker_that_stays_open_violates_recovery() {
     let scenario = outage(1, all_servers(FaultKind::Down));
     let stays_open = |cluster| breaker(cluster, secs(60));
     assert_tells_apart(Property::Recovery, &scenario, stays_open, |it| breaker(it, secs(5)));
 }
 
 #[test]
-fn a_breaker_that_a_neighbor_can_open_does_not_isolate() {
+fn a_breaker_that_a_neighbor_can_open_violates_isolation() {
     let scenario = Scenario::new().rate(20.0).neighbor(Neighbor::new(CallKind::ErrorPage, TROUBLE));
     assert_tells_apart(Property::Isolation, &scenario, |it| breaker(it, secs(1)), one_attempt);
 }
 
 #[test]
 fn only_a_fair_bulkhead_isolates_a_neighbor_that_adds_load() {
-    // The neighbor alone sends three times the capacity.
+    // The neighbor alone sends three times as much work as the server can handle.
     let neighbor = Neighbor::new(CallKind::Heavy, secs(5)..secs(15)).cost(4.0).rate(150.0);
 
     for finish_canceled in [false, true] {
@@ -95,7 +95,7 @@ fn a_timeout_alone_does_not_fail_fast() {
 }
 
 #[test]
-fn retries_without_a_budget_amplify() {
+fn retries_without_a_budget_violate_amplification() {
     let scenario = outage(1, all_servers(FaultKind::Crash));
     assert_tells_apart(Property::Amplification, &scenario, three_attempts, one_attempt);
 }
@@ -124,7 +124,7 @@ fn an_allowed_property_is_not_checked() {
 }
 
 #[test]
-fn failures_just_after_a_total_outage_have_grace() {
+fn failures_just_after_a_total_outage_get_a_grace_period() {
     // The breaker opens at 5 s, and its first probe comes 4 s after the end of the fault.
     let fault = Fault::new(FaultKind::Down, secs(5)..secs(15));
     let report = outage(1, fault).rate(100.0).run(|cluster| breaker(cluster, secs(14))).unwrap();
@@ -174,7 +174,8 @@ fn a_queue_of_canceled_calls_is_excused_as_a_backlog() {
     let excuse = |report| check_of(&report, Property::Recovery).unwrap().excuse;
 
     assert_eq!(excuse(scenario.run(one_attempt).unwrap()), Some(Excuse::Backlog));
-    // Retries make the queue longer than that of the baseline.
+    // With retries, the queue grows longer than the baseline's, so the backlog is no longer an
+    // excuse.
     assert_violates(&scenario.run(three_attempts).unwrap(), Property::Recovery);
 }
 
@@ -202,7 +203,7 @@ fn only_a_client_that_chooses_servers_reaches_a_standby() {
 }
 
 #[test]
-fn a_fault_that_ends_before_a_client_can_notice_it_tests_no_reaction() {
+fn fail_fast_and_avoidance_do_not_apply_to_a_very_short_fault() {
     let hang = Fault::new(FaultKind::Hang, secs(5)..secs(6));
     for (fault, property) in
         [(hang.clone(), Property::FailFast), (hang.on(0..1), Property::Avoidance)]

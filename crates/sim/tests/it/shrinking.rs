@@ -1,4 +1,5 @@
-//! A search returns a simple scenario that still violates the property.
+//! When a search finds a violation, it shrinks the scenario to a simple one that still violates the
+//! property.
 
 use voussoir_sim::{CallKind, CheckError, FaultKind, Ingredient, Property, Report, Simulation};
 

@@ -17,7 +17,7 @@ fn occasional_errors() -> Simulation {
         .fault(SOME_ERRORS)
 }
 
-/// Answers each call after exactly `latency`.
+/// Returns a client that answers each call after exactly `latency`.
 fn slow(cluster: Cluster, latency: Duration) -> impl AsyncFn(Call) -> bool {
     async move |call| {
         let end = Instant::now() + latency;
@@ -95,7 +95,7 @@ fn a_summary_says_what_was_not_tested() {
 }
 
 #[test]
-fn a_comparison_has_the_summary_of_each_client_and_does_not_stop_at_a_violation() {
+fn a_comparison_summarizes_both_clients_and_continues_past_violations() {
     let simulation = occasional_errors();
     let stays_open = |cluster| breaker(cluster, secs(60));
     let comparison = simulation.compare(0..2, one_attempt, stays_open).unwrap();
