@@ -38,7 +38,8 @@ fn a_hundred_times_the_strings_take_less_than_ten_times_as_long() {
     }
 }
 
-/// Other processes can only make a run longer.
+/// Returns the shortest time of 20 runs. That filters out noise, because other processes can only
+/// make a run slower.
 fn shortest(work: impl Fn()) -> Duration {
     let time = |_| {
         let start = Instant::now();

@@ -1,4 +1,5 @@
-//! Folding agrees with Unicode's data, keeps its laws, and finds what users of each script type.
+//! Folding agrees with the Unicode data, has properties such as idempotence, and finds what users
+//! of each script type.
 
 use std::collections::HashMap;
 use std::fs;
@@ -15,13 +16,14 @@ use voussoir_trie::{Fold, Index};
 use crate::brute::{cases, fold, fold_of, is_long, skip};
 use crate::scripts::readers;
 
-/// The characters that a fold changes, and all marks. The long run takes every code point.
+/// All characters that folding changes, and all combining marks. The long run tests every code
+/// point instead.
 static CHARACTERS: LazyLock<Vec<char>> = LazyLock::new(|| {
     let categories = CodePointMapData::<GeneralCategory>::new();
     let is_of_interest = |&c: &char| {
         let is_assigned =
             !matches!(categories.get(c), GeneralCategory::Unassigned | GeneralCategory::PrivateUse);
-        // The tests of `scripts` cover all Korean syllables.
+        // Leave out Korean syllables, because the tests in `scripts.rs` cover all of them.
         let is_syllable = ('각'..='힣').contains(&c);
         is_assigned && !is_syllable && (is_combining_mark(c) || key(Fold::ALL, c) != c.to_string())
     };
@@ -61,7 +63,8 @@ fn case_is_the_full_case_folding_of_unicode() {
         }
     }
 
-    // Nothing else changes, except for Korean letters and the separator.
+    // Case folding must change nothing else. Skip Korean letters and the separator (U+0000), which
+    // have special rules.
     for row in characters
         .iter()
         .skip(1)
@@ -74,7 +77,8 @@ fn case_is_the_full_case_folding_of_unicode() {
     }
 }
 
-/// These sources are newer than Debian's files.
+/// The standard library and ICU have newer Unicode data than Debian's files, so they cover more
+/// characters.
 #[test]
 fn case_agrees_with_the_standard_library_and_icu() {
     let changes = CodePointSetData::new::<ChangesWhenCasefolded>();
@@ -106,8 +110,8 @@ fn all_default_ignorable_characters_are_ignored() {
     }
 }
 
-/// Otherwise, a new mark belongs to a letter for folding, but not for highlights. If this fails,
-/// update both crates.
+/// If the versions differed, a newly added mark could count as part of a letter for folding, but
+/// not for highlighting. If this test fails, update both Unicode crates.
 #[test]
 fn normalization_and_segmentation_know_the_same_version_of_unicode() {
     let (normalization, ..) = unicode_normalization::UNICODE_VERSION;
@@ -116,9 +120,9 @@ fn normalization_and_segmentation_know_the_same_version_of_unicode() {
 }
 
 #[test]
-fn the_key_of_each_character_is_final() {
+fn folding_is_idempotent_for_each_character() {
     let characters = if is_long() { ('\0'..=char::MAX).collect() } else { CHARACTERS.clone() };
-    // All options, each option alone, and all but each option.
+    // Test each option alone, all options but one, and all options together.
     let options = (0..6).flat_map(|option| [1 << option, 63 ^ (1 << option)]).chain([63]);
 
     for fold in options.map(fold_of) {
@@ -169,7 +173,8 @@ proptest! {
 
         for (at, _) in text.grapheme_indices(true).chain([(text.len(), "")]) {
             let (typed, rest) = text.split_at(at);
-            // A mark changes the letter before it, even after an invisible character.
+            // Skip prefixes that are followed by a combining mark. A mark changes the letter before
+            // it, even across an invisible character.
             if fold.fold(rest).starts_with(is_combining_mark) {
                 continue;
             }
@@ -184,7 +189,7 @@ proptest! {
     }
 }
 
-/// Spellings that must find each other.
+/// Groups of spellings in which a search for any one must find all the others.
 const SAME: &[&[&str]] = &[
     &["Straße", "STRASSE", "STRAẞE"],
     &["Tromsø Łódź Đà Nẵng", "tromso lodz da nang"],
@@ -218,7 +223,7 @@ const SAME: &[&[&str]] = &[
 ];
 
 #[test]
-fn spellings_of_a_word_find_each_other_after_each_character() {
+fn spellings_of_a_word_find_each_other_after_each_keystroke() {
     for spellings in SAME {
         for text in *spellings {
             for reader in readers(Fold::ALL, text) {

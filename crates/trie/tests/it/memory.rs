@@ -59,7 +59,8 @@ fn only_a_checkpoint_keeps_changes_and_only_one_per_string() {
     let strings = many(5_000);
     let suggest = Suggester::new(Index::build([("a", 1)]).unwrap());
     let remove_all = || strings.iter().for_each(|(text, _)| drop(suggest.remove(text)));
-    // The first change of a thread may allocate its slot for reading the state.
+    // Make one change before measuring, because a thread's first change can allocate a per-thread
+    // slot for reading the state.
     suggest.remove("b").unwrap();
     assert_eq!(measure(remove_all).bytes_current, 0);
 
@@ -75,7 +76,8 @@ fn only_a_checkpoint_keeps_changes_and_only_one_per_string() {
 #[test]
 fn building_an_index_needs_at_most_the_documented_memory() {
     for count in [33_000, 50_000, 65_000] {
-        // Each string is one word.
+        // The documentation allows 50 bytes per string, plus 100 per word with `terms`. Each string
+        // here is one word.
         for (terms, per_string) in [(false, 50), (true, 150)] {
             let strings = many(count);
             let text: usize = strings.iter().map(|(text, _)| text.len()).sum();

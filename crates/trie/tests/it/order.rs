@@ -2,7 +2,8 @@
 
 use voussoir_trie::{Fold, Index, Suggester};
 
-/// The key itself, its other forms in byte order, then the next key.
+/// The expected order. The string that equals its key comes first, then that key's other forms in
+/// byte order, and then the next key.
 const IN_ORDER: [&str; 5] = ["paris", "PARIS", "Paris", "pariS", "parka"];
 
 #[test]
@@ -22,7 +23,7 @@ fn forms_of_one_key_start_with_the_key_itself() {
     assert_eq!(texts(&mut index.search("PAR")), IN_ORDER);
     assert_eq!(texts(&mut added.reader().complete("PAR")), IN_ORDER);
 
-    // The same order if some of them were changed.
+    // The order must stay the same if some of the strings come from the suggester's changes.
     let suggest = Suggester::new(index);
     for text in ["paris", "Paris"] {
         suggest.upsert_with_payload(text, 7, 1).unwrap();

@@ -1,4 +1,5 @@
-//! The readers of a suggester equal ordered maps, through splits of the overlay's tree nodes.
+//! Compares a suggester's readers with a `BTreeMap`, using enough changes to split the nodes of the
+//! overlay's tree.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use voussoir_trie::{Index, MAX_LEN, Suggester, SuggesterReader};
 
 type Map = BTreeMap<String, u64>;
 
-/// Compares everything that a reader returns.
+/// Asserts that the reader's length, lookups, and completions all match `map`.
 fn check(reader: &SuggesterReader, map: &Map) {
     assert_eq!(reader.len(), map.len());
     for (text, weight) in map {
@@ -27,7 +28,8 @@ fn check(reader: &SuggesterReader, map: &Map) {
     }
 }
 
-/// Returns a key for a number. With `long`, some keys fill a leaf on their own.
+/// Returns the key for a number. If `long` is set, some keys are long enough to fill a leaf on
+/// their own.
 fn key(number: u32, long: bool) -> String {
     let text = format!("{}{number}", ["", "a", "ab", "b", "ba"][number as usize % 5]);
     if long && number.is_multiple_of(17) { text + &"x".repeat(MAX_LEN / 2) } else { text }
@@ -35,11 +37,11 @@ fn key(number: u32, long: bool) -> String {
 
 #[derive(Clone, Debug)]
 enum Run {
-    /// Adds keys: first number, count, and step.
+    /// Adds a series of keys, given by the first number, the count, and the step.
     Put(u32, u32, u32),
-    /// Removes them.
+    /// Removes a series of keys, given in the same way as for `Put`.
     Remove(u32, u32, u32),
-    /// Keeps a reader, which must not change.
+    /// Takes a reader, which must not see any later changes.
     Read,
 }
 

@@ -1,5 +1,5 @@
-//! `Fold::ALL` compared with the foldings of Lucene and ICU, which run over all code points. The
-//! page of `Fold` shows the results.
+//! Compares `Fold::ALL` with the foldings of Lucene and ICU for all code points. The documentation
+//! of `Fold` shows the results.
 //!
 //! ```text
 //! apt-get install default-jdk-headless liblucene8-java libicu4j-java liblucene3-contrib-java libicu4j-4.4-java
@@ -20,7 +20,8 @@ const PROGRAMS: [(&str, [&str; 3]); 2] = [
     ("IcuFolding.java", ["lucene3-core", "lucene3-icu", "com.ibm.icu-4.4"]),
 ];
 
-/// Each folding, with the number of characters that it treats differently.
+/// Each Lucene or ICU folding, with the number of characters for which it disagrees with
+/// `Fold::ALL`.
 const DIFFERENCES: [(&str, usize); 9] = [
     ("ASCIIFoldingFilter", 38),
     ("ArabicNormalizationFilter", 0),

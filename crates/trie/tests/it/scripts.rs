@@ -2,7 +2,8 @@
 
 use voussoir_trie::{Fold, Index, Suggester, SuggesterReader};
 
-/// Returns a reader that has the string in its index, and one that has it as a change.
+/// Returns two readers that contain `text`. The first has it in its index, and the second has it as
+/// a change.
 pub(crate) fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
     let mut builder = Index::builder().fold(fold).terms(true);
     let changed = Suggester::new(builder.clone().build().unwrap());
@@ -13,7 +14,8 @@ pub(crate) fn readers(fold: Fold, text: &str) -> [SuggesterReader; 2] {
 
 #[test]
 fn marks_and_joiners_continue_a_word() {
-    // Each word is cut after a mark or a joiner.
+    // Each word is split into two parts right after a mark or a joiner, which must not count as a
+    // word boundary.
     let words = [
         ("हिन्", "दी"),
         ("বন্", "ধু"),
@@ -48,7 +50,7 @@ fn the_mark_of_an_emoji_is_not_part_of_the_next_word() {
 }
 
 #[test]
-fn korean_completes_after_each_key() {
+fn korean_completes_after_each_keystroke() {
     let typed = [
         "ㅎ 하 한 한ㄱ 한그 한글",
         "ㄱ 고 과 괒 과자",

@@ -1,4 +1,5 @@
-//! `SearchBox`, against a naive model, and on the lists of names in Debian's `iso-codes` package.
+//! Tests `SearchBox` against a naive model, and on the lists of names in Debian's `iso-codes`
+//! package.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
@@ -23,7 +24,8 @@ fn top_ten(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
     move |typed| search_box.suggest(typed).take(10).map(|hit| hit.payload()).collect()
 }
 
-/// The control, which only chains the two kinds of query that an index has.
+/// Returns a baseline for comparison, which simply chains an index's word search and its fuzzy
+/// completion.
 fn plain_queries(table: &[Row<'_>]) -> impl Fn(&str) -> Vec<u64> + use<> {
     let mut builder = Index::builder().fold(Fold::ALL).terms(true).duplicates(Duplicates::Max);
     for &(id, name, weight) in table {
@@ -49,7 +51,8 @@ fn names_in(standard: &str) -> Option<Vec<String>> {
     Some(entries.iter().map(|entry| entry["name"].as_str().unwrap().to_owned()).collect())
 }
 
-/// Returns a table with equal weights, and one with very uneven weights. An id is a position.
+/// Returns two tables of the names, one with equal weights and one with very uneven weights. Each
+/// row's id is its index in `names`.
 fn tables<'a>(names: &'a [String], random: &mut Rng) -> [Vec<Row<'a>>; 2] {
     [0, 60].map(|max_exponent| {
         let rows = (0..).zip(names);
@@ -57,8 +60,8 @@ fn tables<'a>(names: &'a [String], random: &mut Rng) -> [Vec<Row<'a>>; 2] {
     })
 }
 
-/// Returns the later words that have five or more letters and occur in at most five names, each
-/// with the id of its row.
+/// Returns the words, other than a name's first, that have five or more letters and occur in at
+/// most five names. Each comes with the id of its row.
 fn rare_later_words<'a>(table: &[Row<'a>]) -> Vec<(u64, &'a str)> {
     let mut ids_by_word = HashMap::<_, HashSet<_>>::new();
     let mut later_words = Vec::new();
@@ -79,7 +82,8 @@ fn misspell(word: &str, random: &mut Rng) -> String {
     let original: Vec<_> = word.chars().collect();
     let mut letters = original.clone();
 
-    // Swapping two equal letters, or replacing a letter with itself, is no typo.
+    // Repeat until the word has changed, because swapping equal letters or replacing a letter with
+    // itself has no effect.
     while letters == original {
         let at = random.usize(1..letters.len());
         match random.u8(..4) {
@@ -191,7 +195,7 @@ fn rows_that_share_a_name_are_sorted_by_weight() {
 }
 
 #[test]
-fn a_row_does_not_borrow_the_weight_of_its_namesake() {
+fn rows_with_the_same_name_keep_their_own_weights() {
     let suggest = top_ten(&[(1, "San Jose", 900), (2, "San Jose", 1), (3, "San Diego", 800)]);
 
     assert_eq!(suggest("san"), [1, 3, 2]);
@@ -318,7 +322,7 @@ fn a_long_name_is_cut_and_can_still_be_found() {
 }
 
 #[test]
-fn a_word_can_stand_for_any_number_of_words_that_begin_alike() {
+fn a_typed_word_can_match_any_number_of_words_with_its_prefix() {
     let rows = (0..100_000).map(|id| (id, format!("chair item{id:07}"), id));
     let search_box = SearchBox::build(rows).unwrap();
 
@@ -328,10 +332,11 @@ fn a_word_can_stand_for_any_number_of_words_that_begin_alike() {
     assert_eq!(search_box.suggest("itme0000007").next().unwrap().payload(), 7);
 }
 
-/// Checks that many decoys make a query give up before it reaches a light row named `target`.
+/// Asserts that with `count` decoy rows, the query hits its work limit before it reaches the
+/// low-weight row `target`.
 ///
-/// Each caller makes a different part of the search expensive. If that part did not count toward
-/// the limit, the query would go on and find the target, as it does among a few decoys.
+/// Each test makes a different part of the search expensive. If that part did not count toward the
+/// limit, the query would go on and find the target, as it does when there are only a few decoys.
 fn assert_gives_up(query: &str, target: &str, count: u64, mut decoy: impl FnMut(u64) -> String) {
     let seed = test_support::seed();
     let mut rows = vec![(0, target.to_owned(), 0)];
@@ -355,14 +360,14 @@ fn replace_some(text: &str, count: usize, others: Range<char>, random: &mut Rng)
 }
 
 #[test]
-fn the_limit_counts_the_words_of_each_row() {
+fn the_work_limit_counts_the_words_of_each_row() {
     let filler = "0 1 2 3 4 5 6 7 8 9 c d e f g h i j k l m n o p q r s t u v w x y z";
 
     assert_gives_up("b a", "a b", 30_000, |id| format!("{filler} {}", ["a", "b"][id as usize % 2]));
 }
 
 #[test]
-fn the_limit_counts_the_words_that_a_typed_word_stands_for() {
+fn the_work_limit_counts_the_completions_of_a_typed_word() {
     assert_gives_up("b a", "a b", 1_000, |id| {
         let letter = ["a", "b"][id as usize % 2];
         let words: Vec<_> = (0..50).map(|word| format!("{letter}{id}x{word}")).collect();
@@ -371,8 +376,9 @@ fn the_limit_counts_the_words_that_a_typed_word_stands_for() {
 }
 
 #[test]
-fn the_limit_counts_the_way_to_words_that_lie_deep_in_the_trie() {
-    // In each group of words, the longest is the heaviest, and the others branch off on its way.
+fn the_work_limit_counts_the_descent_to_words_deep_in_the_trie() {
+    // In each group of 100 words, the longest word is the heaviest, and the others branch off along
+    // its path. So the search has to descend far for each group's best hit.
     let row = |id: u64| {
         let depth = id % 100;
         (id, format!("x a{}{}b", id / 100, "a".repeat(depth as usize)), depth)
@@ -387,7 +393,7 @@ fn the_limit_counts_the_way_to_words_that_lie_deep_in_the_trie() {
 }
 
 #[test]
-fn the_limit_counts_similar_words_even_if_their_rows_are_not_read() {
+fn the_work_limit_counts_similar_words_even_if_their_rows_are_not_read() {
     let mut random = Rng::with_seed(test_support::seed());
 
     assert_gives_up("abcd z", "z abcx", 500, |_| {
@@ -397,7 +403,7 @@ fn the_limit_counts_similar_words_even_if_their_rows_are_not_read() {
 }
 
 #[test]
-fn the_limit_counts_words_that_almost_match() {
+fn the_work_limit_counts_words_that_almost_match() {
     let mut random = Rng::with_seed(test_support::seed());
     let query = "a".repeat(60);
     let target = format!("the other bb{}", "a".repeat(58));
@@ -408,7 +414,7 @@ fn the_limit_counts_words_that_almost_match() {
 }
 
 #[test]
-fn the_limit_counts_names_that_almost_begin_with_the_query() {
+fn the_work_limit_counts_names_that_almost_begin_with_the_query() {
     let mut random = Rng::with_seed(test_support::seed());
     let query = "=".repeat(60);
     let target = format!("++{}", "=".repeat(58));
@@ -418,7 +424,8 @@ fn the_limit_counts_names_that_almost_begin_with_the_query() {
 
 #[test]
 fn a_query_that_gives_up_returns_what_it_has_found() {
-    // Because one row has the whole word `c`, any unread row could be closer than those found.
+    // One row contains the whole word `c`, so any row that the query has not read yet could be a
+    // closer match. The query therefore keeps reading until it hits its work limit.
     let name = |id| if id == 0 { "c" } else { "0 1 2 3 4 5 6 7 8 9 red chair" };
     let search_box = SearchBox::build((0..40_000).map(|id| (id, name(id), id))).unwrap();
 
@@ -427,7 +434,7 @@ fn a_query_that_gives_up_returns_what_it_has_found() {
     assert_eq!(search_box.suggest(name(1)).count(), 39_999);
 }
 
-/// Returns the typos with which `typed` matches `word`, and a penalty that breaks ties.
+/// Returns the number of typos with which `typed` matches `word`, and a penalty that breaks ties.
 fn word_cost(typed: &str, is_last: bool, word: &str, edits: usize) -> Option<(usize, usize)> {
     let typed: Vec<_> = typed.chars().collect();
     let word: Vec<_> = word.chars().collect();
@@ -446,7 +453,8 @@ fn word_cost(typed: &str, is_last: bool, word: &str, edits: usize) -> Option<(us
     (1..=word.len()).filter_map(cost_of_beginning).min()
 }
 
-/// Returns the sums of the costs with which the words of the folded `query` match those of `key`.
+/// Matches each word of the folded `query` with its best word in `key`, and returns the sums of
+/// their typos and penalties.
 fn words_cost(query: &str, key: &str, edits: usize) -> Option<(usize, usize)> {
     let (finished, last) = query.rsplit_once(' ').unwrap_or(("", query));
     let mut typed: HashSet<_> = words(finished).map(|word| (word, false)).collect();
@@ -458,7 +466,8 @@ fn words_cost(query: &str, key: &str, edits: usize) -> Option<(usize, usize)> {
     })
 }
 
-/// Returns the step at which `query` finds `name`, its typos, and a penalty that breaks ties.
+/// Returns how closely `query` matches `name`, as the search phase that finds it, the number of
+/// typos, and a penalty that breaks ties.
 fn closeness(query: &str, name: &str) -> Option<(usize, usize, usize)> {
     let key = Fold::ALL.fold(name);
     let folded = Fold::ALL.fold(query.trim_start());
@@ -473,7 +482,8 @@ fn closeness(query: &str, name: &str) -> Option<(usize, usize, usize)> {
 
     let prefix_typos = brute::prefix_distance(trimmed, &key, 0);
     (0..=2).find_map(|edits| match words_cost(&folded, &key, edits) {
-        // Without typos, an unfinished last word alone is as good as a whole one.
+        // Without typos, an unfinished last word (penalty 2) ranks the same as a whole word, so
+        // raise lower penalties to 2.
         Some((0, penalty)) => Some((3, 0, penalty.max(2))),
         Some((typos, penalty)) => Some((3 + 2 * edits, typos, penalty)),
         None => {
@@ -494,7 +504,7 @@ fn all_hits_and_their_order_match_a_naive_model() {
     let mut random = Rng::with_seed(seed);
 
     for _ in 0..if brute::is_long() { 300 } else { 20 } {
-        // Ids and names repeat, but weights do not, so only one order is right.
+        // Ids and names can repeat, but the weights are unique, so there is only one correct order.
         let count = random.u64(..150);
         let row = |weight| (random.u64(..100), random_text(&mut random, 16), weight);
         let rows: Vec<_> = (0..count).map(row).collect();

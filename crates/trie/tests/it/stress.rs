@@ -11,7 +11,7 @@ fn rounds(few: u64, many: u64) -> u64 {
     if std::env::var_os("VOUSSOIR_LONG").is_some_and(|value| value == "1") { many } else { few }
 }
 
-/// Returns 500 strings with the same weight.
+/// Returns an index of 500 strings that all have the given weight.
 fn version(weight: u64) -> Index {
     Index::build((0..500).map(|at| (format!("string {at:03}"), weight))).unwrap()
 }
@@ -79,7 +79,8 @@ fn no_change_is_lost_while_compacted_indexes_are_swapped_in() {
 
         let compactor = scope.spawn(|| {
             begin.wait();
-            // At least once, however late this thread starts.
+            // Check `done` at the end of the loop, so that this thread compacts at least once,
+            // however late it starts.
             loop {
                 let (index, checkpoint) = suggest.compact().unwrap();
                 suggest.swap(index, checkpoint).unwrap();
