@@ -1,6 +1,6 @@
 #![no_main]
 
-//! Decoding never panics, and a decoded value is encoded to the same bytes.
+//! Decoding never panics, and encoding a decoded value gives the same bytes again.
 
 use voussoir::quorum::{DvvSet, VectorClock};
 
@@ -16,8 +16,9 @@ fn check(bytes: &[u8]) {
     }
 }
 
-/// Adds the first byte of a clock or a set, and the checksum of `voussoir-quorum`. Otherwise the fuzzer would
-/// have to find a valid checksum before it reaches the content.
+/// Wraps `content` in the format of `voussoir-quorum`, by adding the type byte in front and a valid
+/// checksum at the end. Otherwise, the fuzzer would have to guess a checksum before it could reach
+/// the code that decodes the content.
 fn seal(kind: u8, content: &[u8]) -> Vec<u8> {
     const MULTIPLIER: u64 = 0x9E37_79B9_7F4A_7C15;
 

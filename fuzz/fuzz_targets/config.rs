@@ -1,7 +1,7 @@
 #![no_main]
 
-//! Configurations from untrusted JSON never cause a panic, and are written so that they can be
-//! read again.
+//! A configuration from untrusted JSON never causes a panic, and survives a round trip through
+//! JSON.
 
 use std::time::Duration;
 
@@ -20,7 +20,8 @@ fn call(config: &PolicyBuilder) {
     let clock = ManualClock::new();
     let Ok(mut policy) = config.clone().clock(&clock).build() else { return };
     if *config == config.clone().wait_for_breaker() {
-        // Such a call asks each second, and the open time can be years.
+        // Limit the wait to an hour. A call that waits for the breaker checks it every second, and
+        // the breaker could stay open for years.
         policy = policy.until(Deadline::on_clock(&clock, Duration::from_secs(3600)));
     }
 

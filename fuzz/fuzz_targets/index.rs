@@ -2,8 +2,8 @@
 
 //! A corrupted index never causes a panic or an endless loop.
 //!
-//! The input changes bytes of a valid index. The checksum of its header is then corrected, so that the index
-//! is accepted, and all operations run on it.
+//! The fuzzer's input overwrites some bytes of a valid index. We then fix the header's checksum, so
+//! that the index is accepted, and run all operations on it.
 
 use std::sync::LazyLock;
 
@@ -26,7 +26,8 @@ const QUERIES: [&str; 7] = ["", "w", "word 1", "wrod", "9", "aé日🦀aé", "é
 fn read<'a>(hits: impl Iterator<Item = Hit<'a>>) {
     for (at, hit) in hits.take(20).enumerate() {
         let _ = (hit.key(), hit.payload());
-        // Finding the spans takes longer than everything else together.
+        // Only compute the spans of the first two hits, because that takes longer than everything
+        // else together.
         if at < 2 {
             let _ = hit.spans();
         }
@@ -45,7 +46,8 @@ libfuzzer_sys::fuzz_target!(|input: &[u8]| {
     let checksum = xxhash_rust::xxh3::xxh3_64(&bytes[..248]);
     bytes[248..256].copy_from_slice(&checksum.to_le_bytes());
     let Ok(index) = Index::from_bytes(&bytes[..]) else { return };
-    // A wrong number of strings makes operations slow, but not endless.
+    // A corrupted string count can make operations slow, though not endless. Run just one query in
+    // that case, to keep the fuzzer fast.
     if index.len() > 10_000 {
         read(index.complete("w"));
         return;

@@ -1,7 +1,8 @@
 #![no_main]
 
-//! No pattern or path causes a panic in the proxies among the example systems. An error names a
-//! column within the text, and a pattern matches itself and can be parsed again.
+//! Fuzzes the path handling of the proxies in `systems/`. No pattern or path causes a panic, and a
+//! parse error names a column within the text. A valid pattern matches its own text, and survives a
+//! round trip through `Display`.
 
 use common::paths::{PathPattern, readings};
 

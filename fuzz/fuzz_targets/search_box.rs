@@ -2,8 +2,9 @@
 
 //! A search box accepts any names and queries, puts an exact name first, and returns valid spans.
 //!
-//! The first line of the input is a query, and each further line is a name. Since a random query
-//! rarely matches, each name is also typed exactly, and with its two halves swapped.
+//! The first line of the input is a query, and each further line is a name. A random query rarely
+//! matches, so we also search for each name exactly, and for the first name with its two halves
+//! swapped.
 
 use std::collections::HashSet;
 
@@ -13,7 +14,8 @@ use voussoir::trie::{Fold, Hit, SearchBox, words};
 /// How many bytes of a name a search box keeps.
 const LONGEST_NAME: usize = 512;
 
-/// More rows would make each input slower without reaching more code.
+/// The maximum number of names per input. More would slow the fuzzer down without reaching more
+/// code.
 const MAX_ROWS: usize = 40;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

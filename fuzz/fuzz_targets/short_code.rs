@@ -1,6 +1,7 @@
 #![no_main]
 
-//! Decoding never panics, whatever the key, and a decoded number is encoded to the same code.
+//! Decoding never panics, whatever the key, and encoding a decoded number gives the same code
+//! again.
 
 use voussoir::idgen::ShortCode;
 

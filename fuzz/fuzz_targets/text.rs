@@ -1,7 +1,7 @@
 #![no_main]
 
-//! Parsing never panics, an error names a position within the text, and a parsed value is displayed so that
-//! it can be parsed again.
+//! Parsing never panics, an error names a position within the text, and a parsed value survives a
+//! round trip through `Display`.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -21,12 +21,13 @@ where
     }
 }
 
-/// Returns the number of the column or word with which the invalid value ends.
+/// Returns the column or word number that the error reports, which is the last word of `given`.
 fn column(error: &voussoir::ConfigError) -> usize {
     error.given().rsplit(' ').next().and_then(|column| column.parse().ok()).unwrap_or(0)
 }
 
-/// For values with exactly one string form.
+/// Checks a type whose values have exactly one string form. If `text` parses, displaying the value
+/// must give `text` again.
 fn unique<T, E>(text: &str, parsed: Result<T, E>, display: impl Fn(T) -> String) {
     if let Ok(value) = parsed {
         assert_eq!(display(value), text);
