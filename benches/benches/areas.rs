@@ -14,7 +14,7 @@ fn main() {
         .measurement_time(Duration::from_secs(1))
         .configure_from_args();
 
-    // `cargo test` runs each case once, only to see that it works.
+    // `cargo test` runs each case only once, to see that it works, so tiny inputs are enough there.
     let is_measuring = std::env::args().any(|argument| argument == "--bench");
     let inputs = if is_measuring { Inputs::FULL } else { Inputs::TINY };
 

@@ -1,4 +1,4 @@
-//! The cases to measure, with one file for each crate, and three for several crates.
+//! The cases to measure. There is one module for each area, and most areas cover one crate.
 
 pub mod balance;
 pub mod breaker;
@@ -24,7 +24,7 @@ use crate::inputs::Inputs;
 pub struct Area {
     /// The name for `--area`.
     pub name: &'static str,
-    /// What is compared.
+    /// A short description of what the area compares.
     pub about: &'static str,
     /// Builds the cases.
     pub cases: fn(&Inputs) -> Vec<Case>,

@@ -9,16 +9,18 @@ enum Bar {
     Figure(f64),
     /// A multiple of the best peer's figure.
     Times(f64),
-    /// 1.5 times the best peer's time, or this many nanoseconds more. No service notices less, and more
-    /// points to a wrong data structure.
+    /// At most 1.5 times the best peer's time, or this many nanoseconds more than it, whichever is
+    /// larger. No service would notice a smaller difference, and a larger one points to the wrong
+    /// data structure.
     Near(f64),
-    /// The row only informs, for example because no peer does the same work.
+    /// The row is only informative, for example because no peer does the same work.
     NoGoal,
 }
 
 use Bar::{Figure, Near, NoGoal, Times};
 
-/// The area, the name of the row, and its bar. In names, `*` matches any string. The first match counts.
+/// The goals, each with an area, a row name, and a bar. In a name, `*` matches any string. The
+/// first matching goal applies.
 #[rustfmt::skip]
 const GOALS: &[(&str, &str, Bar)] = &[
     ("tasks", "whole service, lookups",         Times(1.10)),
@@ -44,17 +46,19 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("breaker", "open, against failsafe",       Times(0.5)),
     ("breaker", "bulkhead, acquire and release", Times(0.75)),
     ("breaker", "bulkhead, acquire and release, 2 threads", Times(1.0)),
-    // The peer of these rows has fixed shares, and never forgets a key.
+    // These rows have no goal, because their peer does less. It has fixed shares, and never forgets
+    // a key.
     ("breaker", "bulkhead, 1000 keys*",         NoGoal),
     ("tower", "bulkhead, against the same yield", Times(1.1)),
-    // These rows show what the yield costs.
+    // These rows have no goal, because they only show what the yield costs.
     ("tower", "bulkhead, against no yield",     NoGoal),
     ("tower", "bulkhead, the yield in a runtime", NoGoal),
 
     ("ratelimit", "one key *, defaults",        Times(0.8)),
     ("ratelimit", "keyed *u64, defaults",       Times(1.0)),
     ("ratelimit", "keyed *String, defaults",    Times(0.65)),
-    // These rows compare with limiters that have no keys, and our algorithms with each other.
+    // These rows have no goal, because they compare us with limiters that have no keys, or our
+    // algorithms with each other.
     ("ratelimit", "direct *",                   NoGoal),
     ("ratelimit", "algorithm *",                NoGoal),
     ("redis", "server time of a check",         Times(1.5)),
@@ -68,12 +72,13 @@ const GOALS: &[(&str, &str, Bar)] = &[
     ("cache", "misses on traces of services",   Figure(34.0)),
 ];
 
-/// Sets the bar of a row, and whether it is met.
+/// Finds the goal for a row, and records it in the row together with whether it is met.
 pub fn judge(row: &mut Row) {
     let goal = GOALS.iter().find(|(area, name, _)| *area == row.area && matches(name, &row.case));
     let bar = match (goal, row.unit) {
         (Some(&(.., bar)), _) => bar,
-        // 64 cores serve at most 3.8 million of the cheapest HTTP requests per second.
+        // Four million operations per second is enough, because 64 cores serve at most 3.8 million
+        // of the cheapest HTTP requests per second.
         (None, Unit::MegaOperationsPerSecond) => Figure(4.0),
         (None, Unit::NanosPerOperation) if !row.all.is_empty() => {
             Near(if row.area == "tower" { 60.0 } else { 25.0 })
@@ -96,7 +101,7 @@ pub fn judge(row: &mut Row) {
     row.met = Some(is_met && row.invalid.is_empty());
 }
 
-/// Returns whether `name` is `pattern`, in which one `*` matches any string.
+/// Returns whether `name` matches `pattern`, which can contain one `*` that matches any string.
 fn matches(pattern: &str, name: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == name,

@@ -1,6 +1,6 @@
 //! Replays recorded requests against caches and counts the hits.
 //!
-//! A request gets a key, and inserts it if it is missing.
+//! Each request looks up a key, and inserts it if it is missing.
 
 mod curves;
 
@@ -34,7 +34,7 @@ impl Trace {
     ///
     /// # Errors
     ///
-    /// Returns the error of the file system, or an error if the file contains no request.
+    /// Returns an error if the file cannot be read, or if it contains no request.
     pub fn read(path: &Path) -> io::Result<Self> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let file = File::open(path)?;
@@ -46,7 +46,7 @@ impl Trace {
 
         let mut numbers: HashMap<Vec<u8>, u64> = HashMap::new();
         let mut keys = Vec::new();
-        // Keys get numbers in the order in which they appear.
+        // Number the keys in the order in which they first appear.
         let mut add = |key: &[u8]| {
             let next = numbers.len() as u64;
             let number = numbers.get(key).copied().unwrap_or_else(|| {
@@ -109,7 +109,8 @@ impl Trace {
             next[at] = seen.insert(key, at).unwrap_or(never);
         }
 
-        // The next request for each key in the cache. The heap also contains outdated requests.
+        // `kept` maps each cached key to the time of its next request. `latest` finds the key that
+        // is needed last, but also contains outdated entries, which are skipped.
         let mut kept: HashMap<u64, usize> = HashMap::new();
         let mut latest = BinaryHeap::new();
         let mut hits = 0_usize;
@@ -174,7 +175,8 @@ fn moka(policy: EvictionPolicy, capacity: u64) -> Request {
         if !hit {
             cache.insert(key, ());
         }
-        // Otherwise, the content depends on when moka runs this by itself.
+        // Run moka's maintenance now. Otherwise, the cache's content would depend on when moka
+        // chooses to run it.
         cache.run_pending_tasks();
         hit
     })
@@ -226,7 +228,7 @@ mod tests {
         Trace { name: String::new(), keys: keys.to_vec(), unique: 0 }
     }
 
-    /// Tries every choice of keys to keep.
+    /// Returns the most hits that any cache could get, by trying every choice of keys to keep.
     fn most_hits(keys: &[u64], kept: &mut Vec<u64>, capacity: usize) -> usize {
         let Some((&first, rest)) = keys.split_first() else { return 0 };
         if kept.contains(&first) {

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use crate::harness::case::Contestant;
 
-/// The length of an order, after which it repeats. It is long enough for 100,000 keys to be requested
-/// several times each, so that they do not all stay in the CPU's caches.
+/// The length of a request sequence, after which it repeats. It is long enough to request each of
+/// 100,000 keys several times on average, so that the keys do not all stay in the CPU's caches.
 pub const ORDER: usize = 1 << 20;
 
 const SEED: u64 = 0x0076_6f75_7373_6f69;
@@ -41,8 +41,8 @@ impl Inputs {
 #[derive(Clone, Debug)]
 pub struct Requests<K> {
     keys: Arc<[K]>,
-    /// A copy of the requested key for each request. A service has also just received its keys, so finding
-    /// them in memory must not take longer than the operation.
+    /// For each request, its own copy of the key. A real service has just received the key, so
+    /// fetching it from memory must not take longer than the operation that we measure.
     requests: Arc<[K]>,
 }
 
@@ -56,7 +56,8 @@ impl<K: Clone + Send + Sync + 'static> Requests<K> {
 
     /// Requests the `r`-th most popular key with a probability in proportion to `1 / r`.
     pub fn zipf(keys: Arc<[K]>) -> Self {
-        // Popular keys are spread over the table instead of being its first entries.
+        // Shuffle the keys, so that the popular ones are spread over the table instead of being its
+        // first entries.
         let mut places: Vec<usize> = (0..keys.len()).collect();
         SplitMix::new(SEED + 2).shuffle(&mut places);
         let ranks = zipf_ranks(keys.len(), 1.0).take(ORDER);
@@ -135,7 +136,7 @@ impl SplitMix {
         (self.number() >> 11) as f64 / (1_u64 << 53) as f64
     }
 
-    /// Brings `items` into a random order.
+    /// Shuffles `items`.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last as u64 + 1) as usize);
@@ -160,13 +161,13 @@ mod tests {
         zipf_ranks(1000, 1.0).take(ORDER).for_each(|rank| counts[rank] += 1);
         let ratio = f64::from(counts[0]) / f64::from(counts[1]);
         assert!((1.95..2.05).contains(&ratio), "{ratio}");
-        // The share of the most popular key is 1 / H(1000) = 0.1336.
+        // The most popular key's share is 1 / H(1000) = 0.1336, where H is the harmonic number.
         let share = f64::from(counts[0]) / ORDER as f64;
         assert!((0.132..0.136).contains(&share), "{share}");
     }
 
     #[test]
-    fn an_order_requests_nearly_all_of_100_000_keys() {
+    fn a_zipf_sequence_requests_most_of_100_000_keys() {
         let requests = Requests::zipf(numbers(100_000));
         let mut order = requests.requests.to_vec();
         order.sort_unstable();

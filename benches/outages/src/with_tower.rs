@@ -1,4 +1,5 @@
-//! tower's retries with its budget, in front of its balancer, which picks the less loaded of two servers.
+//! A client that uses tower's retries and retry budget in front of tower's balancer, which picks
+//! the less loaded of two servers.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -21,13 +22,14 @@ use voussoir_sim::{Call, Cluster, Server, ServerChange, ServerError};
 
 type Endpoint = BoxService<Call, (), BoxError>;
 
-/// `Retry` needs a service that it can clone. The buffer provides that, and never fills.
+/// The size of the buffer that makes the balancer cloneable, as `Retry` requires. It is large
+/// enough never to fill up.
 const BUFFER: usize = 100_000;
 
 pub(crate) fn client(cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
     // This hasher has fixed keys, so each run makes the same random choices.
     let random = HasherRng::with_hasher(BuildHasherDefault::<DefaultHasher>::default());
-    // With `PeakEwma` as the load, more calls fail.
+    // Measure load by pending requests, because more calls fail with tower's `PeakEwma`.
     let endpoints =
         PendingRequestsDiscover::new::<Call>(discover(cluster), CompleteOnResponse::default());
     let balancer = Balance::from_rng(endpoints, random);
@@ -37,7 +39,8 @@ pub(crate) fn client(cluster: &Cluster) -> impl AsyncFn(Call) -> bool + use<> {
     async move |call| service.clone().oneshot(call).await.is_ok()
 }
 
-/// Returns the changes of the membership. A server that is announced again keeps its load.
+/// Returns a stream of the servers that join or leave. A server that is announced again is not
+/// replaced, so it keeps its measured load.
 fn discover(
     cluster: &Cluster,
 ) -> impl Stream<Item = Result<Change<usize, Endpoint>, Infallible>> + Unpin + use<> {
@@ -51,10 +54,10 @@ fn discover(
                 Change::Insert(server.id(), endpoint(server, timeout))
             }
             ServerChange::Removed(server) => Change::Remove(server.id()),
-            // The balancer has no weights.
+            // Ignore changes of weight, because tower's balancer has no weights.
             ServerChange::Announced(_) | ServerChange::Reweighted(_) => return,
         };
-        // Without a receiver, the run is over.
+        // Sending only fails if the receiver is gone, which means that the run is over.
         let _ = sender.send(Ok(change));
     };
     cluster.servers().into_iter().map(ServerChange::Announced).for_each(&mut forward);
@@ -71,7 +74,8 @@ fn endpoint(server: Server, timeout: Duration) -> Endpoint {
     ServiceBuilder::new().boxed().timeout(timeout).service(service)
 }
 
-/// The policy on the page of `tower::retry::budget`, except that it never retries a write that may have run.
+/// The retry policy from the documentation of `tower::retry::budget`, except that it never retries
+/// a write that may have run.
 #[derive(Clone)]
 struct RetryPolicy {
     budget: Arc<TpsBudget>,

@@ -27,13 +27,13 @@ const CALLS: u32 = 500;
 const WORKERS: usize = 32;
 const PER_SECOND: u32 = 20;
 
-/// `Policy::batch` makes 20 attempts.
+/// The number of retries that matches the 20 attempts of `Policy::batch`.
 const BATCH_RETRIES: u32 = 19;
 
 /// The waits that the guide suggests for an API that sends no `Retry-After`.
 const SUPPLIED_WAITS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(250)];
 
-/// An outage begins after this time, and lasts as long.
+/// How long after the start an outage begins, and also how long it lasts.
 const OUTAGE: Duration = Duration::from_secs(10);
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -64,8 +64,8 @@ fn main() -> Result<(), BoxError> {
     }
     scenes.push(Scene { refusal: Refusal::Status(503), burst: 20, has_outage: true });
 
-    // The batches mostly wait, so they run concurrently. Their servers start one after the other,
-    // so that no two of them pick the same free port.
+    // Run the batches concurrently, because they mostly wait. But start their servers one after the
+    // other, so that no two of them pick the same free port.
     let mut threads = Vec::new();
     for scene in scenes {
         for contestant in scene.contestants() {
@@ -84,7 +84,7 @@ fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
-/// Returns the row of one contestant.
+/// Runs one contestant against its server, and returns its row of the table.
 #[tokio::main(flavor = "current_thread")]
 async fn play(scene: Scene, nginx: Nginx, contestant: Contestant) -> Result<String, BoxError> {
     let client = &Client::builder().no_proxy().build()?;
@@ -133,7 +133,8 @@ async fn play(scene: Scene, nginx: Nginx, contestant: Contestant) -> Result<Stri
     }
 }
 
-/// Sends the batch to the server, and returns its row. `call` returns whether it has succeeded.
+/// Sends the batch to the server, and returns the table row with the results. `call` makes one
+/// call, and returns whether it succeeded.
 async fn measure(
     scene: Scene,
     mut nginx: Nginx,
@@ -196,7 +197,7 @@ impl Scene {
     }
 
     fn least_seconds(self) -> f64 {
-        // After each start of the server, the first call and the burst need no wait.
+        // Each time the server starts, the first call and the burst pass without waiting.
         let outages = u32::from(self.has_outage);
         let waiting_calls = CALLS - (1 + outages) * (1 + self.burst);
         f64::from(waiting_calls) / f64::from(PER_SECOND) + (OUTAGE * outages).as_secs_f64()
@@ -221,7 +222,7 @@ async fn with_backon(
     delays: ExponentialBuilder,
     obeys_retry_after: bool,
 ) -> bool {
-    // The error is the wait that the server has asked for.
+    // On failure, the error holds the server's `Retry-After`, if it sent one.
     let attempt = || async {
         let response = client.get(url).send().await.map_err(|_| None)?;
         if response.status().is_success() {

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 pub(crate) enum Refusal {
     /// Status 429 with `Retry-After: 1`.
     RetryAfter,
-    /// Only this status. The default of nginx is 503.
+    /// The given status, without `Retry-After`. nginx uses 503 by default.
     Status(u16),
 }
 
@@ -60,7 +60,7 @@ impl Nginx {
 
     /// Returns the number of requests in the access log.
     pub(crate) fn requests(&self) -> io::Result<usize> {
-        // nginx logs a request after it has sent the response.
+        // Wait briefly, because nginx logs a request only after it has sent the response.
         thread::sleep(Duration::from_millis(100));
         Ok(fs::read_to_string(self.directory.path().join("access.log"))?.lines().count())
     }
@@ -83,7 +83,7 @@ fn spawn(directory: &Path) -> io::Result<Child> {
 
 fn config(address: SocketAddr, per_second: u32, burst: u32, refusal: Refusal) -> String {
     let burst = if burst == 0 { String::new() } else { format!("burst={burst} nodelay") };
-    // nginx leaves out a header with an empty value.
+    // An empty value makes nginx leave out the `Retry-After` header.
     let (status, wait) = match refusal {
         Refusal::RetryAfter => (429, "1"),
         Refusal::Status(status) => (status, "''"),

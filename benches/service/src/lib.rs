@@ -1,4 +1,5 @@
-//! Sends requests to servers alternately, and measures their CPU time. Needs Linux.
+//! Sends requests to two servers in turn, and measures the CPU time that each one uses. It only
+//! works on Linux.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -15,10 +16,12 @@ pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 const ROUNDS: usize = 41;
 const ROUND: Duration = Duration::from_millis(350);
-/// So many that no key reaches its limit, and that all users fit into the cache.
+/// The number of distinct API keys and user ids. There are enough that no key reaches its rate
+/// limit, and few enough that all users fit in the cache.
 const KEYS: usize = 2000;
 
-/// Runs the `program` of this package with voussoir and with the peers, and [compares](compare) them.
+/// Starts this package's `program` once with voussoir and once with the other crates, and
+/// [compares](compare) the two services.
 ///
 /// # Errors
 ///
@@ -27,7 +30,8 @@ pub async fn compare_services(program: &Path, path: &'static str) -> Result<[f64
     compare_variants(program, ["voussoir", "peers"], path).await
 }
 
-/// Runs the two services with these names in the `program` of this package, and [compares](compare) them.
+/// Starts this package's `program` once for each of the two service `names`, and
+/// [compares](compare) them.
 ///
 /// # Errors
 ///
@@ -46,12 +50,12 @@ pub async fn compare_variants(
     compare([start(names[0]).await?, start(names[1]).await?], path, 32).await
 }
 
-/// Returns the requests that two servers answer per CPU second. Both figures are from the
-/// round with the median ratio. If `path` ends with a slash, each request appends a number.
+/// Returns how many requests each of two servers answers per CPU second. Both figures come from the
+/// round with the median ratio. If `path` ends with a slash, each request appends a number to it.
 ///
 /// # Errors
 ///
-/// Returns an error if a request fails or gets another status than 200.
+/// Returns an error if a request fails or gets a status other than 200.
 pub async fn compare(
     servers: [Server; 2],
     path: &'static str,
@@ -64,7 +68,7 @@ pub async fn compare(
         }
     }
 
-    // The first round fills caches and opens connections.
+    // Discard the first round, which fills the caches and opens connections.
     rounds.remove(0);
     rounds.sort_by(|a, b| (a[0] / a[1]).total_cmp(&(b[0] / b[1])));
     Ok(rounds[ROUNDS / 2])
@@ -74,12 +78,12 @@ pub async fn compare(
 ///
 /// # Errors
 ///
-/// Returns the error of the operating system.
+/// Returns an error if binding a local port fails.
 pub fn free_address() -> std::io::Result<SocketAddr> {
     std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()
 }
 
-/// A process that answers HTTP requests. It stops when this value is dropped.
+/// A child process that answers HTTP requests, and that is killed when this value is dropped.
 #[derive(Debug)]
 pub struct Server {
     process: Child,
@@ -105,7 +109,7 @@ impl Server {
         Err(format!("{command:?} does not listen on {address}").into())
     }
 
-    /// Returns the number of requests per CPU second.
+    /// Sends requests for one round, and returns how many the server answered per CPU second.
     async fn measure(&self, path: &'static str, connections: usize) -> Result<f64, Error> {
         let before = self.cpu_time()?;
         let end = Instant::now() + ROUND;
@@ -136,13 +140,13 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // The process may have ended by itself.
+        // Ignore errors, because the process might have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 }
 
-/// Sends requests on one connection, and returns their number.
+/// Sends requests on one connection until `end`, and returns how many it sent.
 async fn send_until(
     end: Instant,
     address: SocketAddr,
@@ -161,7 +165,8 @@ async fn send_until(
             format!("GET {path}{id} HTTP/1.1\r\nhost: localhost\r\nx-api-key: key-{key}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
 
-        // The headers and the body are small enough to arrive in one piece each.
+        // We do not need a real HTTP parser, because the headers and the body are each small enough
+        // to arrive in one read.
         let length = stream.read(&mut buffer).await?;
         if !buffer[..length].starts_with(b"HTTP/1.1 200") {
             return Err(String::from_utf8_lossy(&buffer[..length]).into());
@@ -174,11 +179,12 @@ async fn send_until(
     Ok(count)
 }
 
-/// Starts a task that answers every request, as the server behind a service or a proxy.
+/// Starts a server that answers every request, to act as the upstream of a service or a proxy.
+/// Returns its address.
 ///
 /// # Errors
 ///
-/// Returns the error of the operating system.
+/// Returns an error if binding a local port fails.
 pub async fn start_partner() -> std::io::Result<SocketAddr> {
     let partner = TcpListener::bind("127.0.0.1:0").await?;
     let address = partner.local_addr()?;

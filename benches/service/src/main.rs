@@ -7,11 +7,12 @@
 //! The service limits requests by API key with two plans, looks up users through a cache, and asks a partner
 //! for prices with a timeout, retries, and a circuit breaker.
 //!
-//! The program starts both services as processes of their own and sends them requests alternately. It prints how
-//! many requests they answer per CPU second. Only their own time counts, not that of the program
-//! or of the partner, which is part of the program.
+//! The program starts each service as a separate process, sends requests to them in turn, and
+//! prints how many requests they answer per CPU second. Only the services' own CPU time counts. The
+//! load generator and the partner both run in the parent process.
 //!
-//! Then it measures the cost of a `BulkheadLayer`, without and with keys, against the same service without one.
+//! It then measures what a `BulkheadLayer` costs, with and without keys, compared with the same
+//! service without that layer.
 
 #[cfg(feature = "voussoir")]
 mod with_bulkhead;

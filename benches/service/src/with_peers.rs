@@ -49,7 +49,7 @@ pub(crate) fn router(partner: String) -> Result<Router, Error> {
         partner,
     };
 
-    // A layer has one limit for all keys, so there is one for each plan.
+    // A `GovernorLayer` has the same limit for all keys, so create one layer for each plan.
     let limited = |per_second: u32| {
         let config = GovernorConfigBuilder::default()
             .period(Duration::from_secs(1) / per_second)

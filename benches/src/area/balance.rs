@@ -1,7 +1,9 @@
 //! Picking one of ten backends and ending the call, compared with `tower` and `weighted-rs`.
 //!
-//! The floor is a list in a `Mutex`. It counts calls in flight, but has no weights, health, or draining. `tower`'s
-//! balancer belongs to one caller. None of them ejects backends, so only the row with the defaults does.
+//! The floor is a hand-written list in a `Mutex`, which counts calls in flight but has no weights,
+//! health checks, or draining. `tower`'s balancer can only be used by one caller at a time. None of
+//! the alternatives eject backends, so we turn ejection off except in the row "round robin,
+//! defaults".
 
 use core::cell::RefCell;
 use core::convert::Infallible;
@@ -27,7 +29,7 @@ use crate::harness::case::{Case, Contestant, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::{Inputs, SplitMix};
 
-/// The area.
+/// The benchmarks of load balancing.
 pub const AREA: Area =
     Area { name: "balance", about: "pick one of ten backends, then end the call", cases };
 
@@ -92,7 +94,8 @@ fn balancer(algorithm: Algorithm, weighted: bool, ejection: EjectionOptions) -> 
         .expect("the options are valid")
 }
 
-/// Picks a backend while `in_flight` other calls are in flight at each backend.
+/// Creates a contestant that picks a backend while each backend has about `in_flight` other calls
+/// in flight.
 fn ours(balancer: Balancer<String>, in_flight: usize) -> Contestant {
     let held: Vec<_> = (0..in_flight * BACKENDS).map(|_| balancer.pick()).collect();
     Contestant::each("voussoir", move |_| {
@@ -106,7 +109,7 @@ fn ours(balancer: Balancer<String>, in_flight: usize) -> Contestant {
 /// An address and the number of calls in flight.
 type Counted = Arc<(String, AtomicUsize)>;
 
-/// Creates the list that one would write by hand.
+/// Creates a contestant with the list of backends that one would write by hand.
 fn list(
     in_flight: usize,
     choose: impl Fn(&[Counted]) -> usize + Send + Sync + 'static,
@@ -142,13 +145,13 @@ fn less_loaded_of_two(list: &[Counted]) -> usize {
     if load(other) < load(one) { other } else { one }
 }
 
-/// Returns a number below `end` from a generator of this thread.
+/// Returns a random number below `end`, from a thread-local generator.
 fn random(end: usize) -> usize {
     thread_local!(static RANDOM: RefCell<SplitMix> = const { RefCell::new(SplitMix::new(1)) });
     RANDOM.with_borrow_mut(|random| random.below(end as u64) as usize)
 }
 
-/// Uses the weights 1 to 10.
+/// Compares weighted round robins over backends with the weights 1 to 10.
 fn weighted_round_robin() -> Timed {
     // weighted-rs clones the item that it picks, so its items are numbers instead of addresses.
     let mut smooth = SmoothWeight::new();
@@ -164,7 +167,8 @@ fn weighted_round_robin() -> Timed {
 /// A service that answers immediately.
 type Instantly = ServiceFn<fn(()) -> Ready<Result<(), Infallible>>>;
 
-/// Creates `tower`'s balancer of two choices over such services.
+/// Creates a contestant with `tower`'s power-of-two-choices balancer, over services that answer
+/// immediately.
 fn tower<L>(name: &str, load: impl Fn(Instantly) -> L) -> Contestant
 where
     L: Service<(), Response = (), Error = Infallible> + Load + Send + 'static,

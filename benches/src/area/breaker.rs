@@ -1,12 +1,14 @@
 //! Circuit breakers, compared with `recloser` and `failsafe`; bulkheads, compared with the semaphore of
 //! `tokio`.
 //!
-//! Each breaker protects a function that does nothing. It opens if many calls fail, and then stays open for an
-//! hour. Ours has the failure rate of `recloser` in addition to its default rule, for which it reads the clock.
+//! Each breaker protects a function that does nothing. It opens if many calls fail, and then stays
+//! open for an hour. Our breaker gets the same failure rate threshold as `recloser`. It also
+//! applies its default rule, which has to read the clock.
 //!
-//! Each peer has rows of its own, because they do different work. The default policy of `failsafe` has a failure rate
-//! over a time window, as ours has. `recloser` has a rate over the last calls, and needs no clock. The simplest policy
-//! of `failsafe` only counts consecutive failures.
+//! Each peer has its own rows, because they do different amounts of work. The default policy of
+//! `failsafe` tracks the failure rate over a time window, as ours does. `recloser` tracks it over
+//! the most recent calls, and needs no clock. The simplest policy of `failsafe` only counts
+//! consecutive failures.
 
 use core::fmt;
 use core::hint::black_box;
@@ -24,7 +26,7 @@ use crate::harness::case::{Case, Contestant, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks of circuit breakers and bulkheads.
 pub const AREA: Area =
     Area { name: "breaker", about: "a call through a circuit breaker or a bulkhead", cases };
 
@@ -47,16 +49,18 @@ fn cases(_: &Inputs) -> Vec<Case> {
     ]
 }
 
-/// Acquires and releases one of `permits`. The permit passes through `black_box`: otherwise the optimizer
-/// removes it, and only a counter is left. Our permits borrow nothing, so those of `tokio` are owned, too.
+/// Measures acquiring and releasing one of `permits` permits. The permit goes through `black_box`,
+/// because the optimizer would otherwise reduce it to a counter. Our permits are owned, so we
+/// compare them with tokio's owned permits.
 fn bulkhead(name: &str, permits: u32) -> Timed {
     let ours = Bulkhead::builder(permits).build();
     let ours = Contestant::each("voussoir", move |_| black_box(ours.try_acquire()).is_ok());
     Timed::new(name, ours, vec![semaphore(permits)])
 }
 
-/// The peer has a semaphore for all calls, and a smaller one for each key, so that no key can take
-/// every permit. Unlike ours, its shares are fixed, and it never forgets a key.
+/// Measures a bulkhead that is shared between keys. The peer uses one semaphore for all calls and a
+/// smaller one for each key, so that no key can take every permit. Unlike our bulkhead, it has
+/// fixed shares, and never forgets a key.
 fn keyed_bulkhead() -> Timed {
     const KEYS: usize = 1000;
 
@@ -84,7 +88,7 @@ fn semaphore(permits: u32) -> Contestant {
     })
 }
 
-/// The calls of a case.
+/// What happens to the calls in a case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Calls {
     /// All calls succeed.
@@ -103,15 +107,16 @@ fn work(index: usize, may_fail: bool) -> Result<usize, fmt::Error> {
     if may_fail && index % 100 == 99 { Err(fmt::Error) } else { Ok(black_box(index)) }
 }
 
-/// Creates a contestant from `call`, which gets an index and whether some calls fail, and returns whether
-/// the function was called.
+/// Creates a contestant from `call`. That closure gets the operation's index and whether some calls
+/// should fail, and returns whether the breaker let the call through.
 fn calling(
     name: &str,
     calls: Calls,
     call: impl Fn(usize, bool) -> bool + Send + Sync + 'static,
 ) -> Contestant {
     if calls == Calls::Refused {
-        // Index 99 fails; 200 failures fill every window.
+        // Open the breaker first. `work` fails for index 99, and 200 failures are enough to fill
+        // every breaker's window.
         for _ in 0..200 {
             call(99, true);
         }
@@ -144,7 +149,7 @@ fn recloser(calls: Calls) -> Contestant {
     })
 }
 
-/// Uses its default policy, except for the open time.
+/// Creates a `failsafe` contestant with that crate's default policy, except for the open time.
 fn failsafe(calls: Calls) -> Contestant {
     let window = Duration::from_secs(30);
     let by_rate = success_rate_over_time_window(0.8, 5, window, backoff::constant(HOUR));

@@ -21,7 +21,7 @@ use crate::harness::row::Unit;
 use crate::hit_ratio::{KINDS, Trace};
 use crate::inputs::{Inputs, mix, zipf_ranks};
 
-/// The area.
+/// The benchmarks of caches.
 pub const AREA: Area = Area { name: "cache", about: "caches of 100,000 entries", cases };
 
 fn cases(inputs: &Inputs) -> Vec<Case> {
@@ -76,7 +76,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
     cases
 }
 
-/// `quick_cache` has no time to live.
+/// Measures hits in a cache with a time to live. `quick_cache` is left out, because it has none.
 fn hit_with_ttl(feed: &Feed) -> Case {
     let ttl = Duration::from_secs(3600);
     let capacity = feed.capacity as u64;
@@ -87,7 +87,8 @@ fn hit_with_ttl(feed: &Feed) -> Case {
     Timed::new("hit, with a ttl", feed.shared("voussoir", Work::Hit, ours), peers).into()
 }
 
-/// Both sides count reads and evictions in a Prometheus recorder. A user of `quick_cache` keeps the counters.
+/// Measures `work` while both sides count reads and evictions in a Prometheus recorder. With
+/// `quick_cache`, the user has to maintain those counters.
 fn with_metrics(name: &str, feed: &Feed, work: Work) -> Timed {
     recorder::install();
     let ours = Cache::builder(feed.capacity as u64).observer(observe::metrics("numbers"));
@@ -101,7 +102,8 @@ fn with_metrics(name: &str, feed: &Feed, work: Work) -> Timed {
     Timed::new(name, feed.shared("voussoir", work, ours), peers)
 }
 
-/// In a large cache, both sides wait for memory, which hides part of the difference between them.
+/// Measures churn in a small cache. In a large one, both sides mostly wait for memory, which hides
+/// part of the difference between them.
 fn small_churn(feed: &Feed) -> [Case; 2] {
     let ours = feed.shared("voussoir", Work::Churn, Cache::new(feed.capacity as u64));
     let peers = vec![feed.shared("quick_cache", Work::Churn, Quick::new(feed.capacity))];
@@ -121,8 +123,8 @@ fn replace(feed: &Feed) -> Case {
     Timed::new("replace", ours, peers).single().into()
 }
 
-/// Each call misses in a full cache, and runs a loader that takes no time. The rows therefore show
-/// what single flight and the insertion add to a query. Each peer has a row of its own.
+/// Measures calls that miss in a full cache and run a loader that takes no time. The rows therefore
+/// show what single flight and the insertion add to a query. Each peer has its own row.
 fn blocking_loads(feed: &Feed) -> [Case; 2] {
     fn missing(name: &str, load: impl Fn(u64) -> bool + Send + Sync + 'static) -> Contestant {
         Contestant::each(name, move |_| load(new_key()))
@@ -162,7 +164,7 @@ fn async_loads(feed: &Feed) -> [Case; 2] {
         let key = new_key();
         moka.try_get_with(key, async_query(key)).await.is_ok()
     });
-    // This cache has only async methods, so its own loads fill it.
+    // moka's async cache does not implement `Shared`, so fill it by running loads.
     moka.run(Span { first: 0, count: feed.capacity });
 
     [quick, moka].map(|peer| against("async load", ours(), peer))
@@ -177,13 +179,14 @@ fn query(key: u64) -> Result<u64, Infallible> {
     Ok(key)
 }
 
-/// Makes its caller wait once, like a real query.
+/// A loader that returns `Pending` once, like a real query.
 async fn async_query(key: u64) -> Result<u64, Infallible> {
     tokio::task::yield_now().await;
     query(key)
 }
 
-/// Our shards share one counter of their weight, which each weighted insertion writes.
+/// Measures churn with weighted entries. This can cause contention, because our shards share one
+/// counter for their total weight, and each weighted insertion writes to it.
 fn weighted_churn(feed: &Feed) -> Case {
     let capacity = feed.capacity as u64 * u64::from(MEAN_WEIGHT);
     let ours = Cache::builder(capacity).weigher(|_, value: &u64| weight_of(*value).into());
@@ -200,12 +203,15 @@ fn weighted_churn(feed: &Feed) -> Case {
 
 const MEAN_WEIGHT: u32 = 500;
 
-/// Returns a weight from 1 to almost twice the mean, because the values are random.
+/// Returns a value's weight, between 1 and almost twice `MEAN_WEIGHT`. The values are random, so
+/// the weights average `MEAN_WEIGHT`.
 fn weight_of(value: u64) -> u32 {
     1 + value as u32 % (2 * MEAN_WEIGHT - 1)
 }
 
-/// The rows "read-through" repeat their keys in a cycle, and a miss takes longer than a hit. So they need this figure.
+/// Computes the miss ratios behind the "read-through" rows. A miss takes longer than a hit, so
+/// their times cannot be interpreted without it. Those rows repeat their keys in a cycle, so this
+/// counts the second cycle.
 fn read_through_misses(feed: &Feed) -> Case {
     fn of_second_cycle(cache: &impl Shared, keys: &[u64]) -> f64 {
         let is_missing = |key: &&u64| {
@@ -230,7 +236,8 @@ fn read_through_misses(feed: &Feed) -> Case {
 /// The traces that were recorded in running services.
 const SERVICES: [&str; 5] = ["oltp", "orm-busy", "scarab-recs", "w106", "web07"];
 
-/// The share of misses on recorded traces, over caches for 1%, 5%, and 10% of the keys.
+/// Computes the mean miss ratio on the recorded traces that `counts` accepts, with caches for 1%,
+/// 5%, and 10% of the keys.
 fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace) -> bool) -> Case {
     let directory = directory.to_owned();
     let traces = Arc::new(LazyLock::new(move || Trace::read_all(&directory)));
@@ -258,9 +265,9 @@ fn misses(name: &str, policy: &'static str, directory: &Path, counts: fn(&Trace)
 /// The operation of a case.
 #[derive(Clone, Copy)]
 enum Work {
-    /// Gets keys that are all present: 60% of the capacity, so that none is evicted.
+    /// Gets keys that are all present. They fill only 60% of the capacity, so that none is evicted.
     Hit,
-    /// Gets keys, of which there are ten times as many as fit, and inserts the missing ones.
+    /// Gets keys from a set that is ten times the capacity, and inserts the missing ones.
     ReadThrough,
     /// Inserts new keys.
     Churn,
@@ -274,8 +281,8 @@ trait Shared: Send + Sync + 'static {
     fn put(&self, key: u64);
 }
 
-/// The requested keys. The order must be long, and bursts must continue in it: a cache soon holds all
-/// keys of a short order, and then nothing is ever missing.
+/// The sequences of keys to request. A sequence must be long, and each burst must continue where
+/// the last one stopped. Otherwise, the cache would soon hold all requested keys, and never miss.
 #[derive(Clone)]
 struct Feed {
     capacity: usize,
@@ -421,13 +428,13 @@ impl Shared for Counted {
         is_hit
     }
     fn put(&self, key: u64) {
-        // Each insertion that is timed puts a new key into a full cache, and so evicts one entry.
+        // Count one eviction, because each timed insertion puts a new key into a full cache.
         self.cache.put(key);
         self.evictions.increment(1);
     }
 }
 
-/// The memory of a full cache.
+/// Measures the memory of a full cache.
 fn memory(policy: Eviction, entries: usize) -> Case {
     fn full<T: Shared>(cache: T, entries: usize) -> T {
         (0..entries as u64).for_each(|rank| cache.put(mix(rank)));

@@ -9,7 +9,7 @@ use crate::harness::case::{Case, Timed};
 use crate::harness::floor::reading;
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks of the clock.
 pub const AREA: Area = Area { name: "core", about: "the clock", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {

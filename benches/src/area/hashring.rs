@@ -21,7 +21,7 @@ use crate::harness::row::Unit;
 use crate::inputs::{Inputs, Requests, numbers};
 use crate::ring_load;
 
-/// The area.
+/// The benchmarks of consistent hashing.
 pub const AREA: Area = Area { name: "hashring", about: "placement of keys on nodes", cases };
 
 const VNODES: u32 = 160;
@@ -63,8 +63,8 @@ fn ring(nodes: u32) -> Ring {
     Ring::builder().nodes(named(nodes)).vnodes(VNODES).build().expect("valid options")
 }
 
-/// Creates a table with the size that the `maglev` crate chooses: the first prime above 100 slots per
-/// node.
+/// Creates a Maglev table of the size that the `maglev` crate would choose, which is the first
+/// prime above 100 slots per node.
 fn table(nodes: Vec<Node>) -> Maglev {
     let slots = match nodes.len() {
         10 => 1_009,
@@ -80,7 +80,7 @@ fn continuum(nodes: u32) -> Continuum {
     Continuum::new(&buckets)
 }
 
-/// Creates a ring of the crate `hashring`, which expects one entry for each point.
+/// Creates a ring with the `hashring` crate, which needs a separate entry for each virtual node.
 fn hash_ring(nodes: u32) -> HashRing<(u32, u32), FixedState> {
     let mut ring = HashRing::with_hasher(FixedState::default());
     ring.batch_add(
@@ -114,7 +114,8 @@ fn replicas(keys: &Requests<Key>, nodes: u32) -> Timed {
     let ours =
         keys.contestant("voussoir", move |key| ring.replicas(key, 3).map(black_box).count() == 3);
 
-    // Its iterator can return a node several times, so users have to filter.
+    // pingora's iterator can return the same node several times, so filter out duplicates, as its
+    // users have to.
     let pingora = keys.contestant("pingora-ketama", move |key| {
         let mut found = [None; 3];
         let mut count = 0;
@@ -192,8 +193,8 @@ fn memory(nodes: u32) -> Computed {
     }
 }
 
-/// Computes the load of the busiest of 1,000 nodes. Our ring is exact. The others distribute four million keys,
-/// which adds about 3% to their peaks.
+/// Computes the load of the busiest of 1,000 nodes. For our ring, the figure is exact. The other
+/// figures come from a sample of four million keys, which adds about 3% to their peaks.
 fn imbalance() -> [Computed; 3] {
     let computed = |name: &str, ours: Figure, peers: Vec<Figure>| Computed {
         name: format!("imbalance, 1000 nodes, {name}"),

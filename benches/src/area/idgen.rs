@@ -15,7 +15,7 @@ use crate::harness::case::{Case, Contestant, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::{Inputs, SplitMix};
 
-/// The area.
+/// The benchmarks of ids and their text forms.
 pub const AREA: Area = Area { name: "idgen", about: "ids, and short text for them", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
@@ -25,7 +25,8 @@ fn cases(_: &Inputs) -> Vec<Case> {
     cases.into_iter().map(Case::from).collect()
 }
 
-/// A layout with 20 bits for the sequence: a million ids per millisecond, more than any generator makes.
+/// A `ferroid` layout with a 20-bit sequence. That allows a million ids per millisecond, which is
+/// more than any generator can make.
 #[allow(missing_docs, missing_debug_implementations, reason = "the macro does not write them")]
 mod wide_id {
     ferroid::define_snowflake_id!(
@@ -78,7 +79,8 @@ fn std_clock() -> Timed {
     case.floor(Floor::SystemTime).allocations()
 }
 
-/// The README of `ferroid` uses a cached clock, which a background thread updates each millisecond.
+/// Compares the generators with their usual clocks. For `ferroid`, that is the cached clock from
+/// its README, which a background thread updates every millisecond.
 fn default_clocks() -> Timed {
     let clock = CachedClock::<1>::with_epoch(TWITTER_EPOCH);
     Timed::new("20-bit sequence, default clocks", ours(), wide_peers(clock))
@@ -118,7 +120,8 @@ fn base62() -> [Timed; 2] {
 
 fn short_codes() -> [Timed; 2] {
     let codes = ShortCode::new(7, 0x5EED).expect("valid options");
-    // By default, sqids searches each code for offensive words, which `ShortCode` does not do.
+    // Turn off the blocklist, because sqids would otherwise search each code for offensive words,
+    // which `ShortCode` does not do.
     let sqids = || {
         let options = sqids::Sqids::builder().min_length(7).blocklist(HashSet::new());
         options.build().expect("valid options")

@@ -1,4 +1,4 @@
-//! The instructions of some timed cases, as Valgrind's callgrind counts them.
+//! The number of instructions in some of the timed cases, as counted by Valgrind's callgrind.
 //!
 //! Unlike times, these counts do not depend on what else the machine does. They include the loop around
 //! the operation, and the counting allocator of this program.
@@ -11,16 +11,17 @@ use crate::harness::child;
 use crate::harness::row::Unit;
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks that count instructions.
 pub const AREA: Area = Area { name: "instructions", about: "counted by callgrind", cases };
 
-/// Each case is compared with its first peer.
+/// The cases to count. Each is compared with its first peer.
 const CASES: [fn() -> Timed; 3] =
     [ratelimit::with_metrics, ratelimit::denied_at_a_real_rate, || {
         tower::limited_request(&Inputs::FULL)
     }];
 
-/// Enough for each client of a case to make its first request.
+/// The number of warm-up operations, which is enough for each client in a case to make its first
+/// request.
 const WARM_UP: usize = 100_000;
 const OPERATIONS: usize = 10_000;
 
@@ -74,9 +75,11 @@ pub fn run_contestant(case: usize, contestant: usize) -> Result<(), String> {
     if yes == expected { Ok(()) } else { Err(format!("{} gave wrong answers", contestant.name())) }
 }
 
-/// callgrind finds this function by its name.
+/// Runs the operations that are counted. callgrind selects this function by its name, so it must
+/// not be inlined.
 #[inline(never)]
 fn run_counted(contestant: &Contestant) -> u64 {
-    // Without `black_box`, the call would be a jump, and callgrind could miss its end.
+    // Without `black_box`, this would become a tail call, and callgrind could miss the end of this
+    // function.
     core::hint::black_box(contestant.run(Span { first: WARM_UP, count: OPERATIONS }))
 }

@@ -13,10 +13,11 @@ use super::Area;
 use crate::harness::case::{Case, Contestant, Span, Timed};
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks of clocks and coordinators.
 pub const AREA: Area = Area { name: "quorum", about: "causality and coordinators", cases };
 
-/// The number of clock pairs, more than a branch predictor can remember.
+/// The number of clock pairs. There are enough that the branch predictor cannot learn their
+/// results.
 const PAIRS: usize = 64;
 
 fn cases(_: &Inputs) -> Vec<Case> {
@@ -183,7 +184,8 @@ fn increment(actors: usize) -> Timed {
     Timed::new(format!("increment, {actors} actors"), ours, peers).single()
 }
 
-/// Merges clocks into one. Each is ahead in one actor.
+/// Creates a contestant that merges a series of clocks into one. Each of those clocks is ahead for
+/// one actor.
 fn merging<P: Vector>(
     actors: usize,
     merge: impl Fn(&mut P, &P) + Send + Sync + 'static,
@@ -211,11 +213,13 @@ fn merge(actors: usize) -> Timed {
     let ours = merging(actors, VectorClock::<u64>::merge);
     let peer = merging(actors, vclock::VClock::<u64, u64>::merge);
     let case = Timed::new(format!("merge, {actors} actors"), ours, vec![peer]).single();
-    // A clock of more actors is on the heap.
+    // Count allocations only for three actors, because a clock with ten actors is stored on the
+    // heap.
     if actors == 3 { case.allocations() } else { case }
 }
 
-/// `crdts` consumes the other clock, so every contestant clones it.
+/// Measures a clone followed by a merge. The merge of `crdts` consumes the other clock, so every
+/// contestant clones it first.
 fn clone_and_merge(actors: usize) -> Timed {
     fn contestant<P: Vector>(actors: usize) -> Contestant {
         merging::<P>(actors, |clock, other| clock.merge_owned(other.clone()))
@@ -226,7 +230,8 @@ fn clone_and_merge(actors: usize) -> Timed {
 }
 
 fn tick(clock: Clock) -> Contestant {
-    // The readings run ahead of a clock that stands still.
+    // Allow an hour of drift, because the readings keep advancing even if the wall clock stands
+    // still.
     let builder = Hlc::builder().max_drift(Duration::from_secs(3600));
     let clock = builder.clock(clock).build().expect("valid options");
     Contestant::each("voussoir", move |_| clock.tick().is_ok())
@@ -253,7 +258,7 @@ fn tick_real() -> Timed {
     Timed::new("hybrid clock tick, real clock", tick(Clock::wall()), vec![uhlc_tick(peer)])
 }
 
-/// Creates a coordinator, starts the write, and acknowledges it three times.
+/// Measures creating a write coordinator, starting the write, and reporting three acknowledgements.
 fn write_op() -> Timed {
     let quorum = Quorum::nrw(3, 2, 2).expect("valid options");
     let ours = Contestant::each("voussoir", move |index| {
@@ -268,7 +273,8 @@ fn write_op() -> Timed {
     Timed::new("write coordinator, N = 3", ours, Vec::new()).single().allocations()
 }
 
-/// Replaces the version of a 16-byte key: two hashes and the update of the tree.
+/// Measures replacing the version of a 16-byte key, which takes two hashes and one update of the
+/// tree.
 fn merkle() -> Timed {
     let tree = MerkleTree::new(4, *b"a 16-byte secret").expect("valid options");
     let mut random = Random::seeded(1);
@@ -294,7 +300,7 @@ fn merkle() -> Timed {
         span.count as u64
     });
 
-    // The tree is cloned once per burst, which must not count.
+    // Use long bursts, so that cloning the tree once per burst hardly affects the result.
     Timed::new("Merkle update", ours, Vec::new()).single().min_length(Duration::from_millis(30))
 }
 

@@ -1,6 +1,7 @@
 //! Rate limiters, compared with `governor` and `ratelimit`.
 //!
-//! All limiters have the same limit. It is either so high that nothing is denied, or used up.
+//! In each case, all limiters have the same limit. Usually, it is either so high that nothing is
+//! denied, or already used up.
 //!
 //! By default, governor hashes its keys with the standard library's hasher. In the rows "same hasher", it
 //! gets ahash, which voussoir uses.
@@ -24,7 +25,7 @@ use crate::harness::recorder;
 use crate::harness::row::Unit;
 use crate::inputs::{Inputs, Requests, numbers, strings};
 
-/// The area.
+/// The benchmarks of rate limiters.
 pub const AREA: Area =
     Area { name: "ratelimit", about: "one limit, and one limit for each key", cases };
 
@@ -49,7 +50,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
         keyed::<_, ahash::RandomState>("String, same hasher", &by_string, Rule::Plenty),
     ]);
 
-    // Without popular keys, each bucket has time to refill.
+    // Request all keys equally often. With no popular keys, each bucket has time to refill between
+    // its requests.
     let occasional = Requests::uniform(numbers(inputs.large));
     cases.extend([
         keyed::<_, RandomState>("refilled u64, defaults", &occasional, Rule::Refilled),
@@ -66,8 +68,8 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 /// The limit of a case.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Rule {
-    /// A burst of 2^32 − 1 requests, then one per second: no key becomes idle, so no limiter may drop its
-    /// state.
+    /// A burst of 2^32 − 1 requests, then one per second. No key ever becomes idle, so no limiter
+    /// can drop its state.
     Plenty,
     /// The same burst, but a token returns within a millisecond. A bucket is nearly always full
     /// again by its next request, like that of a client far below its limit. We evict such keys as
@@ -75,7 +77,7 @@ enum Rule {
     ///
     /// A much shorter time would flatter us, because hardly any key would stay in our tables.
     Refilled,
-    /// One request per hour, which has been made.
+    /// One request per hour, which has already been used.
     UsedUp,
 }
 
@@ -110,7 +112,7 @@ impl Rule {
         if self == Self::UsedUp { case.denied() } else { case }
     }
 
-    /// Uses up the limit if it is one request, and creates a contestant.
+    /// Creates a contestant. For `UsedUp`, it first makes the one request that the limit allows.
     fn contestant(
         self,
         name: &str,
@@ -123,7 +125,7 @@ impl Rule {
     }
 }
 
-/// A keyed limiter whose requests all have the same key. `S` is governor's hasher.
+/// Measures a keyed limiter whose requests all have the same key. `S` is governor's hasher.
 fn one_key<S>(kind: &str, rule: Rule) -> Case
 where
     S: BuildHasher + Clone + Default + Send + Sync + 'static,
@@ -140,7 +142,7 @@ where
     rule.timed(format!("one key {}, {kind}", rule.verb()), ours, peers).floor(Floor::Lock).into()
 }
 
-/// Limiters without keys. Those of the peers need no lock.
+/// Measures limiters without keys. The peers' versions need no lock.
 fn direct(rule: Rule) -> Case {
     let ours = RateLimiter::single(rule.ours());
     let governor = governor::RateLimiter::direct(rule.governor());
@@ -163,7 +165,8 @@ fn direct(rule: Rule) -> Case {
         .into()
 }
 
-/// The other rows only ask whether a request is allowed, so the compiler drops the numbers for headers.
+/// Measures a check whose caller also wants the remaining tokens, for example for headers. The
+/// other rows only ask whether a request is allowed, so the compiler optimizes those numbers away.
 fn with_figures() -> Case {
     let rule = Rule::Plenty;
     let ours = RateLimiter::new(rule.ours());
@@ -176,7 +179,8 @@ fn with_figures() -> Case {
     Timed::new("one key, with the remaining tokens", ours, vec![peer]).single().into()
 }
 
-/// A bucket that fills in less than a second reads the exact clock. This one is so fast that it denies nothing.
+/// Measures a bucket that fills in less than a second, which makes our limiter read the exact
+/// clock. The rate is so high that nothing is denied.
 fn small_burst() -> Case {
     const RATE: NonZeroU32 = NonZeroU32::new(1_000_000_000).unwrap();
     const BURST: NonZeroU32 = NonZeroU32::new(1_000_000).unwrap();
@@ -188,7 +192,8 @@ fn small_burst() -> Case {
     Timed::new("one key, with the exact clock", ours, vec![peer]).single().into()
 }
 
-/// Both sides count each decision in a Prometheus recorder. A user of governor keeps the counters.
+/// Measures checks while both sides count each decision in a Prometheus recorder. With governor,
+/// the user has to maintain those counters.
 pub(super) fn with_metrics() -> Timed {
     recorder::install();
     let rule = Rule::Plenty;
@@ -208,7 +213,8 @@ pub(super) fn with_metrics() -> Timed {
     Timed::new("one key, with metrics", ours, vec![rule.contestant("governor", check_and_count)])
 }
 
-/// At this rate, the next token is always so near that our denials read the exact clock.
+/// A realistic rate per second. At this rate, the next token is always so close that our limiter
+/// has to read the exact clock for each denial.
 const REAL_RATE: NonZeroU32 = NonZeroU32::new(100).unwrap();
 
 pub(super) fn denied_at_a_real_rate() -> Timed {
@@ -233,13 +239,14 @@ fn denied_at_a_real_rate_without_keys() -> Timed {
     Timed::new("direct deny, 100 per second", ours, vec![peer]).denied().single()
 }
 
-/// Creates a contestant whose answer is "yes" only for requests that [`REAL_RATE`] should not allow.
+/// Creates a contestant that floods a limiter. It answers "yes" only for allowed requests beyond
+/// what [`REAL_RATE`] permits, so a correct limiter always answers "no".
 fn flooding(name: &str, check: impl Fn() -> bool + Send + Sync + 'static) -> Contestant {
     Contestant::looping(name, move |span| {
         let start = Instant::now();
         let allowed: u64 = span.indices().map(|_| u64::from(black_box(check()))).sum();
 
-        // The burst, and each second that has begun.
+        // The limiter is entitled to allow its burst, plus the rate for each second that has begun.
         let due = u64::from(REAL_RATE.get()) * (2 + start.elapsed().as_secs());
         allowed.saturating_sub(due)
     })
@@ -269,8 +276,8 @@ fn algorithms() -> Vec<Case> {
     .into()
 }
 
-/// One limit for each key. Every key has made a request before. governor has two stores: `DashMap`,
-/// its default, and a `HashMap` in a mutex. `S` is their hasher.
+/// Measures a limiter with many keys, each of which has made a request before. governor has two
+/// stores, its default `DashMap` and a `HashMap` in a mutex. `S` is their hasher.
 fn keyed<K, S>(kind: &str, requests: &Requests<K>, rule: Rule) -> Case
 where
     K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static,
@@ -292,7 +299,7 @@ where
     rule.timed(name, ours, peers).floor(Floor::Lock).allocations().into()
 }
 
-/// The memory of a limiter after every key has made one request.
+/// Measures the memory of a limiter after every key has made one request.
 fn memory<K: Clone + core::fmt::Debug + Eq + core::hash::Hash + Send + Sync + 'static>(
     kind: &str,
     keys: &Arc<[K]>,

@@ -1,6 +1,6 @@
-//! Limits in Redis, compared with the least that a script for a limit can do.
+//! Rate limits in Redis, compared with the smallest script that a rate limit could use.
 //!
-//! Needs the program `redis-server`. Without it, the area has no rows.
+//! This area needs `redis-server`, and has no rows if that program is missing.
 
 use core::time::Duration;
 use std::net::TcpListener;
@@ -20,10 +20,11 @@ use crate::harness::case::{Case, Computed, Figure};
 use crate::harness::row::Unit;
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks of rate limits in Redis.
 pub const AREA: Area = Area { name: "redis", about: "a limit that processes share", cases };
 
-/// Reads the time and the state, and writes a state that expires. Every limit needs this.
+/// The minimal script, which does only what every limit needs. It reads the time and the state, and
+/// writes a state that expires.
 const LEAST: &str = "local time = redis.call('TIME')
 local state = redis.call('GET', KEYS[1])
 redis.call('SET', KEYS[1], '12345678', 'PX', ARGV[1])
@@ -79,14 +80,14 @@ const CHECK: usize = 0;
 const FLOOR: usize = 1;
 const THREE: usize = 2;
 
-/// Medians in nanoseconds, in the order of the constants above.
+/// The median times in nanoseconds, indexed by `CHECK`, `FLOOR`, and `THREE`.
 #[derive(Debug)]
 struct Measured {
     trips: [f64; 3],
     server: [f64; 3],
 }
 
-/// A server that ends with this value.
+/// A Redis process that is killed when this value is dropped.
 struct Server {
     process: Child,
     url: String,
@@ -112,7 +113,7 @@ impl Drop for Server {
     }
 }
 
-/// What is measured: cheap to clone into tasks.
+/// The calls to measure. This type is cheap to clone into tasks.
 #[derive(Clone)]
 struct Calls {
     connection: MultiplexedConnection,

@@ -1,7 +1,8 @@
 //! Retries, compared with `backon`.
 //!
-//! Delays grow exponentially from 100 ms with jitter. Retried calls do not sleep. A policy has a timeout, so `backon`
-//! gets a deadline in those rows. A policy also has a retry budget, which `backon` lacks.
+//! Delays grow exponentially from 100 ms, with jitter, but retried calls do not actually sleep. A
+//! `Policy` has a timeout, so `backon` gets a deadline in the rows that use one. A `Policy` also
+//! has a retry budget, which `backon` does not offer.
 
 use core::fmt;
 use core::hint::black_box;
@@ -17,7 +18,7 @@ use crate::harness::case::{Case, Contestant, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks of retries.
 pub const AREA: Area = Area { name: "retry", about: "delays and retried calls", cases };
 
 fn cases(_: &Inputs) -> Vec<Case> {
@@ -40,7 +41,7 @@ fn backoff() -> Backoff {
     Backoff::exponential(BASE).cap(CAP).jitter()
 }
 
-/// Takes 16 delays at a time.
+/// Creates a contestant that takes the first 16 delays of one backoff sequence after another.
 fn sequences<D: Iterator<Item = Duration>>(
     name: &str,
     delays: impl Fn(u64) -> D + Send + Sync + 'static,
@@ -65,7 +66,8 @@ fn delays() -> Timed {
     Timed::new("jittered delay", ours, vec![backon]).single()
 }
 
-/// Fails before the given attempt. `fmt::Error` is the smallest error of the standard library.
+/// Returns a function that fails until attempt number `succeeds_at`. It uses `fmt::Error`, the
+/// smallest error in the standard library.
 fn work(index: usize, succeeds_at: u32) -> impl FnMut() -> Result<usize, fmt::Error> {
     let mut attempt = 0;
     move || {
@@ -82,7 +84,7 @@ fn backon() -> backon::ExponentialBuilder {
     backon::ExponentialBuilder::default().with_min_delay(BASE).with_jitter()
 }
 
-/// Retries until a deadline.
+/// Measures retries with a deadline.
 fn attempts(name: &str, succeeds_at: u32) -> Timed {
     let policy = Policy::builder().timeout(TIMEOUT).retry(retry()).idempotent().build();
     let policy = policy.expect("the options are valid");
@@ -99,7 +101,7 @@ fn attempts(name: &str, succeeds_at: u32) -> Timed {
     Timed::new(name, ours, vec![backon])
 }
 
-/// Retries without a deadline and without a budget.
+/// Measures retries without a deadline or a budget.
 fn plain(name: &str, succeeds_at: u32) -> Timed {
     let retry = retry();
     let ours =
@@ -111,7 +113,7 @@ fn plain(name: &str, succeeds_at: u32) -> Timed {
     Timed::new(name, ours, vec![backon]).single()
 }
 
-/// Calls a function that succeeds through a deadline, a retry, a breaker, and a bulkhead.
+/// Measures a successful call through a policy with a deadline, retries, a breaker, and a bulkhead.
 fn policy() -> Timed {
     let policy = Policy::builder()
         .timeout(TIMEOUT)

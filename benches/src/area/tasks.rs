@@ -9,7 +9,7 @@ use super::{Area, tower, trie};
 use crate::harness::case::Case;
 use crate::inputs::Inputs;
 
-/// The area.
+/// The benchmarks of whole tasks and services.
 pub const AREA: Area = Area { name: "tasks", about: "whole tasks, and whole services", cases };
 
 fn cases(inputs: &Inputs) -> Vec<Case> {

@@ -29,7 +29,7 @@ use crate::harness::case::{Case, Contestant, Span, Timed};
 use crate::harness::floor::Floor;
 use crate::inputs::{Inputs, SplitMix, mix};
 
-/// The area.
+/// The benchmarks of middleware.
 pub const AREA: Area = Area { name: "tower", about: "a request through a layer", cases };
 
 fn cases(inputs: &Inputs) -> Vec<Case> {
@@ -48,7 +48,7 @@ fn cases(inputs: &Inputs) -> Vec<Case> {
 /// The client of all requests.
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 
-/// No request is denied: a burst of 2^32 − 1 requests, then one per second.
+/// A limit that denies no request, with a burst of 2^32 − 1 requests and then one per second.
 const PLENTY: TokenBucket = TokenBucket::per_second(1).burst(u32::MAX);
 
 fn rate_limit() -> Timed {
@@ -84,14 +84,15 @@ pub(super) fn limited_request(inputs: &Inputs) -> Timed {
     many_clients("limited request by address, with headers", inputs, address)
 }
 
-/// Each client has a network of its own, because our layer counts a whole network as one client.
+/// Measures requests from IPv6 clients. Each client gets its own network, because our layer counts
+/// a whole network as one client.
 fn limited_ipv6_request(inputs: &Inputs) -> Timed {
     let address = |bits| Ipv6Addr::from_bits(0x2a02 << 112 | u128::from(bits) << 48 | 1).into();
     many_clients("limited request by IPv6 address, with headers", inputs, address)
 }
 
-/// Requests of many clients, with the defaults of both layers and with headers. `address` turns random
-/// bits into the address of a client.
+/// Measures requests from many clients, with both layers' defaults and with headers. `address`
+/// turns random bits into a client's address.
 fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Timed {
     let clients = inputs.small as u64;
     let next_client = move || {
@@ -113,9 +114,10 @@ fn many_clients(name: &str, inputs: &Inputs, address: fn(u64) -> IpAddr) -> Time
     Timed::new(name, ours, peers).single()
 }
 
-/// The limit is used up for an hour. The times include building the request, which both layers drop.
+/// Measures requests against a limit that is used up for an hour. The times include building each
+/// request, because both layers drop it.
 fn refused_request() -> Timed {
-    // `per_second` takes the seconds between two requests.
+    // Despite its name, `per_second` takes the number of seconds between two requests.
     let governor =
         GovernorConfigBuilder::default().per_second(3600).burst_size(1).use_headers().finish();
     let governor = GovernorLayer::new(governor.expect("the limit is valid"));
@@ -129,14 +131,14 @@ fn refused_request() -> Timed {
     case.denied().single()
 }
 
-/// Checks the limit without a service.
+/// Creates a contestant that only checks the limit, without any service.
 fn check() -> Contestant {
     let limiter = RateLimiter::new(PLENTY);
     let client = CLIENT.to_string();
     Contestant::each("check", move |_| limiter.check(&client).is_allowed())
 }
 
-/// Checks the limit in the service instead of a layer.
+/// Creates a contestant that checks the limit inside the service, instead of in a layer.
 fn checked_by_hand() -> Contestant {
     let limiter = RateLimiter::new(PLENTY);
     let client = CLIENT.to_string();
@@ -152,7 +154,7 @@ fn without_layer() -> Contestant {
     serving("no layer", service())
 }
 
-/// Writes the headers of an allowed request.
+/// Measures writing the rate limit headers for an allowed request.
 fn headers() -> Timed {
     let limit = TokenBucket::per_minute(100);
     let plan = Plan::from(limit);
@@ -175,8 +177,8 @@ fn headers() -> Timed {
 }
 
 thread_local! {
-    /// The request of the last operation. Servers have parsed a request before a layer sees it, so creating
-    /// one must not count.
+    /// The previous operation's request, kept for reuse. A server has already parsed a request
+    /// before a layer sees it, so creating one must not count toward the time.
     static REQUEST: Cell<Option<Request<Body>>> = const { Cell::new(None) };
 }
 
@@ -200,7 +202,7 @@ fn service() -> Inner {
     service_fn(answer)
 }
 
-/// Sends requests through a layer.
+/// Creates a contestant that sends requests through `layer`.
 fn layered<L, B>(name: &str, layer: &L) -> Contestant
 where
     L: Layer<Inner>,
@@ -209,14 +211,15 @@ where
     serving(name, layer.layer(service()))
 }
 
-/// Sends requests to a service.
+/// Creates a contestant that sends requests to `service`.
 fn serving<S, B>(name: &str, service: S) -> Contestant
 where
     S: Service<Request<Body>, Response = Response<B>> + Send + 'static,
 {
     let service = Mutex::new(service);
     Contestant::looping(name, move |span| {
-        // Another case can have left a request with another address.
+        // Discard the stored request, because another case might have left one with a different
+        // address.
         REQUEST.set(None);
 
         let mut service = service.lock();
@@ -230,7 +233,7 @@ where
             let mut response = pin!(service.call(request));
             let mut result = response.as_mut().poll(&mut context);
             if result.is_pending() {
-                // `BulkheadLayer` yields once.
+                // Poll again, because `BulkheadLayer` yields once.
                 result = response.poll(&mut context);
             }
             match result {

@@ -25,7 +25,7 @@ use crate::harness::round::in_turns;
 use crate::harness::row::Unit;
 use crate::inputs::{Inputs, SplitMix};
 
-/// The area.
+/// The benchmarks of autocompletion.
 pub const AREA: Area = Area { name: "trie", about: "the best ten completions", cases };
 
 fn cases(inputs: &Inputs) -> Vec<Case> {
@@ -68,7 +68,8 @@ struct Strings {
 }
 
 impl Strings {
-    /// Returns the same value for the same inputs, because the harness builds the cases several times.
+    /// Returns the strings for these inputs. They are cached, because the harness builds the cases
+    /// several times.
     fn of(inputs: &Inputs) -> Arc<Self> {
         static KNOWN: Mutex<Vec<(String, Arc<Strings>)>> = Mutex::new(Vec::new());
         let name = format!("{inputs:?}");
@@ -112,7 +113,7 @@ impl Strings {
         length: usize,
         query: impl Fn(&Self, &str) -> T + 'static,
     ) -> Measured {
-        // All prefixes of length 0 are the same.
+        // There is only one prefix of length 0, so measure it once.
         let count = if length == 0 { 1 } else { PREFIXES };
         let queries = self.prefixes[length].iter().take(count).cloned().collect();
         self.latency_of(name, length, queries, query)
@@ -130,7 +131,8 @@ impl Strings {
             let key = format!("{name} {length}");
             let mut known = strings.latencies.lock().expect("nothing panics while it is held");
             *known.entry(key).or_insert_with(|| {
-                // Builds the index before the measurement.
+                // Run one query first, so that the lazily built index exists before the
+                // measurement.
                 query(&strings, "zzzzzzzz");
                 latency::measure(&queries, |text| query(&strings, text))
             })
@@ -179,10 +181,12 @@ fn texts<'a>(hits: impl Iterator<Item = Hit<'a>>) -> Vec<String> {
     hits.take(10).map(|hit| hit.key()).collect()
 }
 
-/// The mean time for 20,000 prefixes of 1 to 8 characters. A few hundred would stay in the CPU's caches.
+/// Measures the mean time for 20,000 prefixes of 1 to 8 characters. With only a few hundred, the
+/// data would stay in the CPU's caches.
 ///
-/// The strings are created only after the timed rows. Creating them frees millions of blocks, and `malloc` would sort
-/// these during the first row that needs new memory.
+/// The strings are created only after the timed rows have run. Creating them frees millions of
+/// memory blocks, and `malloc` would sort those during the first row that needs new memory, which
+/// would slow that row down.
 pub(super) fn ten_completions(inputs: &Inputs) -> Case {
     let inputs = inputs.clone();
     let measure = move || {
@@ -224,7 +228,7 @@ fn completions(strings: &Arc<Strings>, length: usize) -> Vec<Measured> {
         }),
     ];
 
-    // It returns nothing for an empty prefix.
+    // Skip `weighted_trie` for the empty prefix, for which it returns nothing.
     if length > 0 {
         all.push(strings.latency("weighted_trie", length, |strings, prefix| {
             strings.weighted.get_or_init(|| weighted_of(&strings.list)).search(prefix)
@@ -245,7 +249,7 @@ fn pruning_of(strings: &[Weighted]) -> PruningRadixTrie<(), u64> {
     trie
 }
 
-/// Its weights have 32 bits.
+/// Builds a `WeightedTrie`. Its weights have only 32 bits, so larger ones are capped.
 fn weighted_of(strings: &[Weighted]) -> WeightedTrie {
     let weighted = |(text, weight): &Weighted| {
         WeightedString::new(text.as_str(), u32::try_from(*weight).unwrap_or(u32::MAX))
@@ -253,14 +257,14 @@ fn weighted_of(strings: &[Weighted]) -> WeightedTrie {
     WeightedTrie::build(strings.iter().map(weighted).collect())
 }
 
-/// Returns one of `share` strings, in random order.
+/// Returns a random sample of one in `share` strings, in random order.
 fn shuffled(strings: &[Weighted], share: usize) -> Vec<Weighted> {
     let mut shuffled: Vec<_> = strings.iter().collect();
     SplitMix::new(1).shuffle(&mut shuffled);
     shuffled.into_iter().take(strings.len() / share).cloned().collect()
 }
 
-/// Returns the shortest of three times, in nanoseconds.
+/// Runs `work` three times, and returns the shortest time in nanoseconds.
 fn shortest<T>(mut work: impl FnMut() -> T) -> f64 {
     let times = (0..3).map(|_| {
         let start = Instant::now();
@@ -270,7 +274,7 @@ fn shortest<T>(mut work: impl FnMut() -> T) -> f64 {
     times.min().unwrap_or(Duration::MAX).as_nanos() as f64
 }
 
-/// Memory and the time to build and open.
+/// Measures an index's memory, and the time to build and to open it.
 fn index(strings: &Arc<Strings>) -> [Case; 3] {
     let count = strings.list.len();
     let memory = |name: &str, build: fn(&[Weighted]) -> Box<dyn core::any::Any>| {
@@ -317,7 +321,7 @@ fn index(strings: &Arc<Strings>) -> [Case; 3] {
     [memory.into(), build, open]
 }
 
-/// Strings that change in a suggester.
+/// Measures the time to change a string's weight in a `Suggester`.
 fn changes(strings: &Arc<Strings>) -> Case {
     let strings = Arc::clone(strings);
     let suggester = Figure::new("voussoir", move || {
@@ -332,7 +336,8 @@ fn changes(strings: &Arc<Strings>) -> Case {
     nanos("suggester, upsert".to_owned(), suggester, Vec::new())
 }
 
-/// Prefixes of which half contain typos, and the share of real misspellings that are not found.
+/// Measures fuzzy completion of prefixes, half of which contain typos. Also computes the share of
+/// real misspellings that are not found.
 fn typos(strings: &Arc<Strings>, errors: u8) -> Vec<Case> {
     let lengths = if errors == 1 { 3..=8 } else { 5..=12 };
     let queries: Vec<String> =
@@ -397,7 +402,7 @@ fn not_found(directory: Option<&PathBuf>, fuzzy: Fuzzy) -> f64 {
     100.0 * f64::from(missed) / f64::from(all.max(1))
 }
 
-/// Searches for `count` words in any order, the last of which is unfinished.
+/// Measures searches for `count` words in any order, the last of which is unfinished.
 fn words(strings: &Arc<Strings>, count: usize) -> Case {
     let phrases = read(strings.directory.as_ref(), "phrases-trec05.tsv.zst").unwrap_or_else(|| {
         let phrase = |chunk: &[Weighted]| {

@@ -12,9 +12,10 @@ use voussoir_benches::completion::data;
 /// Shows the best completions of what you type.
 #[derive(Debug, Parser)]
 struct Options {
-    /// A file with lines of string<TAB>weight, compressed if its name ends in .zst; made-up words by default
+    /// File with lines of string<TAB>weight, compressed if its name ends in .zst; the default is a
+    /// list of made-up words
     file: Option<PathBuf>,
-    /// Answer these queries instead of reading from the terminal
+    /// Query to answer instead of reading from the terminal; can be repeated
     #[arg(long = "query", value_name = "TEXT")]
     queries: Vec<String>,
     /// Tolerate up to two typos, depending on the length of the query
@@ -26,7 +27,7 @@ struct Options {
     /// Find the words of the query anywhere and in any order
     #[arg(long, conflicts_with = "fuzzy")]
     words: bool,
-    /// The number of completions
+    /// Number of completions to show
     #[arg(long, value_name = "N", default_value_t = 10)]
     top: usize,
 }
@@ -84,7 +85,7 @@ fn answer(index: &Index, query: &str, options: &Options) {
         index.complete(query).fuzzy(fuzzy).take(options.top).collect()
     };
 
-    // The first search loads the index into the CPU's caches.
+    // Search once without timing it, to load the index into the CPU's caches.
     find();
     let start = Instant::now();
     let hits = find();

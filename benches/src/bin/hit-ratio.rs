@@ -9,18 +9,19 @@ use voussoir_benches::hit_ratio::{KINDS, Kind, Trace, draw};
 
 /// Replays recorded requests against caches and prints the hit ratios in percent.
 ///
-/// A request gets a key, and inserts it if it is missing. Files that end in .u64 contain little-endian
-/// numbers of 8 bytes, other files one key per line. Both can be compressed with gzip (.gz).
+/// Each request looks up a key, and inserts it if it is missing. Files that end in .u64 contain
+/// little-endian 8-byte numbers, and other files contain one key per line. Both kinds can be
+/// compressed with gzip (.gz).
 #[derive(Debug, Parser)]
 #[command(name = "hit-ratio")]
 struct Options {
-    /// The recorded requests
+    /// Files with the recorded requests
     #[arg(required = true, value_name = "TRACE")]
     traces: Vec<PathBuf>,
-    /// The sizes of the caches, in percent of the different keys of a trace
+    /// Comma-separated cache sizes, each in percent of a trace's distinct keys
     #[arg(long, value_delimiter = ',', default_value = "1,5,10")]
     sizes: Vec<f64>,
-    /// The caches to use; all by default
+    /// Names of the caches to compare, separated by semicolons; the default is all of them
     #[arg(long, value_delimiter = ';', value_parser = find)]
     caches: Vec<&'static Kind>,
     /// Draw the curves to this SVG file

@@ -1,4 +1,5 @@
-//! Compares voussoir with its peers and prints a table. Figures never make it fail.
+//! Compares voussoir with similar crates and prints a table. Missing a goal does not make the
+//! program fail.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -16,7 +17,7 @@ struct Options {
     /// Run only this area; can be repeated
     #[arg(long, value_name = "NAME", value_parser = find)]
     area: Vec<&'static Area>,
-    /// Run only the cases whose name contains this
+    /// Run only the cases whose name contains this text
     #[arg(long, value_name = "TEXT", default_value = "")]
     case: String,
     /// Run a few short rounds, without servers and the largest tables, to check that everything works
@@ -25,7 +26,7 @@ struct Options {
     /// Like --quick, but also with tiny tables, whose figures mean nothing
     #[arg(long)]
     smoke: bool,
-    /// Also write the rows to this file
+    /// Also write the rows to this file, as JSON
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
     /// Compare hit ratios on the recorded cache traces in this directory

@@ -14,7 +14,7 @@ pub type Weighted = (String, u64);
 ///
 /// # Errors
 ///
-/// Returns the error of the file system, or an error if the content is not UTF-8.
+/// Returns an error if the file cannot be read, or if its content is not UTF-8.
 pub fn read(path: &Path) -> io::Result<Vec<Weighted>> {
     let parse = |line: &str| {
         let (text, weight) = line.rsplit_once('\t')?;
@@ -27,7 +27,7 @@ pub fn read(path: &Path) -> io::Result<Vec<Weighted>> {
 ///
 /// # Errors
 ///
-/// Returns the error of the file system, or an error if the content is not UTF-8.
+/// Returns an error if the file cannot be read, or if its content is not UTF-8.
 pub fn read_text(path: &Path) -> io::Result<String> {
     let bytes = fs::read(path)?;
     if path.extension().is_none_or(|extension| extension != "zst") {
@@ -52,7 +52,7 @@ pub fn made_up(count: usize) -> Vec<Weighted> {
     let mut words = BTreeMap::new();
     while words.len() < count {
         let syllables = 1 + random.below(2) + random.below(3) + random.below(3);
-        // The product of two numbers makes early syllables more frequent.
+        // Multiply two random numbers, so that the first syllables in the list are more frequent.
         let word: String = (0..syllables)
             .map(|_| SYLLABLES[(random.below(33) * random.below(33) / 33) as usize % 32])
             .collect();
@@ -63,8 +63,8 @@ pub fn made_up(count: usize) -> Vec<Weighted> {
     words.into_iter().collect()
 }
 
-/// Returns `count` prefixes of the given length. The probability of a string is in proportion to the
-/// square root of its weight, as in research on completion.
+/// Returns up to `count` prefixes with the given number of characters. Each string is chosen with a
+/// probability proportional to the square root of its weight, as in research on autocompletion.
 pub fn prefixes(strings: &[Weighted], characters: usize, count: usize) -> Vec<String> {
     let mut random = SplitMix::new(characters as u64 + 1);
     let mut total = 0.0;

@@ -31,7 +31,8 @@ pub fn measure<T>(queries: &[String], query: impl Fn(&str) -> T) -> Latency {
             let start = Instant::now();
             black_box(query(black_box(text)));
             let time = start.elapsed().as_nanos() as f64;
-            // Cold caches do not matter for queries of more than a millisecond.
+            // Discard the first round because of its cold caches, unless the query takes more than
+            // a millisecond, in which case they do not matter.
             if round > 0 || time > 1e6 {
                 times.push(time);
             }

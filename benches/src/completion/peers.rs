@@ -1,4 +1,4 @@
-//! The peers that need a search for the best ten strings around them.
+//! Wrappers for the peers that have no top-ten query of their own.
 
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
@@ -14,7 +14,7 @@ use super::data::Weighted;
 struct Best(BinaryHeap<Reverse<(u64, String)>>);
 
 impl Best {
-    /// Copies the string only if it is among the best so far.
+    /// Offers a string to the collection, and copies it only if it is among the best ten so far.
     fn add(&mut self, weight: u64, text: &[u8]) {
         if self.0.len() == 10 {
             if self.0.peek().is_some_and(|Reverse((least, _))| weight <= *least) {

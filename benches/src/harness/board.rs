@@ -16,7 +16,8 @@ pub fn run(area: &Area, inputs: &Inputs, plan: Plan, part: &str) -> Vec<Row> {
     let mut measurements: Vec<Measurement> = Vec::new();
     for _ in 0..plan.builds {
         drop(core::mem::take(&mut cases));
-        // Allocations that stay move the next build to other addresses.
+        // Keep a random amount of memory allocated, so that the next build lands at different
+        // addresses.
         padding.extend((0..random.below(64)).map(|_| vec![1_u8; 1 << 14]));
         cases = (area.cases)(inputs);
         cases.retain(|case| case.name().contains(part));
@@ -76,7 +77,8 @@ fn timed(cases: &[Case]) -> impl Iterator<Item = &Timed> {
     cases.iter().filter_map(|case| if let Case::Timed(case) = case { Some(case) } else { None })
 }
 
-/// For each case and number of threads: the floor if there is one, our contestant, and the peers.
+/// Returns the lanes to measure. For each case and number of threads, they are the floor if there
+/// is one, our contestant, and the peers.
 fn lanes<'a>(cases: &'a [Case], floors: &'a [Contestant], plan: Plan) -> Vec<Lane<'a>> {
     let mut floors = floors.iter();
     let mut lanes = Vec::new();
@@ -125,7 +127,8 @@ fn timed_row(
     Row { floor, invalid, ..Row::new(area.name, timed_name(case, threads), unit, ours, figures) }
 }
 
-/// Leaves out what could not be measured, and says so in one line.
+/// Computes a case's row. If a figure cannot be measured, this prints the reason and leaves the
+/// figure out, or the whole row if the figure is ours.
 fn computed_row(area: &Area, case: &Computed) -> Option<Row> {
     let compute = |figure: &Figure| match (figure.compute)() {
         Ok(value) if !value.is_nan() => Some(value),
@@ -158,7 +161,7 @@ fn allocations(case: &Timed) -> Computed {
     }
 }
 
-/// Counts the allocations of an operation, on a thread that has run some before.
+/// Returns the mean number of allocations per operation, after warming up the thread.
 fn allocations_per_operation(contestant: &Contestant) -> f64 {
     const COUNT: usize = 4096;
     contestant.run(Span { first: 0, count: COUNT });

@@ -105,14 +105,14 @@ pub struct Timed {
     pub ours: Contestant,
     /// The other implementations.
     pub peers: Vec<Contestant>,
-    /// The numbers of threads to run it with; each gives one row.
+    /// The thread counts to run the case with, each of which gives one row.
     pub threads: &'static [usize],
-    /// The expected answer of every operation. Without this check, a limiter that starts to deny would be
-    /// timed on the wrong path, for example.
+    /// The answer that every operation must give. Without this check, we could time the wrong code
+    /// path, for example if a limiter started to deny requests.
     pub answer: bool,
-    /// The least that any implementation needs.
+    /// The basic operation that any implementation has to perform, as a lower bound.
     pub floor: Option<Floor>,
-    /// Whether one row shows the allocations of an operation.
+    /// Whether to add a row that shows the allocations per operation.
     pub allocations: bool,
     /// The minimum length of a round.
     pub min_length: Duration,
@@ -161,7 +161,8 @@ impl Timed {
         self
     }
 
-    /// Sets the minimum length of a round, for operations that depend on steps of the clock.
+    /// Sets the minimum length of a round, for operations that a short round would not measure
+    /// accurately.
     #[must_use]
     pub fn min_length(mut self, length: Duration) -> Self {
         self.min_length = length;
@@ -183,7 +184,7 @@ pub struct Computed {
     pub unit: Unit,
     /// Our figure.
     pub ours: Figure,
-    /// The figures of the others.
+    /// The peers' figures.
     pub peers: Vec<Figure>,
 }
 
@@ -199,7 +200,7 @@ impl Computed {
         Self::try_pair(name, unit, peer, || Ok(measure()))
     }
 
-    /// Like [`pair`](Self::pair), but `measure` can say why it cannot measure.
+    /// Like [`pair`](Self::pair), but `measure` can fail with a reason.
     pub fn try_pair(
         name: impl Into<String>,
         unit: Unit,
@@ -220,7 +221,7 @@ impl Computed {
 pub struct Figure {
     /// The name shown in the table.
     pub name: String,
-    /// Computes the figure, or says why it cannot.
+    /// Computes the figure, or returns the reason why it cannot be computed.
     pub compute: Box<dyn Fn() -> Result<f64, String>>,
 }
 

@@ -1,4 +1,5 @@
-//! The least that any implementation of a task needs, measured in the same run.
+//! Floors, which are lower bounds on the time that any implementation of a task needs. They are
+//! measured in the same run as the contestants.
 
 use core::hint::black_box;
 use core::sync::atomic::{AtomicU64, Ordering};

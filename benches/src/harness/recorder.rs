@@ -1,4 +1,4 @@
-//! The recorder of the cases with metrics.
+//! The `metrics` recorder for the cases that report metrics.
 
 use std::sync::Once;
 

@@ -72,7 +72,7 @@ fn line(f: &mut Formatter<'_>, row: &Row) -> fmt::Result {
 /// Formats a figure with three significant digits; the measurement is not more precise.
 pub fn number(figure: f64) -> String {
     match figure.abs() {
-        // The best figure of a row without peers.
+        // A row without peers has NaN as its best figure, so leave that cell empty.
         size if size.is_nan() => String::new(),
         size if size >= 100.0 => format!("{figure:.0}"),
         size if size >= 10.0 => format!("{figure:.1}"),

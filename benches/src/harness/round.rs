@@ -16,11 +16,13 @@ use rustix::time::{ClockId, clock_gettime};
 use super::case::{Contestant, Span};
 use crate::inputs::SplitMix;
 
-/// Threads that run together split a burst into this many pieces. Between two pieces they check whether
-/// another thread has finished, so that only the time in which all of them work is counted.
+/// The number of pieces into which concurrent threads split a burst. Between pieces, each thread
+/// checks whether another has finished, so that we only count the time in which all of them are
+/// working.
 const PIECES: usize = 64;
 
-/// The fewest operations of a burst. Threads that run together need one for each piece.
+/// Returns the minimum number of operations in a burst. Concurrent threads need at least one for
+/// each piece.
 fn least(threads: usize) -> usize {
     if threads == 1 { 1 } else { PIECES }
 }
@@ -37,11 +39,11 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// For published figures. A burst is shorter than a time slice of the scheduler, so that most bursts
-    /// are not interrupted.
+    /// The plan for published figures. A burst is shorter than the scheduler's time slice, so that
+    /// most bursts are not interrupted.
     pub const FULL: Self = Self { builds: 5, rounds: 4, length: Duration::from_millis(4) };
 
-    /// For a quick check that everything runs.
+    /// The plan for a quick check that everything runs.
     pub const QUICK: Self = Self { builds: 1, rounds: 3, length: Duration::from_millis(1) };
 }
 
@@ -54,8 +56,8 @@ pub struct Lane<'a> {
     length: Duration,
     /// Operations per burst and thread.
     count: usize,
-    /// The index of the next operation. Bursts continue where the last one ended: if each started again
-    /// at the first operation, a cache would soon hold all keys that are requested.
+    /// The index of the next operation. Each burst continues where the last one ended, because a
+    /// cache would soon hold all requested keys if every burst started from the beginning.
     next: usize,
     measurement: Measurement,
 }
@@ -65,7 +67,7 @@ pub struct Lane<'a> {
 pub struct Measurement {
     /// Million operations per second, of all threads together, for each round.
     pub rates: Vec<f64>,
-    /// Whether an operation gave another answer than the case expects.
+    /// Whether any operation gave a different answer than the case expects.
     pub wrong: bool,
 }
 
@@ -112,7 +114,8 @@ impl<'a> Lane<'a> {
     }
 
     fn round(&mut self) {
-        // The CPU's caches hold the data of other contestants, so the first part is not counted.
+        // Warm up with a short burst that is not counted, because the CPU's caches still hold other
+        // contestants' data.
         self.burst(self.count / 4 + 1);
         let rate = self.burst(self.count);
         self.measurement.rates.push(rate);
@@ -148,7 +151,8 @@ impl<'a> Lane<'a> {
         let finished = AtomicBool::new(false);
 
         let work = |thread: usize| {
-            // Two threads on one CPU would take turns instead of running at the same time.
+            // Pin each thread to its own CPU. Two threads on one CPU would take turns instead of
+            // running at the same time.
             if cpus.len() >= self.threads {
                 core_affinity::set_for_current(cpus[thread]);
             }
@@ -220,8 +224,8 @@ pub fn measure(lanes: &mut [Lane<'_>], rounds: usize) {
     let mut random = SplitMix::new(rounds as u64);
     let mut order: Vec<usize> = (0..lanes.len()).collect();
     for _ in 0..rounds {
-        // A contestant profits if the one before it used the same keys. A new order in each round
-        // spreads this advantage.
+        // Shuffle the order in each round. A contestant benefits if the previous one used the same
+        // keys, and this spreads that advantage evenly.
         random.shuffle(&mut order);
         for &lane in &order {
             lanes[lane].round();
@@ -256,7 +260,8 @@ mod tests {
 
     #[test]
     fn wrong_answers_are_noticed_with_any_number_of_threads() {
-        // The thread that finishes first stops the others, so each one must meet a wrong answer.
+        // The first thread to finish stops the others, so make wrong answers frequent enough that
+        // every thread meets one.
         let contestant = Contestant::each("rarely wrong", |index| index % PIECES != 7);
         for threads in [1, 2] {
             let mut lanes = [Lane::new(&contestant, threads, true, LENGTH)];

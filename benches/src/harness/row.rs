@@ -74,7 +74,7 @@ impl Unit {
     }
 }
 
-/// One row of the scoreboard. The fields are those of the file.
+/// One row of the scoreboard. Its fields are written to the JSON file under the same names.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
     /// The area.
@@ -91,7 +91,7 @@ pub struct Row {
     pub peer: String,
     /// `ours / best`, or null if there is no peer or the best is zero.
     pub ratio: Option<f64>,
-    /// The least that any implementation needs.
+    /// The floor, which is a lower bound for any implementation.
     pub floor: Option<f64>,
     /// The goal that was set before the measurement.
     pub bar: String,
@@ -99,7 +99,8 @@ pub struct Row {
     pub met: Option<bool>,
     /// The figures of all peers.
     pub all: BTreeMap<String, f64>,
-    /// Contestants that gave wrong answers, so that something else was timed.
+    /// The contestants that gave wrong answers, which means that their times are for the wrong code
+    /// path.
     #[serde(skip)]
     pub invalid: Vec<String>,
 }
@@ -144,7 +145,7 @@ struct File<'a> {
 ///
 /// # Errors
 ///
-/// Returns the error of the file system.
+/// Returns an error if the file cannot be written.
 pub fn write(path: &Path, rows: &[Row]) -> io::Result<()> {
     let mut text = serde_json::to_string_pretty(&File { machine: &machine(), rows })?;
     text.push('\n');

@@ -7,7 +7,7 @@ use crate::svg::{Picture, WIDTH};
 const PANEL: (f64, f64) = (300.0, 190.0);
 const PLOT: (f64, f64) = (230.0, 140.0);
 
-/// The dashes of the lines, in the order of the names.
+/// The dash pattern of each cache's line, in the order of `names`.
 const DASHES: [&str; 7] = ["", "7 3", "2 3", "7 3 2 3", "1 4", "12 4", "4 2 1 2"];
 
 /// The hit ratios of all caches in percent, for each capacity.

@@ -1,4 +1,4 @@
-//! backon, tokio-retry, failsafe, and recloser.
+//! Compares our retries and circuit breaker with backon, tokio-retry, failsafe, and recloser.
 
 use std::cell::Cell;
 use std::future::ready;
@@ -34,7 +34,7 @@ fn assert_same_delays(theirs: impl Iterator<Item = Duration>, ours: &Backoff) {
 }
 
 #[test]
-fn delays_are_the_same() {
+fn backoff_delays_match_backon_tokio_retry_and_failsafe() {
     let steps =
         |unit: Duration, factors: [u32; 3]| Backoff::steps(factors.map(|n| n * unit)).unwrap();
     let fixed = Backoff::fixed(SECOND);
@@ -61,7 +61,7 @@ fn delays_are_the_same() {
     assert_same_delays(backoff::exponential(2 * SECOND, 9 * SECOND), &capped);
 }
 
-/// Returns the delays of a call that always fails, and may take 20 s.
+/// Returns the retry delays of a call that always fails and has a timeout of 20 s.
 fn delays(max_attempts: u32, class: ErrorClass) -> Vec<Duration> {
     let retry = Retry::new(Backoff::exponential(SECOND)).max_attempts(max_attempts);
     let options =
@@ -74,7 +74,7 @@ fn delays(max_attempts: u32, class: ErrorClass) -> Vec<Duration> {
 }
 
 #[test]
-fn calls_end_as_in_backon() {
+fn retries_stop_as_in_backon() {
     let theirs = |options: ExponentialBuilder, is_transient| {
         let mut delays = Vec::new();
         let call = (|| FAILURE).retry(options).sleep(|_| {}).when(|()| is_transient);
@@ -113,7 +113,7 @@ fn a_plain_retry_ends_as_in_backon() {
 }
 
 #[tokio::test]
-async fn a_refusal_extends_the_delay_as_adjust_does() {
+async fn a_refusal_extends_the_delay_like_backons_adjust() {
     let mut theirs = Vec::new();
     let call = (async || FAILURE).retry(ExponentialBuilder::new()).sleep(|_| ready(()));
     let call = call.adjust(|(), delay| Some(delay? + 2 * SECOND));
@@ -122,7 +122,7 @@ async fn a_refusal_extends_the_delay_as_adjust_does() {
 }
 
 #[tokio::test]
-async fn calls_end_as_in_tokio_retry() {
+async fn retries_stop_as_in_tokio_retry() {
     let calls = Cell::new(0);
     let action = || ready(Err::<(), u32>(calls.replace(calls.get() + 1)));
     let strategy = || FixedInterval::new(MS).take(2);
@@ -142,7 +142,8 @@ fn protect(breaker: CircuitBreakerBuilder) -> Policy {
     Policy::builder().no_timeout().breaker(breaker).build().expect("valid options")
 }
 
-/// Returns how many of 1,000 calls reach a server. Its answers repeat `pattern`, in which `x` is a failure.
+/// Returns how many of 1,000 calls reach the server. The server's answers cycle through `pattern`,
+/// in which `x` is a failure.
 fn admitted<R>(pattern: &str, call: impl Fn(&dyn Fn() -> Result<(), ()>) -> R) -> u32 {
     let count = Cell::new(0);
     for answer in pattern.chars().cycle().take(1000) {
@@ -155,7 +156,7 @@ fn admitted<R>(pattern: &str, call: impl Fn(&dyn Fn() -> Result<(), ()>) -> R) -
 }
 
 #[test]
-fn failures_in_a_row_open_as_in_failsafe() {
+fn consecutive_failures_open_the_breaker_as_in_failsafe() {
     for (pattern, expected) in [("xxxx.", 1000), ("..xxxxx", 7)] {
         let rule = failure_policy::consecutive_failures(5, backoff::constant(HOUR));
         let theirs = failsafe::Config::new().failure_policy(rule).build();
@@ -169,7 +170,7 @@ fn failures_in_a_row_open_as_in_failsafe() {
 }
 
 #[test]
-fn the_failure_rate_counts_before_the_first_window_of_failsafe_has_passed() {
+fn unlike_failsafe_the_failure_rate_applies_during_the_first_window() {
     for (pattern, expected) in [(".........x", (1000, 1000)), (".x", (1000, 6)), ("x", (3, 3))] {
         let window = 60 * SECOND;
         let open = || backoff::constant(HOUR);
@@ -196,7 +197,7 @@ impl failsafe::Instrument for Closings {
 }
 
 #[test]
-fn one_call_closes_as_in_failsafe() {
+fn one_successful_probe_closes_the_breaker_as_in_failsafe() {
     let rule = failure_policy::consecutive_failures(5, backoff::constant(SECOND));
     let closings: [Arc<AtomicU32>; 2] = Default::default();
     let [instrument, counter] = closings.clone();

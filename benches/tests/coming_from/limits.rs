@@ -1,4 +1,4 @@
-//! `governor` and `tower_governor`.
+//! Compares our rate limiter and its middleware with `governor` and `tower_governor`.
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
@@ -111,7 +111,8 @@ fn ours(layer: RateLimitLayer) -> Router {
         .layer((explain, layer.headers(HeaderStyle::XRateLimit)))
 }
 
-/// Returns the answers for two clients behind a proxy, which send 10 requests with each of three methods.
+/// Returns the responses to two clients behind a proxy, each of which sends 10 requests with each
+/// of three methods.
 async fn answers(app: Router) -> Vec<(u16, [Option<HeaderValue>; 2], Bytes)> {
     let mut answers = Vec::new();
     for (index, method) in (0..60).zip(["GET", "POST", "PUT"].into_iter().cycle()) {
@@ -122,7 +123,8 @@ async fn answers(app: Router) -> Vec<(u16, [Option<HeaderValue>; 2], Bytes)> {
         let response = app.clone().oneshot(request.body(Body::empty()).unwrap()).await;
         let (mut head, body) = response.unwrap().into_parts();
 
-        // For methods without a limit, only voussoir sends these headers.
+        // Ignore these headers for `GET`, which has no limit, because only voussoir sends them
+        // there.
         let headers = ["x-ratelimit-limit", "x-ratelimit-remaining"]
             .map(|name| head.headers.remove(name).filter(|_| method != "GET"));
         answers.push((head.status.as_u16(), headers, to_bytes(body, 99).await.unwrap()));

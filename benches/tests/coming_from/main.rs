@@ -1,4 +1,4 @@
-//! Runs both sides of the rows in `docs/COMING_FROM.md`.
+//! Checks the table rows in `docs/COMING_FROM.md` by running both the other crate's code and ours.
 //!
 //! These tests are here because only this package depends on the other crates.
 

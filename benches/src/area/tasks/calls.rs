@@ -1,7 +1,7 @@
 //! Calls with a timeout, retries, and a circuit breaker, on tokio.
 //!
-//! The results are CPU time. The server answers at the second poll, so that each call that reaches it
-//! has to set its timer.
+//! The results are CPU time. The simulated server answers on the second poll, so that each call
+//! that reaches it has to set its timer.
 
 use core::cell::Cell;
 use core::time::Duration;
@@ -28,7 +28,8 @@ pub(super) fn succeeding() -> Case {
     protected("protected call that succeeds", policy(CircuitBreaker::builder()), |_| true).into()
 }
 
-/// The breakers stay closed, and a retry repairs each failure.
+/// Measures a server that fails one attempt in ten. The breakers stay closed, and a retry makes up
+/// for each failure.
 pub(super) fn retried() -> Case {
     let name = "call to a server that fails 1 of 10 attempts";
     protected(name, policy(CircuitBreaker::builder()), |attempt| attempt % 10 != 9).into()
@@ -36,8 +37,9 @@ pub(super) fn retried() -> Case {
 
 /// Measures an outage that has lasted long enough to open the breakers.
 ///
-/// By default, ours would open only after a second, and soon probe the server. Here, it has the failure rate and the open time
-/// of `recloser`, so that all contestants do the same work.
+/// By default, our breaker would open only after a second, and would soon probe the server. Here,
+/// it gets the failure rate and the open time of `recloser`, so that all contestants do the same
+/// work.
 pub(super) fn failing() -> Case {
     let breaker = CircuitBreaker::builder().failure_rate(0.5).open_for(Duration::from_secs(30));
     let policy = policy(breaker);
@@ -46,12 +48,13 @@ pub(super) fn failing() -> Case {
     for contestant in case.contestants() {
         contestant.run(Span { first: 0, count: 200 });
     }
-    // The harness cannot tell a refused call from one that has failed.
+    // Check that the breaker has really opened, because the harness cannot tell a rejected call
+    // from a failed one.
     assert_eq!(policy.breaker().map(CircuitBreaker::state), Some(BreakerState::Open));
     case.denied().into()
 }
 
-/// Both sides count each call, and record its latency in a histogram.
+/// Measures calls while both sides count each call and record its latency in a histogram.
 pub(super) fn with_metrics() -> Case {
     recorder::install();
     let policy = options(CircuitBreaker::builder()).observer(observe::metrics("server"));
@@ -71,17 +74,18 @@ pub(super) fn with_metrics() -> Case {
     Timed::new("protected call with metrics", ours, vec![peer]).single().into()
 }
 
-/// Users of backon often go without a budget.
+/// Compares our policy with backon without a retry budget, which is how backon is often used.
 pub(in crate::area) fn against_no_budget() -> Case {
     let ours = ours(policy(CircuitBreaker::builder()), |_| true);
     let peer = Contestant::calling("backon + recloser", with_recloser(None, |_| true));
     Timed::new("protected call, against peers without a budget", ours, vec![peer]).single().into()
 }
 
-/// Says for the number of an attempt whether it succeeds.
+/// A function that decides, from an attempt's number, whether the attempt succeeds.
 type Succeeds = fn(u64) -> bool;
 
-/// Our policy has a retry budget, so the peers get that of tower.
+/// Compares a policy with backon and a breaker. Our policy has a retry budget, so the peers get
+/// tower's.
 fn protected(name: &str, policy: Policy, succeeds: Succeeds) -> Timed {
     let budget = || Some(TpsBudget::default());
     let peers = vec![

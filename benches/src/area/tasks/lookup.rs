@@ -1,7 +1,7 @@
 //! A lookup in a cache, including the load of a missing value.
 //!
-//! The time of the cache is measured, and that of the loads is added. The figure is the mean over all
-//! traces, with caches for 1%, 5%, and 10% of their keys.
+//! We measure the time spent in the cache, and add a fixed time for each load. The result is the
+//! mean over all traces, with caches for 1%, 5%, and 10% of their keys.
 
 use alloc::rc::Rc;
 use core::cell::LazyCell;
@@ -17,7 +17,8 @@ use crate::inputs::{Inputs, mix, zipf_ranks};
 
 const LOAD_NANOS: f64 = 100_000.0;
 
-/// They use `get` and `insert`, because not all of them can load.
+/// The other caches. They are called with `get` and `insert`, because not all of them have a method
+/// that loads.
 const PEERS: [&str; 4] = ["quick_cache", "moka", "TinyUFO", "foyer"];
 
 const OURS: Kind = Kind {

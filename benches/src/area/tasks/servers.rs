@@ -1,8 +1,8 @@
 //! Whole programs under load: the service of `benches/service`, and the gateway next to other proxies.
 //!
-//! Cargo builds each program when its row is measured. Each proxy has one worker, gets requests over 64
-//! connections, and may keep more than that open to its upstream. With fewer, it would open new ones all the
-//! time.
+//! Cargo builds each program when its row is measured. Each proxy has one worker, and gets requests
+//! over 64 connections. It is allowed to keep more than 64 upstream connections open, because it
+//! would otherwise open new ones all the time.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -45,7 +45,8 @@ fn case(
     Computed::try_pair(name, Unit::RequestsPerCpuSecond, peer, measure).into()
 }
 
-/// Builds the package in a directory of the repository, and returns its program.
+/// Builds the package in the given directory of the repository, and returns the path of its
+/// executable.
 fn build(package: &str) -> Result<PathBuf, Error> {
     let output = Command::new("cargo")
         .args(["build", "--release", "--locked", "--message-format=json-render-diagnostics"])
@@ -72,11 +73,12 @@ async fn compare_gateway(peer: Proxy) -> Result<[f64; 2], Error> {
         Server::start(&mut proxy(directory.path(), listen, upstream)?, listen).await
     };
 
-    // The peer comes first, so that a missing one costs no build of the gateway.
+    // Start the other proxy first, so that we do not build the gateway in vain if that proxy is not
+    // installed.
     let peer = start(peer).await?;
     let servers = [start(gateway).await?, peer];
 
-    // Traefik listens before it has read its routes.
+    // Wait a little, because Traefik starts listening before it has read its routes.
     tokio::time::sleep(Duration::from_secs(3)).await;
     compare(servers, "/hello", 64).await
 }
@@ -147,7 +149,8 @@ fn haproxy(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result
     Ok(command)
 }
 
-/// One worker, and fewer garbage collections for more memory.
+/// Environment variables for the Go proxies, which give them one worker, and trade memory for fewer
+/// garbage collections.
 const GO_OPTIONS: [(&str, &str); 2] = [("GOMAXPROCS", "1"), ("GOGC", "800")];
 
 fn traefik(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<Command, Error> {

@@ -1,8 +1,9 @@
 //! `BulkheadLayer`, compared with the concurrency limits of `tower` and `tower-resilience`.
 //!
-//! Our layer does two things that they do not. It yields once, so that it also sheds load if handlers never await. And
-//! it stores its permit in the extensions of the request, so that spawned work can keep it. The rows add these to the
-//! peers one after the other. They run without a runtime, where a yield only wakes the task, except for the last one.
+//! Our layer does two things that the others do not. It yields once, so that it sheds load even if
+//! handlers never await. It also stores its permit in the request's extensions, so that spawned
+//! work can keep it. The rows add these two costs to the peers one at a time. All rows but the last
+//! run without a runtime, so a yield only wakes the task.
 
 use core::convert::Infallible;
 use std::sync::Arc;
@@ -61,13 +62,14 @@ pub(super) fn cases() -> Vec<Case> {
     ]
 }
 
-/// Answers a request. The request is used again, so it must lose its permit, as it would if it were dropped.
+/// Answers a request. The request is reused, so this first removes its permit, which dropping the
+/// request would normally release.
 fn handle<P: Send + Sync + 'static>(mut request: Request<Body>) -> Answer {
     request.extensions_mut().remove::<P>();
     answer(request)
 }
 
-/// Does the same work as our layer with the semaphore of `tokio`.
+/// Creates a contestant that does the same work as our layer by hand, with tokio's semaphore.
 fn by_hand() -> Contestant {
     let semaphore = Arc::new(Semaphore::new(LIMIT));
     let service = service_fn(move |mut request: Request<Body>| {
@@ -84,8 +86,9 @@ fn by_hand() -> Contestant {
     serving("tokio's semaphore by hand", service)
 }
 
-/// Sends one request at a time. This is the worst case, because the runtime asks for I/O events after each yield. In a
-/// busy server, all requests that are ready share that system call.
+/// Creates a contestant that sends one request at a time on a tokio runtime. This is the worst
+/// case, because the runtime polls for I/O events after each yield. In a busy server, all ready
+/// requests share that system call.
 fn in_runtime<S>(name: &str, service: S) -> Contestant
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Send + 'static,

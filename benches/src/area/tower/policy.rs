@@ -1,6 +1,6 @@
 //! `PolicyLayer`, compared with tower's retries and timeout around the breaker of `recloser`.
 //!
-//! Only our layer also watches the bodies of the request and the response.
+//! Our layer does more work than the peer, because it also watches the request and response bodies.
 
 use alloc::sync::Arc;
 use core::future::{Ready, ready};
@@ -45,7 +45,7 @@ async fn server<B>(_: Request<B>) -> io::Result<Response<Full<Bytes>>> {
     Ok(Response::new("hello".into()))
 }
 
-/// Sends one request after the other, and reads each response to its end.
+/// Creates a contestant that sends one request after the other, and reads each response to its end.
 fn sending<S, B>(name: &str, client: S) -> Contestant
 where
     S: Service<Request<Empty<Bytes>>, Response = Response<B>> + Clone + Send + Sync + 'static,
@@ -59,7 +59,7 @@ where
     })
 }
 
-/// The retry policy from the page of tower's budget.
+/// The retry policy from the documentation of tower's retry budget.
 #[derive(Clone, Default)]
 struct WithinBudget(Arc<TpsBudget>);
 

@@ -26,7 +26,8 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    /// Returns our time or memory divided by that of the best peer, so that less is better in all units.
+    /// Returns our cost divided by that of the best peer. Rates are inverted, so that a lower ratio
+    /// is better in every unit.
     pub(crate) fn cost_ratio(&self) -> Option<f64> {
         let best = self.best.filter(|best| *best > 0.0)?;
         Some(if self.unit.is_rate() { best / self.ours } else { self.ours / best })
@@ -45,7 +46,8 @@ impl Board {
         self.rows.iter().find(|row| row.area == area && row.case == case)
     }
 
-    /// Replaces each row that `runs` have with the one that has the median ratio, or the worse of the middle two.
+    /// Updates each row that appears in `runs`, using the run with the median ratio. With an even
+    /// number of runs, it uses the worse of the middle two.
     pub(crate) fn take_medians(&mut self, runs: &[Self]) {
         let mut by_name: BTreeMap<_, Vec<&Row>> = BTreeMap::new();
         for row in runs.iter().flat_map(|run| &run.rows) {
@@ -69,8 +71,9 @@ impl Board {
         Self { machine: self.machine.clone(), rows: rows.cloned().collect() }
     }
 
-    /// Writes one row per line, so that a new measurement gives a readable diff. Figures get six digits, which survive
-    /// being read and written again.
+    /// Returns the board as JSON with one row per line, so that a new measurement gives a readable
+    /// diff. Figures are rounded to six digits, so that they stay the same when they are read and
+    /// written again.
     pub(crate) fn to_json(&self) -> serde_json::Result<String> {
         let round = |figure: f64| format!("{figure:.5e}").parse().unwrap_or(figure);
         let line = |row: &Row| {

@@ -9,10 +9,10 @@ use crate::page::Table;
 const LINE_HEIGHT: f64 = 15.0;
 const TOP: f64 = 40.0;
 const END_OF_LABELS: f64 = 364.0;
-/// The position of the ratio 1, and the width of a factor of 2.
+/// The x position of the ratio 1. `OCTAVE` is the width of a factor of 2.
 const CENTER: f64 = 494.0;
 const OCTAVE: f64 = 31.0;
-/// Longer bars are cut off.
+/// The length at which bars are cut off, in factors of 2.
 const MAX_OCTAVES: f64 = 3.0;
 
 pub(crate) fn draw(tables: &[Table<'_>]) -> String {

@@ -5,7 +5,8 @@
 //! cargo run --release -p voussoir-benches --bin compare -- 1.json 2.json  # after new runs of `scoreboard --json`
 //! ```
 //!
-//! With files, each of their rows first replaces the stored one with the run that has the median ratio.
+//! If you pass result files, the program first updates each stored row that they contain, using the
+//! run with the median ratio.
 
 mod board;
 mod chart;
@@ -21,7 +22,8 @@ use self::board::Board;
 const BOARD: &str = "docs/scoreboard.json";
 const PAGE: &str = "docs/COMPARE.md";
 const CHART: &str = "docs/compare.svg";
-/// Rustdoc copies no files, so its version of the page gets the chart as a link that contains it.
+/// The file with the chart as a data URL. Rustdoc does not copy image files, so its version of the
+/// page has to embed the chart.
 const CHART_FOR_RUSTDOC: &str = "src/rustdoc-chart.txt";
 
 fn main() -> ExitCode {

@@ -39,7 +39,7 @@ pub(crate) fn fill<'a>(page: &str, board: &'a Board) -> Result<(String, Vec<Tabl
             table.lines.push(parse(line, board)?);
         }
 
-        // The old table, with the blank lines around it.
+        // Skip the old table, and the blank lines around it.
         while lines.next_if(|line| line.is_empty() || line.starts_with('|')).is_some() {}
         let _ = write!(filled, "-->\n\n{}\n", markdown(&table));
         tables.push(table);

@@ -8,7 +8,7 @@ use super::File;
 
 const SECONDS: u64 = 70;
 const CALLS_PER_SECOND: u64 = 20;
-/// The second in which the callee starts to fail, and the one in which it recovers.
+/// The second in which the service starts to fail, and the one in which it recovers.
 const OUTAGE: (u64, u64) = (15, 40);
 
 /// The number of calls in one second by result, and the state after each call.

@@ -13,7 +13,8 @@ use voussoir_benches::svg::{Picture, WIDTH};
 
 use super::File;
 
-/// The length of the simulation, of a load, and of a step in the chart, in milliseconds.
+/// The lengths of the simulation (`LENGTH`), of one load (`LOAD`), and of one step in the chart
+/// (`STEP`), in milliseconds.
 const LENGTH: u64 = 4_000;
 const LOAD: u64 = 200;
 const STEP: u64 = 20;
@@ -27,7 +28,7 @@ enum Mode {
     RefreshAhead,
 }
 
-/// The most concurrent loads in each step, and the number of callers that had to wait.
+/// The highest number of concurrent loads in each step, and the number of callers that had to wait.
 struct Seen {
     loads: Vec<u32>,
     waited: u32,

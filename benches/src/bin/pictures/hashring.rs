@@ -13,17 +13,17 @@ pub(super) fn draw() -> Vec<File> {
     vec![("balance.svg", balance()), ("movement.svg", movement())]
 }
 
-/// Names nodes with ports, which the compatible layouts need.
+/// Returns node names that include a port, because the ketama and nginx layouts expect addresses.
 fn servers(nodes: u32) -> impl Iterator<Item = String> {
     (0..nodes).map(|node| format!("node-{node:04}:80"))
 }
 
-/// The number of rings with different names of nodes for each point of a line.
+/// The number of rings, each with different node names, that are averaged for each point on a line.
 const RINGS: u64 = 100;
 
 const VNODES: [u32; 9] = [10, 25, 50, 100, 160, 250, 400, 640, 1000];
 
-/// Returns the mean and the 99th percentile of the highest load.
+/// Returns the mean and the 99th percentile of the busiest node's load, over `RINGS` rings.
 fn max_load(nodes: u32, vnodes: u32) -> (f64, f64) {
     let load = |seed| {
         let names = (0..nodes).map(|node| format!("node-{seed}-{node}"));
@@ -60,7 +60,7 @@ fn balance() -> String {
             if nodes == 1000 && worst <= TOP {
                 let _ = write!(dots, "M{:.1} {:.1}h0", x(vnodes), y(worst));
             }
-            // The lines are far enough apart here.
+            // Label each line at 50 virtual nodes, where the lines are far enough apart.
             if vnodes == 50 {
                 lines.push((nodes, (x(vnodes) + 4.0, y(mean) - 4.0), Vec::new()));
             }

@@ -1,4 +1,5 @@
-//! Shows the layouts of ids, and a generator whose clock cannot provide new ids.
+//! Draws the layouts of ids, and what each `ClockStrategy` does when ids run out or the clock is
+//! set back.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -52,7 +53,7 @@ fn layouts() -> String {
             picture.rectangle((x + 1.0, top), (width - 2.0, 26.0), opacity);
             let text = match name {
                 "time" => format!("time: {bits} bits, 1 ms each"),
-                // The whole word does not fit.
+                // Abbreviate the label, because the whole word does not fit in a narrow field.
                 "sequence" if bits < 12 => format!("seq. {bits}"),
                 _ => format!("{name} {bits}"),
             };
@@ -65,13 +66,14 @@ fn layouts() -> String {
 
 /// The length of the simulation in milliseconds.
 const LENGTH: u64 = 48;
-/// The time in which callers want more ids than there are.
+/// The start and the end of the burst in which callers want more ids than are available, in
+/// milliseconds.
 const BURST: (u64, u64) = (8, 16);
 /// When the clock is set back, and by how many milliseconds.
 const SET_BACK: (u64, u64) = (30, 10);
 const ORIGIN: u64 = 1_000_000;
 
-/// Returns the time that the clock shows.
+/// Returns the time that the wall clock shows `nanos` nanoseconds into the simulation.
 fn clock(nanos: u64) -> u64 {
     let back = if nanos >= SET_BACK.0 * 1_000_000 { SET_BACK.1 * 1_000_000 } else { 0 };
     ORIGIN * 1_000_000 + nanos - back
@@ -86,11 +88,12 @@ struct Run {
 }
 
 fn simulate(strategy: ClockStrategy) -> Run {
-    // 4 ids per millisecond.
+    // Two sequence bits allow only 4 ids per millisecond.
     let layout = Layout::new(41, 1, 2).expect("at most 63 bits");
     let manual = ManualClock::new();
     let builder = Snowflake::builder(layout).worker(1).clock(&manual);
-    // The loop below waits in simulated time.
+    // Replace `Wait` with `Reject`, because the loop below does the waiting itself, in simulated
+    // time.
     let at_once =
         if let ClockStrategy::Wait { .. } = strategy { ClockStrategy::Reject } else { strategy };
     let ids = builder.when_exhausted(at_once).when_clock_behind(at_once).build();
@@ -108,7 +111,7 @@ fn simulate(strategy: ClockStrategy) -> Run {
                 run.made.push((millis(at), millis(time) + sequence / 4.0));
             }
             Err(error) => match (strategy, error.retry_after()) {
-                // `next` waits in the same way.
+                // Skip ahead by `retry_after`, which is how long `next` would wait.
                 (ClockStrategy::Wait { at_most }, Some(wait)) if wait <= at_most => {
                     at += wait.as_nanos() as u64;
                     continue;
@@ -151,7 +154,7 @@ fn strategies() -> String {
     for (panel, (name, run)) in runs.iter().enumerate() {
         let left = panel as f64 * (width + gap);
         let x = |millis: f64| left + width * millis / LENGTH as f64;
-        // The clock shows its latest time at the end.
+        // Scale the y axis to the latest time that the clock shows, which it reaches at the end.
         let y = |millis: f64| top + height * (1.0 - millis / (LENGTH - SET_BACK.1) as f64);
         picture.rule((left, top + height), (left + width, top + height));
         picture.rule((left, top), (left, top + height));

@@ -60,7 +60,8 @@ fn five() -> String {
     const SECOND: Duration = Duration::from_secs(1);
 
     let mut requests: Vec<u64> = (0..16).map(|quarter| quarter * 250 + 3).collect();
-    // Two bursts around the end of a second, and one in the middle of another.
+    // Add two bursts on either side of a second's boundary, and one in the middle of another
+    // second.
     for (at, count) in [(910, 12), (1_060, 12), (2_500, 15)] {
         requests.extend((0..count).map(|request| at + request));
     }
@@ -167,7 +168,8 @@ fn error() -> String {
     let mut lowest = f64::NEG_INFINITY;
     for (name, dashes, points) in lines {
         let end = points.last().map_or(0.0, |point| y(point.1));
-        // Lines can end at the same height, but their names must not overlap.
+        // Several lines can end at the same height, so push each label down far enough to avoid an
+        // overlap.
         lowest = (lowest + 16.0).max(end + 4.0);
         picture.text(488.0, lowest, "start", name);
         picture.line(points.into_iter().map(|(load, most)| (x(load), y(most))), dashes);

@@ -23,7 +23,7 @@ pub(super) fn draw_backoff() -> Vec<File> {
 
 const BASE: Duration = Duration::from_millis(100);
 
-/// Draws when 1,000 clients retry that failed at the same time.
+/// Draws the retry times of 1,000 clients that all failed at the same moment.
 fn herd() -> String {
     const ROW: f64 = 62.0;
     const LEFT: f64 = 130.0;
@@ -76,7 +76,8 @@ fn herd() -> String {
 
 const SECONDS: u64 = 60;
 
-/// Returns the attempts per second at a server with 100 calls per second that fails from 15 s to 40 s.
+/// Simulates a server that gets 100 calls per second and fails from 15 s to 40 s. Returns the
+/// number of attempts in each second.
 fn simulate(has_budget: bool) -> Vec<u32> {
     let clock = &ManualClock::new();
     let retry = Retry::new(Backoff::exponential(BASE).jitter()).max_attempts(4);
@@ -89,7 +90,8 @@ fn simulate(has_budget: bool) -> Vec<u32> {
             .clock(clock)
             .build()
     };
-    // Each policy has a budget. But it never limits a call that has a policy of its own.
+    // To simulate having no budget, give each call its own policy. A policy's budget never runs out
+    // for a single call.
     let count = if has_budget { 1 } else { SECONDS * 100 };
     let policies: Vec<_> = (0..count).map(|_| new_policy().expect("valid options")).collect();
 

@@ -7,7 +7,7 @@ use voussoir_benches::svg::Picture;
 
 use super::File;
 
-/// Contestants and the dashes of their lines.
+/// The contestants to show, each with the dash pattern of its line.
 const SHOWN: [(&str, &str); 5] = [
     ("voussoir", ""),
     ("weighted_trie", "2 3"),
@@ -40,7 +40,7 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
 
     let mut picture = Picture::new(300.0, &label);
     let x = |length: usize| 70.0 + 48.0 * length as f64;
-    // From 0.1 µs to 1 s.
+    // The y axis is logarithmic, from 0.1 µs to 1 s.
     let y = |nanos: f64| 262.0 - (nanos.max(100.0).log10() - 2.0) / 7.0 * 240.0;
     let times = ["0.1 µs", "1 µs", "10 µs", "0.1 ms", "1 ms", "10 ms", "0.1 s", "1 s"];
     for (power, time) in (2..).zip(times) {
@@ -59,7 +59,7 @@ pub(super) fn draw(board: &Value) -> Vec<File> {
         picture.line(points, dashes);
     }
 
-    // From the bottom to the top, each name above the one before.
+    // Place the labels from bottom to top, and keep each one clear of the label below it.
     ends.sort_by(|a, b| b.0.total_cmp(&a.0));
     let mut above = f64::INFINITY;
     for (end, name) in ends {
