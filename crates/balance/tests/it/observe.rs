@@ -130,11 +130,17 @@ mod tracing_adapter {
         assert_eq!(
             lines,
             [
-                r#"WARN message=ejected balancer="shop" backend="0" duration=100ms success_rate=0.51 best_peer_rate=1.0 calls_without_success=5"#,
+                concat!(
+                    r#"WARN message=ejected balancer="shop" backend="0" duration=100ms "#,
+                    "success_rate=0.51 best_peer_rate=1.0 calls_without_success=5"
+                ),
                 r#"INFO message=returned balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="0""#,
                 r#"WARN message=unhealthy balancer="shop" backend="1""#,
-                r#"WARN message=too few backends are healthy, so unhealthy ones get calls, too balancer="shop""#,
+                concat!(
+                    "WARN message=too few backends are healthy, so unhealthy ones get calls, too ",
+                    r#"balancer="shop""#
+                ),
                 r#"INFO message=healthy balancer="shop" backend="1""#,
                 r#"INFO message=only healthy backends get calls again balancer="shop""#,
             ]

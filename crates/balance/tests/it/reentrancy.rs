@@ -34,7 +34,8 @@ fn an_observer_may_use_the_balancer() {
     assert_eq!(
         events.take(),
         [
-            "`0` is ejected; success rate 51% (5 failed in a row), best peer 100%; first probe in 100ms, 12 available",
+            "`0` is ejected; success rate 51% (5 failed in a row), best peer 100%; first probe in \
+             100ms, 12 available",
             "`0` returned from its ejection, 012 available",
             "`2` is unhealthy, 01 available",
         ]

@@ -44,7 +44,12 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn ejections_are_the_same_as_if_each_call_had_its_own_tick(bursts in prop::collection::vec(burst(), 1..20)) {
-        prop_assert_eq!(history(&bursts, Duration::ZERO), history(&bursts, Duration::from_nanos(1)));
+    fn ejections_are_the_same_as_if_each_call_had_its_own_tick(
+        bursts in prop::collection::vec(burst(), 1..20),
+    ) {
+        prop_assert_eq!(
+            history(&bursts, Duration::ZERO),
+            history(&bursts, Duration::from_nanos(1))
+        );
     }
 }
