@@ -86,8 +86,14 @@ proptest! {
     }
 
     #[test]
-    fn any_backoff_round_trips_through_text_and_obeys_its_cap(first: Duration, cap: Duration, failures: u32) {
-        for backoff in [first.into(), Backoff::exponential(first), Backoff::steps([cap, first]).unwrap()] {
+    fn any_backoff_round_trips_through_text_and_obeys_its_cap(
+        first: Duration,
+        cap: Duration,
+        failures: u32,
+    ) {
+        for backoff in
+            [first.into(), Backoff::exponential(first), Backoff::steps([cap, first]).unwrap()]
+        {
             let capped = backoff.clone().cap(cap).jitter();
             prop_assert!(capped.delay(failures) <= cap);
             prop_assert_eq!(capped.to_string().parse(), Ok(capped));

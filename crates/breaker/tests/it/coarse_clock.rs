@@ -39,10 +39,14 @@ proptest! {
                 exact.stats();
 
                 match (exact.try_acquire(), lagging.try_acquire()) {
-                    (Ok(one), Ok(other)) => [one, other].into_iter().for_each(|permit| permit.finish(outcome)),
+                    (Ok(one), Ok(other)) => {
+                        [one, other].into_iter().for_each(|permit| permit.finish(outcome));
+                    }
                     (Err(one), Err(other)) => {
                         let needed = one.retry_after().unwrap();
-                        prop_assert!((needed..=needed + LAG).contains(&other.retry_after().unwrap()));
+                        prop_assert!(
+                            (needed..=needed + LAG).contains(&other.retry_after().unwrap())
+                        );
                     }
                     decisions => prop_assert!(false, "{decisions:?}"),
                 }
