@@ -7,7 +7,10 @@ use voussoir_core::duration;
 
 proptest! {
     #[test]
-    fn printed_durations_parse_to_the_same_value(secs in any::<u64>(), nanos in 0..1_000_000_000_u32) {
+    fn printed_durations_parse_to_the_same_value(
+        secs in any::<u64>(),
+        nanos in 0..1_000_000_000_u32,
+    ) {
         let duration = Duration::new(secs, nanos);
         prop_assert_eq!(duration::parse(&duration::text(duration).to_string()), Ok(duration));
     }
@@ -18,7 +21,9 @@ proptest! {
     }
 
     #[test]
-    fn almost_valid_text_does_not_panic(text in "[0-9. ]{0,30}(ns|us|µs|ms|s|m|h|d|x)?[0-9.]{0,25}(s)?") {
+    fn almost_valid_text_does_not_panic(
+        text in "[0-9. ]{0,30}(ns|us|µs|ms|s|m|h|d|x)?[0-9.]{0,25}(s)?",
+    ) {
         if let Err(error) = duration::parse(&text) {
             let column: usize = error.given().rsplit(' ').next().unwrap().parse().unwrap();
             prop_assert!(column >= 1 && column <= text.chars().count() + 1);

@@ -12,7 +12,8 @@ const PERIOD: Duration = Duration::from_secs(10);
 proptest! {
     #[test]
     fn the_window_counts_the_calls_of_its_ten_buckets(
-        steps in vec((prop_oneof![9 => 0..1500_u64, 1 => 0..12_000_u64], any::<Option<bool>>()), 0..200),
+        steps in
+            vec((prop_oneof![9 => 0..1500_u64, 1 => 0..12_000_u64], any::<Option<bool>>()), 0..200),
     ) {
         let mut window = FailureWindow::new(PERIOD);
         let mut millis = 0;
