@@ -21,7 +21,9 @@ proptest! {
         let model = NaiveRing::new(&nodes, vnodes);
         prop_assert!(points(&ring).eq(model.points()));
 
-        for (number, hash) in probes(model.points().map(|point| point.0), seed).into_iter().enumerate() {
+        for (number, hash) in
+            probes(model.points().map(|point| point.0), seed).into_iter().enumerate()
+        {
             prop_assert_eq!(ring.get_hashed(hash).map(Node::id), model.owner(hash));
             if number % 7 == 0 {
                 prop_assert_eq!(ids(ring.candidates_hashed(hash)), model.candidates(hash));

@@ -8,7 +8,10 @@ fn configurations_are_readable_json() {
     let config = Ring::builder().vnodes(5).nodes(nodes);
     let text = serde_json::to_string(&config).expect("text");
     let options = r#""layout":"absolute","vnodes":5"#;
-    let nodes = r#"[{"id":"a","weight":1,"zone":null,"label":null},{"id":"b","weight":3,"zone":"z","label":"c"}]"#;
+    let nodes = concat!(
+        r#"[{"id":"a","weight":1,"zone":null,"label":null},"#,
+        r#"{"id":"b","weight":3,"zone":"z","label":"c"}]"#
+    );
     assert_eq!(text, format!(r#"{{"nodes":{nodes},{options}}}"#));
     let parsed: RingBuilder = serde_json::from_str(&text).expect("the same text");
     assert_eq!(parsed, config);
