@@ -54,7 +54,8 @@ proptest! {
             .collect();
 
         let ranges: Vec<_> = a.diff(&b).unwrap().collect();
-        let leaves = ranges.iter().flat_map(|range| (range.start() >> shift)..=(range.end() >> shift));
+        let leaves =
+            ranges.iter().flat_map(|range| (range.start() >> shift)..=(range.end() >> shift));
         prop_assert_eq!(leaves.collect::<BTreeSet<u64>>(), differing);
         let sorted_and_joined = ranges.windows(2).all(|pair| pair[0].end() + 1 < *pair[1].start());
         prop_assert!(sorted_and_joined);
@@ -62,7 +63,9 @@ proptest! {
         // Updating one tree key by key to the contents of the other makes them equal.
         let mut changed = a.clone();
         for key in ours.keys().chain(theirs.keys()).collect::<BTreeSet<_>>() {
-            let hash = |version: Option<&u8>| version.map(|version| a.hash(&key.to_le_bytes(), &[*version]));
+            let hash = |version: Option<&u8>| {
+                version.map(|version| a.hash(&key.to_le_bytes(), &[*version]))
+            };
             changed.update(*key, hash(ours.get(key)), hash(theirs.get(key)));
         }
         prop_assert_eq!(changed, b);
@@ -90,16 +93,19 @@ proptest! {
         let overhead = overhead();
         let max_bytes = 10 * (20 + overhead);
         let max_bytes_per_target = 5 * (20 + overhead);
-        let mut hints = HintStore::new().max_bytes(max_bytes).max_bytes_per_target(max_bytes_per_target);
+        let mut hints =
+            HintStore::new().max_bytes(max_bytes).max_bytes_per_target(max_bytes_per_target);
         let mut model: BTreeMap<u8, Vec<usize>> = BTreeMap::new();
 
         for (target, bytes, action) in actions {
-            let size = |hints: &Vec<usize>| hints.iter().map(|bytes| bytes + overhead).sum::<usize>();
+            let size =
+                |hints: &Vec<usize>| hints.iter().map(|bytes| bytes + overhead).sum::<usize>();
             let used: usize = model.values().map(size).sum();
             let waiting = model.entry(target).or_default();
             if action < 3 {
                 let needed = bytes + overhead;
-                let fits = used + needed <= max_bytes && size(waiting) + needed <= max_bytes_per_target;
+                let fits =
+                    used + needed <= max_bytes && size(waiting) + needed <= max_bytes_per_target;
                 match hints.push(Nanos::ZERO, target, bytes, bytes) {
                     Ok(()) => {
                         prop_assert!(fits);
@@ -114,7 +120,8 @@ proptest! {
                 waiting.drain(..=at);
             }
 
-            let pending: Vec<_> = hints.pending(Nanos::ZERO, &target).map(|(_, bytes)| *bytes).collect();
+            let pending: Vec<_> =
+                hints.pending(Nanos::ZERO, &target).map(|(_, bytes)| *bytes).collect();
             prop_assert_eq!(&pending, &model[&target]);
             prop_assert_eq!(hints.memory_bytes(), model.values().map(size).sum::<usize>());
         }
