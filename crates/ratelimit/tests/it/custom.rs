@@ -155,7 +155,8 @@ proptest! {
 
     #[test]
     fn switching_limits_while_no_time_passes_grants_no_extra_tokens(
-        steps in prop::collection::vec((prop::sample::select(&FORMS[..]), 1..30_u32, 1..9_u32), 1..60),
+        steps in
+            prop::collection::vec((prop::sample::select(&FORMS[..]), 1..30_u32, 1..9_u32), 1..60),
     ) {
         let (limiter, clock) = manual("blocked");
         clock.set(Nanos::from_secs(1_800_000_123));
@@ -173,7 +174,20 @@ proptest! {
     #[test]
     fn switching_allows_at_most_the_largest_burst_plus_the_highest_rate(
         limits in prop::collection::vec(
-            (prop::sample::select(&["N/s", "N/s burst 2", "N/7s burst 60", "log N/s", "log N/3s", "sliding N/2s", "fixed N/s anchored"][..]), 1..30_u32),
+            (
+                prop::sample::select(
+                    &[
+                        "N/s",
+                        "N/s burst 2",
+                        "N/7s burst 60",
+                        "log N/s",
+                        "log N/3s",
+                        "sliding N/2s",
+                        "fixed N/s anchored",
+                    ][..],
+                ),
+                1..30_u32,
+            ),
             2..4,
         ),
         steps in prop::collection::vec((0..4_usize, 0..700_u64), 1..100),
