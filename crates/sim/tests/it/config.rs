@@ -113,7 +113,8 @@ fn each_seed_draws_a_valid_scenario() {
 #[cfg(feature = "serde")]
 #[test]
 fn a_file_can_express_simulations_and_scenarios() {
-    let text = "servers = 3\ntimeout = '2s'\ncalls = ['get']\nfault = 'hang'\ningredients = { zones = 0.5 }";
+    let text = "servers = 3\ntimeout = '2s'\ncalls = ['get']\nfault = 'hang'\n\
+                ingredients = { zones = 0.5 }";
     let expected = Simulation::new().servers(3).timeout(secs(2)).calls([CallKind::Get]);
     let expected = expected.fault(FaultKind::Hang).ingredient(Ingredient::Zones, 0.5);
     assert_eq!(toml::from_str::<Simulation>(text).unwrap(), expected);
@@ -210,14 +211,20 @@ fn scenario() -> impl Strategy<Value = Scenario> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 500,
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn no_scenario_panics(scenario in scenario()) {
         let text = scenario.to_string();
         match scenario.run(three_attempts) {
             Ok(report) => {
-                prop_assert!(report.checks().iter().all(|it| it.found.is_finite() && it.allowed.is_finite()));
+                prop_assert!(
+                    report.checks().iter().all(|it| it.found.is_finite() && it.allowed.is_finite())
+                );
                 let output = format!("{report}{}", report.to_svg());
                 prop_assert!(!output.contains("NaN"));
             }
@@ -232,21 +239,24 @@ proptest! {
     ) {
         let always = |simulation: Simulation, &ingredient| simulation.ingredient(ingredient, 1.0);
         let base = Ingredient::ALL.iter().fold(Simulation::new(), always);
-        let simulation = options.into_iter().fold(base, |it, (option, count, number, time, kind)| match option {
-            0 => it.servers(count),
-            1 => it.rate(100.0 * number),
-            2 => it.utilization(number),
-            3 => it.service_time(time),
-            4 => it.timeout(time),
-            5 => it.fault(kind),
-            6 => it.latency(time, time.saturating_mul(count as u32)),
-            7 => it.queue(count),
-            8 => it.patience(time),
-            9 => it.deadline(time),
-            10 => it.processes(count as u32).worker_pool(count),
-            11 => it.rate_limit(count as u32, 1),
-            _ => it.ingredient(Ingredient::Weights, number),
-        });
+        let simulation = options.into_iter().fold(
+            base,
+            |it, (option, count, number, time, kind)| match option {
+                0 => it.servers(count),
+                1 => it.rate(100.0 * number),
+                2 => it.utilization(number),
+                3 => it.service_time(time),
+                4 => it.timeout(time),
+                5 => it.fault(kind),
+                6 => it.latency(time, time.saturating_mul(count as u32)),
+                7 => it.queue(count),
+                8 => it.patience(time),
+                9 => it.deadline(time),
+                10 => it.processes(count as u32).worker_pool(count),
+                11 => it.rate_limit(count as u32, 1),
+                _ => it.ingredient(Ingredient::Weights, number),
+            },
+        );
         let _ = simulation.scenario(seed);
     }
 }

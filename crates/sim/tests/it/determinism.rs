@@ -46,6 +46,7 @@ fn a_seed_still_generates_the_same_scenario() {
     assert_eq!(
         Simulation::new().scenario(166).unwrap().to_string(),
         "seed 166; servers: 20 x 1 workers, 200 ms exponential, queue 8, finish canceled calls; \
-         traffic: 7.5/s get+stream, utilization 8%, timeout 1 s; trouble: hang on #2 to #10 from 80.9 to 136.0 s"
+         traffic: 7.5/s get+stream, utilization 8%, timeout 1 s; trouble: hang on #2 to #10 from \
+         80.9 to 136.0 s"
     );
 }
