@@ -135,7 +135,8 @@ fn folding_is_idempotent_for_each_character() {
 
 /// Returns strings in which marks, invisible characters, and letters with special rules meet.
 fn mixed_text() -> impl Strategy<Value = String> {
-    let special = "aeE `иИйかカｶ゛ﾞ\u{3099}\u{306}\u{301}\u{323}\u{345}\u{34f}\u{200b}\u{200d}\0ßİ™´ا\u{654}ـ닭ㄱ\u{bc6}\u{bbe}";
+    let special = "aeE `иИйかカｶ゛ﾞ\u{3099}\u{306}\u{301}\u{323}\u{345}\u{34f}\
+                   \u{200b}\u{200d}\0ßİ™´ا\u{654}ـ닭ㄱ\u{bc6}\u{bbe}";
     let c = prop_oneof![
         3 => prop::sample::select(special.chars().collect::<Vec<_>>()),
         2 => any::<prop::sample::Index>().prop_map(|at| *at.get(&CHARACTERS)),
@@ -183,7 +184,11 @@ proptest! {
             prop_assert!(hit.is_some(), "{:?}", typed);
             let spans = hit.unwrap().spans();
             let bold: String = spans.iter().map(|span| &text[span.clone()]).collect();
-            prop_assert!(spans.len() <= 1 && spans.iter().all(|span| span.end <= at), "{:?}", spans);
+            prop_assert!(
+                spans.len() <= 1 && spans.iter().all(|span| span.end <= at),
+                "{:?}",
+                spans
+            );
             prop_assert_eq!(fold.fold(&bold), fold.fold(typed));
         }
     }
