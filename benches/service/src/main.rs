@@ -90,7 +90,8 @@ async fn compare() -> Result<(), Error> {
         let [with, without] =
             compare_variants(&std::env::current_exe()?, [name, "voussoir"], "/users/").await?;
         println!(
-            "{name}: {with:.0} requests per CPU second with the layer, {without:.0} without; median ratio {:.2}",
+            "{name}: {with:.0} requests per CPU second with the layer, {without:.0} without; \
+             median ratio {:.2}",
             with / without
         );
     }

@@ -176,13 +176,19 @@ fn caddy(directory: &Path, listen: SocketAddr, upstream: SocketAddr) -> Result<C
         "handler": "reverse_proxy",
         "upstreams": [{ "dial": upstream }],
         "transport": {
-            "protocol": "http", "compression": false, "keep_alive": { "max_idle_conns_per_host": 256 },
+            "protocol": "http",
+            "compression": false,
+            "keep_alive": { "max_idle_conns_per_host": 256 },
         },
     });
     let config = serde_json::json!({
         "admin": { "disabled": true, "config": { "persist": false } },
         "logging": { "logs": { "default": { "level": "ERROR" } } },
-        "apps": { "http": { "servers": { "only": { "listen": [listen], "routes": [{ "handle": [proxy] }] } } } },
+        "apps": {
+            "http": {
+                "servers": { "only": { "listen": [listen], "routes": [{ "handle": [proxy] }] } }
+            }
+        },
     });
     fs::write(directory.join("caddy.json"), config.to_string())?;
 

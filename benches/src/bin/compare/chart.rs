@@ -19,7 +19,8 @@ pub(crate) fn draw(tables: &[Table<'_>]) -> String {
     let all: Vec<_> = tables.iter().flat_map(ratios).map(|(_, ratio)| ratio).collect();
     let wins = all.iter().filter(|ratio| **ratio < 1.0).count();
     let label = format!(
-        "The time or memory of voussoir divided by that of the best other crate. It is below 1 in {wins} of {} rows.",
+        "The time or memory of voussoir divided by that of the best other crate. It is below 1 in \
+         {wins} of {} rows.",
         all.len()
     );
 

@@ -55,9 +55,9 @@ pub(super) fn draw() -> Vec<File> {
     let failed = total(|second| second.failed);
     let refused = total(|second| second.refused);
     let label = format!(
-        "A service gets {CALLS_PER_SECOND} calls per second and fails for {} seconds. The breaker opens, lets \
-         a few probes through at growing intervals, and closes at the first success. {failed} calls fail; \
-         {refused} calls are refused.",
+        "A service gets {CALLS_PER_SECOND} calls per second and fails for {} seconds. The breaker \
+         opens, lets a few probes through at growing intervals, and closes at the first success. \
+         {failed} calls fail; {refused} calls are refused.",
         OUTAGE.1 - OUTAGE.0
     );
 

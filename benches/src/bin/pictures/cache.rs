@@ -94,8 +94,8 @@ pub(super) fn draw() -> Vec<File> {
     .map(|(name, mode)| (name, runtime.block_on(simulate(mode))));
 
     let mut label = String::from(
-        "Concurrent loads of one value that expires every second and takes 200 ms to load. One caller per \
-         millisecond requests it.",
+        "Concurrent loads of one value that expires every second and takes 200 ms to load. One \
+         caller per millisecond requests it.",
     );
     for (name, seen) in &rows {
         let most = seen.loads.iter().max().copied().unwrap_or(0);

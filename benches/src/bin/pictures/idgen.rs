@@ -136,8 +136,9 @@ fn strategies() -> String {
     .map(|(name, strategy)| (name, simulate(strategy)));
 
     let mut label = format!(
-        "The time in each id and the time when it was made, for three strategies with a limit of 20 ms. From {} \
-         to {} ms, callers want twice as many ids as there are; at {} ms, the clock is set back by {} ms.",
+        "The time in each id and the time when it was made, for three strategies with a limit of \
+         20 ms. From {} to {} ms, callers want twice as many ids as there are; at {} ms, the \
+         clock is set back by {} ms.",
         BURST.0, BURST.1, SET_BACK.0, SET_BACK.1,
     );
     for (name, run) in &runs {
@@ -169,7 +170,8 @@ fn strategies() -> String {
         let dot = |(at, time): &(f64, f64)| format!("M{:.1} {:.1}h0", x(*at), y(*time));
         let dots: String = run.made.iter().map(dot).collect();
         picture.raw(&format!(
-            "<path d=\"{dots}\" stroke=\"currentColor\" stroke-width=\"2.6\" stroke-linecap=\"round\"/>"
+            "<path d=\"{dots}\" stroke=\"currentColor\" stroke-width=\"2.6\" \
+             stroke-linecap=\"round\"/>"
         ));
         for at in &run.rejected {
             let x = x(*at);

@@ -38,8 +38,8 @@ fn herd() -> String {
     let height = 34.0 + ROW * rows.len() as f64 + 30.0;
     let mut picture = Picture::new(
         height,
-        "When 1,000 clients retry that failed at the same time, over four seconds. Without jitter, all \
-         retry at the same moments; with jitter, they spread out.",
+        "When 1,000 clients retry that failed at the same time, over four seconds. Without \
+         jitter, all retry at the same moments; with jitter, they spread out.",
     );
     picture.text(
         LEFT,
@@ -136,8 +136,8 @@ fn outage() -> String {
 
     let mean = |seconds: &[u32]| seconds[15..40].iter().sum::<u32>() / 25;
     let label = format!(
-        "Attempts per second at a server that gets 100 calls per second and fails from second 15 to 40. \
-         Without a retry budget, it gets {} on average; with the default budget, {}.",
+        "Attempts per second at a server that gets 100 calls per second and fails from second 15 \
+         to 40. Without a retry budget, it gets {} on average; with the default budget, {}.",
         mean(&without),
         mean(&with)
     );

@@ -28,8 +28,8 @@ fn mean(board: &Value, length: usize, name: &str) -> Option<f64> {
 
 pub(super) fn draw(board: &Value) -> Vec<File> {
     let mut label = String::from(
-        "Mean time to find the best ten of 1.9 million words, by the length of the prefix. With three \
-         characters:",
+        "Mean time to find the best ten of 1.9 million words, by the length of the prefix. With \
+         three characters:",
     );
     for (name, _) in SHOWN {
         let micros = mean(board, 3, name).unwrap_or(f64::NAN) / 1e3;
