@@ -113,8 +113,8 @@ fn replacing_all_backends_fails_no_pick() {
     }
 }
 
-/// An operator can stop a drained backend as soon as it is idle, so no call must reach it
-/// afterward.
+/// An operator can stop a drained backend as soon as it is idle, so calls must not reach it after
+/// that.
 #[test]
 fn a_drained_idle_backend_gets_no_more_calls() {
     for &algorithm in Algorithm::ALL {
