@@ -79,8 +79,8 @@ fn the_successes_of_a_busy_policy_do_not_wait_for_its_locks() {
     let policy = policy.clock(&clock).build().unwrap();
     let succeed = |calls: u32| (0..calls).for_each(|_| policy.call(|_| Ok::<_, ()>(())).unwrap());
 
-    // Start with a reset and a failure, and later switch to another thread. None of that must
-    // disable the fast path permanently.
+    // Start with a reset and a failure, and later switch to another thread, to check that none of
+    // these disables the fast path permanently.
     policy.breaker().unwrap().reset();
     succeed(20);
     policy.call(|attempt| if attempt.number == 1 { Err(()) } else { Ok(()) }).unwrap();
