@@ -279,7 +279,7 @@ async fn callers_that_all_time_out_early_still_fill_the_cache() {
 }
 
 #[test]
-fn after_a_change_later_callers_do_not_get_the_running_loads_value() {
+fn callers_after_a_change_do_not_get_the_value_of_an_earlier_load() {
     let changes: [fn(&Numbers); 6] = [
         |cache| _ = cache.insert(1, 2),
         |cache| _ = cache.update(1, |_| Some(2)),

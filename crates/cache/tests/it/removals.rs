@@ -1,5 +1,5 @@
 //! Tasks and threads make random calls while the data changes. Once a `remove`, `clear`, or
-//! `retain` has returned, no later call must get an older value.
+//! `retain` has returned, later calls must not get a value from before the removal.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
