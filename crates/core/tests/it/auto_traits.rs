@@ -1,5 +1,5 @@
-//! Checks at compile time that the public types stay `Send`, `Sync`, and `Copy`, because that is
-//! part of the API.
+//! Checks at compile time which public types are `Send`, `Sync`, or `Copy`, because that is part of
+//! the API.
 
 use voussoir_core::{Clock, ConfigError, ManualClock, Nanos, Outcome};
 

@@ -1,5 +1,5 @@
 //! Checks that the operating system's clocks agree with each other. CI also runs this file without
-//! the `test-util` feature.
+//! tokio's `test-util` feature.
 
 use std::time::{Duration, Instant};
 
