@@ -317,7 +317,7 @@ fn threads_and_tasks_share_an_allocator() {
 
     let mut numbers: Vec<u64> = thread::scope(|scope| {
         let next = || {
-            // The source calls `yield_now`, which needs a runtime context.
+            // Give these threads the same runtime context that the tasks have.
             let _entered = runtime.enter();
             (0..1_000).map(|_| block_on(keys.next()).unwrap()).collect::<Vec<_>>()
         };
