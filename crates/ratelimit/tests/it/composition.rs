@@ -73,7 +73,7 @@ async fn a_held_future_does_not_block_its_own_task() {
         }
     }
 
-    // The held future returns to its position and takes the next token.
+    // Once we poll it again, the held future rejoins the queue and gets the next token.
     let start = Instant::now();
     held.await;
     assert_eq!(start.elapsed(), Duration::from_millis(90));
@@ -168,8 +168,8 @@ async fn late_futures_do_not_cause_a_burst() {
     assert_eq!((served.len(), most), (20, Some(2)));
 }
 
-/// Some futures are dropped at random times. The remaining ones must get all the tokens, and none
-/// of them must wait forever.
+/// Some futures are dropped at random times. The remaining ones must get all the tokens, and must
+/// not be left waiting forever.
 #[tokio::test(start_paused = true)]
 async fn futures_dropped_at_random_lose_no_tokens() {
     for seed in 0..crate::size(20, 2_000) {

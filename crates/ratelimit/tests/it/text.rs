@@ -85,7 +85,7 @@ fn errors_name_the_column_and_what_is_expected() {
 
 proptest::proptest! {
     #[test]
-    fn no_text_panics_and_every_limit_is_read_back(
+    fn parsing_never_panics_and_every_parsed_limit_round_trips(
         text in "\\PC{0,40}|((leaky|fixed|sliding|log) ?)?[0-9]{1,11} ?/ ?[0-9]{0,3}(s|min|h|d|ms)?\
             ( (burst|debt|queue) [0-9]{0,11}| anchored| start [0-9]{1,3}(s|h)){0,2}",
     ) {
@@ -131,7 +131,7 @@ fn options_without_an_effect_leave_a_limit_equal() {
 }
 
 #[test]
-fn a_limit_tells_its_capacity_and_the_time_to_refill_it() {
+fn a_limit_reports_its_capacity_and_refill_time() {
     for (text, capacity, seconds) in [
         ("10/min burst 25", 25, 150),
         ("leaky 10/min queue 4", 5, 30),
