@@ -180,7 +180,7 @@ fn a_queue_of_canceled_calls_is_excused_as_a_backlog() {
 }
 
 #[test]
-fn a_client_with_one_address_need_not_choose_a_server() {
+fn failover_and_avoidance_do_not_apply_to_a_client_with_one_address() {
     let report = outage(3, first_server(FaultKind::Crash)).run(|cluster| {
         assert!(format!("{cluster:?}").contains("servers"), "printing them is no choice");
         one_attempt(cluster)
