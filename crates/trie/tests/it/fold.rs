@@ -133,7 +133,8 @@ fn folding_is_idempotent_for_each_character() {
     }
 }
 
-/// Returns strings in which marks, invisible characters, and letters with special rules meet.
+/// Generates strings that mix combining marks, invisible characters, and letters with special
+/// folding rules.
 fn mixed_text() -> impl Strategy<Value = String> {
     let special = "aeE `иИйかカｶ゛ﾞ\u{3099}\u{306}\u{301}\u{323}\u{345}\u{34f}\
                    \u{200b}\u{200d}\0ßİ™´ا\u{654}ـ닭ㄱ\u{bc6}\u{bbe}";

@@ -166,7 +166,7 @@ fn the_exact_name_of_each_region_comes_first() {
 }
 
 #[test]
-fn an_exact_name_comes_first_without_its_case_and_accents() {
+fn an_exact_name_comes_first_even_if_typed_without_capitals_and_accents() {
     let suggest = top_ten(&[(1, "Paraná", u64::MAX), (2, "Pará", 0)]);
 
     assert_eq!(suggest("para"), [2, 1]);
