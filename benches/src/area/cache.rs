@@ -209,9 +209,9 @@ fn weight_of(value: u64) -> u32 {
     1 + value as u32 % (2 * MEAN_WEIGHT - 1)
 }
 
-/// Computes the miss ratios behind the "read-through" rows. A miss takes longer than a hit, so
-/// their times cannot be interpreted without it. Those rows repeat their keys in a cycle, so this
-/// counts the second cycle.
+/// Computes the miss ratios for the "read-through" rows. A miss takes longer than a hit, so you
+/// need these ratios to interpret the times in those rows. The rows repeat their keys in a cycle,
+/// so we count the misses in the second cycle.
 fn read_through_misses(feed: &Feed) -> Case {
     fn of_second_cycle(cache: &impl Shared, keys: &[u64]) -> f64 {
         let is_missing = |key: &&u64| {
