@@ -16,13 +16,13 @@ use crate::topology::{Members, NodeId, REPLICAS, Topology};
 /// A connection to one node, and through it to the rest of its cluster.
 pub(crate) struct Admin {
     cluster: Cluster,
-    /// What the node said when the task began.
+    /// The node's greeting, as it was when the admin command connected.
     greeting: Greeting,
     peers: Peers,
 }
 
 impl Admin {
-    /// Connects to a node. With `expected`, rejects a node of any other cluster.
+    /// Connects to a node. If `expected` is set, fails unless the node belongs to that cluster.
     pub(crate) async fn connect(address: &str, expected: Option<ClusterId>) -> Result<Self, Error> {
         let greeting = greet(address).await;
         let greeting =
@@ -41,7 +41,7 @@ impl Admin {
         &self.greeting.node
     }
 
-    /// Returns the members that a node knows now.
+    /// Asks `node` for its current list of members.
     async fn members(&self, node: &NodeId) -> Result<Members, Error> {
         match call(&self.peers, node, Request::Members(Members::default())).await? {
             Response::Members(members) => Ok(members),
@@ -57,12 +57,13 @@ pub(crate) async fn status(peers: &Peers, node: &NodeId) -> Result<Status, Error
     }
 }
 
-/// Sends a request. Its error is meant for operators, and not for Redis clients.
+/// Sends a request. On failure, returns only the reason, without the prefix for Redis clients, such
+/// as `UNAVAILABLE`.
 pub(crate) async fn call(peers: &Peers, to: &NodeId, request: Request) -> Result<Response, Error> {
     peers.call(to, request).await.map_err(|failure| failure.reason().into())
 }
 
-/// Prints what a cluster can lose without the data of these nodes.
+/// Prints what the cluster can lose if it gives up the data of these nodes.
 fn print_loss(topology: &Topology, nodes: &[NodeId]) {
     let [one, two, three] = [1, 2, 3].map(|replicas| topology.percentage_on(nodes, replicas));
 

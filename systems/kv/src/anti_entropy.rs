@@ -14,14 +14,14 @@ use crate::message::{Response, Task};
 use crate::node::Node;
 use crate::topology::{NodeId, Topology};
 
-/// How often a node compares itself with the next other node.
+/// The pause between two rounds of anti-entropy, each of which is with one other node.
 const COMPARE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The number of ranges that a node copies concurrently, so that small ones share an `fsync`.
+/// The number of ranges that a node copies concurrently, so that small ranges can share an `fsync`.
 const RANGES: usize = 16;
 
 impl Node {
-    /// Compares this node with the other nodes, round robin, forever.
+    /// Runs anti-entropy forever, with each of the other nodes in turn.
     pub(crate) async fn compare_in_turns(self: Arc<Self>) {
         for round in 0.. {
             sleep(COMPARE_INTERVAL).await;
@@ -29,7 +29,8 @@ impl Node {
             let topology = self.topology();
             let others = topology.others(&self.me);
 
-            // A node that is recovering copies the same records already.
+            // Skip the round while this node is recovering, because the recovery already copies the
+            // same records.
             if !self.is_recovering() && !others.is_empty() {
                 let other = &others[round % others.len()];
                 if let Err(error) = self.compare(&topology, other).await {
@@ -39,7 +40,8 @@ impl Node {
         }
     }
 
-    /// Compares the keys that this node shares with another one, and copies what this node lacks.
+    /// Compares the keys that this node shares with `other`, and copies the versions that are
+    /// missing here.
     pub(crate) async fn compare(
         &self,
         topology: &Arc<Topology>,
@@ -88,7 +90,8 @@ impl Node {
         ranges.try_for_each_concurrent(RANGES, |range| self.copy(topology, other, range)).await
     }
 
-    /// Merges the records of another node in a range of the ring into those of this node.
+    /// Fetches the records in a range of the ring from another node, and merges them into the local
+    /// store.
     async fn copy(
         &self,
         topology: &Topology,

@@ -38,8 +38,8 @@ async fn metrics(node: State<Arc<Node>>) -> impl IntoResponse {
     ([(CONTENT_TYPE, OPEN_METRICS)], node.metrics.text(&node.status(), node.peers.strangers()))
 }
 
-/// Fails while the node is not a complete replica, so that a rolling restart does not proceed to the next
-/// node.
+/// Handles `/healthz`, which fails while the node is recovering or has a disk problem, so that a
+/// rolling restart does not proceed to the next node.
 async fn health(node: State<Arc<Node>>) -> Result<&'static str, Problem> {
     let Some(problem) = node.problem() else { return Ok("ok") };
     Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "kv:unhealthy", problem).with_retry_after(1))

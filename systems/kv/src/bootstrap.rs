@@ -1,5 +1,5 @@
-//! Bootstrapping, or how a node finds its cluster: its directory names it, or it joins one, or it founds one with the
-//! other `--members`.
+//! Bootstrapping, or how a node finds its cluster. The node either reads the cluster from its data
+//! directory, joins a running cluster, or founds a new one with the other `--members`.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -24,7 +24,8 @@ use crate::topology::{Members, NodeId, REPLICAS};
 /// How long a new node looks for the cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Opens the data directory. With an empty one and `--members`, the node has no cluster until [`Node::found`] returns.
+/// Opens the data directory, and creates the node. If the directory is empty and `--members` is
+/// given, the node has no cluster until [`Node::found`] returns.
 pub(crate) async fn open(me: &NodeId, options: &Options) -> Result<Arc<Node>, Error> {
     tracing::info!("checking the directory {}", options.data.display());
     let (disk, stored) = Disk::open(&options.data)?;
@@ -44,14 +45,15 @@ pub(crate) async fn open(me: &NodeId, options: &Options) -> Result<Arc<Node>, Er
 
     let node = Node::new(me, store, metadata.members.clone(), options.grace)?;
     if is_new && metadata.is_complete {
-        // It has never acknowledged a write.
+        // A brand-new member has never acknowledged a write, so it has nothing to recover.
         *node.progress.lock() = Progress::Recovered;
     }
     node.enter(metadata).await?;
     Ok(node)
 }
 
-/// Checks that the data of an earlier run, or of a backup, is safe to use. Returns what is wrong with it otherwise.
+/// Checks that the data from an earlier run or a backup is safe to use. The error says what is
+/// wrong with the directory.
 async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<Metadata, String> {
     const RESTORE: &str = "To load it into a new cluster, use --restore";
 
@@ -67,7 +69,9 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
         return Err(format!("belongs to the cluster {id}, but --cluster is {expected}"));
     }
 
-    // The other nodes are asked too, so that neither a wrong clock nor a higher `--grace` admits a stale copy.
+    // Reject a directory that is older than the grace period. Also use the other nodes' clocks and
+    // grace periods, so that neither a wrong clock nor a higher `--grace` on this node lets a stale
+    // copy in.
     let others = stored.members.present().map(|member| &member.node).filter(|node| *node != me);
     let ask = async |node: &NodeId| greet(node).await.ok().filter(|it| it.check(id, node).is_ok());
     let greetings: Vec<_> = join_all(others.map(ask)).await.into_iter().flatten().collect();
@@ -96,7 +100,8 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
     Ok(stored)
 }
 
-/// Asks the nodes of `--join` for their cluster.
+/// Asks the nodes listed in `--join` which cluster they belong to, and returns the metadata for
+/// joining it.
 async fn join(me: &NodeId, options: &Options) -> Result<Metadata, Error> {
     let start = Instant::now();
     loop {
@@ -114,7 +119,8 @@ async fn join(me: &NodeId, options: &Options) -> Result<Metadata, Error> {
         }
 
         if let Some(mut metadata) = adopt(me, &greetings)? {
-            // A node that is a member already may have lost its disk.
+            // Only a node that is not a member yet starts out as complete. An existing member with
+            // an empty directory may have lost its disk, so it has to recover first.
             if metadata.members.state(me) == Gone {
                 metadata.members = metadata.members.with(me, Joining);
                 metadata.is_complete = true;
@@ -138,10 +144,12 @@ fn founders(me: &NodeId, options: &Options) -> Result<Members, Error> {
 }
 
 impl Node {
-    /// Waits until the `--members` have a cluster, and enters it. With `expected`, it only enters that cluster.
+    /// Waits until the `--members` have a cluster, and enters it. If `expected` is set, only that
+    /// cluster is accepted.
     ///
-    /// The first of them generates the id, but only if all of them are empty and have the same list. Otherwise, a node
-    /// that has lost its disk would found a second cluster.
+    /// The member whose name sorts first generates the cluster id, but only if all members are
+    /// empty and have the same list. Without that condition, it would found a second cluster after
+    /// losing its disk.
     pub(crate) async fn found(&self, expected: Option<ClusterId>) {
         while self.metadata.get().is_err() {
             match self.try_to_found(expected).await {
@@ -154,7 +162,8 @@ impl Node {
         }
     }
 
-    /// Returns the nodes that keep this one from entering a cluster.
+    /// Makes one attempt to enter or found the cluster. Returns the nodes that this node still
+    /// waits for, with the reasons.
     async fn try_to_found(&self, expected: Option<ClusterId>) -> Result<Reasons, Error> {
         let topology = self.topology();
         let others = topology.others(&self.me);
@@ -191,12 +200,13 @@ impl Node {
             self.enter(metadata).await?;
             waits.clear();
         } else if !waits.is_empty() {
-            // The reasons are above.
+            // Keep waiting. `waits` already holds the reasons.
         } else if let Some(id) = expected {
             return Err(format!("none of the --members belongs to the cluster {id}").into());
         } else if *first == self.me {
             let cluster = Cluster::new(topology.nodes.clone());
-            self.enter(empty(&self.me, cluster, topology.members.clone(), wall())).await?;
+            self.enter(initial_metadata(&self.me, cluster, topology.members.clone(), wall()))
+                .await?;
         } else {
             waits.insert(first.clone(), "it has not founded the cluster yet".to_owned());
         }
@@ -212,7 +222,8 @@ impl Node {
     }
 }
 
-/// Returns the metadata for an empty directory in the cluster of these nodes, or `None` if there are none.
+/// Returns the metadata with which an empty node enters the cluster that sent these greetings, or
+/// `None` if no greeting names a cluster.
 fn adopt(me: &NodeId, greetings: &[Greeting]) -> Result<Option<Metadata>, Error> {
     let Some(cluster) = greetings.iter().find_map(|greeting| greeting.cluster.clone()) else {
         return Ok(None);
@@ -231,10 +242,10 @@ fn adopt(me: &NodeId, greetings: &[Greeting]) -> Result<Option<Metadata>, Error>
     for greeting in greetings {
         members.merge(&greeting.members);
     }
-    Ok(Some(empty(me, cluster, members, median_time(greetings))))
+    Ok(Some(initial_metadata(me, cluster, members, median_time(greetings))))
 }
 
-fn empty(me: &NodeId, cluster: Cluster, members: Members, now: u64) -> Metadata {
+fn initial_metadata(me: &NodeId, cluster: Cluster, members: Members, now: u64) -> Metadata {
     let node = me.clone();
     Metadata {
         node,
@@ -251,7 +262,7 @@ async fn greet_all(nodes: &[NodeId]) -> impl Iterator<Item = (&NodeId, io::Resul
     nodes.iter().zip(join_all(nodes.iter().map(|node| greet(node))).await)
 }
 
-/// Returns the time of the cluster, or 0 if no node has answered.
+/// Returns the median of the times in the greetings, or 0 if there are none.
 fn median_time(greetings: &[Greeting]) -> u64 {
     let mut times: Vec<_> = greetings.iter().map(|greeting| greeting.time).collect();
     times.sort_unstable();

@@ -1,4 +1,5 @@
-//! The identity of a cluster. Addresses are reused, so an address alone proves nothing.
+//! The identity of a cluster. Addresses get reused, so an address alone does not prove that a node
+//! belongs to the cluster.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,14 +12,16 @@ use crate::topology::NodeId;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     pub(crate) id: ClusterId,
-    /// The key for the hashes of the Merkle trees, so that clients cannot create collisions.
+    /// The key of the Merkle trees' hash function. It is secret so that clients cannot create
+    /// collisions.
     pub(crate) secret: u128,
-    /// The nodes of `--members`, sorted.
+    /// The nodes that were listed in `--members`, sorted.
     pub(crate) founders: Vec<NodeId>,
 }
 
 impl Cluster {
-    /// Creates a cluster with a random id. An id that followed from the addresses would be reused with them.
+    /// Creates a cluster with a random id. If the id were derived from the addresses, a later
+    /// cluster at the same addresses would get the same id.
     pub(crate) fn new(founders: Vec<NodeId>) -> Self {
         Self { id: ClusterId(rand::random()), secret: rand::random(), founders }
     }

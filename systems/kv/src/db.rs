@@ -1,7 +1,7 @@
 //! The records of a node, with group commit: one `fsync` for many writes.
 //!
-//! Reads return only what is on the disk. A replica therefore never reports a write that a crash could
-//! take back, and the process can end at any moment.
+//! Reads return only what is on the disk. A replica therefore never reports a write that a crash
+//! could undo, and the process can safely be killed at any moment.
 
 mod disk;
 mod health;
@@ -28,14 +28,14 @@ pub(crate) use health::{DISK_TIMEOUT, DiskState};
 pub(crate) use metadata::{Metadata, MetadataStore, NO_CLUSTER};
 use trees::Trees;
 
-/// The shortest time between two `fsync`. Virtual disks often limit the number of operations per second. With
-/// more of them, some writes would wait for 20 ms.
+/// The minimum time between two `fsync` calls. Virtual disks often limit the operations per second,
+/// and syncing more often would make some writes wait for 20 ms.
 const SYNC_INTERVAL: Duration = Duration::from_millis(4);
 
-/// The size of the changes that may wait for a slow disk.
+/// The maximum size, in bytes, of the changes that can queue up for a slow disk.
 const MAX_QUEUED: usize = 256 << 20;
 
-/// How often a batch that does not fit polls for free space.
+/// How often to check for free space while a batch does not fit on the disk.
 const SPACE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The store of one node.
@@ -44,12 +44,14 @@ pub(crate) struct Store {
     me: NodeId,
     queue: Mutex<Queue>,
     more: Condvar,
-    /// The number of the last batch on the disk.
+    /// The sequence number of the last batch that has reached the disk.
     written: watch::Sender<u64>,
-    /// Held while the disk and the trees differ by a batch.
+    /// Held while a batch is written to the disk and applied to the trees, so that nobody sees it
+    /// in only one of the two.
     writing: Mutex<()>,
     trees: Mutex<Option<Trees>>,
-    /// The version of the topology for which the trees are complete. Held while they are built.
+    /// The topology version for which the trees are complete. The lock is held while they are
+    /// built.
     built: Mutex<Option<u64>>,
 }
 
@@ -72,7 +74,8 @@ struct Batch {
 }
 
 impl Store {
-    /// Starts the threads that write to a disk with this number of keys, and that probe it.
+    /// Creates the store, and starts one thread that writes batches and one that probes the disk.
+    /// `keys` is the number of keys on the disk.
     pub(crate) fn start(disk: Disk, me: NodeId, keys: usize) -> Result<Arc<Self>, Error> {
         let store = Arc::new(Self {
             disk,
@@ -135,7 +138,7 @@ impl Store {
         Ok((result, *number + 1))
     }
 
-    /// Waits until a batch is on the disk. After an error, it may still get there.
+    /// Waits until a batch is on the disk. If this fails, the batch may still be written later.
     pub(crate) async fn durable(&self, batch: u64) -> Result<(), Error> {
         let mut written = self.written.subscribe();
         match timeout(DISK_TIMEOUT, written.wait_for(|written| *written >= batch)).await {
@@ -169,7 +172,8 @@ impl Store {
         tokio::task::spawn_blocking(tree).await?
     }
 
-    /// Fills empty trees from a snapshot. Writes continue, and add their changes to the same trees.
+    /// Fills empty Merkle trees from a snapshot of the disk. Writes continue in the meantime, and
+    /// apply their changes to the same trees.
     fn build(&self, empty: Trees) -> Result<(), Error> {
         let writing = self.writing.lock();
         let snapshot = self.disk.snapshot();
@@ -202,7 +206,8 @@ impl Store {
             queue.number += 1;
 
             if MutexGuard::unlocked(&mut queue, || self.write(&batch)).is_err() {
-                // After a failed `fsync`, nobody knows what is on the disk. A restart finds out.
+                // After a failed `fsync`, the contents of the disk are unknown, so stop writing. A
+                // restart verifies the records.
                 return;
             }
             queue.current = Arc::default();

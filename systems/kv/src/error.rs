@@ -1,4 +1,5 @@
-//! The errors of an operation. Their first word tells a client whether it may retry.
+//! The errors of an operation. The first word of each message tells the client whether it is safe
+//! to retry.
 
 use std::fmt::Display;
 
@@ -11,7 +12,7 @@ pub(crate) const UNEXPECTED: &str = "unexpected response: all nodes must run the
 /// The result of a client's operation.
 pub(crate) type Outcome<T> = Result<T, Failure>;
 
-/// Why an operation has no result.
+/// The reason why an operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub(crate) enum Failure {
     /// Nothing has changed. It is safe to retry.
@@ -26,7 +27,7 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Returns the message without the kind of failure.
+    /// Returns the message without the prefix that names the kind of failure.
     pub(crate) fn reason(&self) -> &str {
         let (Self::Unavailable(text) | Self::Indeterminate(text) | Self::Invalid(text)) = self;
         text

@@ -1,5 +1,6 @@
-//! The failure detector: the last heartbeat of each other node. A link can break while both of its nodes are fine, so
-//! the reports of third nodes do not count.
+//! The failure detector, which keeps the last heartbeat of each other node. A node relies only on
+//! its own heartbeats, not on what third nodes report, because a link can break while both of its
+//! nodes are fine.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,10 +14,12 @@ use crate::topology::NodeId;
 /// The interval between two heartbeats.
 pub(crate) const INTERVAL: Duration = Duration::from_millis(250);
 
-/// The clock skew in milliseconds up to which two clocks agree: half of what replicas accept.
+/// The largest skew, in milliseconds, at which two clocks still count as agreeing. It is half of
+/// the skew that replicas accept in records.
 const MAX_OFFSET: u64 = 250;
 
-/// How long a reading of another clock is used. Clocks drift apart by about 60 ms in this time.
+/// How long a reading of another node's clock stays valid. Clocks drift apart by about 60 ms in
+/// this time.
 const MAX_AGE: Duration = Duration::from_secs(600);
 
 /// The links to the other members.
@@ -38,8 +41,8 @@ struct Answer {
 }
 
 impl Links {
-    /// Records the response to a heartbeat, or why there was none. Returns whether the link has changed between up
-    /// and down.
+    /// Records the response to a heartbeat, or why there was none. Returns whether the link went
+    /// from up to down, or the reverse.
     pub(crate) fn record(
         &self,
         node: &str,
@@ -76,7 +79,8 @@ impl Links {
         self.0.read().get(node)?.problem.clone()
     }
 
-    /// Returns whether a heartbeat is overdue. This shows a broken link before the timeout does.
+    /// Returns whether a node's heartbeat is overdue, which reveals a broken link sooner than the
+    /// timeout does.
     pub(crate) fn is_late(&self, node: &str) -> bool {
         self.last(node).is_none_or(|last| last.received.elapsed() > 2 * INTERVAL)
     }
@@ -97,10 +101,12 @@ impl Links {
         nodes.into_iter().filter(|node| self.is_full(node)).collect()
     }
 
-    /// Returns the median of the other clocks, if most clocks disagree with the time `ours`.
+    /// Returns the median of the other nodes' clocks if a majority of the clocks disagree with our
+    /// time, `ours`. Otherwise, returns `None`.
     ///
-    /// The monotonic clock carries their last readings forward. So a jump of this node's clock shows
-    /// immediately, even during a partition.
+    /// Each node's last reading is advanced by the time that has since passed on the monotonic
+    /// clock. A jump of this node's wall clock is therefore noticed immediately, even during a
+    /// partition.
     pub(crate) fn outvote(&self, ours: u64) -> Option<u64> {
         let links = self.0.read();
         let now = Instant::now();
@@ -109,7 +115,8 @@ impl Links {
 
         let answers = links.values().filter_map(|link| link.last);
         for answer in answers.filter(|answer| now - answer.asked < MAX_AGE) {
-            // The node has read its clock at some moment between the request and the response.
+            // The other node read its clock at some moment between our request and its response, so
+            // its current time is only known to lie within a range.
             let [earliest, latest] = [answer.received, answer.asked]
                 .map(|read| answer.heartbeat.time.saturating_add((now - read).as_millis() as u64));
             against += usize::from(ours.clamp(earliest, latest).abs_diff(ours) > MAX_OFFSET);
@@ -117,7 +124,7 @@ impl Links {
         }
 
         times.sort_unstable();
-        // This node has a vote, too.
+        // The `+ 1` counts this node's own clock as one of the voters.
         (2 * against > times.len() + 1).then(|| times[times.len() / 2])
     }
 

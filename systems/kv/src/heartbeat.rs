@@ -15,7 +15,8 @@ use crate::node::Node;
 use crate::topology::NodeId;
 
 impl Node {
-    /// Runs one task for each other member, so that a slow one delays no other.
+    /// Keeps one heartbeat task running for each other member, so that a slow member does not delay
+    /// the rest. Also logs changes in the health of this node's clock and disk.
     pub(crate) async fn watch_members(self: Arc<Self>) {
         let mut tasks = HashMap::new();
         let mut was_wrong = false;
@@ -79,7 +80,8 @@ impl Node {
 
         if let Some(problem) = self.links.problem(other) {
             self.peers.cancel_bulk(other);
-            // Without its own disk, a node cannot store a change of the members, so its heartbeats fail, too.
+            // Do not blame the other node while our own disk is unusable. We then cannot store a
+            // membership change, which makes our heartbeats fail, too.
             if has_changed && self.store.disk.health.ensure_usable().is_ok() {
                 tracing::info!("{other} is down: {problem}");
             }

@@ -32,7 +32,8 @@ impl Node {
         }
     }
 
-    /// Sends one page at a time, and each key once, however often it was written.
+    /// Sends the records for which there are hints, one page at a time. Each key is sent once,
+    /// however often it was written.
     async fn send_hints(&self, to: &NodeId) -> Result<(), Error> {
         let copy = |(id, key): (u64, &Bytes)| (id, key.clone());
         let hints: Vec<_> =

@@ -1,4 +1,4 @@
-//! Starts a local cluster, and serves the page that shows its nodes and breaks them.
+//! Starts a local cluster, and serves the page on which you can watch its nodes and inject faults.
 
 mod processes;
 

@@ -55,8 +55,8 @@ use admin::Admin;
 pub use cluster::ClusterId;
 pub use options::Options;
 
-/// Starts one node if the options name it, and otherwise a cluster of processes. With `--backup`, `--restore`, or
-/// `--remove`, ends the process when that task is done.
+/// Starts one node if `--node` is given, and otherwise a local cluster of processes. With
+/// `--backup`, `--restore`, or `--remove`, runs that task instead, and then exits the process.
 ///
 /// # Errors
 ///

@@ -1,8 +1,9 @@
 //! Membership: recovering, joining, and leaving all work in the same way. After startup and after each membership
 //! change, a node runs anti-entropy with all others, and reports its progress in its heartbeats.
 //!
-//! A replica that took part in anti-entropy rejects older topologies. So if at most one node was left out, no quorum of
-//! an older topology exists any more, and the node has found all its writes.
+//! A replica that has taken part in this anti-entropy rejects requests with older topologies. So if
+//! at most one node was left out, an older topology can no longer reach a quorum, and the node has
+//! seen all writes that were acknowledged under it.
 //!
 //! A forced removal takes the same steps, but nobody waits for the *abandoned* node. It stays on the ring until the
 //! surviving copies have reached their new replicas. Otherwise, two empty replicas could outvote the last survivor.
@@ -28,14 +29,16 @@ impl Node {
             members = match members.state(node) {
                 Gone => return Err(invalid(format!("{node} is not a member"))),
                 Joining if force => members.with(node, Gone),
-                // A leaving node is a full replica, and this one does not have the data yet.
+                // A leaving node counts as a full replica, so a joining node, which does not have
+                // its data yet, must not move to that state.
                 Joining => return Err(invalid(format!("{node} is joining: wait, or use --force"))),
                 _ if force => members.with_abandoned(node),
                 _ => members.with(node, Leaving),
             };
         }
 
-        // Joining nodes count, because they may be waiting for the dead nodes to be abandoned.
+        // Count joining nodes as remaining, because their join may be unable to finish until the
+        // dead nodes are abandoned.
         let remaining = members.count(Up) + members.count(Joining);
         if remaining < usize::from(REPLICAS)
             && nodes.iter().any(|node| members.state(node) == Leaving)
@@ -48,7 +51,8 @@ impl Node {
         self.learn(&members).await.map_err(unavailable)
     }
 
-    /// Follows membership changes until this node has left.
+    /// Runs anti-entropy with all nodes after startup and after each membership change, until this
+    /// node has left the cluster.
     pub(crate) async fn follow_members(&self) {
         while let topology = self.topology()
             && topology.members.state(&self.me) != Gone
@@ -63,7 +67,8 @@ impl Node {
             }
 
             while self.topology().version == topology.version {
-                // A node gets its lost writes back while it recovers, so compare again afterwards.
+                // Compare again with the nodes that have finished recovering since the last
+                // comparison, because they may have regained lost writes.
                 let recovered = partial.extract_if(.., |node| !is_recovering(node));
                 missing.extend(recovered.map(|node| (node, COPYING.to_owned())));
 
@@ -86,8 +91,9 @@ impl Node {
         }
     }
 
-    /// Takes the steps that are safe after anti-entropy with all nodes except `missing`. The nodes in `partial` were
-    /// recovering at that time. Returns the nodes that the next step waits for.
+    /// Advances the recovery or the membership change as far as is safe after anti-entropy with all
+    /// nodes except `missing`. The nodes in `partial` were still recovering when they were
+    /// compared. Returns the nodes that the next step waits for.
     async fn advance(
         &self,
         topology: &Topology,
@@ -99,7 +105,8 @@ impl Node {
         let misses_running_node = missing.keys().any(|node| self.links.is_up(node));
 
         if self.is_recovering() {
-            // Any node may have the only other copy of a write that this disk has lost.
+            // If this directory may have lost writes, wait for every node, even one that is down.
+            // Any of them could hold the only other copy of such a write.
             if !missing.is_empty() && !self.metadata.get()?.is_complete {
                 return Ok(missing);
             }
@@ -153,7 +160,8 @@ impl Node {
         Ok(())
     }
 
-    /// Lets the leaving nodes go whose keys all others have copied. Returns the nodes that the rest waits for.
+    /// Marks a leaving node as gone once the other nodes have copied its keys. Returns the nodes
+    /// that the unfinished removals wait for.
     async fn finish_removals(&self, topology: &Topology) -> Result<Reasons, Error> {
         let members = &topology.members;
         let others = topology.others(&self.me);
@@ -171,7 +179,8 @@ impl Node {
             }
         }
 
-        // All nodes have the same view here, so nodes that leave concurrently know of each other.
+        // A node counts as synced only if it has the same view as we do, so nodes that leave
+        // concurrently are known to everyone who takes part.
         for node in others.iter().filter(|node| members.state(node) == Leaving) {
             let mut behind = behind.clone();
             behind.remove(node);
@@ -196,12 +205,13 @@ impl Node {
     /// Returns whether a membership change may proceed without these nodes, none of which is abandoned.
     fn can_do_without(&self, topology: &Topology, nodes: &Reasons) -> bool {
         match topology.nodes.iter().filter(|node| topology.members.is_abandoned(node)).count() {
-            // Each acknowledged write is on two nodes.
+            // Each acknowledged write is on two nodes, so one node can be missing.
             0 => nodes.len() <= 1,
-            // The operator has accepted a loss, and each key still has its third replica. But a node that is
-            // running will soon have its copies ready.
+            // The operator has accepted a loss, and each key still has a third replica, so one more
+            // node can be missing. But wait for that node if it is running, because it will soon
+            // have its copies ready.
             1 => nodes.len() <= 1 && nodes.keys().all(|node| !self.links.is_up(node)),
-            // Any other node may have the last copy of a key.
+            // Any remaining node could hold the last copy of a key, so all of them are needed.
             _ => nodes.is_empty(),
         }
     }

@@ -11,7 +11,7 @@ use crate::db::DiskState;
 use crate::record::{Record, Records};
 use crate::topology::{Members, NodeId, View};
 
-/// Nodes, each with a reason.
+/// A set of nodes, each with a message that explains why it is down or being waited for.
 pub(crate) type Reasons = BTreeMap<NodeId, String>;
 
 /// A request to a node.
@@ -26,7 +26,7 @@ pub(crate) enum Request {
     Members(Members),
     /// Begins to remove members.
     Remove { nodes: Vec<NodeId>, force: bool },
-    /// Cuts the connections to these nodes, and restores the rest.
+    /// Simulates a partition by cutting off these nodes, and reconnects all others.
     CutOff(Vec<NodeId>),
 }
 
@@ -39,13 +39,15 @@ pub(crate) enum Task {
     Store(Bytes, Record),
     /// Merges many records. Answered with [`Response::Refused`].
     HandOver(Records),
-    /// Asks for the hashes of the keys that the nodes share.
+    /// Asks for Merkle tree hashes of the keys that the replica shares with the node `with`.
     Hashes { with: NodeId, of: Vec<MerkleNode> },
-    /// Asks for the records in a range of the ring: all, or those that `with` stores, too.
+    /// Asks for the records in a range of the ring. If `with` is set, only the keys that this node
+    /// also stores are returned.
     Range { with: Option<NodeId>, range: RangeInclusive<u64>, after: Option<Bytes> },
-    /// Asks for up to `limit` keys from a position of the ring.
+    /// Asks for up to `limit` keys, starting at a position on the ring.
     Keys { from: u64, limit: usize },
-    /// Asks about these tombstones, or removes them. Answered with [`Response::Tombstones`].
+    /// Asks for the status of these tombstones, or removes them, depending on the round. Answered
+    /// with [`Response::Tombstones`].
     Sweep(SweepRound, Records),
     /// Removes these records, unless they have changed.
     Forget(Records),
@@ -55,7 +57,7 @@ pub(crate) enum Task {
     Status,
 }
 
-/// A write of a client.
+/// A write that a client has requested.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Write {
     /// Replaces all values. `expires` is in milliseconds since 1970, or 0 for never.
@@ -64,7 +66,7 @@ pub(crate) enum Write {
     Replace { value: Bytes, seen: VectorClock },
     /// Deletes all values.
     Delete,
-    /// Backdates the values from the future.
+    /// Backdates the values whose timestamps are in the future.
     Repair,
 }
 
@@ -80,24 +82,24 @@ pub(crate) struct Consistency {
 pub(crate) enum Response {
     Record(Option<Record>),
     Done,
-    /// The number of records that were not stored because they are from the future.
+    /// The number of records that were not stored because their timestamps are in the future.
     Refused(usize),
-    /// Whether the key had a value before the write, or whether it needed the repair.
+    /// Whether the key had a value before the write. For a repair, whether the key needed one.
     Written(bool),
     Members(Members),
     /// The hash of the whole tree, and the hashes of the children of each node that was asked for.
     Hashes(u128, Vec<[u128; 16]>),
-    /// The records, and the last key up to which the node has searched if there may be more.
+    /// A page of records and, if there may be more, the key after which the next page starts.
     Range(Records, Option<Bytes>),
     /// Keys that exist, sorted by position, and where to search next if there may be more.
     Keys(Vec<(u64, Bytes)>, Option<u64>),
     Status(Box<Status>),
-    /// What the node had for each tombstone.
+    /// The status of each tombstone on this node.
     Tombstones(Vec<TombstoneStatus>),
     Heartbeat(Heartbeat),
 }
 
-/// The facts that a node tells all others several times per second.
+/// The state that a node reports to every other node several times per second.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Heartbeat {
     /// The node's own clock, in milliseconds since 1970.
@@ -109,7 +111,7 @@ pub(crate) struct Heartbeat {
 /// How complete the data of a node is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Progress {
-    /// The node may lack writes that it has acknowledged, and answers no reads.
+    /// The node may be missing writes that it has acknowledged, so it does not answer reads.
     Recovering,
     /// The node has all writes that it has acknowledged.
     Recovered,
@@ -117,7 +119,7 @@ pub(crate) enum Progress {
     Synced(u64),
 }
 
-/// What a node tells operators about itself.
+/// The status that a node reports to operators.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The id of the cluster, or `None` while the node waits for the other `--members`.
@@ -125,14 +127,16 @@ pub(crate) struct Status {
     /// Why `/healthz` fails.
     pub(crate) problem: Option<String>,
     pub(crate) disk: DiskState,
-    /// Whether the node still runs anti-entropy with the others after its start.
+    /// Whether the node is still running the anti-entropy that follows its startup.
     pub(crate) recovering: bool,
-    /// The nodes that keep this one from starting, from recovering, or from finishing a membership change.
+    /// The nodes that this node waits for before it can start, recover, or finish a membership
+    /// change.
     pub(crate) waiting_for: Reasons,
     /// The members that do not answer, have no usable disk, or whose address belongs to somebody else.
     pub(crate) down: Vec<NodeId>,
     pub(crate) down_because: Reasons,
-    /// The members whose last heartbeat has reported a full disk. They do not count toward the quorum of a new value.
+    /// The members whose last heartbeat reported a full disk. They do not count toward the quorum
+    /// for writing a new value.
     pub(crate) full: Vec<NodeId>,
     /// The number of keys, including those that have expired.
     pub(crate) keys: usize,
@@ -142,13 +146,13 @@ pub(crate) struct Status {
     pub(crate) repairs: u64,
     /// The number of commands since the start.
     pub(crate) commands: u64,
-    /// The time that all these commands took.
+    /// The total time that the commands have taken, in seconds.
     pub(crate) seconds: f64,
     /// The number of valid commands that failed.
     pub(crate) failures: u64,
-    /// The error of the last of them.
+    /// The error of the most recent failed command.
     pub(crate) last_failure: Option<String>,
-    /// A warning if the clock disagrees with most others.
+    /// A warning if this node's clock disagrees with most of the other nodes' clocks.
     pub(crate) wrong_clock: Option<String>,
     /// The members that this node knows.
     pub(crate) view: View,

@@ -52,7 +52,8 @@ impl Metrics {
         }
     }
 
-    /// Counts a command. An invalid one is not a failure, so that clients cannot raise an alarm.
+    /// Counts a command. An invalid command does not count as a failure, so that clients cannot
+    /// trigger an alert by sending garbage.
     pub(crate) fn on_command(&self, time: Duration, failure: Option<&Failure>) {
         self.commands.inc();
         self.seconds.inc_by(time.as_secs_f64());
@@ -71,7 +72,8 @@ impl Metrics {
         self.peer_failures.get_or_create(&peer).inc_by(failed.into());
     }
 
-    /// Returns the body of `/metrics`. `strangers` counts the members whose address somebody else has.
+    /// Returns the body of `/metrics`. `strangers` is the number of members at whose address a
+    /// different node or cluster answers.
     pub(crate) fn text(&self, status: &Status, strangers: usize) -> String {
         let mut registry = Registry::default();
         common::process::register_usage(&mut registry);
@@ -121,7 +123,7 @@ impl Metrics {
         }
 
         let mut text = String::new();
-        // Writing to memory does not fail.
+        // Ignore the result, because writing to a `String` cannot fail.
         let _ = encode(&mut text, &registry);
         text
     }

@@ -20,10 +20,11 @@ use crate::time::Time;
 use crate::topology::MemberState::{Joining, Leaving, Up};
 use crate::topology::{Members, NodeId, Topology};
 
-/// The longest time that a hint is kept. It covers a reboot, and anti-entropy repairs a longer absence.
+/// The longest time for which a hint is kept. That is enough for a reboot. After a longer absence,
+/// anti-entropy repairs the replica.
 const HINT_WINDOW: Duration = Duration::from_secs(3 * 3600);
 
-/// The memory of the hints for one node. A hint holds a key, but no value.
+/// The maximum size of the hints for one node, in bytes. A hint holds a key, but no value.
 const HINT_BYTES: usize = 16 << 20;
 
 /// A node of the cluster.
@@ -34,17 +35,19 @@ pub(crate) struct Node {
     pub(crate) peers: Peers,
     pub(crate) links: Arc<Links>,
     pub(crate) time: Time,
-    /// New at every start. After a crash or with a restored backup, other nodes may have a write that this disk
-    /// lacks, and the node must not use the number of that write again.
+    /// This node's identity in version vectors, which is new at every start. After a crash or a
+    /// restore, other nodes may have a write that is missing from this disk, and the old identity
+    /// would use that write's counter a second time.
     pub(crate) actor: Actor,
     pub(crate) metrics: Metrics,
     pub(crate) progress: Mutex<Progress>,
-    /// The nodes that keep this one from starting, from recovering, or from finishing a membership change.
+    /// The nodes that this node waits for before it can start, recover, or finish a membership
+    /// change.
     pub(crate) waiting_for: Mutex<Reasons>,
     /// The keys that other nodes have missed.
     pub(crate) hints: Mutex<HintStore<NodeId, Bytes>>,
-    /// Limits the concurrent reads and writes of all clients. Under more load, they wait here and not for other nodes,
-    /// which would be reported as failures.
+    /// Limits the concurrent reads and writes of all clients together. Excess operations wait here.
+    /// If they queued up at other nodes instead, they would time out and be reported as failures.
     pub(crate) running: Semaphore,
     /// Held during anti-entropy, because two concurrent runs would copy the same records.
     pub(crate) comparing: tokio::sync::Mutex<()>,
@@ -101,17 +104,21 @@ impl Node {
         }
     }
 
-    /// Merges `members` into those of this node. Exits if they show that its directory is from another incarnation of
-    /// this address.
+    /// Merges `members` into this node's list of members. Exits the process if the list shows that
+    /// the data directory does not belong to the node's current membership, and is therefore unsafe
+    /// to use.
     pub(crate) async fn learn(&self, members: &Members) -> Result<(), Error> {
         let me = &self.me;
         let ours = &self.topology().members;
         let problem = match members.incarnation(me).cmp(&ours.incarnation(me)) {
-            // While the node was not a member, the others removed tombstones without asking it.
+            // The node has left and rejoined since this directory was written. While it was not a
+            // member, the others could remove tombstones without asking it.
             Ordering::Greater => Some(
                 "has left and joined again since this directory was written, so deleted keys could come back",
             ),
-            // Only a node itself ends its join. So it has lost a disk, and has then asked a node that was partitioned.
+            // We think that we are still joining, but others know us as a full member. Only a node
+            // itself can finish its join, so this node must have lost its disk, and then asked a
+            // partitioned node that did not know it yet.
             Ordering::Equal
                 if ours.state(me) == Joining && matches!(members.state(me), Up | Leaving) =>
             {
@@ -130,7 +137,7 @@ impl Node {
         self.metadata.update(|metadata| metadata.members.merge(members)).await
     }
 
-    /// Sends a request to another node, and counts it.
+    /// Sends a request to another node, and records it in the metrics.
     pub(crate) async fn call(&self, to: &NodeId, request: Request) -> Outcome<Response> {
         let start = Instant::now();
         let response = self.peers.call(to, request).await;
@@ -143,7 +150,7 @@ impl Node {
         *self.progress.lock() == Progress::Recovering
     }
 
-    /// Records whom this node waits for, and logs what is new.
+    /// Records which nodes this node waits for, and logs the reasons that are new.
     pub(crate) fn wait_for(&self, waits: Reasons) {
         let before = self.waiting_for.lock().clone();
 
@@ -172,7 +179,8 @@ impl Node {
     }
 
     pub(crate) fn greeting(&self) -> Greeting {
-        // In this order, because a node that enters a cluster gets its members first.
+        // Read the cluster before the members. A node that enters a cluster sets its members first,
+        // so this order never pairs the new cluster with the old members.
         let cluster = self.metadata.get().ok().map(|metadata| metadata.cluster.clone());
         let members = self.topology().members.clone();
 

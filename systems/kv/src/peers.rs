@@ -1,6 +1,7 @@
 //! Connections between nodes, each of which multiplexes many concurrent requests.
 //!
-//! After the `handshake`, a frame is its length in 4 bytes, followed by a request number and a message in `postcard`.
+//! After the `handshake`, each frame consists of a 4-byte length, a request number, and a message.
+//! The last two are encoded with `postcard`.
 
 mod handshake;
 
@@ -30,17 +31,20 @@ pub(crate) use handshake::{Greeting, greet};
 /// How long a node waits for the response of a replica.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How many timeouts a request waits while the node responds to others. Closing the connection to a node that is
-/// only busy would fail all its requests.
+/// The maximum number of timeout periods for which a request waits, as long as the node keeps
+/// answering other requests. Such a node is only busy, and closing the connection would fail all of
+/// its requests.
 const BUSY_TIMEOUTS: u8 = 3;
 
-/// The timeout for a page of records. If heartbeats fail, the wait ends earlier.
+/// The timeout for a request that transfers a page of records. The wait ends earlier if the node's
+/// heartbeats fail.
 const BULK_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The maximum length of a frame. A record can hold up to 100 siblings.
+/// The maximum length of a frame. It is this large because a record can hold up to 100 siblings.
 const MAX_FRAME: usize = 128 << 20;
 
-/// The number of requests of one connection that wait to be sent, and that a node works on.
+/// The maximum number of requests that can wait to be sent on one connection. The receiving node
+/// also works on at most this many at a time.
 const MAX_REQUESTS: usize = 4096;
 
 /// The connections to the nodes of one cluster, opened when they are needed.
@@ -49,11 +53,12 @@ pub(crate) struct Peers {
     cluster: OnceLock<ClusterId>,
     strangers: Arc<Strangers>,
     connections: Mutex<HashMap<(NodeId, Traffic), Connection>>,
-    /// Nodes that this one pretends not to reach, to simulate partitions.
+    /// The nodes that this node pretends it cannot reach, to simulate partitions.
     pub(crate) cut_off: Mutex<Vec<NodeId>>,
 }
 
-/// Repairs have a connection of their own, so that commands do not wait behind them.
+/// The kind of traffic on a connection. Repairs have a connection of their own, so that commands do
+/// not queue behind them.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Traffic {
     Commands,
@@ -64,18 +69,18 @@ enum Traffic {
 struct Connection {
     calls: mpsc::Sender<Call>,
     closed: CancellationToken,
-    /// Changes with each response.
+    /// Notified each time a response arrives, which shows that the node is still alive.
     heard: watch::Receiver<()>,
 }
 
 type Call = (Request, oneshot::Sender<Outcome<Response>>);
 
-/// The addresses at which another node than the expected one answers.
+/// The addresses at which a different node or cluster answers than the expected one.
 #[derive(Default)]
 struct Strangers(Mutex<HashMap<NodeId, Mismatch>>);
 
 impl Strangers {
-    /// Records the result of a handshake, and logs a stranger once.
+    /// Records the result of a handshake. A mismatch is logged only when it is new.
     fn note(&self, address: &str, mismatch: Option<&Mismatch>) {
         let Some(mismatch) = mismatch.filter(|it| **it != Mismatch::NoCluster) else {
             self.0.lock().remove(address);
@@ -90,7 +95,7 @@ impl Strangers {
 }
 
 impl Peers {
-    /// Sets the cluster. Until then, all calls fail, and later it cannot change.
+    /// Sets the cluster id. All calls fail until it is set, and it cannot be changed afterward.
     pub(crate) fn set_cluster(&self, id: ClusterId) {
         self.cluster.get_or_init(|| id);
     }
@@ -114,7 +119,8 @@ impl Peers {
                 _,
                 HandOver(_) | Hashes { .. } | Range { .. } | Sweep(..) | Forget(_),
             ) => (Traffic::Bulk, BULK_TIMEOUT),
-            // The other node waits for the replicas twice.
+            // Allow more time, because the coordinator itself waits for the replicas twice, once to
+            // query them and once to write.
             Request::Write(..) => (Traffic::Commands, 3 * TIMEOUT),
             _ => (Traffic::Commands, TIMEOUT),
         };
@@ -133,12 +139,13 @@ impl Peers {
             }
         }
 
-        // After a partition, TCP would wait for up to two minutes before it tries this connection again.
+        // Close the connection, so that the next request opens a new one. After a partition, TCP
+        // could take up to two minutes to retransmit on the old connection.
         closed.cancel();
         Err(Failure::Indeterminate(format!("{to} does not answer")))
     }
 
-    /// Cancels the repairs that wait for a node.
+    /// Cancels the pending repair requests to a node by closing their connection.
     pub(crate) fn cancel_bulk(&self, to: &NodeId) {
         if let Some(connection) = self.connections.lock().remove(&(to.clone(), Traffic::Bulk)) {
             connection.closed.cancel();
@@ -236,7 +243,7 @@ async fn exchange(
             let (number, response) = postcard::from_bytes(&frame).map_err(io::Error::other)?;
             on_answer.send_replace(());
             if let Some(answer) = waiting.lock().remove::<u64>(&number) {
-                // The caller may have stopped waiting.
+                // Ignore the error, because the caller may have stopped waiting.
                 let _ = answer.send(response);
             }
         }

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use voussoir::quorum::{ActorId, DvvSet, HlcTime, Stamp};
 
-/// The bytes before the value: the time of the write, the actor, and the time of expiry.
+/// The length of an item's header, which holds the time of the write, the actor, and the expiry.
 const HEADER: usize = 24;
 
-/// The expiry of a deleted key: long ago.
+/// The expiry time that marks a deleted key: 1 ms after the start of 1970.
 const DELETED: u64 = 1;
 
 /// A value with the time of its write and of its expiry.
@@ -44,7 +44,8 @@ impl Item {
         self.word(2)
     }
 
-    /// Returns the item with a time in 1970, so that every other write wins. Such items keep their order.
+    /// Returns a copy with a timestamp in 1970, so that every normal write wins over it. Backdated
+    /// items keep their order among themselves.
     pub(crate) fn backdated(&self) -> Self {
         let Stamp { time, actor, .. } = self.stamp();
         let stamp = Stamp::new(HlcTime::from_bits(time.millis()), actor);
@@ -77,7 +78,8 @@ impl AsRef<[u8]> for Item {
     }
 }
 
-/// Everything that a replica knows about a key: the values that no later write has seen, and the clock.
+/// Everything that a replica knows about a key: the values that no later write has replaced, and
+/// the version vector.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record(pub DvvSet<Item>);
 
@@ -85,7 +87,7 @@ pub(crate) struct Record(pub DvvSet<Item>);
 pub(crate) type Records = Vec<(Bytes, Record)>;
 
 impl Record {
-    /// Returns the last item written.
+    /// Returns the item with the latest stamp.
     pub(crate) fn latest(&self) -> Option<&Item> {
         self.0.values().max_by_key(|item| item.stamp())
     }
@@ -100,18 +102,21 @@ impl Record {
         self.latest().map_or(HlcTime::ZERO, |item| item.stamp().time)
     }
 
-    /// Returns whether the key was not deleted. It may have expired.
+    /// Returns whether the latest write stored a value, even one that has expired, rather than a
+    /// deletion.
     pub(crate) fn exists(&self) -> bool {
         self.latest().is_some_and(|item| !item.is_dead(DELETED))
     }
 
-    /// Returns when the last value expired, if all values have expired or were deleted.
+    /// Returns when the last of the values expired, or `None` if any value is still live. Deleted
+    /// values count as expired.
     pub(crate) fn dead_since(&self, now: u64) -> Option<u64> {
         let mut items = self.0.values();
         items.try_fold(0, |last, item| item.is_dead(now).then(|| item.expires().max(last)))
     }
 
-    /// Returns bytes that are equal on two replicas if their records are, or `None` if the key was never written.
+    /// Returns a fingerprint that is equal on two replicas if their records are equal, or `None` if
+    /// the key was never written.
     pub(crate) fn version(&self) -> Option<Vec<u8>> {
         (!self.0.context().is_empty()).then(|| self.0.version_bytes())
     }

@@ -1,4 +1,5 @@
-//! How a replica handles requests, and the rule that both nodes must know the same members.
+//! How a replica handles requests. It serves another node only if both have the same version of the
+//! membership.
 
 use std::sync::Arc;
 
@@ -13,12 +14,13 @@ use crate::time::wall;
 use crate::topology::{NodeId, Topology, position};
 
 impl Node {
-    /// Handles a request of another node, or of an operator.
+    /// Handles a request from another node or from an admin command.
     pub(crate) async fn answer(self: Arc<Self>, request: Request) -> Outcome<Response> {
         match request {
             Request::Replica(version, task) => self.serve(version, task).await,
             Request::Write(key, write, levels) => {
-                // Boxed, so that the far more frequent tasks of replicas stay small.
+                // Box the large futures, so that this function's future stays small for the far
+                // more frequent replica tasks.
                 Box::pin(self.coordinate(&key, &write, levels)).await.map(Response::Written)
             }
             Request::Members(members) => {
@@ -59,18 +61,21 @@ impl Node {
                 return Err(unavailable("the members have changed"));
             }
 
-            // The other node is the one that is behind.
+            // Our topology has not changed, so the other node is the one that is behind. Send it
+            // our members, and try again.
             self.call(to, Request::Members(topology.members.clone())).await?;
         }
     }
 
-    /// Executes a task, or returns the members if the sender has another version of them.
+    /// Executes a task. If the sender has a different version of the membership, responds with our
+    /// members instead.
     pub(crate) async fn serve(&self, version: Option<u64>, task: Task) -> Outcome<Response> {
         let agrees = |topology: &Topology| version.is_none_or(|theirs| theirs == topology.version);
         let topology = self.topology();
         if agrees(&topology) {
             let response = self.execute(topology, task).await;
-            // A new replica may have copied this node's data while the write was on its way to the disk.
+            // Check the version again. If the membership changed while a write was on its way to
+            // the disk, a new replica may have copied this node's data without that write.
             if agrees(&self.topology()) {
                 return response.map_err(|error| unavailable(format!("{}: {error}", self.me)));
             }
@@ -131,8 +136,8 @@ impl Node {
         })
     }
 
-    /// Merges records into the store, and waits until they are on the disk. Leaves out records from the
-    /// future, because no node could overwrite them.
+    /// Merges records into the store, and waits until they are on the disk. Refuses records whose
+    /// timestamps are in the future, because no node could overwrite them.
     pub(crate) async fn merge(&self, records: Records) -> Result<Merged, Error> {
         let mut merged = Merged::default();
         let mut last = 0;
@@ -155,7 +160,8 @@ impl Node {
         Ok(merged)
     }
 
-    /// Removes the records that have not changed, and waits until they are gone from the disk.
+    /// Removes the given records unless they have changed in the meantime, and waits until they are
+    /// gone from the disk.
     pub(crate) async fn forget(&self, records: Records) -> Result<(), Error> {
         let mut last = 0;
         for (key, record) in records {
@@ -171,7 +177,8 @@ impl Node {
     }
 }
 
-/// The numbers of records that were new, and that were from the future.
+/// The result of a merge: how many records changed, and how many were refused because their
+/// timestamps are in the future.
 #[derive(Default)]
 pub(crate) struct Merged {
     pub(crate) changed: u64,

@@ -21,13 +21,13 @@ use crate::options::{HTTP_PORTS, Options};
 use crate::peers::{self, TIMEOUT};
 use crate::topology::NodeId;
 
-/// Closes idle connections whose other machine has disappeared.
+/// The TCP keepalive setting, which closes idle connections whose remote machine has disappeared.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(60));
 
 /// Starts a node.
 pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error> {
     if options.supervised {
-        // The standard input is also closed if the launcher crashes.
+        // Exit when the standard input is closed, which also happens if the launcher crashes.
         std::thread::spawn(|| {
             let _ = io::copy(&mut io::stdin(), &mut io::sink());
             std::process::exit(0)
@@ -37,7 +37,7 @@ pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error
     let shutdown = Shutdown::default();
     let node = bootstrap::open(&me, &options).await?;
 
-    // All addresses must be free before the cluster learns of this node.
+    // Check that all three addresses are free before the cluster learns of this node.
     let default_http = ([127, 0, 0, 1], options.resp.port().saturating_add(HTTP_PORTS)).into();
     let http = options.listen.unwrap_or(default_http);
     let others = listen(&options.bind.map_or(me, |address| address.to_string())).await?;
@@ -52,7 +52,8 @@ pub(crate) async fn start(me: NodeId, options: Options) -> Result<Running, Error
         Box::pin(peers::serve(stream, greeting, move |request| Arc::clone(&node).answer(request)))
     });
 
-    // Check the members and the clock before the first command.
+    // Exchange one round of heartbeats before serving clients, so that the first command already
+    // sees the current members and a checked clock.
     if node.metadata.get().is_ok() {
         let others = node.topology().others(&node.me);
         join_all(others.iter().map(|other| node.heartbeat(other))).await;
@@ -78,7 +79,7 @@ async fn run(node: Arc<Node>, options: Options, shutdown: Shutdown) {
     shutdown.spawn(Arc::clone(&node).sweep_regularly());
     node.follow_members().await;
 
-    // Finish the writes that this node coordinates for others.
+    // Before exiting, leave time to finish the writes that this node coordinates for others.
     sleep(2 * TIMEOUT).await;
     eprintln!("{} has left the cluster; to add it again, {START_EMPTY}", node.me);
     std::process::exit(0);
@@ -116,10 +117,11 @@ fn accept(
     let shutdown = shutdown.clone();
     tokio::spawn(async move {
         let serve = |stream: TcpStream, address| {
-            // Fails only if the connection has ended already.
+            // Ignore the error, which only occurs if the connection has already ended.
             let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
             let connection = serve(stream, address);
-            // The protocols cannot announce the end, so the shutdown ends all connections.
+            // Neither protocol can announce a shutdown to the other side, so just drop the
+            // connection when draining begins.
             shutdown.draining.clone().run_until_cancelled_owned(connection).map(drop).boxed()
         };
         connections.accept(listener, protocol, &shutdown, &serve).await;

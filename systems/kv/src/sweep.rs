@@ -1,7 +1,9 @@
-//! Garbage collection: removes old tombstones, and the records of keys that other nodes store now.
+//! Garbage collection, which removes old tombstones and the records of keys that have moved to
+//! other nodes.
 //!
-//! A tombstone is removed only when every member confirms that it has had no other version for the grace period. So no
-//! copy of a member's directory that is younger than that has the deleted value, and `bootstrap` rejects older ones.
+//! A tombstone is removed only when every member confirms that it has had no other version for the
+//! grace period. A copy of a member's directory that is younger than the grace period therefore
+//! cannot contain the deleted value, and `bootstrap` rejects older copies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -31,7 +33,8 @@ impl Node {
             let topology = self.topology();
 
             let is_due = swept.0.elapsed() > grace / SWEEPS || swept.1 != Some(topology.version);
-            // A node that was removed may have values whose tombstones are gone.
+            // A node that has been removed must not sweep, because it could hand over values whose
+            // tombstones the others have already collected.
             if is_due && topology.nodes.contains(&self.me) {
                 swept = (Instant::now(), Some(topology.version));
                 if let Err(error) = self.sweep(&topology).await {
@@ -43,7 +46,8 @@ impl Node {
 
     async fn sweep(&self, topology: &Topology) -> Result<(), Error> {
         let now = self.time.now();
-        // A backup keeps its age until it has caught up with its cluster.
+        // Record that the directory is in use now. Skip this for a restored backup, which must keep
+        // its age until it has caught up with the cluster.
         if self.metadata.get()?.backup_grace.is_none() {
             self.metadata.update(|metadata| metadata.ran = now).await?;
         }
@@ -63,7 +67,8 @@ impl Node {
         }
     }
 
-    /// Sends records to their replicas, and removes those that all their replicas have stored.
+    /// Hands over records that this node no longer owns. A record is removed here once all of its
+    /// replicas have stored it.
     async fn give_away(&self, topology: &Topology, mut records: Records) -> Result<(), Error> {
         records.retain(|(_, record)| !self.time.is_future(record.time()));
 
@@ -102,7 +107,8 @@ impl Node {
             }
         }
 
-        // Ask all nodes: one that was partitioned may still have keys that it no longer owns.
+        // Ask all nodes, not just the replicas, because a node that was partitioned may still have
+        // keys that it no longer owns.
         let mut sweep = self.tombstones.sweep(&topology.nodes, old);
         while let Some(round) = sweep.next_round() {
             let task = &Task::Sweep(round, sweep.tombstones().to_vec());
@@ -142,11 +148,14 @@ impl Node {
         Ok(statuses)
     }
 
-    /// Compares a tombstone with the record on the disk. An expired value is a tombstone from its expiry on.
+    /// Compares a tombstone with the record on the disk. A value counts as a tombstone from the
+    /// time when it expires.
     fn tombstone_status(&self, key: &[u8], tombstone: &Record) -> Result<TombstoneStatus, Error> {
         let now = self.time.now();
         let Some((stored, ours)) = self.store.disk.get_dated(key)? else {
-            // Until recently, this node may have had the value, which is then in its backups.
+            // The key is absent, but if this node dropped values within the grace period, a valid
+            // backup of it could still contain the value. In that case, report `Different`, which
+            // keeps the tombstone.
             let empty_for = Duration::from_millis(now.saturating_sub(self.metadata.get()?.dropped));
             let is_settled = empty_for > self.tombstones.grace();
             return Ok(if is_settled {

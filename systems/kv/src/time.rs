@@ -1,4 +1,5 @@
-//! The time of a node: its own clock, or that of the others while most of them disagree with it.
+//! A node's current time. It comes from the node's own clock, or from the other nodes' clocks while
+//! most of them disagree with it.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ pub(crate) struct Time {
     writer: Mutex<Writer>,
 }
 
-/// The source of timestamps. Each clock has a new id, because it can repeat the readings of an earlier
-/// one.
+/// The source of timestamps. Each new clock gets a new actor id, because it can repeat the readings
+/// of an earlier clock.
 struct Writer {
     actor: ActorId,
     clock: Hlc,
@@ -43,16 +44,17 @@ impl Time {
         Some(format!("the clock is {seconds:.1} s {direction} the other nodes"))
     }
 
-    /// Returns whether a time is so far ahead that no node could write after it.
+    /// Returns whether a timestamp is so far in the future that no node could write a later one.
     pub(crate) fn is_future(&self, time: HlcTime) -> bool {
         self.writer.lock().clock.check(time).is_err()
     }
 
-    /// Returns the stamp for a write that follows one at the time `after`.
+    /// Returns the stamp for a new write, which is later than `after`.
     pub(crate) fn stamp(&self, after: HlcTime) -> Outcome<Stamp> {
         let mut writer = self.writer.lock();
         if let Err(HlcError::ClockBehind { .. }) = writer.clock.tick() {
-            // The clock was ahead and has been corrected. The old actor would have to wait for that time.
+            // The clock was ahead and has been set back. Start over with a new actor, because the
+            // old one could not write until the clock reached its last timestamp again.
             *writer = Writer::new(Arc::clone(&self.links)).map_err(unavailable)?;
         }
         Ok(Stamp::new(writer.clock.observe(after).map_err(unavailable)?, writer.actor))

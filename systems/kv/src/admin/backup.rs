@@ -12,8 +12,10 @@ use crate::message::{Request, Response, Task};
 use crate::topology::MemberState::{Leaving, Up};
 
 impl Admin {
-    /// Writes a backup. It has everything that the node had when the backup began. Keys do not depend on each other, so
-    /// it does no harm that some records are newer.
+    /// Writes a backup that contains everything that the node had when the backup began.
+    ///
+    /// The node keeps running, so some records can be newer than that. This does no harm, because
+    /// keys do not depend on each other.
     pub(crate) async fn backup(&self, directory: &Path, force: bool) -> Result<(), Error> {
         let node = self.node();
         let members = &self.greeting.members;
@@ -43,7 +45,8 @@ impl Admin {
             );
         }
 
-        // Last, so that no node starts with half a backup.
+        // Write the metadata last. A node refuses to start from a backup without metadata, so an
+        // interrupted backup cannot be mistaken for a complete one.
         disk.save(&Metadata {
             node: node.clone(),
             cluster: self.cluster.clone(),
@@ -60,7 +63,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Asks the other nodes, because a node that is partitioned cannot know that it has missed a membership change.
+    /// Checks with the other nodes that this node's list of members is current. A partitioned node
+    /// cannot know by itself that it has missed a membership change.
     async fn confirm_members(&self) -> Result<(), Error> {
         let node = self.node();
         let ours = &self.greeting.members;

@@ -13,11 +13,12 @@ use crate::message::{Reasons, Request, Status};
 use crate::topology::MemberState::Gone;
 use crate::topology::{NodeId, Topology};
 
-/// How long the other members get to learn of a finished removal.
+/// How long to wait for the other members to learn that a removal has finished.
 const MAX_SPREAD: Duration = Duration::from_secs(10);
 
 impl Admin {
-    /// Removes members, and waits until they have left. With `force`, nobody waits for their data.
+    /// Removes members, and waits until they have left. With `force`, the cluster does not wait
+    /// until their data has been copied.
     pub(crate) async fn remove(&self, nodes: &[NodeId], force: bool) -> Result<(), Error> {
         let names = nodes.join(", ");
         let topology = Topology::new(self.greeting.members.clone())?;
@@ -31,7 +32,9 @@ impl Admin {
             without_data.extend(nodes.iter().cloned());
         }
 
-        // Without `force`, one missing node loses nothing. With more, the operator sees what `force` would lose.
+        // Report the possible loss whenever more than `reported` nodes are without data. An
+        // ordinary removal loses nothing if one node is missing, so its report starts at two nodes,
+        // and shows the operator what `--force` would lose.
         let mut reported = usize::from(!force);
         let mut shown = Reasons::new();
         loop {
@@ -50,7 +53,8 @@ impl Admin {
             sleep(INTERVAL).await;
             status = super::status(&self.peers, self.node()).await?;
             print_new_waits(&status, &mut shown);
-            // A forced removal also proceeds without a node that goes down meanwhile.
+            // Include the nodes that have gone down in the meantime, because a forced removal can
+            // proceed without their data, too.
             without_data.extend(status.down.iter().cloned());
         }
 
@@ -69,8 +73,9 @@ impl Admin {
         Ok(())
     }
 
-    /// Returns whether the remaining members that can be reached know that these nodes are gone. Until then, they can
-    /// reject commands for lack of these replicas.
+    /// Returns whether all remaining members that can be reached know that `nodes` are gone. A
+    /// member that does not know yet still counts them as replicas, and can reject commands because
+    /// too few replicas answer.
     async fn is_known_to_others(
         &self,
         nodes: &[NodeId],

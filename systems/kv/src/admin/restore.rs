@@ -25,12 +25,13 @@ const READY_TIMEOUT: Duration = Duration::from_secs(15);
 struct Source {
     disk: Disk,
     metadata: Metadata,
-    /// What is wrong with its records.
+    /// The error from verifying the records, or `None` if they are intact.
     damage: Option<String>,
 }
 
 impl Admin {
-    /// Loads backups, and says what they lack. With `force`, it only warns where it would otherwise refuse.
+    /// Loads backups into the cluster, and prints what can be missing from them. With `force`, the
+    /// risks that would otherwise stop the restore only cause warnings.
     pub(crate) async fn restore(&self, directories: &[PathBuf], force: bool) -> Result<(), Error> {
         let sources = self.open_sources(directories)?;
         let target = Topology::new(self.greeting.members.clone())?;
@@ -69,7 +70,8 @@ impl Admin {
         let mut sources: Vec<Source> = Vec::new();
         for directory in directories {
             let name = directory.display();
-            // Opening would create a database.
+            // Check for files first, because `Disk::open` would create a new database in an empty
+            // or missing directory.
             let has_files = directory.read_dir().is_ok_and(|mut files| files.next().is_some());
             let opened = has_files.then(|| Disk::open(directory)).transpose()?;
             let Some((disk, Some(metadata))) = opened else {
@@ -100,7 +102,8 @@ impl Admin {
         Ok(sources)
     }
 
-    /// Prints what the backups lack. Returns the losses that the operator must accept explicitly.
+    /// Prints what can be missing from the backups. Returns the risks that the operator must accept
+    /// with `--force`.
     fn report_loss(&self, sources: &[Source]) -> Result<Vec<String>, Error> {
         let all = || sources.iter().map(|source| &source.metadata);
         let mut risks = Vec::new();
@@ -142,7 +145,8 @@ impl Admin {
         Ok(risks)
     }
 
-    /// Returns whether no node has a record, or an error if one is not ready for them.
+    /// Returns whether the cluster has no records at all. Fails if a node does not become healthy
+    /// in time.
     async fn is_empty(&self, target: &Topology) -> Result<bool, Error> {
         let mut is_empty = true;
         for node in &target.nodes {
@@ -156,7 +160,8 @@ impl Admin {
         Ok(is_empty)
     }
 
-    /// Waits briefly, because the nodes of a new cluster become ready one after the other.
+    /// Waits up to [`READY_TIMEOUT`] for a node to be healthy, because the nodes of a new cluster
+    /// do not all become ready at the same moment.
     async fn wait_until_healthy(&self, node: &NodeId) -> Result<(), Error> {
         let start = Instant::now();
         loop {
@@ -181,7 +186,8 @@ impl Admin {
 
         loop {
             let (records, last) = match source.disk.range(&(0..=u64::MAX), after.as_deref(), PAGE) {
-                // The operator has accepted that this source may count for nothing.
+                // Skip the rest of a damaged source. With `--force`, the operator has accepted that
+                // its records may be lost.
                 Err(_) if source.damage.is_some() => break,
                 page => page?,
             };
@@ -201,7 +207,7 @@ impl Admin {
         Ok(count)
     }
 
-    /// Sends a node those of the records that it owns. Returns how many it has rejected.
+    /// Sends `node` the records for which it is a replica. Returns how many of them it rejected.
     async fn send(
         &self,
         records: &Records,

@@ -19,11 +19,12 @@ use crate::record::{Item, Record};
 use arguments::{expiry, limited, number};
 pub(crate) use arguments::{level, needs_consensus};
 
-/// All commands, including those that the session handles. No other one runs.
+/// The commands that the store accepts, including those that the session handles.
 const SUPPORTED: &str = "CLIENT COMMAND CONFIG CONSISTENCY DBSIZE DEL ECHO EXISTS EXPIRETIME GET GETRANGE HELLO INFO \
     MGET MSET PEXPIRETIME PING PSETEX PTTL QUIT REPAIR SCAN SELECT SET SETEX STRLEN TIME TTL TYPE UNLINK VGET VSET";
 
-/// Commands that must read and write atomically, although two nodes could run them concurrently.
+/// The commands that are rejected because they must read and write in one atomic step. That would
+/// need consensus, since two nodes can run commands on the same key concurrently.
 const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPIRE EXPIREAT FCALL GETDEL \
     GETEX GETSET INCR INCRBY INCRBYFLOAT MSETNX PERSIST PEXPIRE PEXPIREAT RENAME RENAMENX SETBIT SETNX \
     SETRANGE UNWATCH WATCH";
@@ -31,15 +32,16 @@ const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPI
 /// A command and its arguments.
 #[derive(Clone, Debug)]
 pub(crate) struct Command {
-    /// In capital letters.
+    /// The name of the command, in uppercase.
     pub(crate) name: String,
     pub(crate) arguments: Vec<Bytes>,
-    /// For this command only.
+    /// The consistency that a `CONSISTENCY level` prefix has set for this command alone.
     consistency: Option<Consistency>,
 }
 
 impl Command {
-    /// Creates a command from a request. The prefix `CONSISTENCY level` applies to one command.
+    /// Creates a command from a request. If the request starts with `CONSISTENCY level` and
+    /// continues with a command, that level applies to this one command.
     pub(crate) fn new(mut request: Vec<Bytes>) -> Self {
         let mut consistency = None;
         let is_prefix = request[0].eq_ignore_ascii_case(b"CONSISTENCY");
@@ -62,7 +64,8 @@ impl Command {
             "SET" | "SETEX" | "PSETEX" | "VSET" => Some((self.arguments.get(..1)?, true)),
             "DEL" | "UNLINK" => Some((&self.arguments, true)),
             "PING" | "ECHO" => Some((&[], false)),
-            // Also `MGET` and `VGET`, because many of their replies together could fill the memory.
+            // All other commands run alone. That includes `MGET` and `VGET`, whose replies can be
+            // so large that a batch of them could exhaust the memory.
             _ => None,
         }
     }
@@ -81,7 +84,7 @@ impl Command {
         cost.min(MAX_COST)
     }
 
-    /// Runs the command, and counts it.
+    /// Runs the command, and records it in the metrics.
     pub(crate) async fn run(
         &self,
         node: &Arc<Node>,
@@ -170,7 +173,8 @@ impl Command {
                 SUPPORTED.split(' ').map(|name| Reply::text(&name.to_lowercase())).collect(),
             ),
             ("COMMAND", _) => Reply::Array(Vec::new()),
-            // Clients send their names when they connect. `TRACKING` and the like must not seem to work.
+            // Accept `CLIENT SETNAME` and `CLIENT SETINFO`, which client libraries send when they
+            // connect. Reject subcommands such as `TRACKING`, which must not appear to work.
             ("CLIENT", [what, ..]) if what.to_ascii_uppercase().starts_with(b"SET") => Reply::OK,
             ("CONFIG", [get, name]) if get.eq_ignore_ascii_case(b"GET") => match &**name {
                 b"save" => Reply::Map(vec![("save", Reply::text(""))]),
@@ -182,7 +186,8 @@ impl Command {
     }
 }
 
-/// Handles `TTL` and its relatives: -2 if the key does not exist, and -1 if it never expires.
+/// Handles `TTL`, `PTTL`, `EXPIRETIME`, and `PEXPIRETIME`. The reply is -2 if the key does not
+/// exist, and -1 if it never expires.
 fn lifetime(command: &str, record: &Record, now: u64) -> Reply {
     let start = if command.ends_with("TTL") { now } else { 0 };
     let unit = if command.starts_with('P') { 1 } else { 1000 };

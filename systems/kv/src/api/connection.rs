@@ -19,10 +19,11 @@ use super::shares::{MAX_COST, Share};
 use crate::error::Outcome;
 use crate::node::Node;
 
-/// How long a client may read nothing while replies wait for it.
+/// How long a client can leave its replies unread before it is disconnected.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The bytes of replies that a connection may keep without a permit.
+/// The number of reply bytes that a connection can keep buffered after it has released its permit.
+/// Above this size, the buffer is flushed at once.
 const MAX_OUTPUT: usize = 32 << 10;
 
 struct Connection {
@@ -79,8 +80,11 @@ impl Connection {
         Ok(())
     }
 
-    /// Holds the client's permit until the replies are sent. All commands end before that, so a client that does not
-    /// read holds none of the permits that all clients share.
+    /// Runs a batch of commands concurrently, and writes their replies.
+    ///
+    /// The client's own permit is held while the replies are written. All commands finish before
+    /// the writing begins, so a client that does not read its replies holds none of the permits
+    /// that all clients share.
     async fn run_batch(&mut self, batch: &[Command]) -> io::Result<()> {
         let permit = self.share.commands(batch.iter().map(Command::cost).sum()).await;
         let replies = if let Err(failure) = &permit {
@@ -104,7 +108,7 @@ impl Connection {
 
         if self.output.len() > MAX_OUTPUT {
             self.flush().await?;
-            // The buffer would otherwise keep its capacity.
+            // Replace the buffer to free its memory, because flushing keeps the capacity.
             self.output = BytesMut::new();
         }
         Ok(())
@@ -123,7 +127,9 @@ impl Connection {
     }
 }
 
-/// Returns how many of the commands can run concurrently: none of them writes a key of another one.
+/// Returns how many commands from the start of the list can run concurrently. The batch ends before
+/// a command that must run alone, that would exceed [`MAX_COST`], or that shares a key with an
+/// earlier command when either of them writes it.
 fn batch_size(commands: &[Command]) -> usize {
     let mut read = HashSet::new();
     let mut written = HashSet::new();
@@ -137,6 +143,6 @@ fn batch_size(commands: &[Command]) -> usize {
         if writes { &mut written } else { &mut read }.extend(keys);
         conflicts || cost > MAX_COST
     });
-    // A command that must run alone is the first one at some point.
+    // If the first command must run alone, `end` is 0, and that command is a batch of its own.
     end.unwrap_or(commands.len()).max(1)
 }

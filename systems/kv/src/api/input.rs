@@ -1,5 +1,5 @@
-//! The bytes that a client has sent. A long command needs permits from the client's share before the node reads
-//! more.
+//! The input buffer of a client's connection. Before the node reads the rest of a large command, it
+//! must get a permit from the client's share.
 
 use std::io;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use super::commands::Command;
 use super::shares::Share;
 use crate::error::Outcome;
 
-/// The number of commands that a connection parses ahead.
+/// The maximum number of commands that a connection parses before it runs them.
 const MAX_COMMANDS: usize = 64;
 
-/// The maximum size of one read, and the length from which a command is large.
+/// The maximum size of one read. A command of at least this length counts as large.
 const CHUNK: usize = 32 << 10;
 
-/// The length from which a command is huge. One with a single value is shorter.
+/// The length at which a command counts as huge. A command with only one value stays below it.
 const HUGE: usize = 2 << 20;
 
 /// The time in which the rest of a large command must arrive.
@@ -31,7 +31,8 @@ const LARGE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Input {
     buffer: BytesMut,
     parser: Parser,
-    /// For a large command, its permit and its deadline.
+    /// The permit for the large command that is being read, and the deadline for its remaining
+    /// bytes.
     large: Option<(OwnedSemaphorePermit, Instant)>,
     huge: Option<OwnedSemaphorePermit>,
 }
@@ -49,19 +50,20 @@ impl Input {
         }
 
         if self.large.is_some() && !commands.is_empty() {
-            // The buffer would otherwise keep its capacity.
+            // Copy the rest into a new buffer, to free the memory that the large command took.
             self.buffer = BytesMut::from(&self.buffer[..]);
         }
         (commands, None)
     }
 
-    /// Returns the permits after the commands have run.
+    /// Releases the permits for large input. Call it after the commands have run.
     pub(super) fn release(&mut self) {
         self.large = None;
         self.huge = None;
     }
 
-    /// Waits until the incomplete command may grow.
+    /// Acquires the permits that are needed to read more of an incomplete command, if it has become
+    /// large or huge.
     pub(super) async fn reserve(&mut self, share: &Share) -> Outcome<()> {
         if self.buffer.len() >= CHUNK && self.large.is_none() {
             self.large = Some((share.large_input().await?, Instant::now() + LARGE_TIMEOUT));

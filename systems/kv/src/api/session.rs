@@ -14,12 +14,15 @@ pub(crate) struct Session {
     pub(crate) resp3: bool,
     pub(crate) consistency: Consistency,
     pub(crate) has_quit: bool,
-    /// Clients send a whole transaction before they see that `MULTI` was rejected. None of it may run.
+    /// Whether the client is between `MULTI` and `EXEC` or `DISCARD`. Clients send a whole
+    /// transaction before they see that `MULTI` was rejected, so the commands in it must be
+    /// rejected, too.
     in_transaction: bool,
 }
 
 impl Session {
-    /// Handles a command that needs only the connection. Returns `None` for other commands.
+    /// Handles a command that concerns only the connection's own state. Returns `None` for other
+    /// commands.
     pub(crate) fn answer(&mut self, command: &Command) -> Option<Outcome<Reply>> {
         Some(match (&*command.name, &*command.arguments) {
             ("QUIT", _) => {

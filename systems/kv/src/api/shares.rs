@@ -1,4 +1,5 @@
-//! The share of each client in the work and the memory of a node. A client is a network, with all its connections.
+//! Limits each client to a *share* of a node's work and memory. All connections from one network
+//! (an IPv4 address or an IPv6 prefix) count as one client.
 //!
 //! The Redis protocol has no reply for "too many requests". So a client that has used up its share waits
 //! (backpressure), while others continue.
@@ -21,22 +22,24 @@ use crate::message::Consistency;
 use crate::node::Node;
 use crate::record::Record;
 
-/// The cost of reading a key, in units of writing one. A read may bring a large value from each replica, while the value
-/// of a write already counts as input.
+/// The cost of reading a key, where writing a key costs 1. Reads cost more because they can fetch a
+/// large value from each replica, whereas the value of a write is already limited as input.
 pub(super) const READ_COST: u32 = 4;
 
-/// The greatest cost of the commands that one connection runs concurrently. It is half of the default share, so that a
-/// connection that does not read its replies stops no other one.
+/// The maximum total cost of the commands that one connection runs concurrently. It is half of the
+/// default share, so that one connection that does not read its replies cannot block the client's
+/// other connections.
 pub(super) const MAX_COST: u32 = 64;
 
-/// The units of cost for each of `--client-requests`.
+/// The cost that a client's share allows for each unit of `--client-requests`.
 const UNITS: u32 = 16;
 
-/// The bytes of values that may be on their way from each replica, for each of `--client-requests`. The commands of other
-/// clients wait behind them on the connections between the nodes.
+/// The number of bytes that a client's reads can have in flight from each replica, for each unit of
+/// `--client-requests`. They are limited because other clients' commands queue behind them on the
+/// connections between the nodes.
 const READ_BYTES: u32 = 512 << 10;
 
-/// The size that the first reads of a client are expected to have.
+/// The record size that is assumed for a client's first reads.
 const LARGE_VALUE: usize = 1 << 20;
 
 const MAX_WAIT: Duration = Duration::from_secs(10);
@@ -53,8 +56,8 @@ impl Shares {
         Self { options: options.clone(), source: options.clients(), clients: Mutex::default() }
     }
 
-    /// Returns the share for a new connection. A trusted proxy speaks for many clients, so each of its connections gets
-    /// its own.
+    /// Returns the share for a new connection. A trusted proxy carries the traffic of many clients,
+    /// so each of its connections gets a separate share.
     pub(crate) fn of(&self, address: IpAddr) -> Arc<Share> {
         let new = || Arc::new(Share::new(self.options.client_requests));
         let address = address.to_canonical();
@@ -74,13 +77,14 @@ impl Shares {
     }
 }
 
-/// What one client may use.
+/// The resources that one client can use at a time.
 pub(crate) struct Share {
     units: u32,
     commands: Arc<Semaphore>,
     max_read_bytes: u32,
     read_bytes: Arc<Semaphore>,
-    /// The size of the largest record that the client has read recently.
+    /// The size to assume for the client's next read. It is the largest record that the client has
+    /// read, and decays with each further read.
     expected_size: AtomicUsize,
     large_inputs: Arc<Semaphore>,
     huge_inputs: Arc<Semaphore>,
@@ -106,9 +110,11 @@ impl Share {
         acquire(&self.commands, cost.min(self.units)).await
     }
 
-    /// Reads a key, and charges its bytes. The charge can outlast the reply, because that needs only a quorum.
+    /// Reads a key, and charges the record's size to the client's share. The charge can outlast the
+    /// reply, because the reply needs only a quorum, and the last replica may still be sending.
     ///
-    /// Only the answers show the size, so the read is first charged like the client's recent ones.
+    /// The size is not known until the replicas answer, so the read is first charged an estimate
+    /// from the client's recent reads.
     pub(super) async fn read(
         &self,
         node: &Arc<Node>,
@@ -129,7 +135,8 @@ impl Share {
         Ok(record)
     }
 
-    /// Changes a charge to the real size, as far as the share allows. Two reads that waited for more could deadlock.
+    /// Adjusts a charge to the record's real size, as far as permits are available. It does not
+    /// wait for more, because two reads that each hold permits and wait for more could deadlock.
     fn correct(&self, charge: &mut OwnedSemaphorePermit, size: usize) {
         let charged = charge.num_permits();
         if size <= charged {

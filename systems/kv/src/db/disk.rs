@@ -4,8 +4,9 @@
 //! position on the ring: 8 bytes   key   →   when this node stored it: 8 bytes   record
 //! ```
 //!
-//! The engine keeps one key of each 4 KiB block in memory, so long keys would all stay there. It therefore gets only
-//! their beginning and their SHA-256 digest, and the whole key precedes the value, with its length in 2 bytes.
+//! The engine keeps one key of each 4 KiB block in memory, so keys that fill a block would all stay
+//! in memory. A long key is therefore shortened to a prefix and its SHA-256 digest. The whole key
+//! is stored in front of the value, after 2 bytes that hold its length.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -29,10 +30,10 @@ use super::seal::{Seal, Witness, checksum};
 use crate::record::{Record, Records};
 use crate::topology::position;
 
-/// The number of records in one message.
+/// The maximum number of records in one message.
 pub(crate) const PAGE: usize = 256;
 
-/// The size after which a message takes no more records.
+/// The size in bytes at which a message is full, and gets no more records.
 pub(crate) const PAGE_BYTES: usize = 512 << 10;
 
 /// The advice for a directory that cannot be used.
@@ -44,13 +45,15 @@ const FORMAT: &str = "format 4";
 /// The key of the [`Seal`].
 const SEAL: &str = "seal";
 
-/// The size at which the newest records move from memory to a file. The reserve must have space for several of them.
+/// The size at which the memtable, which holds the newest records, is flushed to a file. The disk's
+/// reserve must have room for several memtables.
 const MEMTABLE_BYTES: u64 = 16 << 20;
 
-/// The free space that a commit needs beyond its records. The engine accepts no more writes after one has failed.
+/// The free space that a commit needs in addition to its records. It is checked in advance, because
+/// the engine rejects all writes after one has failed.
 const HEADROOM: u64 = 1 << 20;
 
-/// The length of the longest key that the engine gets unchanged.
+/// The maximum length of a key that is stored without being shortened.
 const MAX_SHORT_KEY: usize = 256;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -61,14 +64,16 @@ pub(crate) type Change<'a> = (&'a Bytes, Option<&'a [u8]>, &'a Record);
 pub(crate) struct Disk {
     pub(crate) health: Health,
     directory: PathBuf,
-    /// The free space below which the disk counts as full. Deletions, repairs, and compactions need it.
+    /// The free space below which the disk counts as full. The rest is reserved for deletions,
+    /// repairs, and compactions.
     reserve: u64,
     /// The free space at the last measurement.
     free: AtomicU64,
     db: Database,
     data: Keyspace,
     meta: Keyspace,
-    /// Serializes the commits, as the engine would anyway. Readers do not need it.
+    /// The last commit's seal, and the witness file. The lock serializes commits, as the engine
+    /// would anyway. Readers do not take it.
     last_commit: Mutex<(Seal, Witness)>,
 }
 
@@ -94,7 +99,7 @@ impl Disk {
             let options = KeyspaceCreateOptions::default().with_kv_separation(apart);
             options.max_memtable_size(MEMTABLE_BYTES)
         })?;
-        // Each commit adds a version of the seal to this memtable.
+        // Keep this memtable small, because every commit adds a new version of the seal to it.
         let meta =
             db.keyspace("meta", || KeyspaceCreateOptions::default().max_memtable_size(1 << 20))?;
 
@@ -148,7 +153,7 @@ impl Disk {
         Ok(self.get_dated(key)?.map(|(_, record)| record))
     }
 
-    /// Returns when the record of a key has last changed here, and the record.
+    /// Returns the record of a key, along with the time when it last changed on this node.
     pub(crate) fn get_dated(&self, key: &[u8]) -> Result<Option<(u64, Record)>, Error> {
         let read = || {
             let stored_key = stored_key(key);
@@ -158,7 +163,7 @@ impl Disk {
         self.health.check(read())
     }
 
-    /// Iterates over all keys and records as they are now. Later writes do not show.
+    /// Iterates over a snapshot of all keys and records, which does not include later writes.
     pub(crate) fn snapshot(&self) -> impl Iterator<Item = Result<(Bytes, Record), Error>> {
         self.data.iter().map(|entry| self.health.check(decode_entry(entry)))
     }
@@ -226,7 +231,8 @@ impl Disk {
 
     /// Measures the free space, and returns whether a commit of this size would succeed.
     pub(super) fn has_space_for(&self, bytes: usize) -> bool {
-        // If even this fails, the commit shows why.
+        // If the free space cannot be measured, assume that there is enough. The commit will then
+        // report the real error.
         let free = common::disk::free_bytes(&self.directory).unwrap_or(u64::MAX);
         self.free.store(free, Ordering::Relaxed);
 
@@ -235,15 +241,16 @@ impl Disk {
         fits
     }
 
-    /// Returns whether values may still be stored. Reads and recoveries need to repair replicas, so those may use half of
-    /// the reserve.
+    /// Returns whether at least half of the reserve is free. Repairs may use the first half,
+    /// because reads and recoveries depend on being able to repair replicas.
     pub(super) fn has_space_for_repairs(&self) -> bool {
         self.free.load(Ordering::Relaxed) >= self.reserve / 2
     }
 
-    /// Uses the disk regularly until it fails, so that an idle node notices a fault before a client does.
+    /// Syncs a file regularly until the disk fails, so that an idle node notices a fault before a
+    /// client does.
     pub(super) fn probe(&self) {
-        // A separate handle, so that no commit waits for this `fsync`.
+        // Open a separate handle, so that commits do not have to wait for this `fsync`.
         let Ok(mut witness) =
             self.health.check(Witness::open(&self.directory).map_err(Error::from))
         else {
@@ -291,7 +298,7 @@ fn stored_value(key: &[u8], now: u64, record: &Record) -> Result<Vec<u8>, Error>
     Ok([&length, key, &now, &*record].concat())
 }
 
-/// Returns the client's key of an entry, and the rest of its value.
+/// Splits a stored entry into the key that the client used and the rest of the value.
 fn split_key<'a>(stored_key: &'a [u8], value: &'a [u8]) -> Result<(&'a [u8], &'a [u8]), Error> {
     let key = stored_key.get(8..).ok_or("a stored key is too short")?;
     if key.len() <= MAX_SHORT_KEY {
@@ -325,7 +332,7 @@ mod tests {
     use crate::record::Item;
 
     #[test]
-    fn keys_of_any_length_return_whole_and_stay_short_in_the_index() {
+    fn long_keys_round_trip_but_are_shortened_in_the_index() {
         let directory = tempfile::tempdir().unwrap();
         let (disk, _) = Disk::open(directory.path()).unwrap();
         let mut record = Record::default();

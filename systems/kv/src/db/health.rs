@@ -1,4 +1,5 @@
-//! The health of the disk. A node can answer heartbeats while its disk hangs, so it must report that itself.
+//! The health of the disk. A node can still answer heartbeats while its disk hangs, so it has to
+//! detect and report disk faults itself.
 
 use std::fmt::{self, Display};
 use std::sync::OnceLock;
@@ -17,7 +18,7 @@ pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum DiskState {
     Ok,
-    /// Only the reserve is free. Reads, deletions, and repairs still work.
+    /// The free space has fallen below the reserve. Reads, deletions, and repairs still work.
     Full,
     /// A write has not returned within [`DISK_TIMEOUT`].
     Hung,
@@ -44,7 +45,7 @@ impl Display for DiskState {
     }
 }
 
-/// What the operations on a disk have shown about it.
+/// The health of a disk, as observed from its reads and writes.
 #[derive(Default)]
 pub(crate) struct Health {
     failure: OnceLock<String>,
@@ -85,7 +86,7 @@ impl Health {
         self.is_full.store(is_full, Ordering::Relaxed);
     }
 
-    /// Runs a write, and records if it hangs or fails.
+    /// Runs a write, and tracks whether it hangs or fails.
     pub(super) fn watch(&self, write: impl FnOnce() -> Result<(), Error>) -> Result<(), Error> {
         let start = Instant::now();
         self.writes.lock().push(start);
@@ -98,7 +99,7 @@ impl Health {
         result
     }
 
-    /// Records if an operation has failed.
+    /// Marks the disk as failed if `result` is an error, and passes the result on.
     pub(super) fn check<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         result.inspect_err(|error| _ = self.failure.set(error.to_string()))
     }

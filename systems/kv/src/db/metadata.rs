@@ -25,12 +25,14 @@ pub(crate) struct Metadata {
     pub(crate) members: Members,
     /// When the node was last known to run, or when the backup began.
     pub(crate) ran: u64,
-    /// When the node last dropped values without a tombstone: it gave keys away, or got a new directory. Its backups
-    /// from before that time can still have them.
+    /// When the node last dropped values without leaving tombstones, either by handing keys over to
+    /// other nodes or by starting with a new directory. Its backups from before that time can still
+    /// contain those values.
     pub(crate) dropped: u64,
-    /// `false` for a backup, and for an empty directory that may replace a lost one.
+    /// Whether the directory has all writes that the node has acknowledged. It is `false` for a
+    /// backup, and for an empty directory that may be replacing a lost one.
     pub(crate) is_complete: bool,
-    /// For a backup, the `--grace` of its node.
+    /// The `--grace` of the node that was backed up, or `None` if this is not a backup.
     pub(crate) backup_grace: Option<Duration>,
 }
 
@@ -40,12 +42,13 @@ pub(crate) struct MetadataStore {
     /// `None` until the node belongs to a cluster.
     current: RwLock<Option<Arc<Metadata>>>,
     topology: RwLock<Arc<Topology>>,
-    /// Serializes the changes. A hung disk then occupies only one thread.
+    /// Serializes changes, so that they block at most one thread if the disk hangs.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl MetadataStore {
-    /// Creates the store of a node that has no cluster yet, and only expects these members.
+    /// Creates the store for a node that has no cluster yet. Until it has one, the topology
+    /// consists of `members`.
     pub(crate) fn new(store: Arc<Store>, members: Members) -> Result<Arc<Self>, Error> {
         let topology = RwLock::new(Arc::new(Topology::new(members)?));
         Ok(Arc::new(Self { store, current: RwLock::default(), topology, turn: Arc::default() }))
@@ -88,7 +91,8 @@ impl MetadataStore {
         saved.await.map_err(|_| DiskState::Hung.to_string())?
     }
 
-    /// Runs to completion on another thread, so that a canceled caller cannot leave the disk ahead of the memory.
+    /// Saves the metadata, and then updates the copy in memory. Both steps run on a blocking
+    /// thread, so that canceling the caller cannot leave the disk newer than the memory.
     async fn save(self: &Arc<Self>, new: Metadata, turn: OwnedMutexGuard<()>) -> Result<(), Error> {
         let this = Arc::clone(self);
         let save = move || {

@@ -1,7 +1,8 @@
 //! Detects a data directory that has silently lost writes.
 //!
-//! A storage engine cannot tell a damaged write-ahead log from one whose last write a crash has torn, so it drops the
-//! rest of the log without an error. The node would then answer reads without writes that it has acknowledged.
+//! A storage engine cannot tell a damaged write-ahead log from one whose last write was torn by a
+//! crash, so it drops the rest of the log without an error. The node would then answer reads as if
+//! some acknowledged writes had never happened.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
@@ -26,7 +27,8 @@ pub(super) fn checksum(key: &[u8], version: Option<&[u8]>) -> u64 {
     version.map_or(0, |version| position(&[key, version].concat()))
 }
 
-/// A file beside the database with the number of commits. It detects writes that are missing from the end of the log.
+/// A file next to the database that holds the number of commits. It reveals writes that are missing
+/// from the end of the log.
 pub(super) struct Witness(File);
 
 impl Witness {
@@ -39,19 +41,21 @@ impl Witness {
             .map(Self)
     }
 
-    /// Returns how many commits the database must have at least.
+    /// Returns the recorded number of commits. A database with fewer commits has lost writes.
     pub(super) fn read(directory: &Path) -> io::Result<u64> {
         let bytes = fs::read(directory.join(FILE))?;
         Ok(bytes.first_chunk().copied().map_or(0, u64::from_be_bytes))
     }
 
-    /// Records a commit that is durable. It needs no `fsync`, because a number that is too low raises no false alarm.
+    /// Records the number of durable commits. No `fsync` is needed, because if a crash leaves an
+    /// older, lower number, that cannot cause a false alarm.
     pub(super) fn record(&mut self, commits: u64) -> io::Result<()> {
         self.0.rewind()?;
         ignore_full_disk(self.0.write_all(&commits.to_be_bytes()))
     }
 
-    /// Makes the number durable. It also writes a byte, so that even an idle node uses its disk.
+    /// Syncs the file. It first writes a byte after the number, so that the sync reaches the disk
+    /// even on an idle node.
     pub(super) fn sync(&mut self) -> io::Result<()> {
         self.0.seek(SeekFrom::Start(8))?;
         ignore_full_disk(self.0.write_all(b"\n").and_then(|()| self.0.sync_data()))

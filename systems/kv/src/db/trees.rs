@@ -7,10 +7,11 @@ use voussoir::quorum::{ConfigError, MerkleTree};
 
 use crate::topology::{NodeId, Topology, position};
 
-/// 4,096 leaves for each pair of nodes. One more level would take 16 times the memory.
+/// The depth of a tree, which gives 4,096 leaves for each pair of nodes. One more level would take
+/// 16 times the memory.
 const DEPTH: u8 = 3;
 
-/// The trees for one topology, which says what keys are shared.
+/// The trees for one topology, which determines the keys that two nodes share.
 pub(super) struct Trees {
     topology: Arc<Topology>,
     me: NodeId,

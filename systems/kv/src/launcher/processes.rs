@@ -20,7 +20,7 @@ use crate::topology::NodeId;
 /// The file with the addresses of the nodes.
 const LIST: &str = "cluster.json";
 
-/// The offset between the ports of a node for clients and for other nodes.
+/// The offset from a node's port for Redis clients to its port for other nodes.
 const PEER_PORTS: u16 = 100;
 
 const RECOVERY_WAIT: Duration = Duration::from_secs(10);
@@ -29,11 +29,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct Processes {
     options: Options,
     pub(super) peers: Peers,
-    /// The address of a node stays the same after a restart.
+    /// The address and the process of each node. A restart replaces the process, but keeps the
+    /// address.
     children: Mutex<Vec<(NodeId, Child)>>,
 }
 
-/// A button of the page. It names a node by its index.
+/// An action that a button on the page requests. Nodes are identified by their index.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Action {
@@ -67,13 +68,15 @@ impl Processes {
         try_join_all(nodes.iter().map(|node| this.wait_for(node))).await?;
         this.save()?;
 
-        // So that the first command succeeds. If a node takes longer, the page shows why.
+        // Wait for the nodes to recover, so that the user's first command succeeds. If a node takes
+        // too long, continue anyway, because the page shows why.
         let recovered = join_all(nodes.iter().map(|node| this.wait_for_recovery(node)));
         let _ = timeout(RECOVERY_WAIT, recovered).await;
         Ok(this)
     }
 
-    /// Closes the standard input of the nodes, which then stop. The remaining ones are killed.
+    /// Stops the nodes by closing their standard input, which `Child::wait` does. Nodes that still
+    /// run after 20 seconds are killed.
     pub(super) async fn stop(&self) {
         let mut children = std::mem::take(&mut *self.children.lock());
         let stopped = join_all(children.iter_mut().map(|(_, child)| child.wait()));
@@ -121,7 +124,7 @@ impl Processes {
                 for (index, node) in nodes.iter().enumerate() {
                     let is_apart = |other: &usize| group.contains(other) != group.contains(&index);
                     let apart = (0..nodes.len()).filter(is_apart).map(|at| nodes[at].clone());
-                    // Nodes that do not run have no connections.
+                    // Ignore errors, because a node that is not running has no connections to cut.
                     let _ = self.peers.call(node, Request::CutOff(apart.collect())).await;
                 }
             }
@@ -137,15 +140,17 @@ impl Processes {
         Ok(SocketAddr::new(ip, port.ok_or("no ports are left above --resp")?).to_string())
     }
 
-    /// Returns the address of a node for clients.
+    /// Returns the address at which a node serves Redis clients.
     pub(super) fn clients(&self, node: &str) -> Option<SocketAddr> {
         let port = node.parse::<SocketAddr>().ok()?.port().checked_sub(PEER_PORTS)?;
         Some((self.options.resp.ip(), port).into())
     }
 
-    /// Starts the process of a node, which replaces an earlier one. `option` says what `nodes` are.
+    /// Starts the process of a node, replacing any earlier one. `option` is `--members` or
+    /// `--join`, and `nodes` is its value.
     fn spawn(&self, node: &NodeId, option: &str, nodes: &[NodeId]) -> Result<(), Error> {
-        // Otherwise, the node of another cluster could answer instead.
+        // Check that the address is free. Otherwise, a node of another cluster could answer there,
+        // and be mistaken for ours.
         TcpListener::bind(node).map_err(|error| format!("cannot listen on {node}: {error}"))?;
         let clients = self.clients(node).ok_or_else(|| format!("invalid node {node} in {LIST}"))?;
         let directory = self.options.data.join((clients.port() + PEER_PORTS).to_string());
@@ -178,7 +183,8 @@ impl Processes {
         Ok(std::fs::write(self.options.data.join(LIST), serde_json::to_vec(&self.all())?)?)
     }
 
-    /// Waits until a node responds. The first one that does names the cluster.
+    /// Waits until a node responds with a cluster id. The first id that we get is used for all
+    /// later requests.
     async fn wait_for(&self, node: &NodeId) -> Result<(), Error> {
         loop {
             if let Some(id) = greet(node).await.ok().and_then(|greeting| greeting.cluster_id()) {

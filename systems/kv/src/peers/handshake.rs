@@ -1,4 +1,5 @@
-//! The first two frames of each connection: the caller says whom it wants, and the node says who it is.
+//! The first two frames of each connection. The caller says which node it wants, and the node says
+//! who it is.
 //!
 //! Both sides compare the cluster id and the name of the node. An address may now belong to another cluster, whose data
 //! must not mix with ours. It may also belong to another node of ours, which must not count twice in a quorum.
@@ -16,26 +17,26 @@ use super::TIMEOUT;
 use crate::cluster::{Cluster, ClusterId};
 use crate::topology::{Members, NodeId};
 
-/// Change it whenever a message changes.
+/// The protocol version. Change it whenever the format of a message changes.
 const PROTOCOL: [u8; 4] = *b"kv/4";
 
-/// The maximum length of both frames.
+/// The maximum length of a handshake frame.
 const MAX_FRAME: u32 = 256 << 10;
 
 /// How long a node waits for the first frame of a caller.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The cluster and the node that the caller wants, or `None` if it only asks who is there.
+/// The cluster and the node that the caller wants, or `None` if the caller only wants the greeting.
 type Hello = Option<(ClusterId, NodeId)>;
 
-/// What a node tells everybody who connects.
+/// The message with which a node introduces itself to every caller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Greeting {
     pub(crate) node: NodeId,
     /// `None` while the node waits for the other `--members`.
     pub(crate) cluster: Option<Cluster>,
     pub(crate) members: Members,
-    /// The time of the cluster, in milliseconds since 1970.
+    /// The sender's current time, corrected by the other nodes' clocks, in milliseconds since 1970.
     pub(crate) time: u64,
     pub(crate) grace: Duration,
 }
@@ -56,7 +57,8 @@ impl Greeting {
     }
 }
 
-/// Why the node at an address is not the expected one. The message follows that address.
+/// The reason why the node at an address is not the expected one. The messages are written to
+/// follow the address in a sentence.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum Mismatch {
     #[error("has no cluster yet")]
@@ -67,7 +69,7 @@ pub(crate) enum Mismatch {
     Node(NodeId),
 }
 
-/// Asks who is at an address.
+/// Connects to an address, and returns the greeting of the node that answers there.
 pub(crate) async fn greet(address: &str) -> io::Result<Greeting> {
     Ok(connect(address, None).await?.1)
 }
@@ -77,7 +79,8 @@ pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStrea
     let handshake = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        // Closing discards unsent bytes. Otherwise, they would share a slow link with their own retry.
+        // With a linger time of zero, closing the connection discards unsent bytes. Otherwise, they
+        // would compete with their own retry for a slow link.
         socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO))?;
         write(&mut stream, &hello).await?;
 
@@ -87,10 +90,11 @@ pub(super) async fn connect(address: &str, hello: Hello) -> io::Result<(TcpStrea
     timeout(TIMEOUT, handshake).await?
 }
 
-/// Greets a caller, and returns whether it wants this node.
+/// Greets a caller, and returns whether the caller wants this node in this cluster.
 pub(super) async fn accept(stream: &mut TcpStream, greeting: &Greeting) -> io::Result<bool> {
     let handshake = async {
-        // The greeting comes first, so that a caller with another protocol learns that.
+        // Send the greeting before reading, so that a caller with another protocol version can
+        // report the mismatch.
         write(stream, greeting).await?;
         let hello: Hello = read(stream).await?;
         Ok(hello.is_some_and(|(id, node)| greeting.check(id, &node).is_ok()))

@@ -59,8 +59,8 @@ pub(crate) struct View {
 impl View {
     /// Creates a view with the latest state of each node.
     fn from_members(mut members: Vec<Member>) -> Self {
-        // Inserting the members one by one would take quadratic time, and other nodes choose how
-        // many there are.
+        // Sort and deduplicate instead of inserting the members one by one. That would take
+        // quadratic time, and the list comes from other nodes, so it can be long.
         members.sort_by(|one, other| {
             let latest_first = (other.incarnation, other.state).cmp(&(one.incarnation, one.state));
             one.node.cmp(&other.node).then(latest_first)
@@ -106,7 +106,7 @@ impl View {
         let mut hasher = SipHasher13::new();
         for Member { node, incarnation, state } in &self.members {
             hasher.write(node.as_bytes());
-            // No UTF-8 string contains the byte 0xFF.
+            // 0xFF marks the end of the name, because no UTF-8 string contains that byte.
             hasher.write(&[0xFF, *state as u8]);
             hasher.write(&incarnation.to_le_bytes());
         }
@@ -150,7 +150,8 @@ mod tests {
         view
     }
 
-    /// Nodes with different releases or platforms must agree.
+    /// Nodes that run different releases or platforms must compute the same version, and read each
+    /// other's views.
     #[test]
     fn the_version_and_the_encodings_never_change() {
         let view = view(&[("a", 1, Up), ("b", 2, Leaving)]);

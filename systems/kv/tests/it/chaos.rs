@@ -1,5 +1,6 @@
-//! Clients read and write in the lab during one random fault after the other: each fault once, or for 10 minutes with
-//! `VOUSSOIR_LONG=1`. `VOUSSOIR_SEED` chooses other faults.
+//! Clients read and write while the lab causes one random fault after another. Each kind of fault
+//! occurs once, or faults continue for 10 minutes with `VOUSSOIR_LONG=1`. Set `VOUSSOIR_SEED` to
+//! get a different sequence.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,12 +18,13 @@ use crate::cluster::{connect, run, text};
 use crate::history::{self, Call, NIL};
 use crate::lab::network::{cut, drop_packets, heal};
 use crate::lab::stranger::Stranger;
-use crate::lab::{Lab, client, clients, disk, name, remove};
+use crate::lab::{Lab, client, client_address, disk, peer_address, remove};
 
-/// The time after a repair in which commands may still fail.
+/// How long commands may still fail after a fault has been repaired.
 const RECOVERY: Duration = Duration::from_secs(5);
 
-/// The time after that until the next fault. It is longer than the timeout of the nodes.
+/// The period after [`RECOVERY`] in which no command may fail. It is longer than the timeout
+/// between nodes.
 const CALM: Duration = Duration::from_millis(2_500);
 
 /// The time within which a node notices that its idle disk hangs.
@@ -72,12 +74,13 @@ struct Log {
     /// The nodes that clients use. The clients stop when there are none.
     nodes: Mutex<Vec<u8>>,
     calls: Mutex<HashMap<String, Vec<Call>>>,
-    /// When commands failed, and why.
+    /// The time and the error of each failed command.
     failures: Mutex<Vec<(Duration, String)>>,
 }
 
 impl Log {
-    /// Reads a key or writes a value, and returns whether it succeeded.
+    /// Reads a key, or writes it if `write` is set, and records the call. Returns whether it
+    /// succeeded.
     async fn perform(
         &self,
         client: &mut MultiplexedConnection,
@@ -96,7 +99,9 @@ impl Log {
 
         if let Err(error) = &reply {
             self.fail(format!("{command}: {error}"));
-            // This error promises that nothing has changed. If a client reads the value, the check fails.
+            // Leave failed reads out of the history. Also leave out `UNAVAILABLE` writes, which
+            // promise that nothing has changed, so that the check fails if anyone reads their
+            // value.
             if write.is_none() || error.code() == Some("UNAVAILABLE") {
                 return false;
             }
@@ -119,7 +124,7 @@ async fn use_the_store(log: Arc<Log>, id: u64) {
     loop {
         sleep(Duration::from_millis(20)).await;
         let Some(node) = log.nodes.lock().choose(&mut random).copied() else { return };
-        let connected = connect(&clients(node)).await;
+        let connected = connect(&client_address(node)).await;
         let Ok(mut client) = connected.map_err(|error| log.fail(format!("{node}: {error}"))) else {
             continue;
         };
@@ -128,7 +133,7 @@ async fn use_the_store(log: Arc<Log>, id: u64) {
             value += CLIENTS;
             let shared = format!("shared:{}", random.random_range(0..SHARED));
             let (key, write) = match random.random_range(0..20) {
-                // No later write hides the loss of this one.
+                // This key is written only once, so no later write can hide the loss of its value.
                 0 => (format!("once:{value}"), Some(value)),
                 1 => (shared, Some(NIL)),
                 2..9 => (shared, Some(value)),
@@ -142,7 +147,8 @@ async fn use_the_store(log: Arc<Log>, id: u64) {
     }
 }
 
-/// Causes a fault, and repairs it. `new` is a number that no node has had.
+/// Causes a fault, and then repairs it. `new` is an unused node number, for the fault that adds a
+/// node.
 async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, new: u8) {
     let mut nodes = lab.running();
     nodes.shuffle(random);
@@ -171,7 +177,8 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
         }
         Fault::HungDisk => {
             some.iter().copied().for_each(disk::hang);
-            // A shorter hang goes unnoticed, which must be safe, too.
+            // Usually, wait until the hang is noticed, and then restart another node. The long run
+            // sometimes skips this, to check that an unnoticed hang is safe, too.
             if !is_long() || random.random_bool(0.7) {
                 sleep(HUNG).await;
                 lab.kill(others[0]);
@@ -180,7 +187,7 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
             }
         }
         Fault::FullDisk => {
-            // Space for nothing, for deletions, or for repairs, too.
+            // Leave enough space for no writes at all, for deletions only, or for repairs, too.
             let left = *[512 << 10, 4 << 20, 12 << 20].choose(random).unwrap();
             for node in some {
                 disk::fill(*node, left);
@@ -194,7 +201,7 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
             } else {
                 disk::damage_log(&disk::data(one), random.random_range(0..90));
             }
-            lab.refused_start(one, &format!("--node {}", name(one))).await;
+            lab.refused_start(one, &format!("--node {}", peer_address(one))).await;
         }
         Fault::ReusedAddress => {
             lab.kill(one);
@@ -228,7 +235,8 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
     *log.nodes.lock() = lab.running();
 }
 
-/// Writes a value that no client of ours does, so that a history that contains it is not linearizable.
+/// Writes to the shared keys in the other cluster. Our clients never write this value, so if it
+/// leaks into our cluster and is read, the linearizability check fails.
 async fn overwrite_shared_keys(stranger: &Stranger) {
     let mut client = stranger.client().await;
     for index in 0..SHARED {
@@ -260,7 +268,8 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
         cause(faults[next], &mut lab, &log, &mut random, 10 + count as u8).await;
         count += 1;
 
-        // Waiting takes most of the time, so the short run checks the availability only after its last fault.
+        // Checking availability takes a long wait, so the short run does it only after its last
+        // fault.
         let repaired = log.began.elapsed();
         let checks_availability = is_long() || count == faults.len();
         sleep(if checks_availability { RECOVERY + CALM } else { Duration::from_millis(500) }).await;
@@ -270,7 +279,7 @@ async fn histories_are_linearizable_and_commands_succeed_soon_after_each_repair(
     log.nodes.lock().clear();
     users.await.unwrap();
 
-    // With these reads, a lost write makes the history of its key invalid.
+    // Finally, read every key, so that a lost write makes the history of its key non-linearizable.
     let keys: Vec<_> = log.calls.lock().keys().cloned().collect();
     let client = client(lab.running()[0]).await;
     for keys in keys.chunks(32) {

@@ -1,4 +1,4 @@
-//! Third-party clients, and a browser.
+//! Tests with third-party Redis clients and with a browser.
 
 use testing::{client, program, python};
 
@@ -41,13 +41,13 @@ async fn redis_cli_and_redis_benchmark_work() {
 async fn the_page_kills_a_node_and_starts_it_again() {
     let cluster = Cluster::start().await;
     run(&mut cluster.connect(0).await.unwrap(), "SET greeting hello").await.unwrap();
-    // Set this to a directory to get screenshots of the page.
+    // Set `PICTURES` to a directory to get screenshots of the page.
     let pictures = std::env::var("PICTURES").unwrap_or_default();
     client("kv-page.mjs", &[&cluster.program.url("/"), &pictures]);
 }
 
 #[tokio::test]
-async fn another_site_cannot_press_the_buttons() {
+async fn actions_reject_requests_with_a_foreign_host_or_origin() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     for (name, value) in [("host", "evil.example.com"), ("origin", "http://evil.example.com")] {
         let request = reqwest::Client::new().post(cluster.program.url("/actions")).json("join");

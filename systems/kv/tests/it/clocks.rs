@@ -1,4 +1,4 @@
-//! Clocks that jump.
+//! Tests with nodes whose clocks jump forward or backward.
 
 use redis::Value;
 use testing::eventually;
@@ -7,7 +7,7 @@ use crate::cluster::{run, text};
 use crate::lab::{Lab, client, disk, each_key, expect_keys};
 
 #[tokio::test]
-async fn a_node_with_a_wrong_clock_says_so_and_no_command_fails() {
+async fn a_node_with_a_wrong_clock_reports_it_and_no_command_fails() {
     let Some(mut lab) = Lab::start(5, &[]).await else { return };
     for offset in ["+365d", "-2", "+0"] {
         lab.set_clock(1, offset);
@@ -32,12 +32,13 @@ async fn a_node_with_a_wrong_clock_says_so_and_no_command_fails() {
 }
 
 #[tokio::test]
-async fn records_from_the_future_do_not_spread_or_stop_a_recovery_and_can_be_repaired() {
+async fn future_dated_records_do_not_spread_or_block_recovery_and_can_be_repaired() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "SET @ fine").await;
     let mut client = client(1).await;
 
-    // If all clocks are wrong, no node can know.
+    // Move all clocks together, so that no node can detect the error. The first round then stores a
+    // record that is an hour in the future.
     for offset in ["+1h", "+0"] {
         (1..=3).for_each(|node| lab.set_clock(node, offset));
         eventually("all agree", async || lab.metric(&[1, 2, 3], "kv_wrong_clock").await == 0).await;

@@ -1,4 +1,4 @@
-//! A cluster of processes, and the buttons of its page.
+//! A local cluster for tests, which is controlled through the same HTTP routes as the page uses.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -35,12 +35,13 @@ impl Cluster {
         cluster
     }
 
-    /// Presses a button of the page.
+    /// Sends the request behind one of the page's buttons, and asserts that it succeeds.
     pub(crate) async fn act(&self, action: Json) {
         assert_eq!(self.try_to(&action).await, "", "{action}");
     }
 
-    /// Presses a button of the page, and returns the error message.
+    /// Sends the request behind one of the page's buttons. Returns the error message, which is
+    /// empty on success.
     pub(crate) async fn try_to(&self, action: &Json) -> String {
         let response = self.http.post(self.program.url("/actions")).json(action).send().await;
         response.unwrap().text().await.unwrap()
@@ -54,7 +55,7 @@ impl Cluster {
         self.act(json!({ "start": node })).await;
     }
 
-    /// Returns the latest update of the page.
+    /// Returns the latest status update from the page's event stream.
     pub(crate) async fn news(&self) -> Json {
         let mut events = self.http.get(self.program.url("/events")).send().await.unwrap();
         let mut text = String::new();
@@ -85,7 +86,7 @@ impl Cluster {
         .await;
     }
 
-    /// Waits until no node compares its data with the others after a crash.
+    /// Waits until every node has finished recovering.
     pub(crate) async fn until_recovered(&self) {
         until("all nodes have recovered", async || {
             self.nodes().await.iter().all(|node| node["status"]["recovering"] == false)
@@ -105,7 +106,8 @@ impl Cluster {
         self.act(json!({ "partition": [0, 1] })).await;
     }
 
-    /// Returns a key with replicas among the first two nodes and among the others, and one of each.
+    /// Returns a key that has replicas on both sides of [`Self::cut`], and the index of one replica
+    /// on each side.
     pub(crate) async fn key_on_both_sides(&self) -> (String, usize, usize) {
         let nodes = self.nodes().await;
         for index in 0..100 {
@@ -132,8 +134,8 @@ impl Cluster {
     }
 }
 
-/// Returns the first of the ports for a cluster. They are below the ephemeral ports of outgoing
-/// connections, which could take the port of a node that is down.
+/// Returns the first port of a free range for a cluster. The range lies below the ephemeral ports,
+/// because an outgoing connection could otherwise take the port of a node that is down.
 fn free_ports() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let first = std::process::id() as u16 % 100;
@@ -148,7 +150,8 @@ fn free_ports() -> u16 {
 
 /// Connects to an address like any Redis client.
 pub(crate) async fn connect(address: &str) -> RedisResult<MultiplexedConnection> {
-    // It covers a whole pipeline, and the longest one has 10,000 reads, of which a node runs 16 at a time.
+    // The timeout is long because it applies to a whole pipeline. The longest pipeline has 10,000
+    // reads, and a node runs only 16 of them at a time.
     let config = AsyncConnectionConfig::new().set_response_timeout(Some(Duration::from_secs(40)));
     Client::open(format!("redis://{address}"))?
         .get_multiplexed_async_connection_with_config(&config)
@@ -171,7 +174,8 @@ pub(crate) async fn text(connection: &mut MultiplexedConnection, command: &str) 
     redis::from_redis_value(run(connection, command).await.unwrap()).unwrap()
 }
 
-/// Reads all siblings of a key: the token for the next write, and the values in alphabetical order.
+/// Reads a key with `VGET`. Returns the token for the next write, and the values of all siblings in
+/// alphabetical order.
 pub(crate) async fn siblings(
     connection: &mut MultiplexedConnection,
     key: &str,

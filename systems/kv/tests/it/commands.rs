@@ -1,4 +1,4 @@
-//! What Redis clients can do.
+//! Tests of the commands that Redis clients can send.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use crate::cluster::{Cluster, connect, run, siblings, text};
 
 #[tokio::test]
-async fn every_node_offers_the_commands_of_redis() {
+async fn basic_redis_commands_work_across_nodes() {
     let cluster = Cluster::start().await;
     let mut one = cluster.connect(0).await.unwrap();
     let mut other = cluster.connect(3).await.unwrap();
@@ -60,7 +60,7 @@ async fn a_scan_returns_every_key_once() {
     pipe.cmd("SET").arg("other").arg(1);
     let _: Vec<String> = pipe.query_async(&mut client).await.unwrap();
 
-    // A record with several large values can be longer than a page.
+    // Add a key whose six large siblings make its record larger than a whole page of records.
     let (token, _) = siblings(&mut client, "key:large").await;
     for value in ["a", "b", "c", "d", "e", "f"] {
         let value = value.repeat(1 << 20);
@@ -86,7 +86,7 @@ async fn a_scan_returns_every_key_once() {
 }
 
 #[tokio::test]
-async fn writes_without_a_token_become_siblings_and_writes_with_one_merge_them() {
+async fn concurrent_vsets_become_siblings_and_a_vset_with_a_fresh_token_merges_them() {
     let cluster = Cluster::start().await;
     let mut one = cluster.connect(0).await.unwrap();
     let mut other = cluster.connect(3).await.unwrap();
@@ -115,7 +115,7 @@ async fn many_clients_can_set_one_key_concurrently() {
 }
 
 #[tokio::test]
-async fn commands_of_one_connection_take_effect_in_their_order() {
+async fn pipelined_commands_take_effect_in_order() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(2).await.unwrap();
     let mut pipe = redis::pipe();
@@ -128,7 +128,7 @@ async fn commands_of_one_connection_take_effect_in_their_order() {
 }
 
 #[tokio::test]
-async fn a_node_survives_requests_that_are_not_valid() {
+async fn a_node_survives_malformed_requests() {
     let cluster = Cluster::start().await;
     let address = cluster.address(0).await;
     let requests = [
@@ -142,7 +142,8 @@ async fn a_node_survives_requests_that_are_not_valid() {
 
     for request in requests {
         let mut connection = TcpStream::connect(&address).await.unwrap();
-        // The node may close the connection before it has read everything.
+        // Ignore write errors, because the node may close the connection before it has read
+        // everything.
         let _ = connection.write_all(request.as_bytes()).await;
         let mut answer = vec![0; 20];
         if connection.read_exact(&mut answer).await.is_ok() {
@@ -170,7 +171,7 @@ async fn pipelined_commands_run_concurrently() {
     }
     let one_by_one = start.elapsed();
 
-    // A stall of the machine only adds time, so the fastest sample is the most accurate one.
+    // Take the fastest of five samples, because a stall of the machine can only add time.
     let mut pipelined = Duration::MAX;
     for sample in 0..5 {
         let mut pipe = redis::pipe();

@@ -1,4 +1,5 @@
-//! A cluster of three nodes in the conformance suite, with its HTTP routes and all Redis commands.
+//! Runs the conformance suite against the HTTP routes and all Redis commands of a three-node
+//! cluster.
 
 use std::time::{Duration, Instant};
 
@@ -7,10 +8,11 @@ use testing::conformance::{
 };
 use testing::ensure;
 
-/// The block cache of the storage engine, and the memtables that wait for their flush.
+/// The memory for the storage engine's block cache, and for the memtables that wait to be flushed.
 const CACHES: u64 = (32 + 5 * 16) << 20;
 
-/// The store has no accounts, and so no quota: a client may write until only the reserve is free.
+/// The storage quota, which is unlimited because the store has no accounts. A client can write
+/// until only the disk's reserve is free.
 const NO_QUOTA: u64 = u64::MAX;
 
 const READS: &[&str] = &[
@@ -75,7 +77,8 @@ impl System for Kv {
     }
 
     async fn sign_up(&self, client: &mut Client, _: Role) -> Result {
-        // The nodes listen before they have met, and each of them must have reached the others.
+        // The nodes start listening before they have found each other, so wait until each node can
+        // reach all replicas.
         let start = Instant::now();
         let mut node = client.clone();
         for _ in 0..3 {

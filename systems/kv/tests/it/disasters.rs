@@ -1,4 +1,5 @@
-//! Restores and forced removals. They can lose writes, so they are not part of the linearizable histories.
+//! Tests of restores and forced removals. These can lose writes, so they are left out of the
+//! linearizability tests.
 
 use std::time::Duration;
 
@@ -9,19 +10,20 @@ use tokio::time::sleep;
 use crate::cluster::run;
 use crate::lab::network::{cut, heal, shell};
 use crate::lab::{
-    KEYS, Lab, client, disk, each_key, expect_keys, kv, name, names, remove, try_each_key,
+    KEYS, Lab, client, disk, each_key, expect_keys, kv, peer_address, peer_addresses, remove,
+    try_each_key,
 };
 
 async fn back_up(node: u8, directory: &str) -> Result<String, String> {
-    kv(&format!("--node {} --backup {directory}", name(node))).await
+    kv(&format!("--node {} --backup {directory}", peer_address(node))).await
 }
 
 async fn abandon(at: u8, nodes: &[u8]) -> Result<String, String> {
-    kv(&format!("--node {} --remove {} --force", name(at), names(nodes))).await
+    kv(&format!("--node {} --remove {} --force", peer_address(at), peer_addresses(nodes))).await
 }
 
 #[tokio::test]
-async fn a_forced_removal_waits_for_the_last_survivor() {
+async fn a_forced_removal_waits_until_the_last_surviving_replica_is_copied() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ value").await;
     lab.kill(2);
@@ -29,7 +31,8 @@ async fn a_forced_removal_waits_for_the_last_survivor() {
     assert!(abandon(1, &[2]).await.unwrap_err().contains("first start more"));
     assert!(back_up(1, "/run/backup").await.unwrap_err().contains("no other node answers"));
 
-    // The new nodes learn the members, but can copy nothing.
+    // Hang the only survivor's disk, so that the new nodes learn the membership but cannot copy any
+    // keys.
     disk::hang(1);
     eventually("the disk hangs", async || lab.health(1).await.is_err()).await;
     for node in [4, 5, 6] {
@@ -44,7 +47,7 @@ async fn a_forced_removal_waits_for_the_last_survivor() {
 
     disk::repair(1);
     let output = removal.await.unwrap().unwrap();
-    assert!(output.contains(&format!("waiting for {}", name(1))), "{output}");
+    assert!(output.contains(&format!("waiting for {}", peer_address(1))), "{output}");
     lab.until_ready(&[1, 4, 5, 6]).await;
     lab.kill(1);
     lab.until_down(&[4], &[1]).await;
@@ -52,7 +55,7 @@ async fn a_forced_removal_waits_for_the_last_survivor() {
 }
 
 #[tokio::test]
-async fn a_forced_removal_says_what_it_loses_and_keeps_the_rest() {
+async fn a_forced_removal_reports_the_lost_keys_and_keeps_the_rest() {
     let Some(mut lab) = Lab::start(6, &[]).await else { return };
     let key_count = async |node| {
         each_key(node, "EXISTS @").await.iter().filter(|it| **it == Value::Int(1)).count()
@@ -72,16 +75,17 @@ async fn a_forced_removal_says_what_it_loses_and_keeps_the_rest() {
     assert!(readable < KEYS as usize, "no key had all its replicas on the dead nodes");
     assert_eq!(key_count(1).await, readable);
 
-    // A node that returns learns that it was removed, and its keys stay lost.
+    // When a removed node comes back, it learns of its removal and exits. Its keys stay lost.
     lab.join(4);
     eventually("it ends", async || lab.log(4).contains("has left the cluster")).await;
     assert_eq!(key_count(1).await, readable);
 }
 
 #[tokio::test]
-async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
+async fn a_restore_is_refused_if_it_could_lose_keys_or_bring_deleted_keys_back() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
-    // More than one page. One value at a time, so that each has the whole timeout of the client.
+    // Store more than one page of records. Write them one at a time, so that each write has the
+    // client's whole timeout to itself.
     let value = "x".repeat(20_000);
     let mut writer = client(1).await;
     for index in 0..KEYS {
@@ -99,7 +103,8 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
     shell("cp -r /run/2 /run/damaged");
     disk::truncate_log("/run/damaged");
 
-    let restore = async |at, options| kv(&format!("--node {} --restore {options}", name(at))).await;
+    let restore =
+        async |at, options| kv(&format!("--node {} --restore {options}", peer_address(at))).await;
     assert!(restore(1, "/run/1 --force").await.unwrap_err().contains("is from this cluster"));
     (5..=7).for_each(|node| lab.spawn(node, "--members", &[5, 6, 7]));
     lab.until_ready(&[5, 6, 7]).await;
@@ -114,7 +119,8 @@ async fn a_restore_refuses_what_it_could_lose_or_bring_back() {
     }
     assert_eq!(lab.metric(&[5, 6, 7], "kv_copies").await, 0);
 
-    // The newer backups have the tombstones for all values of the older one.
+    // The oldest backup, `/run/1`, still has the deleted keys. The newer backups have their
+    // tombstones, so the keys stay deleted.
     let output = restore(5, "/run/2,/run/3,/run/4,/run/1").await.unwrap();
     assert!(output.contains("Later writes can be lost"), "{output}");
     assert_eq!(lab.metric(&[5, 6, 7], "kv_copies").await, 3 * KEYS);
@@ -140,8 +146,9 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
     each_key(1, "DEL @").await;
     sleep(GRACE).await;
 
-    // The backup is new, but has values that the node is about to give away. Only its response delays their
-    // tombstones.
+    // This backup is recent, but it contains deleted values that the partitioned node is about to
+    // hand over. Only that node's reply to the sweep keeps the other nodes from removing the
+    // tombstones too early.
     assert!(back_up(3, "/run/new").await.unwrap_err().contains("has missed a membership change"));
     back_up(3, "/run/new --force").await.unwrap();
     heal();
@@ -150,12 +157,13 @@ async fn the_backup_of_a_node_that_missed_a_join_brings_no_deleted_key_back() {
 
     lab.kill(3);
     disk::replace(3, "/run/old");
-    let error = lab.refused_start(3, &format!("--node {} --grace 1h", name(3))).await;
+    let error = lab.refused_start(3, &format!("--node {} --grace 1h", peer_address(3))).await;
     assert!(error.contains("deleted keys could come back"), "{error}");
 
     disk::replace(3, "/run/new");
     lab.join(3);
-    // On a slow machine, this backup is too old by now, too.
+    // Accept both outcomes, because on a slow machine, this backup has also become older than the
+    // grace period by now.
     eventually("it runs or is refused", async || {
         lab.log(3).matches("could come back").count() == 2
             || (lab.health(3).await.is_ok() && lab.metric(&lab.running(), "kv_copies").await == 0)
@@ -179,6 +187,6 @@ async fn a_backup_from_before_a_node_left_and_joined_again_is_refused() {
 
     lab.kill(4);
     disk::replace(4, "/run/backup");
-    let error = lab.refused_start(4, &format!("--node {}", name(4))).await;
+    let error = lab.refused_start(4, &format!("--node {}", peer_address(4))).await;
     assert!(error.contains("has left and joined again"), "{error}");
 }

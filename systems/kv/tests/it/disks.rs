@@ -2,7 +2,7 @@
 
 use testing::eventually;
 
-use crate::lab::{Lab, disk, each_key, expect_keys, name, try_each_key};
+use crate::lab::{Lab, disk, each_key, expect_keys, peer_address, try_each_key};
 
 async fn until_unhealthy(lab: &Lab, node: u8, problem: &str) {
     let says_so = async || lab.health(node).await.is_err_and(|error| error.contains(problem));
@@ -14,7 +14,7 @@ async fn a_node_with_a_hung_disk_counts_as_down_and_blocks_no_recovery() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(1, "SET @ value").await;
 
-    // No client writes, so the node must notice by itself.
+    // Hang the disk while no client writes, so that the node has to notice the fault by itself.
     disk::hang(4);
     until_unhealthy(&lab, 4, "the disk hangs").await;
     assert_eq!(lab.metric(&[4], "kv_disk_hung").await, 1);
@@ -26,12 +26,13 @@ async fn a_node_with_a_hung_disk_counts_as_down_and_blocks_no_recovery() {
     lab.until_ready(&[1, 2, 3]).await;
     expect_keys(2, Some("during")).await;
 
-    // The hung disk may have the only other copy of a write that this one has lost.
+    // A node with a wiped disk must wait for node 4, whose hung disk could hold the only other copy
+    // of a lost write.
     lab.kill(3);
     disk::wipe(3);
     lab.join(3);
     lab.until_waiting_for(3, &[4]).await;
-    until_unhealthy(&lab, 3, &format!("waiting for {}: the disk hangs", name(4))).await;
+    until_unhealthy(&lab, 3, &format!("waiting for {}: the disk hangs", peer_address(4))).await;
 
     disk::repair(4);
     lab.until_ready(&[1, 2, 3, 4]).await;
@@ -86,10 +87,11 @@ async fn a_failed_disk_counts_as_down_and_a_damaged_directory_is_refused() {
     lab.until_down(&[1, 2], &[3]).await;
     expect_keys(3, Some("value")).await;
 
-    // The storage engine takes this for a crash in the middle of a write.
+    // To the storage engine, a truncated log looks like a crash in the middle of a write, so the
+    // node has to detect the damage itself.
     lab.kill(1);
     disk::truncate_log(&disk::data(1));
-    let error = lab.refused_start(1, &format!("--node {}", name(1))).await;
+    let error = lab.refused_start(1, &format!("--node {}", peer_address(1))).await;
     assert!(error.contains("is damaged") && error.contains("empty directory"), "{error}");
 
     lab.kill(3);

@@ -13,8 +13,8 @@ use voussoir::quorum::VectorClock;
 
 use crate::cluster::{Cluster, connect, run, siblings, text};
 
-/// For each key, the last number that was acknowledged and the last one that was sent. Also the number of
-/// errors.
+/// The result of one writer. For each key, it has the last number that was acknowledged and the
+/// last number that was sent. The second field is the number of errors.
 type Written = (HashMap<String, (u64, u64)>, u64);
 
 /// 16 clients that write to all nodes.
@@ -52,7 +52,8 @@ impl Load {
             for (key, (last, sent)) in keys {
                 let found = text(&mut client, &format!("GET {key}")).await;
                 let found: u64 = found.map_or(0, |found| found.parse().unwrap());
-                // A write without a response may or may not have taken effect.
+                // Accept any number from the last acknowledged to the last sent, because a write
+                // without a response may or may not have taken effect.
                 let is_kept = (last..=sent).contains(&found);
                 assert!(is_kept, "{key}: {last} was acknowledged, found {found}");
                 acknowledged += last / 20;
@@ -62,7 +63,7 @@ impl Load {
     }
 }
 
-/// Writes numbers to keys of its own until it is told to stop.
+/// Writes increasing numbers to 20 keys that no other writer uses, until `stop` is set.
 async fn write(addresses: Vec<String>, writer: usize, stop: Arc<AtomicBool>) -> Written {
     let mut keys = HashMap::new();
     let mut errors = 0;
@@ -142,7 +143,7 @@ async fn a_node_that_was_down_gets_the_writes_that_it_missed() {
 }
 
 #[tokio::test]
-async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
+async fn tombstones_are_removed_after_the_grace_period_and_keys_stay_deleted() {
     let cluster = Cluster::start_with(&["--grace", "4s"]).await;
     let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, "SET key value").await.unwrap();
@@ -150,8 +151,9 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
 
     let (never_written, _) = siblings(&mut client, "other").await;
     assert_ne!(siblings(&mut client, "key").await.0, never_written, "deleted just now");
-    // Reads repair replicas, which must not keep the tombstone alive. But a read at the moment of the removal copies
-    // it back, and then the grace period begins again.
+    // Poll with reads, to check that read repair does not keep the tombstone alive forever. This
+    // can take a while, because a read during the removal copies the tombstone back and restarts
+    // the grace period.
     eventually("no replica knows the key", async || {
         siblings(&mut client.clone(), "key").await.0 == never_written
     })
@@ -160,7 +162,8 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
     run(&mut client, "SET key again").await.unwrap();
     assert_eq!(text(&mut client, "GET key").await.as_deref(), Some("again"));
 
-    // The node may have keys that the others have deleted and forgotten.
+    // A node that was down for longer than the grace period must refuse to start, because it may
+    // have keys whose tombstones the others have removed.
     cluster.kill(4).await;
     tokio::time::sleep(Duration::from_secs(4)).await;
     let error = cluster.try_to(&json!({ "start": 4 })).await;
@@ -168,7 +171,7 @@ async fn deleted_keys_are_forgotten_after_a_while_and_do_not_come_back() {
 }
 
 #[tokio::test]
-async fn no_process_survives_the_launcher() {
+async fn nodes_exit_when_the_launcher_is_killed() {
     let mut cluster = Cluster::start().await;
     let address = cluster.address(0).await;
     cluster.program.kill();
@@ -207,7 +210,8 @@ async fn a_cluster_under_load_stops_immediately_and_keeps_its_data() {
     tokio::time::sleep(Duration::from_secs(1)).await;
 
     cluster.program.signal("-TERM");
-    // After 20 seconds, the launcher would kill the nodes, and this test would fail.
+    // The nodes must stop by themselves. The launcher would kill them only after 20 seconds, which
+    // is also when this wait times out.
     until("all nodes have stopped", async || {
         join_all(load.addresses.iter().map(|address| connect(address)))
             .await
@@ -222,7 +226,8 @@ async fn a_cluster_under_load_stops_immediately_and_keeps_its_data() {
     load.check(&cluster).await;
 }
 
-/// A node cannot tell a graceful shutdown from a restored backup.
+/// A node cannot tell whether it was shut down gracefully or restored from a copy, so it must never
+/// reuse its old actor id.
 #[tokio::test]
 async fn a_node_writes_as_a_new_actor_after_a_graceful_shutdown() {
     let mut cluster = Cluster::start().await;

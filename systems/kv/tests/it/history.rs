@@ -1,4 +1,5 @@
-//! Checks that a long history of one key is linearizable. The checker of `stateright` takes exponential time.
+//! A linearizability checker for long histories of one key. The checker in `stateright` takes
+//! exponential time, so it only suits short histories.
 
 use std::collections::{BTreeSet, HashSet};
 use std::time::Duration;
@@ -11,25 +12,28 @@ pub(crate) struct Call {
     pub(crate) writes: bool,
     pub(crate) value: u64,
     pub(crate) start: Duration,
-    /// `None` for a write that may take effect at any later time, or never.
+    /// When the reply arrived, or `None` for a write without a reply, which may take effect at any
+    /// later time or never.
     pub(crate) end: Option<Duration>,
 }
 
-/// One way to explain the history so far.
+/// One possible state of the key that is consistent with the history so far.
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 struct State {
     value: u64,
-    /// The running calls that have taken effect.
+    /// The indexes of the calls that are still running, but have already taken effect.
     done: BTreeSet<usize>,
-    /// The number of deletions without an end that have taken effect.
+    /// How many of the deletions that got no reply have taken effect.
     deletions: usize,
 }
 
-/// Follows all possible states through time. Returns the first call that none of them explains.
+/// Checks a history by tracking all possible states over time. The error is the first call that is
+/// consistent with none of them.
 pub(crate) fn check(calls: &[Call]) -> Result<(), Call> {
     let mut events = Vec::new();
     for (index, call) in calls.iter().enumerate() {
-        // A value without an end matters only if it was read, and it took effect before that read ended.
+        // A write that got no reply matters only if somebody read its value. It must then have
+        // taken effect before the first such read ended, so use that as its end.
         let reads =
             calls.iter().filter(|it| !it.writes && it.value == call.value && it.value != NIL);
         let end = call.end.or_else(|| reads.filter_map(|read| read.end).min());
@@ -57,7 +61,8 @@ pub(crate) fn check(calls: &[Call]) -> Result<(), Call> {
     Ok(())
 }
 
-/// Lets running calls take effect in every order, until the call `last` has.
+/// Applies the running calls in every possible order until the call `last` has taken effect.
+/// Returns the resulting states.
 fn finish(
     last: usize,
     calls: &[Call],

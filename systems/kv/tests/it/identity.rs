@@ -1,4 +1,4 @@
-//! Addresses are reused, so nodes trust only the id of their cluster.
+//! Tests that nodes rely on the cluster id rather than on addresses, which can be reused.
 
 use redis::Value;
 use testing::eventually;
@@ -6,10 +6,10 @@ use testing::eventually;
 use crate::cluster::{run, text};
 use crate::lab::network::{cut, heal, ip, shell};
 use crate::lab::stranger::Stranger;
-use crate::lab::{KEYS, Lab, disk, each_key, expect_keys, kv, name, try_each_key};
+use crate::lab::{KEYS, Lab, disk, each_key, expect_keys, kv, peer_address, try_each_key};
 
 #[tokio::test]
-async fn a_cluster_at_the_address_of_a_dead_node_stays_apart() {
+async fn another_cluster_at_a_dead_nodes_address_is_not_treated_as_a_member() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(1, "SET @ ours").await;
     lab.kill(4);
@@ -30,12 +30,19 @@ async fn a_cluster_at_the_address_of_a_dead_node_stays_apart() {
     }
     expect_keys(1, Some("ours")).await;
 
-    // Neither a new node nor an operator guesses which cluster is meant.
+    // When the addresses lead to two clusters, a joining node must not guess, and an admin command
+    // must honor `--cluster`.
     let id = lab.status(1).await["cluster"].as_str().unwrap().to_owned();
-    let join = format!("--node {} --resp 0.0.0.0:7600 --join {},{}", name(5), name(4), name(1));
+    let join = format!(
+        "--node {} --resp 0.0.0.0:7600 --join {},{}",
+        peer_address(5),
+        peer_address(4),
+        peer_address(1)
+    );
     let error = lab.refused_start(5, &join).await;
     assert!(error.contains("several clusters"), "{error}");
-    let error = kv(&format!("--node {} --cluster {id} --backup /run/backup", name(4))).await;
+    let error =
+        kv(&format!("--node {} --cluster {id} --backup /run/backup", peer_address(4))).await;
     assert!(error.unwrap_err().contains("belongs to another cluster"));
 
     lab.spawn_with(5, &format!("{join} --listen 0.0.0.0:7650 --cluster {id}"));
@@ -43,7 +50,7 @@ async fn a_cluster_at_the_address_of_a_dead_node_stays_apart() {
 }
 
 #[tokio::test]
-async fn empty_nodes_found_a_cluster_only_if_all_their_members_are_empty() {
+async fn a_new_cluster_is_founded_only_if_all_members_are_empty() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "CONSISTENCY ALL SET @ first").await;
     let first = lab.status(3).await["cluster"].clone();
@@ -58,10 +65,10 @@ async fn empty_nodes_found_a_cluster_only_if_all_their_members_are_empty() {
 
     lab.until_waiting_for(1, &[3]).await;
     assert!(lab.status(1).await["cluster"].is_null());
-    assert!(lab.health(1).await.unwrap_err().contains(&name(3)));
+    assert!(lab.health(1).await.unwrap_err().contains(&peer_address(3)));
     assert!(try_each_key(1, "CONSISTENCY ONE SET @ lost").await.iter().all(Result::is_err));
 
-    // A list that only overlaps with that of the cluster does not enter it.
+    // A node whose `--members` only overlap with the cluster's founders must not enter the cluster.
     lab.join(3);
     lab.spawn(4, "--members", &[2, 3, 4]);
     lab.until_ready(&[1, 2, 3]).await;
@@ -69,7 +76,7 @@ async fn empty_nodes_found_a_cluster_only_if_all_their_members_are_empty() {
     eventually("it says why", async || lab.log(4).contains("it belongs to the cluster")).await;
     assert!(lab.status(4).await["cluster"].is_null());
 
-    // The same addresses make another cluster.
+    // After all disks are wiped, the same addresses found a new cluster with a different id.
     for node in 1..=3 {
         lab.kill(node);
         disk::wipe(node);
@@ -81,7 +88,7 @@ async fn empty_nodes_found_a_cluster_only_if_all_their_members_are_empty() {
 }
 
 #[tokio::test]
-async fn a_member_that_lost_its_disk_is_not_taken_for_a_new_node() {
+async fn a_member_that_lost_its_disk_is_not_mistaken_for_a_new_node() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     cut(&[3], &[1, 2, 4]);
     lab.spawn(4, "--join", &[1]);
@@ -89,10 +96,13 @@ async fn a_member_that_lost_its_disk_is_not_taken_for_a_new_node() {
     lab.kill(4);
     disk::wipe(4);
 
-    // Node 3 has never heard of node 4.
+    // Keep node 3 cut off from nodes 1 and 2, so that it has still never heard of node 4 when that
+    // node asks to join.
     let rule = format!("ip rule add priority 8 from {} to", ip(3));
     shell(&format!("{rule} {} blackhole; {rule} {} blackhole", ip(1), ip(2)));
     heal();
-    let error = lab.refused_start(4, &format!("--node {} --join {}", name(4), name(3))).await;
+    let error = lab
+        .refused_start(4, &format!("--node {} --join {}", peer_address(4), peer_address(3)))
+        .await;
     assert!(error.contains("was a full member"), "{error}");
 }

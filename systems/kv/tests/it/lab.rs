@@ -1,4 +1,5 @@
-//! Nodes that each have their own network namespace, clock, and disk. All faults come from outside.
+//! The fault lab, in which each node has its own network namespace, clock, and disk. Faults are
+//! injected from outside the nodes' processes.
 
 pub(crate) mod disk;
 pub(crate) mod network;
@@ -26,8 +27,8 @@ pub(crate) struct Lab {
 }
 
 impl Lab {
-    /// Starts the nodes 1 to `count`. Returns `None` if the test has nothing left to do, because it has
-    /// passed inside the namespaces or is skipped.
+    /// Starts nodes 1 to `count`. The test runs itself again inside new namespaces, and only that
+    /// inner run gets a lab. Returns `None` in the outer run, or if the test is skipped.
     pub(crate) async fn start(count: u8, options: &'static [&'static str]) -> Option<Self> {
         FakeClock::new("+0").filter(|_| installed("cc") && network::enter())?;
         disk::compile_library();
@@ -42,13 +43,17 @@ impl Lab {
         Some(lab)
     }
 
-    /// Starts a node. `option` says what `nodes` are.
+    /// Starts a node. `option` is `--members` or `--join`, and `nodes` is its value.
     pub(crate) fn spawn(&mut self, node: u8, option: &str, nodes: &[u8]) {
-        let addresses =
-            format!("--node {} --resp {} --listen {}:7650", name(node), clients(node), ip(node));
+        let addresses = format!(
+            "--node {} --resp {} --listen {}:7650",
+            peer_address(node),
+            client_address(node),
+            ip(node)
+        );
         self.spawn_with(
             node,
-            &format!("{addresses} {option} {} {}", names(nodes), self.options.join(" ")),
+            &format!("{addresses} {option} {} {}", peer_addresses(nodes), self.options.join(" ")),
         );
     }
 
@@ -58,7 +63,7 @@ impl Lab {
         assert!(self.processes.insert(node, process).is_none());
     }
 
-    /// Starts a node that must end with an error. Returns what it has logged.
+    /// Starts a node, and asserts that it exits with an error. Returns what it has logged.
     pub(crate) async fn refused_start(&mut self, node: u8, options: &str) -> String {
         let mut command = self.kv_command(node, options);
         let earlier = self.log(node).len();
@@ -70,7 +75,8 @@ impl Lab {
         self.log(node).split_off(earlier)
     }
 
-    /// Returns a command that runs its arguments on the machine of a node.
+    /// Returns a command that runs its arguments in a node's network namespace and working
+    /// directory.
     pub(crate) fn command(&mut self, node: u8) -> Command {
         self.clocks.entry(node).or_insert_with(|| {
             network::add(node);
@@ -131,7 +137,7 @@ impl Lab {
         response.ok()?.text().await.ok()
     }
 
-    /// Returns the error of `/healthz`.
+    /// Requests `/healthz`, and returns the error message if the check fails.
     pub(crate) async fn health(&self, node: u8) -> Result<(), String> {
         let response = self.http.get(format!("http://{}:7650/healthz", ip(node))).send().await;
         let response = response.map_err(|error| error.to_string())?;
@@ -147,7 +153,7 @@ impl Lab {
         self.get(node, "/").await.map_or(Json::Null, |text| serde_json::from_str(&text).unwrap())
     }
 
-    /// Returns the sum of a line of `/metrics` over some nodes.
+    /// Returns the sum of one metric over the given nodes.
     pub(crate) async fn metric(&self, nodes: &[u8], name: &str) -> u64 {
         let texts = join_all(nodes.iter().map(|node| self.get(*node, "/metrics"))).await;
         let value = |text: Option<String>| {
@@ -156,7 +162,8 @@ impl Lab {
         texts.into_iter().map(|text| value(text).expect(name)).sum()
     }
 
-    /// Waits until these nodes are healthy, know and reach each other as full members, and know of no other change.
+    /// Waits until these nodes are healthy, see each other as reachable full members, and know of
+    /// no node that is leaving.
     pub(crate) async fn until_ready(&self, nodes: &[u8]) {
         for node in nodes {
             eventually(&format!("node {node} is ready"), async || {
@@ -168,28 +175,29 @@ impl Lab {
                 };
                 status["recovering"] == false
                     && status["problem"].is_null()
-                    && nodes.iter().copied().map(name).all(is_up)
+                    && nodes.iter().copied().map(peer_address).all(is_up)
                     && list("view").all(|member| member["state"] != "leaving")
             })
             .await;
         }
     }
 
-    /// Waits until a node says that it waits for exactly these nodes, and they are down.
+    /// Waits until `node` reports that it is waiting for exactly the nodes in `others`, and not
+    /// merely because it is copying keys from them.
     pub(crate) async fn until_waiting_for(&self, node: u8, others: &[u8]) {
         eventually(&format!("node {node} waits for {others:?}"), async || {
             let status = self.status(node).await;
             status["waiting_for"].as_object().is_some_and(|waits| {
-                waits.keys().cloned().eq(others.iter().copied().map(name))
+                waits.keys().cloned().eq(others.iter().copied().map(peer_address))
                     && waits.values().all(|reason| !reason.to_string().contains("copying"))
             })
         })
         .await;
     }
 
-    /// Waits until each of `nodes` reaches all nodes except `down`.
+    /// Waits until each of `nodes` reports exactly the nodes in `down` as down.
     pub(crate) async fn until_down(&self, nodes: &[u8], down: &[u8]) {
-        let down = json!(down.iter().copied().map(name).collect::<Vec<_>>());
+        let down = json!(down.iter().copied().map(peer_address).collect::<Vec<_>>());
         for node in nodes {
             eventually("nodes are down", async || self.status(*node).await["down"] == down).await;
         }
@@ -205,30 +213,31 @@ impl Drop for Lab {
     }
 }
 
-/// Returns the address of a node for other nodes.
-pub(crate) fn name(node: u8) -> String {
+/// Returns the address at which a node serves other nodes.
+pub(crate) fn peer_address(node: u8) -> String {
     format!("{}:7700", ip(node))
 }
 
 /// Returns the addresses of some nodes, separated by commas.
-pub(crate) fn names(nodes: &[u8]) -> String {
-    nodes.iter().copied().map(name).collect::<Vec<_>>().join(",")
+pub(crate) fn peer_addresses(nodes: &[u8]) -> String {
+    nodes.iter().copied().map(peer_address).collect::<Vec<_>>().join(",")
 }
 
 fn log_file(node: u8) -> String {
     format!("/run/{node}.log")
 }
 
-/// Returns the address of a node for Redis clients.
-pub(crate) fn clients(node: u8) -> String {
+/// Returns the address at which a node serves Redis clients.
+pub(crate) fn client_address(node: u8) -> String {
     format!("{}:7600", ip(node))
 }
 
 pub(crate) async fn client(node: u8) -> MultiplexedConnection {
-    connect(&clients(node)).await.unwrap()
+    connect(&client_address(node)).await.unwrap()
 }
 
-/// The number of keys that [`each_key`] uses: enough for every combination of replicas.
+/// The number of keys that [`each_key`] uses. It is meant to be enough to cover every combination
+/// of replicas.
 pub(crate) const KEYS: u64 = 60;
 
 /// Runs a command at a node for all keys concurrently. `@` is a placeholder for the key.
@@ -269,8 +278,9 @@ pub(crate) async fn output(command: Command) -> Result<String, String> {
 
 /// Asks the node `at` to remove a member, and waits until it has left.
 pub(crate) async fn remove(at: u8, member: u8) -> Result<String, String> {
-    kv(&format!("--node {} --remove {}", name(at), name(member))).await
+    kv(&format!("--node {} --remove {}", peer_address(at), peer_address(member))).await
 }
 
-/// Enough time for nodes to copy their data on a busy machine.
+/// The timeout for an admin command. It leaves nodes enough time to copy their data on a busy
+/// machine.
 const PATIENCE: Duration = Duration::from_secs(120);

@@ -1,4 +1,4 @@
-//! At `CONSISTENCY QUORUM`, a key behaves as if there were only one copy.
+//! Tests that with `CONSISTENCY QUORUM`, a key behaves as if there were only one copy of it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -109,7 +109,7 @@ async fn histories_of_concurrent_clients_are_linearizable_while_nodes_are_killed
 }
 
 #[tokio::test]
-async fn the_check_finds_a_stale_read_of_one_replica() {
+async fn the_checker_detects_a_stale_read_at_consistency_one() {
     let cluster = Cluster::start().await;
     let (key, left, right) = cluster.key_on_both_sides().await;
     let mut left = cluster.connect(left).await.unwrap();

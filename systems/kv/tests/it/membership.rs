@@ -8,12 +8,13 @@ use testing::{eventually, is_long, until};
 
 use crate::cluster::{Cluster, connect, run, text};
 
-/// With many keys, writes would time out if they had to wait while a node builds its Merkle trees.
+/// Returns the number of keys. The long run uses so many that writes would time out if they had to
+/// wait while a node builds its Merkle trees.
 fn key_count() -> usize {
     if is_long() { 250_000 } else { 2_000 }
 }
 
-/// Reads all keys repeatedly, and writes some of them. Panics if one is not available. Returns the
+/// Reads all keys repeatedly, and writes some of them. Panics if a key is unavailable. Returns the
 /// number of operations.
 async fn use_all_keys(address: String, stop: Arc<AtomicBool>) -> usize {
     let mut client = connect(&address).await.unwrap();
@@ -50,7 +51,7 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
     }
 
     cluster.act(json!("join")).await;
-    // An update that began before the join does not list the node.
+    // Use `get`, because a status update that began before the join does not list the new node yet.
     eventually("the new node has joined", async || {
         cluster.nodes().await.get(5).is_some_and(|node| node["state"] == "up")
     })
@@ -58,7 +59,7 @@ async fn every_key_stays_available_while_nodes_join_and_leave() {
 
     let keys = async |node: usize| cluster.nodes().await[node]["status"]["keys"].as_u64().unwrap();
     let share = keys(5).await as f64 / key_count() as f64;
-    // The number is approximate: it includes old versions.
+    // Three of the six nodes store each key, so the expected share is about 0.5.
     assert!(share > 0.3, "3 of 6 nodes have each key, but the new one has {share}");
 
     cluster.act(json!({ "leave": 1 })).await;

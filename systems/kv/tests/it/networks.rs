@@ -8,13 +8,15 @@ use tokio::time::sleep;
 
 use crate::cluster::{run, siblings};
 use crate::lab::network::{cut, heal, ip, received, shell, slow_down};
-use crate::lab::{Lab, client, each_key, expect_keys, name, try_each_key};
+use crate::lab::{Lab, client, each_key, expect_keys, peer_address, try_each_key};
 
-/// TCP tries a connection less and less often, so one that survived would stay silent after the repair.
+/// TCP retransmits at growing intervals, so a connection that stayed open through a partition would
+/// remain silent long after the network has healed.
 #[tokio::test]
-async fn no_connection_survives_a_partition_and_writes_succeed_after_it() {
+async fn a_partition_closes_peer_connections_and_writes_succeed_after_it_heals() {
     let Some(lab) = Lab::start(5, &[]).await else { return };
-    let list = format!("nsenter --net=/run/netns/1 ss -Htn state connected dst {}", name(3));
+    let list =
+        format!("nsenter --net=/run/netns/1 ss -Htn state connected dst {}", peer_address(3));
     let is_connected = || shell(&list).lines().any(|line| !line.starts_with("SYN-SENT"));
     assert!(is_connected());
 
@@ -37,10 +39,10 @@ async fn no_connection_survives_a_partition_and_writes_succeed_after_it() {
 }
 
 #[tokio::test]
-async fn one_broken_link_fails_no_command() {
+async fn commands_succeed_while_one_link_is_broken() {
     let Some(lab) = Lab::start(5, &[]).await else { return };
     cut(&[1], &[2]);
-    let failures = format!("kv_peer_failures_total{{peer=\"{}\"}}", name(2));
+    let failures = format!("kv_peer_failures_total{{peer=\"{}\"}}", peer_address(2));
     lab.until_down(&[1], &[2]).await;
     lab.until_down(&[2], &[1]).await;
 
@@ -59,7 +61,7 @@ async fn one_broken_link_fails_no_command() {
 }
 
 #[tokio::test]
-async fn hints_cross_a_slow_link_once() {
+async fn hinted_handoff_over_a_slow_link_does_not_resend_values() {
     const BYTES: u64 = 12 << 20;
 
     let Some(lab) = Lab::start(3, &[]).await else { return };
@@ -73,12 +75,12 @@ async fn hints_cross_a_slow_link_once() {
     }
     until("all hints wait", async || lab.metric(&[1], "kv_hints").await == 96).await;
 
-    // The values take 4 s, which is twice the timeout of a command.
+    // At this rate, sending the values takes 4 s, which is twice the timeout of a command.
     slow_down(3, "25mbit");
     heal();
     eventually("the hints are handed over", async || {
         run(&mut client.clone(), "GET other").await.unwrap();
-        // A comparison may copy the same values concurrently.
+        // Allow for a second copy of the values, because anti-entropy may send them concurrently.
         assert!(received(3) < BYTES * 5 / 2, "{} bytes", received(3));
         lab.metric(&[1], "kv_hints").await == 0
     })
@@ -89,7 +91,7 @@ async fn hints_cross_a_slow_link_once() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_replicas() {
+async fn a_node_that_missed_joins_during_a_partition_uses_the_new_replicas() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(2, "SET @ old").await;
 
@@ -100,7 +102,8 @@ async fn a_node_that_was_cut_off_while_others_joined_reads_and_writes_the_new_re
     lab.until_down(&others, &[1]).await;
     each_key(2, "SET @ new").await;
 
-    // No other node can connect to node 1 and tell it of the change before it asks.
+    // Block incoming connections to node 1, so that it can only learn of the membership change
+    // through its own requests.
     let rule = format!("priority 8 to {} ipproto tcp dport 7700 blackhole", ip(1));
     shell(&format!("ip rule add {rule}"));
     heal();
@@ -126,7 +129,7 @@ async fn deleted_keys_stay_deleted_after_a_partition_that_outlasts_the_grace_per
     each_key(1, "CONSISTENCY ALL SET @ value").await;
 
     cut(&[4], &[1, 2, 3, 5]);
-    // Node 4 now also has keys that it no longer owns.
+    // Add a node, so that the partitioned node 4 also holds keys that it no longer owns.
     lab.spawn(5, "--join", &[1]);
     lab.until_ready(&[1, 2, 3, 5]).await;
     lab.until_down(&[1, 2, 3, 5], &[4]).await;
@@ -142,7 +145,7 @@ async fn deleted_keys_stay_deleted_after_a_partition_that_outlasts_the_grace_per
     let (token, _) = siblings(&mut client(1).await, "never-written").await;
     let unknown = Value::Array(vec![Value::BulkString(token.into())]);
     eventually("the tombstones are removed", async || {
-        // A read at the moment of the removal would copy a tombstone back, so do not read all the time.
+        // Pause between reads, because a read during the removal would copy a tombstone back.
         sleep(Duration::from_millis(700)).await;
         each_key(1, "VGET @").await.iter().all(|reply| *reply == unknown)
     })

@@ -7,7 +7,9 @@ use testing::eventually;
 
 use crate::cluster::run;
 use crate::lab::network::{cut, heal, shell};
-use crate::lab::{KEYS, Lab, client, disk, each_key, expect_keys, kv, name, remove, try_each_key};
+use crate::lab::{
+    KEYS, Lab, client, disk, each_key, expect_keys, kv, peer_address, remove, try_each_key,
+};
 
 #[tokio::test]
 async fn dead_nodes_and_old_addresses_can_be_removed() {
@@ -17,11 +19,11 @@ async fn dead_nodes_and_old_addresses_can_be_removed() {
     lab.kill(5);
 
     let error = run(&mut client(1).await, "SCAN 0").await.unwrap_err().to_string();
-    assert!(error.contains(&name(4)) && error.contains(&name(5)), "{error}");
-    let moved = kv(&format!("--node {} --data {}", name(6), disk::data(5))).await;
+    assert!(error.contains(&peer_address(4)) && error.contains(&peer_address(5)), "{error}");
+    let moved = kv(&format!("--node {} --data {}", peer_address(6), disk::data(5))).await;
     assert!(moved.unwrap_err().contains("belongs to 10.77.0.5:7700"));
 
-    kv(&format!("--node {} --remove {} --force", name(1), name(4))).await.unwrap();
+    kv(&format!("--node {} --remove {} --force", peer_address(1), peer_address(4))).await.unwrap();
     lab.until_ready(&[1, 2, 3]).await;
     expect_keys(1, Some("value")).await;
 
@@ -45,7 +47,8 @@ async fn nodes_that_leave_concurrently_wait_until_enough_others_remain() {
     let Some(mut lab) = Lab::start(4, &[]).await else { return };
     each_key(1, "SET @ value").await;
 
-    // Neither side can know that the other one lets a node go.
+    // Start one removal on each side of a partition, so that neither side knows of the other's.
+    // Together, they would leave only two nodes.
     cut(&[1, 3], &[2, 4]);
     let leaving = [tokio::spawn(remove(1, 3)), tokio::spawn(remove(2, 4))];
     let count = async |node| lab.status(node).await["view"].to_string().matches("leaving").count();
@@ -67,10 +70,10 @@ async fn nodes_that_leave_concurrently_wait_until_enough_others_remain() {
 }
 
 #[tokio::test]
-async fn a_node_with_a_backup_or_an_empty_directory_hides_no_acknowledged_write() {
+async fn a_node_restarted_from_a_backup_or_empty_disk_never_causes_a_stale_read() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
     each_key(1, "SET @ old").await;
-    kv(&format!("--node {} --backup /run/backup", name(1))).await.unwrap();
+    kv(&format!("--node {} --backup /run/backup", peer_address(1))).await.unwrap();
     shell("mkdir /run/empty");
 
     for (directory, value) in [("/run/backup", "new"), ("/run/empty", "newer")] {
@@ -111,7 +114,7 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
     lab.until_ready(&[2]).await;
     lab.until_down(&[1, 2, 4], &[3]).await;
 
-    // Node 4 compares itself with the empty node 1.
+    // Give node 4 time to run anti-entropy with node 1 while that node is still empty.
     tokio::time::sleep(Duration::from_secs(4)).await;
     lab.join(3);
     lab.until_ready(&[4]).await;
@@ -124,11 +127,11 @@ async fn a_node_that_joins_while_a_disk_is_replaced_gets_its_keys() {
 #[tokio::test]
 async fn backups_of_busy_nodes_restore_a_whole_cluster_at_its_addresses() {
     let Some(mut lab) = Lab::start(3, &[]).await else { return };
-    // More than one page.
+    // Use values that are large enough to fill more than one page of records.
     let value = "x".repeat(20_000);
     each_key(1, &format!("SET @ {value}")).await;
     for node in 1..=3 {
-        let options = format!("--node {} --backup /run/{node}", name(node));
+        let options = format!("--node {} --backup /run/{node}", peer_address(node));
         tokio::join!(kv(&options), each_key(node, "SET other-@ value")).0.unwrap();
     }
 
@@ -161,7 +164,7 @@ async fn replicas_agree_after_a_directory_was_replaced_with_an_older_copy() {
 }
 
 #[tokio::test]
-async fn mistakes_at_the_start_get_a_clear_error() {
+async fn wrong_options_or_directories_get_a_clear_error_at_startup() {
     let old = tempfile::tempdir().unwrap();
     let empty = tempfile::tempdir().unwrap();
     {

@@ -1,4 +1,4 @@
-//! Clients that expect a real Redis server, that lie, or that do not read.
+//! Tests with clients that expect a real Redis server, forge tokens, or do not read their replies.
 
 use redis::Value;
 use testing::{eventually, until};
@@ -56,7 +56,7 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
 }
 
 #[tokio::test]
-async fn transactions_databases_and_passwords_are_refused_without_an_effect() {
+async fn multi_select_and_auth_are_refused_and_change_nothing() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     for end in ["EXEC", "DISCARD"] {
@@ -79,7 +79,7 @@ async fn transactions_databases_and_passwords_are_refused_without_an_effect() {
 }
 
 #[tokio::test]
-async fn a_forged_token_does_not_enter_the_record() {
+async fn actors_from_a_forged_token_are_not_stored_in_the_record() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     let token = |actors| -> VectorClock {
@@ -93,13 +93,14 @@ async fn a_forged_token_does_not_enter_the_record() {
 }
 
 #[tokio::test]
-async fn clients_that_do_not_read_stop_no_others_and_are_disconnected() {
+async fn clients_that_do_not_read_are_disconnected_without_blocking_others() {
     let cluster = Cluster::start_with(&["--nodes", "3"]).await;
     let address = cluster.address(0).await;
     let mut client = cluster.connect(0).await.unwrap();
     run(&mut client, &format!("SET k {}", "x".repeat(200_000))).await.unwrap();
 
-    // Without other replicas, the replies cost little, and no timeout can replace them with short errors.
+    // Kill the other replicas, so that the reads are local and cheap. Otherwise, a timeout could
+    // turn the large replies into short errors.
     cluster.kill(1).await;
     cluster.kill(2).await;
 
@@ -114,7 +115,8 @@ async fn clients_that_do_not_read_stop_no_others_and_are_disconnected() {
         assert_eq!(stream.read_u8().await.unwrap(), b'$');
     }
 
-    // A command that had not ended would hold a permit. Each connection runs 16 reads at a time.
+    // Check that the first batch of 16 reads has finished on each of the 20 connections. An
+    // unfinished command would hold one of the permits that all clients share.
     let info = text(&mut client, "INFO").await.unwrap();
     let (_, count) = info.split_once("total_commands_processed:").unwrap();
     assert!(count.lines().next().unwrap().parse::<u32>().unwrap() > 20 * 16, "{info}");

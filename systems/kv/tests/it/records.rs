@@ -1,4 +1,4 @@
-//! Records that a replica must reject, sent as another node would send them.
+//! Tests that pose as another node, and send records that a replica must reject.
 
 use std::io;
 use std::time::Duration;
@@ -36,7 +36,8 @@ async fn open(address: &str, id: u64, name: &str) -> TcpStream {
     stream
 }
 
-/// Sends a record as a node would whose clock is `ahead`, and returns the answer.
+/// Sends a record as if it came from a node whose clock is fast by `ahead`, and returns the
+/// response.
 async fn send(
     mut stream: TcpStream,
     view: Option<u64>,
@@ -48,7 +49,8 @@ async fn send(
     let mut record = DvvSet::new();
     record.put(&WriteContext::new(), &Actor::random(), item).unwrap();
 
-    // The number of the request, and the variants `Request::Replica` and `Task::Store`.
+    // Encode the frame by hand: request number 1, then variant 0 (`Request::Replica`) that holds
+    // variant 1 (`Task::Store`).
     let frame = postcard::to_allocvec(&(1_u64, 0_u8, view, 1_u8, key, record.to_bytes())).unwrap();
     write_frame(&mut stream, &frame).await?;
     read_frame(&mut stream).await
@@ -63,7 +65,7 @@ async fn send_to_all(cluster: &Cluster, key: &str, ahead: Duration) {
 }
 
 #[tokio::test]
-async fn a_record_from_the_future_is_refused_and_blocks_no_write() {
+async fn a_future_dated_record_is_refused_and_does_not_block_writes() {
     let cluster = Cluster::start().await;
     let mut client = cluster.connect(0).await.unwrap();
     send_to_all(&cluster, "present", Duration::ZERO).await;

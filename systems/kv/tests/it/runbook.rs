@@ -16,7 +16,7 @@ fn machine(word: &str) -> Option<u8> {
     word.trim_end_matches([',', '.']).strip_prefix("db")?.parse().ok()
 }
 
-/// Returns whether a line has the same words as one of the README, apart from ids and durations.
+/// Returns whether a printed line matches a line that the README shows, ignoring ids and durations.
 fn matches(printed: &str, shown: &str) -> bool {
     let words = |line: &str| -> Vec<_> {
         let varies = |word: &&str| {
@@ -61,7 +61,7 @@ async fn follow(lab: &mut Lab, block: &str, id: &str) {
 }
 
 #[tokio::test]
-async fn the_runbook_works_and_loses_only_what_it_says() {
+async fn the_runbook_works_and_loses_only_the_writes_that_it_warns_about() {
     let Some(mut lab) = Lab::start(0, &[]).await else { return };
     let mut hosts = "127.0.0.1 localhost\n".to_owned();
     for node in 1..=9 {

@@ -1,4 +1,5 @@
-//! The same load on the cluster and on one Redis server that also syncs every write to the disk.
+//! A benchmark that puts the same load on the cluster and on one Redis server, which also syncs
+//! every write to the disk.
 
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -53,13 +54,13 @@ impl Drop for Redis {
     }
 }
 
-/// Prints the numbers of the README, on an idle machine:
+/// Prints the measurements that the README refers to. Run it on an idle machine:
 ///
 /// ```sh
 /// VOUSSOIR_LONG=1 cargo test --release -p kv speed -- --nocapture
 /// ```
 #[tokio::test(flavor = "multi_thread")]
-async fn the_speed_is_measured_beside_one_redis_server() {
+async fn measures_latency_and_throughput_against_one_redis_server() {
     if !is_long() {
         testing::skip("only with VOUSSOIR_LONG, because it takes a minute");
         return;

@@ -7,7 +7,8 @@ use voussoir::quorum::ConsistencyLevel::{self, All, One, Quorum, Two};
 
 use crate::error::{Failure, Outcome, invalid};
 
-/// Parses a level that does not depend on zones.
+/// Parses `ONE`, `TWO`, `QUORUM`, or `ALL`. The other consistency levels are not accepted, because
+/// this store has no zones.
 pub(crate) fn level(name: &[u8]) -> Option<ConsistencyLevel> {
     let level = str::from_utf8(name).ok()?.parse().ok()?;
     matches!(level, One | Two | Quorum | All).then_some(level)
@@ -26,7 +27,8 @@ pub(super) fn limited(what: &str, bytes: &Bytes) -> Outcome<Bytes> {
     Ok(bytes.clone())
 }
 
-/// Returns when a value with these options of `SET` expires, in milliseconds since 1970, or 0 for never.
+/// Parses the options of `SET`, and returns when the value expires, in milliseconds since 1970, or
+/// 0 for never.
 pub(super) fn expiry(options: &[Bytes], now: u64) -> Outcome<u64> {
     let is_given = |name: &&str| options.iter().any(|it| it.eq_ignore_ascii_case(name.as_bytes()));
     if let Some(name) = ["NX", "XX", "GET", "KEEPTTL", "IFEQ"].into_iter().find(is_given) {

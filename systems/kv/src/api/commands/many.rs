@@ -12,7 +12,7 @@ use crate::message::{Consistency, Write};
 use crate::node::Node;
 use crate::read::check_key;
 
-/// The size of all values in one reply.
+/// The maximum total size of the values in one reply, in bytes.
 const MAX_REPLY: usize = 16 << 20;
 
 /// Reads keys, and returns the part of each value that `keep` selects.
@@ -56,7 +56,8 @@ pub(super) async fn write(
         results.extend_from_slice(&written);
 
         let Some(failure) = written.into_iter().find_map(Result::err) else { continue };
-        // The other errors promise that nothing has changed.
+        // The other kinds of failure promise that nothing has changed. If any key was written, or
+        // may have been, report the whole command as indeterminate instead.
         if results.iter().any(|result| matches!(result, Ok(_) | Err(Failure::Indeterminate(_)))) {
             return Err(Failure::Indeterminate(failure.reason().into()));
         }

@@ -1,9 +1,10 @@
-//! The glob patterns of Redis: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. Libraries for
-//! file names have other rules, and do not take bytes.
+//! Redis's glob patterns: `*`, `?`, `[abc]`, `[^a-c]`, and `\` before a special character. Glob
+//! libraries do not fit, because they follow the rules for file names and do not take bytes.
 
 /// Returns whether the whole key matches the pattern.
 pub(super) fn matches(mut pattern: &[u8], mut key: &[u8]) -> bool {
-    // Only the last `*` ever has to backtrack, so no pattern takes exponential time.
+    // `retry` is where to resume after a mismatch. Only the most recent `*` ever has to backtrack,
+    // so no pattern takes exponential time.
     let mut retry = None;
     while let [byte, later @ ..] = key {
         if let [b'*', rest @ ..] = pattern {

@@ -14,7 +14,7 @@ use crate::message::{Response, Task};
 use crate::node::Node;
 use crate::topology::{REPLICAS, Topology};
 
-/// Returns the next keys in the order of the ring. The cursor is a position.
+/// Handles `SCAN`, which returns keys in ring order. The cursor is a position on the ring.
 pub(super) async fn scan(node: &Node, cursor: &[u8], options: &[Bytes]) -> Outcome<Reply> {
     let from = number(cursor)?;
     let mut limit = 10;
@@ -44,7 +44,7 @@ pub(super) async fn scan(node: &Node, cursor: &[u8], options: &[Bytes]) -> Outco
     Ok(Reply::Array(vec![Reply::text(&next.unwrap_or(0_u64)), Reply::Array(keys)]))
 }
 
-/// Estimates the number of keys from the number of their copies.
+/// Handles `DBSIZE` by estimating the number of keys from the number of copies that the nodes hold.
 pub(super) async fn count(node: &Node) -> Outcome<Reply> {
     let answers = node.with_topology(|all| ask_all(node, all, Task::Status)).await?;
     let keys = |answer: &_| if let Response::Status(status) = answer { status.keys } else { 0 };
@@ -52,7 +52,8 @@ pub(super) async fn count(node: &Node) -> Outcome<Reply> {
     Ok(Reply::count(copies.div_ceil(answers.len().max(1) * usize::from(REPLICAS))))
 }
 
-/// Returns the responses of all nodes but at most one. Two nodes may have the only copies of a key.
+/// Sends a task to all nodes, and returns their responses. Fails if more than one node does not
+/// answer, because those nodes could hold the only two copies of a key.
 async fn ask_all(node: &Node, topology: Arc<Topology>, task: Task) -> Outcome<Vec<Response>> {
     let _running = node.running.acquire().await;
 

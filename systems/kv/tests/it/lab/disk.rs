@@ -26,7 +26,8 @@ pub(super) fn root(node: u8) -> String {
     format!("/run/disks/{node}")
 }
 
-/// Returns the variables that connect the [`LIBRARY`] to this module.
+/// Returns the environment variables that tell the [`LIBRARY`] which marker files make the disk
+/// hang or fail.
 pub(super) fn environment(node: u8) -> [(&'static str, String); 2] {
     [("DISK_HANGS", "hangs"), ("DISK_FAILS", "fails")]
         .map(|(name, file)| (name, format!("{}/{file}", root(node))))
@@ -45,13 +46,13 @@ pub(crate) fn fail(node: u8) {
     shell(&format!("touch {}/fails", root(node)));
 }
 
-/// Uses up all space except for some bytes.
+/// Fills the disk until only `left` bytes are free.
 pub(crate) fn fill(node: u8, left: u64) {
     let free = common::disk::free_bytes(Path::new(&root(node))).unwrap();
     shell(&format!("fallocate --length {} {}/filler", free - left, root(node)));
 }
 
-/// Ends [`hang`], [`fail`], and [`fill`].
+/// Undoes [`hang`], [`fail`], and [`fill`].
 pub(crate) fn repair(node: u8) {
     shell(&format!("cd {}; rm -f hangs fails filler", root(node)));
 }
@@ -65,7 +66,8 @@ pub(crate) fn replace(node: u8, with: &str) {
     shell(&format!("rm -rf {0}; cp -r {with} {0}", data(node)));
 }
 
-/// Drops the second half of the write-ahead log in a directory, as a disk does that only pretends to sync.
+/// Drops the second half of the write-ahead log in a directory, like a disk that only pretends to
+/// sync.
 pub(crate) fn truncate_log(directory: &str) {
     let (log, length) = open_log(directory);
     log.set_len(length / 2).unwrap();
@@ -77,7 +79,7 @@ pub(crate) fn damage_log(directory: &str, percent: u64) {
     log.write_all_at(&[0; 512], length * percent / 100).unwrap();
 }
 
-/// Returns the log, and its length without the space that is only reserved.
+/// Opens the write-ahead log. Also returns its length, not counting the preallocated space.
 fn open_log(directory: &str) -> (File, u64) {
     let is_log = |path: &PathBuf| path.extension().is_some_and(|it| it == "jnl");
     let mut paths = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());

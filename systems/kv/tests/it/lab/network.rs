@@ -5,15 +5,16 @@ use std::process::Command;
 
 use testing::{installed, require};
 
-/// Set in the process that runs inside the namespace.
+/// The environment variable that marks the process that runs inside the namespaces.
 const INSIDE: &str = "KV_LAB_INSIDE";
 
 const ROUTER: &str = "10.77.0.254";
 
-/// Runs the current test again in new namespaces, which end with it. Returns `true` in that inner run.
+/// Runs the current test again in a child process with new namespaces. Returns `true` in that
+/// child, and `false` in the original process.
 pub(super) fn enter() -> bool {
     if std::env::var_os(INSIDE).is_some() {
-        // `ip netns` keeps its names in /run.
+        // Mount a private `/run`, because `ip netns` stores its namespaces there.
         shell(&format!(
             "mount -t tmpfs lab /run; ip link set lo up; ip address add {ROUTER} dev lo
              cd /proc/sys/net/ipv4; echo 1 >ip_forward; echo 0 | tee conf/*/rp_filter"

@@ -1,4 +1,5 @@
-//! Another cluster, one of whose nodes has got the address of a dead node.
+//! A second cluster, in which one node has taken over the address of a dead node of the cluster
+//! under test.
 
 use std::process::Child;
 
