@@ -14,7 +14,7 @@ use common::{Page, accounts};
 
 use crate::app::App;
 
-/// The largest body of a request, in bytes.
+/// The maximum size of a request body, in bytes.
 const MAX_BODY: u64 = 64 * 1024;
 
 type Shared = axum::extract::State<Arc<App>>;

@@ -27,7 +27,8 @@ pub(crate) struct App {
     pub(crate) providers: Providers,
     pub(crate) inboxes: Arc<Inboxes>,
     pub(crate) push_limit: PushLimit,
-    /// Each event is stored and sent, so the rate limit of the server would be far too generous for users.
+    /// The limit on the events that each user can send. The server's general rate limit would be
+    /// far too generous, because every event is stored and sent.
     pub(crate) event_limit: RateLimiter,
     pub(crate) metrics: DeliveryMetrics,
 }

@@ -1,7 +1,9 @@
-//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
+//! All of the system's SQL, which works on both SQLite and PostgreSQL. The tables are defined in
+//! the `migrations` directory.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction. One
-//! that returns `Sql` lets its caller run the statement, usually together with the one that enqueues its jobs.
+//! A function that takes a `Db` is a complete operation. A function that takes a `Tx` is one step
+//! in its caller's transaction. A function that returns `Sql` lets the caller run the statement,
+//! usually together with the statement that enqueues the related jobs.
 
 pub(crate) mod deliveries;
 pub(crate) mod digests;

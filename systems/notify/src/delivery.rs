@@ -12,7 +12,7 @@ use crate::shares;
 use crate::templates::EventType;
 use crate::user::UserName;
 
-/// The JSON of a delivery is also the body of its webhook.
+/// One message to one user on one channel. Its JSON form is also the body of its webhook.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Delivery {
     pub(crate) id: DeliveryId,
@@ -25,7 +25,7 @@ pub(crate) struct Delivery {
     pub(crate) title: String,
     pub(crate) text: String,
     pub(crate) tags: Vec<String>,
-    /// The arrival of the event, in milliseconds since the Unix epoch.
+    /// When the event arrived, in milliseconds since the Unix epoch.
     pub(crate) at: i64,
     #[serde(skip)]
     pub(crate) trace: Option<String>,
@@ -41,7 +41,8 @@ impl Delivery {
         queues[if self.is_urgent() { queues.len() - 1 } else { 0 }]
     }
 
-    /// Returns the job that sends it, within the share of a sender.
+    /// Returns the job that sends this delivery. The job counts against `sender`'s share of the
+    /// queue.
     pub(crate) fn job(&self, sender: &str) -> NewJob {
         let owner = shares::lane(sender, &self.recipient);
         NewJob::new(&Deliver(self.id.clone())).queue(self.queue()).owner(owner)
@@ -68,7 +69,8 @@ impl Job for MarkDead {
     const QUEUE: &str = "failures";
 }
 
-/// An id that sorts by time and cannot be guessed. Like a ULID, it needs no worker id.
+/// The id of an event, which sorts by time and cannot be guessed. Like a ULID, it is generated
+/// without a worker id.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize)]
 pub(crate) struct EventId(String);
 
@@ -95,7 +97,8 @@ impl fmt::Display for EventId {
     }
 }
 
-/// The id of the event, `-`, and the channel. Receivers see it in all attempts, so that they can drop duplicates.
+/// The id of a delivery, which is the event's id and the channel, joined by `-`. It is the same in
+/// every attempt, so receivers can use it to drop duplicates.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct DeliveryId(String);
 db::newtype!(DeliveryId(String));
@@ -116,7 +119,7 @@ impl fmt::Display for DeliveryId {
     }
 }
 
-/// From 1 to 5, as in ntfy.
+/// The priority of a message, from 1 to 5, as in ntfy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Priority(i64);
 db::newtype!(Priority(i64));
@@ -124,7 +127,8 @@ db::newtype!(Priority(i64));
 impl Priority {
     pub(crate) const NORMAL: Self = Self(3);
 
-    /// Has queues of its own, and ignores quiet hours, digests, and the rate limit of push messages.
+    /// The highest priority. Urgent messages have their own queues, and ignore quiet hours,
+    /// digests, and the push rate limit.
     pub(crate) const URGENT: Self = Self(5);
 
     pub(crate) fn new(number: i64) -> Option<Self> {
@@ -149,8 +153,9 @@ impl Channel {
         self.queues()[0]
     }
 
-    /// Returns whether its messages must be hidden from a user who only has the account's credentials. A code in an SMS
-    /// or a mail proves that the user also has the phone or the mailbox.
+    /// Returns whether messages on this channel must be hidden from someone who only has the
+    /// account's credentials. A code in an SMS or a mail is meant to prove that the user also has
+    /// the phone or the mailbox.
     pub(crate) fn is_private(self) -> bool {
         matches!(self, Self::Sms | Self::Mail)
     }
@@ -166,24 +171,25 @@ impl Channel {
     }
 }
 
-/// The progress of a delivery. Callbacks arrive in any order, so they can only move it down this list.
+/// The progress of a delivery. Callbacks arrive in any order, so a callback can only change the
+/// state to one that is listed later here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Queued,
-    /// Its job is a dead letter.
+    /// The delivery's job has become a dead letter.
     Dead,
-    /// It waits for the end of the quiet hours.
+    /// The delivery waits for the user's quiet hours to end.
     Held,
-    /// It is part of a digest.
+    /// The delivery is part of a digest.
     Digested,
     /// The user has opted out.
     Stopped,
-    /// Its TTL has passed.
+    /// The delivery's TTL has passed.
     Expired,
     /// The user has no address on this channel, or the channel has no provider.
     Unreachable,
     Sent,
-    /// The provider accepted it, but gave up later.
+    /// The provider accepted the message, but later failed to deliver it.
     Undelivered,
     Delivered,
     /// The address does not exist. A mail can bounce after a server has accepted it.

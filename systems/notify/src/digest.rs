@@ -1,7 +1,8 @@
 //! Design 6: messages that can wait are collected into one mail.
 //!
-//! A digest is an ordinary delivery whose job is due later. Until then it is *open*, and other deliveries join it. Its
-//! text is written only when it is sent, so it leaves out what the user has opted out of meanwhile.
+//! A digest is an ordinary delivery whose job is due later. Until then, it is *open*, and other
+//! deliveries can join it. Its text is written just before it is sent, so it leaves out messages
+//! that the user has opted out of in the meantime.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::shares::NOTIFY;
 use crate::templates::EventType;
 use crate::user::{Mode, UserName};
 
-/// The number of messages after which the next digest begins.
+/// The maximum number of messages in a digest. Further messages go into a new one.
 const MAX_SIZE: u32 = 100;
 
 /// Moves a delivery into the open digest of its user, or into a new one that is due after `delay`.
@@ -51,7 +52,8 @@ pub(crate) async fn write(db: &Db, digest: &mut Delivery) -> Result<bool, DbErro
     let members = db::deliveries::members(db, &digest.id).await?;
     let wanted = members.iter().filter(|member| member.mode != Mode::Off && !member.is_expired);
 
-    // An event can join through several channels, and the text of each may differ.
+    // An event can be in the digest once for each of its channels. Drop the repeats, but only if
+    // their text is the same.
     let mut seen = HashSet::new();
     let lines =
         wanted.map(|member| (member.delivery.id.event(), line(&member.delivery, digest.channel)));
@@ -70,7 +72,8 @@ pub(crate) fn is_mail(delivery: &Delivery) -> bool {
     delivery.kind.is_digest() && delivery.channel == Channel::Mail
 }
 
-/// Moves the messages of a digest that cannot be mailed into one for the inbox, because the user still wants them.
+/// Moves the messages of a digest that cannot be mailed into an in-app digest, because the user
+/// still wants them.
 pub(crate) async fn move_to_app(tx: &mut Tx, mail: &Delivery) -> Result<(), DbError> {
     let id = mail.id.event().on(Channel::App);
     if db::digests::move_members(tx, &mail.id, &id).await? == 0 {

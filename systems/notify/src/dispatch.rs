@@ -3,9 +3,10 @@
 //! Each channel and priority has its own queue and its own workers, so a backlog of mails delays no urgent SMS. Within a
 //! queue, senders and recipients [take turns](crate::shares).
 //!
-//! An attempt needs the database three times: for its lease, to read the delivery, and to store the result. Each
-//! attempt runs independently, so that a slow call delays no other. But attempts at the same step are batched into one
-//! statement. So the round trips per delivery fall as the load rises.
+//! An attempt needs the database three times: to get its lease, to read the delivery, and to store
+//! the result. Attempts run independently, so that a slow call delays no other, but attempts that
+//! are at the same step share one batched statement. The round trips per delivery therefore fall as
+//! the load rises.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::failover::Outcome;
 use crate::plan::{self, Plan, Situation};
 use crate::{db, digest, quiet_hours};
 
-/// The pause after the database has failed.
+/// How long to wait before retrying after a database error.
 const DATABASE_PAUSE: Duration = Duration::from_secs(1);
 
 struct Dispatcher {
@@ -56,7 +57,8 @@ impl Dispatcher {
         let db = app.db.clone();
         let reads = Batcher::new(move |ids| read_all(db.clone(), ids));
 
-        // If a full disk kept a result from being stored, its message would be sent again.
+        // Let these writes use the disk's reserve. If a full disk kept a result from being stored,
+        // the message would be sent again.
         let db = app.db.clone();
         let endings = Batcher::new(move |batch| disk::with_reserve(store_all(db.clone(), batch)));
 
@@ -64,11 +66,13 @@ impl Dispatcher {
     }
 
     async fn attempt(self: Arc<Self>, id: DeliveryId, attempt: Attempt) -> Result<(), JobError> {
-        let Some(candidate) = self.reads.call(id.clone()).await.map_err(not_its_fault)? else {
+        let Some(candidate) = self.reads.call(id.clone()).await.map_err(postpone_if_transient)?
+        else {
             tracing::warn!(delivery = %id, "dropping a job whose delivery was deleted");
             return Ok(());
         };
-        // A callback may have confirmed an attempt whose response was lost.
+        // Skip a delivery that is no longer pending. For example, a callback may have confirmed an
+        // earlier attempt whose response was lost.
         if !candidate.state.is_pending() {
             return Ok(());
         }
@@ -81,7 +85,7 @@ impl Dispatcher {
         let app = &*self.app;
         let Candidate { mut delivery, settings, mode, is_expired, recent_pushes, .. } = candidate;
         if delivery.kind.is_digest()
-            && !digest::write(&app.db, &mut delivery).await.map_err(not_its_fault)?
+            && !digest::write(&app.db, &mut delivery).await.map_err(postpone_if_transient)?
         {
             return self.end(attempt, &delivery, Ending::unsent(&delivery, State::Stopped)).await;
         }
@@ -107,7 +111,7 @@ impl Dispatcher {
             Plan::Hold => (quiet_hours::hold(&app.db, &attempt, &delivery).await, State::Held),
             Plan::Inbox => (app.inboxes.add(&attempt, &delivery).await, State::Sent),
         };
-        stored.map_err(not_its_fault)?;
+        stored.map_err(postpone_if_transient)?;
 
         app.metrics.count(delivery.channel, state);
         Ok(())
@@ -150,13 +154,13 @@ impl Dispatcher {
                 digest::move_to_app(&mut tx, delivery).await?;
                 tx.commit().await
             };
-            move_to_app.await.map_err(not_its_fault)?;
+            move_to_app.await.map_err(postpone_if_transient)?;
         }
         self.end(attempt, delivery, Ending::unsent(delivery, state)).await
     }
 
-    /// Stores the result of a delivery. It waits out an outage of the database, because a new attempt would send it
-    /// again.
+    /// Stores the result of a delivery. During a database outage, it keeps retrying, because a new
+    /// attempt would send the message again.
     async fn end(
         &self,
         attempt: Attempt,
@@ -175,8 +179,9 @@ impl Dispatcher {
     }
 }
 
-/// Keeps an outage of the database from using up the attempts of a delivery.
-fn not_its_fault(error: DbError) -> JobError {
+/// Postpones the job if the error is transient, so that a database outage does not use up the
+/// delivery's attempts.
+fn postpone_if_transient(error: DbError) -> JobError {
     if error.is_transient() { JobError::postpone(DATABASE_PAUSE) } else { error.into() }
 }
 

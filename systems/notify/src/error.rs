@@ -1,4 +1,4 @@
-//! Errors are problem details (RFC 9457), to which the errors of the database convert.
+//! Helpers for errors, which are problem details (RFC 9457). Database errors convert to them, too.
 
 use common::Problem;
 use common::problem::invalid;

@@ -26,7 +26,8 @@ use crate::plan::{self, Plan, Situation};
 use crate::templates::{self, Content, Data, EventType};
 use crate::user::{Mode, UserName};
 
-/// An urgent message, such as a sign-in code, is useless or confusing if it arrives much later.
+/// The default TTL of an urgent message. Such a message, like a sign-in code, is useless or
+/// confusing if it arrives much later.
 const URGENT_TTL: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
@@ -46,7 +47,8 @@ impl Event {
 
     /// Returns a hash that distinguishes a retry from another event with the same idempotency key.
     ///
-    /// It is stored, so it covers only the values, in a fixed order. Renaming a field must not change it.
+    /// The hash is stored in the database, so it must stay stable. It covers only the values, in a
+    /// fixed order, so that renaming a field does not change it.
     fn fingerprint(&self) -> String {
         let Self { kind, recipient, data, priority, tags, ttl } = self;
         let ttl = ttl.map(|ttl| (ttl.as_secs(), ttl.subsec_nanos()));
@@ -64,7 +66,8 @@ struct Fanout {
     queued: Vec<Delivery>,
 }
 
-/// Returns the id of the event when it is durable. With a `key` that the sender has used before, it returns the first id.
+/// Stores an event, and returns its id once it is durable. If the sender has used the idempotency
+/// `key` before, returns the id of that first event.
 pub(crate) async fn accept(
     app: &App,
     sender: &Account,
@@ -81,7 +84,8 @@ pub(crate) async fn accept(
     let fanout = match (admitted, key) {
         (Ok(fanout), _) => fanout,
         (Err(problem), None) => return Err(problem),
-        // The first copy may have arrived before the template changed or the queue filled up.
+        // This may be a retry of an event that was accepted before the template changed or the
+        // queue filled up. If so, return its id instead of the error.
         (Err(problem), Some(key)) => {
             let first = jobs::first_result(&app.db, &sender.name, key).await?;
             return first_id(&first.ok_or(problem)?, event);
@@ -94,7 +98,8 @@ pub(crate) async fn accept(
         if let Key::Used(first) =
             jobs::claim_idempotency_key(&mut tx, &sender.name, key, &result).await?
         {
-            // With SQLite, the first copy may be part of the same group commit, which can still fail.
+            // Commit before answering. With SQLite, the first request may be part of the same group
+            // commit, which can still fail.
             tx.commit().await?;
             return first_id(&first, event);
         }
@@ -159,7 +164,8 @@ fn is_for_inbox(delivery: &Delivery, mode: Mode) -> bool {
     plan::decide(delivery, situation) == Plan::Inbox
 }
 
-/// Sheds load. Only the queues that the event needs count, so a provider that is down does not close the other channels.
+/// Rejects the event if a queue that it needs is full, or if the sender is over a limit. Other
+/// queues are not checked, so that a provider that is down does not block the other channels.
 fn admit(app: &App, sender: &Account, fanout: &Fanout) -> Result<()> {
     for delivery in &fanout.queued {
         app.capacity.check(&sender.name, delivery.queue())?;
@@ -182,7 +188,8 @@ fn first_id(remembered: &str, event: &Event) -> Result<EventId> {
 mod tests {
     use super::*;
 
-    /// After a change of this hash, the retry of a stored event would get 422.
+    /// Fingerprints are stored, so if the hash changed, the retry of an earlier event would get a
+    /// 422.
     #[test]
     fn the_fingerprint_never_changes() {
         let event = Event {

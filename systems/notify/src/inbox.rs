@@ -29,8 +29,9 @@ use crate::user::UserName;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 common::db::id!(
-    /// The number of a message in the inbox of its user. It is the time of the database in milliseconds, or more if that
-    /// is needed to keep it growing (a hybrid logical clock). So it also orders the messages of different users.
+    /// The sequence number of a message in its user's inbox. It is the database's time in
+    /// milliseconds, or higher if that is needed to keep the numbers increasing (a hybrid logical
+    /// clock). It can therefore also order the messages of different users.
     pub(crate) Seq
 );
 
@@ -38,7 +39,8 @@ common::db::id!(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Cursor {
     pub(crate) seq: Seq,
-    /// Distinguishes the message from another one with its number, after a failover has lost commits.
+    /// The message's timestamp. It distinguishes the message from another one that got the same
+    /// number after a failover lost commits.
     pub(crate) at: i64,
 }
 common::db::from_row!(Cursor { seq, at });
@@ -48,9 +50,9 @@ common::db::from_row!(Cursor { seq, at });
 pub(crate) enum Since {
     Beginning,
     Now,
-    /// With the newest message.
+    /// Starts with the newest existing message.
     Latest,
-    /// In milliseconds since the Unix epoch.
+    /// Starts at this time, in milliseconds since the Unix epoch.
     Time(i64),
     After(EventId),
 }
@@ -61,12 +63,13 @@ pub(crate) struct Inboxes {
     watched: Mutex<HashMap<UserName, watch::Sender<Signal>>>,
 }
 
-/// What this node has heard about an inbox.
+/// The latest news about an inbox on this node. A change wakes the inbox's readers.
 #[derive(Clone, Copy, Default)]
 struct Signal {
     hints: u64,
-    /// The latest message, as of the last sweep. Its number alone would not do: if a failover takes numbers back, an
-    /// inbox can reach the same number again between two sweeps.
+    /// The latest message, as of the last sweep. The sequence number alone would not be enough,
+    /// because if a failover loses messages, an inbox can reach the same number again between two
+    /// sweeps.
     swept: Option<Cursor>,
 }
 
@@ -87,7 +90,8 @@ impl Inboxes {
         Ok(inboxes)
     }
 
-    /// Returns the number for a message that `tx` stores, and wakes the streams after the commit.
+    /// Returns the sequence number for a message that `tx` stores, and arranges to wake the user's
+    /// streams after the commit.
     pub(crate) async fn next_seq(&self, tx: &mut Tx, user: &UserName) -> Result<Seq, DbError> {
         let seq = db::inbox::next_seq(tx, user).await?;
 
@@ -123,7 +127,8 @@ impl Inboxes {
         Ok(Reader::new(self.db.clone(), places))
     }
 
-    /// Returns the last message of an inbox that a new reader skips.
+    /// Returns the last message that a new reader should skip, or `None` if it starts at the
+    /// beginning.
     async fn start_of(&self, user: &UserName, since: &Since) -> Result<Option<Cursor>, DbError> {
         let db = &self.db;
         match since {
@@ -132,10 +137,12 @@ impl Inboxes {
             Since::Latest => db::inbox::newest(db, user, 1).await,
             Since::Time(time) => db::inbox::before(db, user, *time).await,
             Since::After(event) => match db::inbox::find(db, &event.on(Channel::App)).await? {
-                // Messages with the same number have the order of their users.
+                // Messages with the same number are ordered by user name, so the client has seen
+                // that number only in the inboxes up to the owner's.
                 Some((owner, seq)) if *user <= owner => db::inbox::up_to(db, user, seq).await,
                 Some((_, seq)) => db::inbox::up_to(db, user, Seq(seq.0 - 1)).await,
-                // After a backup was restored, the id can be unknown. Duplicates are better than gaps.
+                // The id can be unknown after a backup was restored. Start from the beginning,
+                // because duplicates are better than gaps.
                 None => Ok(None),
             },
         }
@@ -149,7 +156,8 @@ impl Inboxes {
                         signal.send_modify(|signal| signal.hints += 1);
                     }
                 }
-                // The next sweep finds what was lost. Waking all streams would cause a query for each of them.
+                // Ignore lost hints, because the next sweep finds their messages. Waking all
+                // streams would cause a query for each of them.
                 Event::Lost => {}
             }
         }

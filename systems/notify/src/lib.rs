@@ -52,7 +52,8 @@ use common::{Error, Metrics, Objective, Running, Server};
 use app::App;
 pub use options::Options;
 
-/// Senders wait only until their event is on disk.
+/// The service level objective. Senders wait only until their event is on disk, not until it is
+/// delivered.
 const OBJECTIVE: Objective = Objective { target: 0.999, within: Duration::from_millis(200) };
 
 /// Starts the service.

@@ -1,4 +1,5 @@
-//! The Prometheus metrics of deliveries and providers. `common` adds the requests, the queues, and the database.
+//! The Prometheus metrics for deliveries and providers. `common` adds those for requests, queues,
+//! and the database.
 
 use common::metrics::register;
 use prometheus_client::metrics::counter::Counter;
@@ -32,7 +33,7 @@ impl DeliveryMetrics {
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let all = registry.sub_registry_with_prefix("notify");
 
-        // From 10 ms to the 10 minutes that an SMTP server may take.
+        // The buckets range from 10 ms to the 10 minutes that an SMTP server may take.
         let histogram: fn() -> _ = || Histogram::new(exponential_buckets(0.01, 4.0, 9));
         let latency = Family::new_with_constructor(histogram);
         all.register("provider_latency_seconds", "Duration of calls", latency.clone());
@@ -64,7 +65,8 @@ impl DeliveryMetrics {
 }
 
 impl ProviderMetrics {
-    /// Returns the counter of the calls with an outcome. From then on, it is exported, even if it is 0.
+    /// Returns the counter for calls with this outcome. Once requested, the counter is exported
+    /// even while it is 0.
     pub(crate) fn calls(&self, outcome: &str) -> Counter {
         let labels = [("provider", self.name.clone()), ("outcome", outcome.to_owned())];
         self.calls.get_or_create(&labels).clone()

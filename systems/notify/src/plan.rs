@@ -23,7 +23,7 @@ pub(crate) enum Plan {
     Hold,
     Send {
         to: String,
-        /// Whether the rate limit of push messages must allow it first.
+        /// Whether the message must first pass the push rate limit.
         is_limited: bool,
     },
 }

@@ -6,11 +6,13 @@
 //! | bulkhead | bounds the concurrent calls; recipients get fair shares, and urgent messages go first |
 //! | rate limit | respects the provider's quota, in the same order |
 //!
-//! A policy relies on its caller to classify errors. `blame` makes sure that the errors of one recipient do not
-//! look like an outage. That includes timeouts, so they belong to the transports, `webhook` and `smtp`.
+//! A policy relies on its caller to classify errors. `blame` does that, and makes sure that the
+//! errors of one recipient do not look like an outage. It must see timeouts too, so they are
+//! applied by the transports, `webhook` and `smtp`, rather than by the policy.
 //!
-//! The policy has no `pause_on_refusal`, because providers also limit single recipients. So `Retry-After` delays only the
-//! message that got it, which waits in the job queue.
+//! The policy does not use `pause_on_refusal`, because providers also throttle individual
+//! recipients. `Retry-After` therefore delays only the message that got it, which waits in the job
+//! queue.
 
 mod blame;
 mod config;
@@ -48,10 +50,12 @@ use crate::delivery::{Channel, Delivery};
 use crate::metrics::{DeliveryMetrics, ProviderMetrics};
 use crate::user::UserName;
 
-/// The time that a message waits for the bulkhead, and usually for the rate limit, before it asks the next provider.
+/// How long a message waits for the bulkhead before it tries the next provider. The wait for the
+/// rate limit is usually the same.
 pub(crate) const MAX_WAIT: Duration = Duration::from_secs(1);
 
-/// Enough for 100 messages per second to a provider that takes 300 ms for each.
+/// The default number of concurrent calls. It is enough for 100 messages per second to a provider
+/// that takes 300 ms for each.
 const DEFAULT_CONCURRENCY: u16 = 32;
 
 /// The priorities of messages that wait for a provider.
@@ -67,7 +71,8 @@ pub(crate) struct Provider {
     policy: Policy,
     blame: Arc<Blame>,
     metrics: Arc<ProviderMetrics>,
-    /// Tells operators why calls fail, although the next provider or the open breaker hides the cause.
+    /// The most recent error. Operators need it to see why calls fail, because a failover or an
+    /// open breaker hides the cause.
     last_error: Mutex<Option<String>>,
 }
 
@@ -82,7 +87,7 @@ pub(crate) struct Status {
     name: String,
     channel: Channel,
     breaker: Option<&'static str>,
-    /// `None` for a real provider.
+    /// Whether a demo provider has been broken on purpose, or `None` for a real provider.
     broken: Option<bool>,
     last_error: Option<String>,
 }
@@ -98,7 +103,8 @@ impl Provider {
         let transport = Transport::new(&config)?;
         let blame = Arc::new(Blame::new());
 
-        // A series that starts at 0 lets `rate()` see the first error.
+        // Create the counter for every outcome now. Prometheus's `rate()` only sees the first error
+        // if the series started at 0.
         let metrics = Arc::new(metrics.of_provider(&config.name));
         for outcome in error::OUTCOMES {
             metrics.calls(outcome);
@@ -107,10 +113,10 @@ impl Provider {
         let concurrency = config.concurrency.map_or(DEFAULT_CONCURRENCY, u16::from);
         let rate_limit = config.rate_limit.unwrap_or(Limit::Unlimited);
         let policy = Policy::builder()
-            // The transports have the timeouts, so that `blame` sees them.
+            // The transports apply the timeouts instead, so that `blame` can classify them.
             .no_timeout()
             .breaker(config.breaker)
-            // The number of workers bounds the queue.
+            // The queue needs no limit of its own, because the number of workers bounds it.
             .bulkhead(Bulkhead::builder(concurrency.into()).queue(u32::MAX, MAX_WAIT))
             .rate_limit(rate_limit)
             .rate_limit_max_wait(max_wait_for_token(rate_limit))
@@ -138,7 +144,8 @@ impl Provider {
         shutdown: &Shutdown,
     ) -> Result<(), NotSent> {
         let call = Box::pin(async {
-            // A call that began late in a shutdown would be canceled, and then repeated.
+            // Start no new calls during a shutdown. They could be canceled midway, and the message
+            // would then be sent again.
             if shutdown.draining.is_cancelled() {
                 return Err(NotSent::Busy(Duration::ZERO));
             }
@@ -161,7 +168,8 @@ impl Provider {
             _ => ErrorClass::Permanent,
         };
 
-        // Both priorities use one share. With two, a recipient whose calls hang could hold all permits of a small provider.
+        // Use the same key for both priorities. With two shares, a recipient whose calls hang could
+        // hold all permits of a small provider.
         let policy = self.policy.for_key(user).with_priority(priority);
         let Err(error) = policy.call_once_async_with(call, classify).await else {
             self.blame.note_success();
@@ -218,7 +226,7 @@ impl Provider {
         if let Err(error) = &result {
             *self.last_error.lock() = Some(error.to_string());
         }
-        // The job queue logs all other errors.
+        // Log only bounces here, because the job queue logs the errors of failed attempts.
         if let Err(CallError::Bounced(reason)) = &result {
             tracing::info!(provider = self.name, delivery = %delivery.id, reason, "a message bounced");
         }
@@ -254,7 +262,7 @@ impl Transport {
     }
 }
 
-/// Counts a call until it ends or is canceled.
+/// A guard that counts a call as in flight until it ends or is canceled.
 struct InFlight<'a>(&'a Gauge);
 
 impl<'a> InFlight<'a> {
@@ -282,7 +290,8 @@ fn observer(
     }
 }
 
-/// A message must be able to wait for two tokens, so that it can queue behind another one.
+/// Returns how long a message may wait for the rate limit. It aims for the time of two tokens, so
+/// that one message can queue behind another.
 fn max_wait_for_token(limit: Limit) -> Duration {
     let (count, period) = limit.rate();
     let interval = period.checked_div(count).unwrap_or_default();

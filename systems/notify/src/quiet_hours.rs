@@ -1,7 +1,8 @@
 //! Design 7: messages are held while the user sleeps, in the user's local time.
 //!
-//! A held delivery has no job of its own. One job for its user releases all of them. So when the user changes the quiet
-//! hours, one more such job is enough to release them earlier.
+//! A held delivery has no job of its own. Instead, one job per user releases all of that user's
+//! held deliveries. When the user changes the quiet hours, one more such job is therefore enough to
+//! release them earlier.
 
 use common::db::{Db, DbError};
 use common::jobs::{self, Attempt, Job, JobError, Jobs, NewJob, QueueOptions};
@@ -37,7 +38,8 @@ impl QuietHours {
             return None;
         }
 
-        // When the clocks change, `to` may occur twice or not at all. A search needs no rules for that.
+        // Search minute by minute instead of computing the end. When daylight saving time starts or
+        // ends, `to` may occur twice or not at all, and a search needs no special rules for that.
         let mut minutes = (1..=48 * 60).map(|minutes| (now / MINUTE + minutes) * MINUTE);
         minutes.find(|&time| !self.contains(time))
     }
@@ -61,7 +63,8 @@ impl Job for Release {
     const QUEUE: &str = "releases";
 }
 
-/// Returns the job for a time, or for now. The key merges equal jobs.
+/// Returns a job that releases a user's deliveries at `time`, or right away. Its key keeps
+/// duplicates of the job out of the queue.
 fn release_at(user: &UserName, time: Option<i64>) -> NewJob {
     let time = time.unwrap_or(0);
     NewJob::new(&Release(user.clone())).at(time).key(format!("{user} {time}"))
@@ -85,14 +88,15 @@ pub(crate) async fn hold(db: &Db, attempt: &Attempt, delivery: &Delivery) -> Res
     attempt.finish(&mut tx).await?;
     db::deliveries::hold(&mut tx, &delivery.id).await?;
 
-    // The quiet hours may have changed since the decision, and the job of that change has found nothing to release.
+    // Read the quiet hours again under a lock. They may have changed since the plan was made, and
+    // the job for that change may already have run without seeing this delivery.
     let quiet = db::users::lock_settings(&mut tx, user).await?.quiet;
     jobs::enqueue(&mut tx, release_at(user, quiet.and_then(|quiet| quiet.end(now())))).await?;
     tx.commit().await
 }
 
 pub(crate) fn spawn_worker(jobs: &Jobs, db: &Db) {
-    // A dead letter would leave deliveries held forever.
+    // Retry forever, because if this job became a dead letter, the deliveries would stay held.
     let options = QueueOptions { attempts: u32::MAX, ..QueueOptions::default() };
     let db = db.clone();
     jobs.spawn(options, move |Release(user), attempt| release(db.clone(), user, attempt));
@@ -109,7 +113,8 @@ async fn release(db: Db, user: UserName, attempt: Attempt) -> Result<(), JobErro
     let mut tx = db.begin().await?;
     attempt.finish(&mut tx).await?;
 
-    // The next job waits for the end of the quiet hours, or releases the rest.
+    // Always enqueue a follow-up job. It runs when the quiet hours end or, if they are over,
+    // releases the next batch right away.
     let mut next = vec![release_at(&user, end)];
     if end.is_none() {
         let released = db::deliveries::release(&mut tx, &user, RELEASED_TOGETHER).await?;
@@ -125,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quiet_hours_follow_the_wall_clock_when_it_changes() {
+    fn quiet_hours_follow_local_time_across_daylight_saving_changes() {
         let millis = |time: &str| time.parse::<Timestamp>().unwrap().as_millisecond();
         for (zone, from, to, now, end) in [
             ("Europe/Berlin", "22:00", "07:00", "2027-03-27T21:59+01", None),

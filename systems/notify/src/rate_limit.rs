@@ -1,12 +1,15 @@
 //! Design 5: a user gets only a few push messages per hour. The others go into a digest.
 //!
-//! The limit is a sliding window log, because a token bucket would allow almost twice as many in one hour. A message
-//! takes its token before the call to a provider, and returns it if it was not sent. So retries cost nothing, and the
-//! end of a long outage does not release five messages for each of its hours.
+//! The limit is a sliding window log, because a token bucket would allow almost twice as many
+//! messages in one hour. A message takes its token before the call to a provider, and returns the
+//! token if it was not sent. Retries therefore cost nothing, and the end of a long outage does not
+//! release five messages for each hour that it lasted.
 //!
-//! The limiter decides between concurrent messages, but it can forget: a node restarts, or Redis is flushed. The table
-//! of deliveries does not forget, so a message also pays for the sent ones that the limiter lacks. Concurrent
-//! messages may each pay for them, so after such a loss, the limit can be too strict for an hour, but not too generous.
+//! The limiter decides between concurrent messages, but it loses its state when a node restarts or
+//! Redis is flushed. The `deliveries` table does not, so a message also takes a token for each
+//! recent message that is in the table but unknown to the limiter. Concurrent messages may each
+//! take those extra tokens, so after such a loss, the limit can be too strict for an hour, but not
+//! too generous.
 
 use std::time::Duration;
 
@@ -16,8 +19,9 @@ use voussoir::ratelimit::{Key, RateLimit, RateLimiter, SlidingWindowLog};
 
 use crate::user::UserName;
 
-/// The time for which the table counts a push message. The table learns of it later than the limiter, and must not
-/// remember it for longer, or the next message would pay for it again.
+/// How long a push message in the `deliveries` table counts as recent. It is just under an hour
+/// because the table records a message later than the limiter does. If the table still counted a
+/// message that had expired from the limiter, the next message would be charged for it again.
 pub(crate) const TABLE_WINDOW: Duration = Duration::from_secs(59 * 60);
 
 pub(crate) struct PushLimit {
@@ -28,12 +32,14 @@ pub(crate) struct PushLimit {
 impl PushLimit {
     #[cfg_attr(not(feature = "redis"), expect(unused_variables))]
     pub(crate) fn new(per_hour: u32, redis: &OptionalRedis, db: &Db) -> Result<Self, Error> {
-        // Only a log guarantees the limit for every hour, and it is small for so few messages.
+        // Only a sliding window log guarantees the limit for every possible hour, and with so few
+        // messages, the log stays small.
         let limit = SlidingWindowLog::per_hour(per_hour);
 
         #[cfg(feature = "redis")]
         if let Some(redis) = redis.get() {
-            // No client waits for a job, so an exact decision is worth more than a fast one.
+            // Allow Redis a long timeout. No client is waiting for a job, so an exact decision
+            // matters more than a fast one.
             let redis = redis.clone().with_timeout(Duration::from_secs(2));
             let name = format!("notify-push-{}", db.identity().id);
             let limiter = voussoir::redis::SharedLimiter::builder(name, limit).build(&redis)?;
@@ -43,7 +49,8 @@ impl PushLimit {
         Ok(Self { per_hour, limiter: Box::new(RateLimiter::builder(limit).build()?) })
     }
 
-    /// Takes a token, or returns false. `in_table` is the number of recent push messages that the table knows.
+    /// Takes a token, or returns false if the user is over the limit. `in_table` is the number of
+    /// the user's recent push messages according to the database.
     pub(crate) async fn take(&self, user: &UserName, in_table: u32) -> bool {
         let key = Key::new(user.as_str());
 

@@ -9,17 +9,19 @@ use crate::db;
 
 const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Each user keeps this many deliveries of any age, so a clock that jumps ahead empties no inbox.
+/// The number of deliveries that each user keeps regardless of their age, so that a clock that
+/// jumps ahead cannot empty an inbox.
 const ALWAYS_KEPT: u32 = 1000;
 
 const INTERVAL: Duration = Duration::from_secs(6 * 3600);
 
 const RETRY_AFTER: Duration = Duration::from_secs(600);
 
-/// Finding the users reads an index of all deliveries.
+/// The timeout for finding the users with many deliveries. It is long because the query scans an
+/// index of all deliveries.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Never returns.
+/// Deletes old deliveries at startup, and then periodically. Never returns.
 pub(crate) async fn run(db: Db) {
     loop {
         let pause = match disk::with_reserve(delete_old(&db)).await {

@@ -31,18 +31,22 @@ use crate::user::UserName;
 /// The sender of digests, and of the messages that have waited for the end of quiet hours. No account has this name.
 pub(crate) const NOTIFY: &str = "";
 
-/// With more lanes, fewer recipients share one, but a campaign delays the other senders for longer.
+/// The number of lanes for each sender. With more lanes, fewer recipients share a lane, but a
+/// campaign delays the other senders for longer.
 const LANES: u16 = 1024;
 
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Counting reads all jobs of a queue.
+/// The timeout for counting the jobs in each lane. It is long because the query reads all jobs of a
+/// queue.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The seconds after which a rejected sender should retry. The counts are about that old.
+/// The number of seconds after which a rejected sender should retry, which is about how old the
+/// counts are.
 const RETRY_AFTER: u64 = 5;
 
-/// Returns the owner of a job. All nodes choose the same one.
+/// Returns the lane that owns the jobs from a sender to a recipient. All nodes compute the same
+/// lane.
 pub(crate) fn lane(sender: &str, recipient: &UserName) -> Client {
     let hash = Sha256::digest(format!("{sender} {recipient}"));
     let lane = u16::from_be_bytes([hash[0], hash[1]]) % LANES;
@@ -83,7 +87,8 @@ impl Capacity {
         capacity
     }
 
-    /// Sheds load, by counts that are a few seconds old.
+    /// Rejects a message if the queue is full or the sender has used up its share. The check uses
+    /// counts that are a few seconds old.
     pub(crate) fn check(&self, sender: &str, queue: &str) -> Result<()> {
         let max = self.max_queued;
         let problem = if self.jobs.pending(queue) >= max {
@@ -107,7 +112,8 @@ impl Capacity {
                 tracing::warn!(%error, "cannot count the messages of each sender");
             }
 
-            // A large backlog must not make the counting a load of its own.
+            // Pause ten times as long as the count took, so that counting a large backlog does not
+            // become a heavy load itself.
             sleep((start.elapsed() * 10).clamp(COUNT_INTERVAL, COUNT_TIMEOUT)).await;
         }
     }
@@ -115,7 +121,8 @@ impl Capacity {
     async fn count(&self) -> Result<(), DbError> {
         let mut throttled = HashMap::new();
         for &queue in Channel::ALL.iter().flat_map(|channel| channel.queues()) {
-            // Until a queue is half full, no sender can have used up its share. So a healthy node counts nothing.
+            // No sender can have used up its share until the queue is half full, so skip the query
+            // below that.
             if 2 * self.jobs.pending(queue) >= self.max_queued {
                 let lanes = db::shares::pending_by_lane(&self.db, queue).await?;
                 throttled.insert(queue, beyond_their_share(&lanes, self.max_queued));
@@ -144,9 +151,10 @@ fn beyond_their_share(lanes: &[(Client, u64)], max_queued: u64) -> HashSet<Strin
 mod tests {
     use super::*;
 
-    /// The job queue gives each lane one turn per round.
+    /// The job queue gives each lane one turn per round, so the number of lanes bounds how much a
+    /// campaign can delay other senders.
     #[test]
-    fn a_campaign_has_all_lanes_of_its_sender_and_no_others() {
+    fn a_campaign_uses_all_lanes_of_its_sender_and_no_others() {
         let recipients =
             (0..20_000).map(|number| UserName::parse(&format!("user{number}")).unwrap());
         let lanes: HashSet<_> = recipients.map(|recipient| lane("shop", &recipient)).collect();

@@ -23,7 +23,7 @@ const RECIPIENT: &str = "person";
 static JINJA: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut jinja = Environment::new();
     jinja.set_undefined_behavior(UndefinedBehavior::SemiStrict);
-    // The data of an event can decide how long a loop runs.
+    // Limit the work of rendering, because the data of an event can control how long a loop runs.
     jinja.set_fuel(Some(10_000));
     jinja
 });
@@ -39,7 +39,8 @@ impl EventType {
         is_name(name).then(|| Self(name.to_owned()))
     }
 
-    /// Returns the type of ntfy's messages, whose sender chooses the whole text.
+    /// Returns the type of messages that are published through ntfy, whose sender chooses the whole
+    /// text.
     pub(crate) fn message() -> Self {
         Self("message".to_owned())
     }
@@ -63,7 +64,7 @@ pub(crate) type Data = serde_json::Map<String, serde_json::Value>;
 /// The templates of a type. An event goes to the channels in this map.
 pub(crate) type Templates = BTreeMap<Channel, Content>;
 
-/// The template of a channel, or its result.
+/// A title and a text, either as a template or after rendering.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Content {
@@ -92,7 +93,8 @@ pub(crate) fn render<'a>(
         return Err(invalid(&format!("data.{field:.64}"), format!("only the fields {fields:?}")));
     }
 
-    // With `null` as a value, a user would read "Your code is None".
+    // Treat `null` as a missing field. Otherwise, a user could get a message such as "Your code is
+    // None".
     let mut data = data.clone();
     data.retain(|_, value| !value.is_null());
     data.insert(RECIPIENT.to_owned(), recipient.as_str().into());
@@ -107,7 +109,8 @@ pub(crate) fn render<'a>(
 
     let mut contents = Vec::new();
     for [title, text] in &compiled {
-        // The title becomes a header of a mail, so it must stay one line.
+        // Replace control characters, because the title becomes a mail header and must stay on one
+        // line.
         let title = fill("title", title, MAX_TITLE)?.replace(char::is_control, " ");
         contents.push(Content { title, text: fill("text", text, MAX_TEXT)? });
     }

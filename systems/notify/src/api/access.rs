@@ -1,4 +1,5 @@
-//! Authorization. Each function checks the permission first, so that a user cannot find out which other users exist.
+//! Authorization. Each function checks the permission before it looks up the user, so that a user
+//! cannot find out which other users exist.
 
 use common::accounts::{Account, Role};
 use common::problem::forbidden;
@@ -24,7 +25,8 @@ pub(super) async fn settings_of(app: &App, account: &Account, name: &str) -> Res
     Ok(user)
 }
 
-/// Checks that an account may read the messages of a user. A service must not see what other services have sent.
+/// Checks that an account may read the messages of a user. Services are not allowed to, because
+/// they would see what other services have sent.
 pub(super) async fn messages_of(app: &App, account: &Account, name: &str) -> Result<UserName> {
     if account.role != Role::Operator && account.name != name {
         return Err(forbidden("Only operators read the messages of other users."));

@@ -1,4 +1,5 @@
-//! Status callbacks, in which providers report what became of a message. They can be duplicated and out of order.
+//! Status callbacks, in which providers report what became of a message. Callbacks can arrive more
+//! than once, and in any order.
 
 use axum::body::Bytes;
 use axum::extract::Path;
@@ -49,12 +50,14 @@ pub(super) async fn post(
     let Record { delivery, state: before, provider: sender } =
         found.ok_or_else(|| unknown("delivery", id.as_str()))?;
 
-    // Storing it would cancel the retry of a call whose response was lost.
+    // Refuse a failure report while the delivery is still pending. Storing it would cancel the
+    // retry of a call whose response was lost.
     if state == State::Undelivered && before.is_pending() {
         let detail = "The delivery has not ended yet. Report its failure again later.";
         return Err(Problem::new(StatusCode::CONFLICT, "notify:still-pending", detail));
     }
-    // The failure of one provider says nothing about the copy that the next one has sent.
+    // Ignore reports that would not advance the state. Also ignore a failure if another provider
+    // has sent the message, because it says nothing about that provider's copy.
     let is_failure = matches!(state, State::Undelivered | State::Bounced);
     if state <= before || (is_failure && sender.is_some_and(|sender| sender != name)) {
         return Ok(tx.commit().await?);

@@ -1,4 +1,4 @@
-//! `POST /events`, and the checks that it shares with the publishers of ntfy.
+//! `POST /events`, and the input checks that it shares with the ntfy publishing routes.
 
 use std::time::Duration;
 
@@ -50,7 +50,8 @@ pub(super) async fn post(
         return Err(invalid("ttl", "at least 1s"));
     }
 
-    // Otherwise, a user could make the shop send an SMS or a mail, such as a forged confirmation of an order.
+    // With real providers, users are restricted to the type `message`. Otherwise, a user could
+    // trigger an SMS or a mail in the shop's name, such as a forged order confirmation.
     if account.role == Role::User && event.kind != EventType::message() && !app.providers.is_demo()
     {
         return Err(forbidden("Users only send events of the type `message`."));

@@ -41,7 +41,7 @@ pub(super) fn routes() -> Routes<Arc<App>> {
 #[serde(tag = "event", rename = "message")]
 struct Message {
     id: EventId,
-    /// In seconds since the Unix epoch.
+    /// The time of the message, in seconds since the Unix epoch.
     time: i64,
     topic: UserName,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -59,7 +59,8 @@ impl From<Delivery> for Message {
     }
 }
 
-/// Apps call this before they subscribe.
+/// Checks that the account may read the topics. The ntfy apps call this route before they
+/// subscribe.
 async fn check_credentials(
     app: Shared,
     account: Account,

@@ -54,7 +54,8 @@ async fn set_addresses(
     Path(name): Path<String>,
     JsonBody(addresses): JsonBody<Addresses>,
 ) -> Result<()> {
-    // With the address of a stranger, a user could send messages to others.
+    // Users are not allowed to change their own addresses, because they could enter a stranger's
+    // address and then send messages there.
     if account.role == Role::User {
         return Err(forbidden("Only services and operators change addresses."));
     }

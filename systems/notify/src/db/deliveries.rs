@@ -41,7 +41,7 @@ impl FromRow for Record {
     }
 }
 
-/// A delivery, and all that its plan depends on.
+/// A delivery, along with everything that is needed to decide what to do with it.
 #[derive(Clone)]
 pub(crate) struct Candidate {
     pub(crate) delivery: Delivery,
@@ -49,7 +49,8 @@ pub(crate) struct Candidate {
     pub(crate) settings: Settings,
     pub(crate) mode: Mode,
     pub(crate) is_expired: bool,
-    /// For a push message, the number of push messages in the last hour, up to 1,000.
+    /// For a push message, how many push messages the user has received in the last hour, up to
+    /// 1,000.
     pub(crate) recent_pushes: u32,
 }
 
@@ -66,13 +67,13 @@ impl FromRow for Candidate {
     }
 }
 
-/// How an attempt has ended a delivery.
+/// The final state in which an attempt leaves a delivery.
 #[derive(Clone)]
 pub(crate) struct Ending {
     id: DeliveryId,
     pub(crate) state: State,
     provider: Option<String>,
-    /// Whether it has taken a token of the rate limit of push messages.
+    /// Whether the delivery has used a token of the push rate limit.
     is_counted: bool,
 }
 
@@ -86,7 +87,8 @@ impl Ending {
     }
 }
 
-/// Adds deliveries that have jobs, and one that goes straight into the inbox.
+/// Inserts deliveries. Those in `queued` wait for their jobs, while `for_inbox` goes straight into
+/// the inbox.
 pub(crate) fn insert(
     queued: &[Delivery],
     for_inbox: Option<(&Delivery, Seq)>,
@@ -142,7 +144,8 @@ fn select_candidates(condition: Sql) -> Sql {
     select
 }
 
-/// Ends deliveries. Keeps the state of a callback that arrived before the provider's response.
+/// Stores the final states of deliveries. If a callback arrived before the provider's response, the
+/// state from the callback is kept.
 pub(crate) fn end(endings: &[Ending]) -> Sql {
     let rows = endings.iter().map(|it| (&it.id, it.state, &it.provider, it.is_counted));
     sql!(
@@ -156,7 +159,7 @@ pub(crate) fn end(endings: &[Ending]) -> Sql {
     )
 }
 
-/// Returns the channel of each delivery that has changed.
+/// Marks queued deliveries as failed, and returns the channel of each one that changed.
 pub(crate) async fn mark_dead(db: &Db, ids: &[DeliveryId]) -> Result<Vec<Channel>> {
     db.all(sql!(
         "update deliveries set state = 'failed' where id in :ids and state = 'queued' returning channel",
@@ -180,7 +183,8 @@ pub(crate) async fn list(
     db.all(select).await
 }
 
-/// Locks a delivery for a callback, because several can arrive at different nodes.
+/// Locks and returns a delivery, because several callbacks for it can arrive at different nodes at
+/// once.
 pub(crate) async fn lock(tx: &mut Tx, id: &DeliveryId, channel: Channel) -> Result<Option<Record>> {
     let select = sql!(
         "select * from deliveries where id = :id and channel = :channel for update",

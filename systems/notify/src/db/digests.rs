@@ -6,9 +6,11 @@ use super::Result;
 use crate::delivery::{Delivery, DeliveryId};
 use crate::user::UserName;
 
-/// Counts one more message in the open digest of a user, or opens `new`. Returns the digest and its size.
+/// Counts one more message in a user's open digest. If there is none, opens one with the id `new`.
+/// Returns the digest's id and size.
 ///
-/// The row stays locked. Otherwise, a delivery could join a digest that has just been sent.
+/// The row stays locked until the commit. Otherwise, a delivery could join a digest that has just
+/// been sent.
 pub(crate) async fn grow(
     tx: &mut Tx,
     user: &UserName,
@@ -38,7 +40,7 @@ pub(crate) async fn add_member(
     tx.execute(update).await.map(drop)
 }
 
-/// Lets no more deliveries join a digest.
+/// Closes a digest, so that no more deliveries can join it.
 pub(crate) fn close(user: &UserName, digest: &DeliveryId) -> Sql {
     sql!("delete from digests where recipient = :user and id = :digest", user, digest)
 }
@@ -52,7 +54,7 @@ pub(crate) async fn set_content(
     db.execute(update).await.map(drop)
 }
 
-/// Moves the members of a digest to another one, and returns their number.
+/// Moves the deliveries in a digest to another digest, and returns how many there were.
 pub(crate) async fn move_members(tx: &mut Tx, old: &DeliveryId, new: &DeliveryId) -> Result<u64> {
     tx.execute(sql!("update deliveries set digest = :new where digest = :old", new, old)).await
 }

@@ -1,4 +1,4 @@
-//! In-app messages: deliveries with a number that grows for each user.
+//! In-app messages, which are deliveries with a sequence number that increases for each user.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,7 +17,8 @@ impl FromRow for Message {
     }
 }
 
-/// Returns the next number. The row stays locked until the commit, so the numbers become visible in order.
+/// Returns the user's next sequence number. The user's row stays locked until the commit, so the
+/// numbers become visible in order.
 pub(crate) async fn next_seq(tx: &mut Tx, user: &UserName) -> Result<Seq> {
     tx.one(sql!(
         "insert into users(name, last_seq) values (:user, now_ms())
@@ -33,14 +34,16 @@ pub(crate) async fn add(tx: &mut Tx, id: &DeliveryId, seq: Seq) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Returns a number up to which the inboxes of `users` are final. It includes all that is committed so far.
+/// Returns a sequence number up to which the inboxes of `users` can get no more messages. It covers
+/// all messages that have been committed so far.
 ///
-/// The update waits for the transactions that have taken a number, and makes later ones take a higher number.
+/// The update waits for the transactions that have already taken a number, and forces later
+/// transactions to take a higher number.
 pub(crate) async fn close(db: &Db, users: &BTreeSet<&UserName>) -> Result<Seq> {
     let select = "select coalesce(max(last_seq), 0) from users where name in :users";
     let last: Seq = db.one(sql!(select, users = db::list(users))).await?;
 
-    // All readers lock the rows in the order of the set, so they cannot deadlock.
+    // The set is sorted, so all readers lock the rows in the same order and cannot deadlock.
     let update = sql!(
         "insert into users(name, closed_seq) values :rows
          on conflict(name) do update set closed_seq = greatest(users.closed_seq, excluded.closed_seq)",
@@ -89,8 +92,8 @@ pub(crate) async fn newest(db: &Db, user: &UserName, skipped: u32) -> Result<Opt
     .await
 }
 
-/// Returns the last message that precedes all messages since `time`. Timestamps do not strictly follow the sequence
-/// numbers.
+/// Returns the last message that comes before every message from `time` or later. The query goes by
+/// sequence number, because the timestamps are not strictly in the same order.
 pub(crate) async fn before(db: &Db, user: &UserName, time: i64) -> Result<Option<Cursor>> {
     db.optional(sql!(
         "select seq, at from deliveries

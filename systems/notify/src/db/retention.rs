@@ -15,10 +15,12 @@ pub(crate) async fn users_with_more_than(db: &Db, count: u32) -> Result<Vec<User
     .await
 }
 
-/// Deletes up to 1,000 old deliveries, so that other writes get their turn. Returns their number.
+/// Deletes a user's old deliveries, and returns how many it deleted. It stops at 1,000, so that
+/// other writes get their turn.
 ///
-/// Keeps the newest ones, those that still wait, and those whose digest still waits. Keeps dead letters twice as long,
-/// because their own time begins only with their last attempt.
+/// Keeps the newest `kept` deliveries, those that are still waiting, and those whose digest is
+/// still waiting. Dead letters are kept twice as long, because the time for replaying them only
+/// starts at their last attempt.
 pub(crate) async fn delete_some(db: &Db, user: &UserName, age: Duration, kept: u32) -> Result<u64> {
     db.execute(sql!(
         "delete from deliveries where id in array(

@@ -5,7 +5,7 @@ use common::db::{Db, sql};
 
 use super::Result;
 
-/// Returns the number of jobs of each owner that has any in a queue, without its dead letters.
+/// Returns the number of jobs that each lane has in a queue, not counting dead letters.
 pub(crate) async fn pending_by_lane(db: &Db, queue: &str) -> Result<Vec<(Client, u64)>> {
     let select =
         "select owner, count(*) from jobs where queue = :queue and dead = 0 group by owner";

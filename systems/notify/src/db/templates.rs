@@ -27,7 +27,8 @@ impl FromRow for Route {
     }
 }
 
-/// Returns all that an event needs in one round trip. An unknown type has no routes.
+/// Returns everything that the fan-out of an event needs, in one round trip. An unknown type has no
+/// routes.
 pub(crate) async fn routes(db: &Db, kind: &EventType, user: &UserName) -> Result<Vec<Route>> {
     db.all(sql!(
         "select t.channel, t.title, t.text,
@@ -61,7 +62,7 @@ pub(crate) async fn replace(db: &Db, kind: &EventType, templates: &Templates) ->
     );
 
     let mut tx = db.begin().await?;
-    // Two operators could otherwise mix their templates.
+    // Take a lock, so that two concurrent replacements cannot leave a mix of their templates.
     tx.lock("templates").await?;
     tx.execute(sql!("delete from templates where type = :kind", kind)).await?;
     tx.execute(insert).await?;

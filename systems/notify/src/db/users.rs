@@ -15,7 +15,10 @@ impl FromRow for Settings {
     }
 }
 
-/// This node may lack a time zone that another one knows. That is no error, because it would fail a batch of other users.
+/// Parses stored quiet hours.
+///
+/// A time zone that another node accepted can be unknown on this node. The quiet hours are then
+/// ignored, because an error would fail the whole batch, including other users' deliveries.
 fn quiet_hours(
     zone: Option<String>,
     from: Option<String>,
@@ -30,7 +33,7 @@ pub(crate) async fn settings(db: &Db, user: &UserName) -> Result<Settings> {
     Ok(db.optional(sql!("select * from users where name = :user", user)).await?.unwrap_or_default())
 }
 
-/// Returns the settings, which cannot change until the commit.
+/// Returns a user's settings, and locks them against changes until the commit.
 pub(crate) async fn lock_settings(tx: &mut Tx, user: &UserName) -> Result<Settings> {
     let select = sql!("select * from users where name = :user for share", user);
     Ok(tx.optional(select).await?.unwrap_or_default())

@@ -1,9 +1,11 @@
-//! Reads one or more inboxes in an order that never changes, so the id of one message says where a client has stopped.
+//! Reads one or more inboxes in an order that never changes, so that a single message id is enough
+//! for a client to resume.
 //!
-//! The order is by number, and then by user. Within one inbox, a row lock makes the numbers visible in that order. But
-//! Bob's message 7 can commit after Ada's message 8, and a client that resumed after 8 would never get it. So a reader of
-//! several inboxes first [closes](db::inbox::close) them up to a number, and reads only that far (a closed timestamp).
-//! Writers share no lock for this, and a reader of one inbox pays nothing.
+//! Messages are ordered by sequence number, and then by user. Within one inbox, a row lock makes
+//! the numbers visible in that order. But Bob's message 7 can commit after Ada's message 8, and a
+//! client that resumed after 8 would never get it. So a reader of several inboxes first
+//! [closes](db::inbox::close) them up to a number, and reads only that far (a closed timestamp).
+//! This needs no lock that all writers share, and a reader of a single inbox skips the step.
 
 use common::db::{Db, DbError};
 use common::disk;
@@ -15,12 +17,13 @@ use crate::db;
 use crate::delivery::Delivery;
 use crate::user::UserName;
 
-/// The number of messages that a stream reads from an inbox at a time, and holds while its client does not read.
+/// The number of messages that a stream reads from an inbox at a time. The stream keeps them in
+/// memory until its client reads them.
 const PAGE: u32 = 16;
 
 pub(crate) struct Reader {
     db: Db,
-    /// In the order of their users.
+    /// The position in each inbox, sorted by user.
     places: Vec<Place>,
 }
 
@@ -29,7 +32,7 @@ impl Reader {
         Self { db, places }
     }
 
-    /// Returns the next messages, and whether more may be stored already.
+    /// Returns the next messages, and whether there may be more to read right away.
     pub(crate) async fn read(&mut self) -> Result<(Vec<Delivery>, bool), DbError> {
         let closed = (self.close().await?, usize::MAX);
 
@@ -39,7 +42,8 @@ impl Reader {
             let Some(page) = place.next_page(&self.db).await? else {
                 return Ok((Vec::new(), true));
             };
-            // What follows this page may come before the messages of the other pages.
+            // If this page is full, stop at its last message. The inbox's unread messages may have
+            // to come before those on the other pages.
             if let Some((last, _)) = page.messages.last().filter(|_| page.is_full) {
                 end = end.min((last.seq, index));
             }
@@ -63,13 +67,15 @@ impl Reader {
         select_all(self.places.iter_mut().map(|place| Box::pin(place.changed()))).await;
     }
 
-    /// Returns the number up to which the order is final.
+    /// Returns the sequence number up to which it is safe to read, because no earlier message can
+    /// still appear.
     async fn close(&self) -> Result<Seq, DbError> {
         if self.places.len() == 1 {
             return Ok(Seq(i64::MAX));
         }
 
-        // This write takes no lasting space, and reading must go on when the disk is full.
+        // Let this write use the disk's reserve. It takes no lasting space, and reading must keep
+        // working when the disk is full.
         let users = self.places.iter().map(|place| &place.user).collect();
         disk::with_reserve(db::inbox::close(&self.db, &users)).await
     }
@@ -78,7 +84,7 @@ impl Reader {
 /// The position of a reader in one inbox.
 pub(super) struct Place {
     user: UserName,
-    /// `None` is before the first message.
+    /// The last message that was read, or `None` before the first message.
     cursor: Option<Cursor>,
     signal: watch::Receiver<Signal>,
     seen_hints: u64,
@@ -99,14 +105,16 @@ impl Place {
         Self { user, cursor, signal, seen_hints }
     }
 
-    /// Returns the messages after the cursor. If a failover has lost its message, moves it back and returns `None`.
+    /// Returns the messages after the cursor. If a failover has lost the cursor's message, moves
+    /// the cursor back and returns `None`.
     async fn next_page(&mut self, db: &Db) -> Result<Option<Page>, DbError> {
         let from = self.cursor.map_or(Seq(1), |cursor| cursor.seq);
         let rows = db::inbox::page(db, &self.user, from, PAGE).await?;
         let is_full = rows.len() == PAGE as usize;
         let mut rows = rows.into_iter();
 
-        // The page starts with the last message again. If that is gone, new messages may have its number or a lower one.
+        // The page should start with the cursor's own message. If that is gone, new messages may
+        // have the same or a lower number, so find the position again by time.
         if let Some(cursor) = self.cursor
             && rows.next().is_none_or(|(first, _)| first != cursor)
         {
@@ -118,7 +126,7 @@ impl Place {
     }
 
     async fn changed(&mut self) {
-        // The sender lives as long as it has receivers.
+        // This wait never fails, because the sender is kept as long as it has receivers.
         while self.signal.changed().await.is_ok() {
             let Signal { hints, swept } = *self.signal.borrow_and_update();
 

@@ -1,8 +1,9 @@
 //! Decides whether an error is the fault of the provider, or only concerns one recipient.
 //!
-//! A single response cannot tell. A provider may return 500 or hang for one broken device, and its user can send any number
-//! of messages. But an outage hits many recipients. So only the first failure of each recipient counts for the circuit
-//! breaker, until five recipients have failed without a success between them. Then all failures count.
+//! A single response does not reveal that. A provider may return 500 or hang for one broken device,
+//! and that device's user can trigger any number of messages. An outage, however, hits many
+//! recipients. So only the first failure of each recipient counts for the circuit breaker, until
+//! five recipients have failed with no success in between. From then on, all failures count.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -17,12 +18,17 @@ use crate::user::UserName;
 /// The number of recipients whose failures are remembered.
 const CAPACITY: usize = 10_000;
 
-/// A recipient's failure counts again after a success that is this much later. It is well above the window of a breaker,
-/// or two failures of one recipient could be half of all counted calls, which matters with the option `failure_rate`.
+/// After a recipient's failure has counted, its next failure counts only once some call has
+/// succeeded at least this much later.
+///
+/// The time is well above a breaker's window. Otherwise, two failures of one recipient could be
+/// half of all counted calls, and trip a breaker that uses `failure_rate`.
 const MEMORY: Duration = Duration::from_secs(60);
 
-/// This many failed recipients without a success look like an outage. The breaker needs failures over a whole second,
-/// so it would never open if all recipients used up their only failure in one burst.
+/// The number of recipients that must fail with no success in between before every failure counts.
+///
+/// The breaker needs to see failures over a whole second. Without this rule, it would never open if
+/// all recipients used up their one counted failure in a single burst.
 const OUTAGE: usize = 5;
 
 pub(super) struct Blame {
@@ -30,10 +36,10 @@ pub(super) struct Blame {
 }
 
 struct Evidence {
-    /// When the failure of each recipient has counted.
+    /// When each recipient last had a failure that counted.
     counted: HashMap<UserName, Instant>,
     last_success: Instant,
-    /// The first recipients that have failed after the last success.
+    /// The recipients that have failed since the last success, up to [`OUTAGE`] of them.
     failed_since_success: HashSet<UserName>,
 }
 
@@ -47,7 +53,8 @@ impl Blame {
         Self { evidence: Mutex::new(evidence) }
     }
 
-    /// Records an error, and returns its class for the policy. `Permanent` says nothing about the provider.
+    /// Records an error, and returns its class for the policy. Errors that should not count against
+    /// the provider are classified as `Permanent`.
     pub(super) fn classify(&self, user: &UserName, error: &CallError) -> ErrorClass {
         match error {
             CallError::Bounced(_) | CallError::Rejected(_) => ErrorClass::Permanent,
@@ -66,7 +73,8 @@ impl Blame {
         evidence.last_success = Instant::now();
     }
 
-    /// Lets each recipient count again. The breaker needs new evidence after each change of its state.
+    /// Lets the next failure of each recipient count again, because the breaker needs new evidence
+    /// after each change of its state.
     pub(super) fn start_over(&self) {
         self.evidence.lock().counted.clear();
     }
@@ -84,7 +92,8 @@ impl Evidence {
             return false;
         }
 
-        // It takes thousands of recipients to get here, so one of them cannot make the others count twice.
+        // Bound the memory by forgetting all recipients. It takes thousands of them to get here, so
+        // a single recipient cannot use this to make failures count twice.
         if self.counted.len() >= CAPACITY {
             self.counted.clear();
         }
@@ -98,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_counted_failures_of_one_recipient_are_far_apart_whenever_others_succeed() {
+    fn one_recipients_failures_count_at_most_once_a_minute_while_others_succeed() {
         let eve = UserName::parse("eve").unwrap();
         let mut random = fastrand::Rng::with_seed(1);
         let mut evidence = Blame::new().evidence.into_inner();

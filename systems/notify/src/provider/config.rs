@@ -1,4 +1,4 @@
-//! The file of `--providers`. `providers.toml` explains its fields.
+//! The format of the `--providers` file. The example `providers.toml` explains its fields.
 
 use std::num::{NonZeroU16, NonZeroU32};
 use std::time::Duration;
@@ -21,8 +21,8 @@ pub(crate) struct Config {
 impl Default for Config {
     fn default() -> Self {
         Self {
-            // The first retry is soon enough for a sign-in code. The cap bounds the delay after an outage, and jitter
-            // spreads the backlog.
+            // Start at one second, so that the first retry is soon enough for a sign-in code. The
+            // cap bounds the delay after an outage, and jitter spreads out the backlog.
             backoff: Backoff::exponential(Duration::from_secs(1))
                 .cap(Duration::from_secs(600))
                 .jitter(),

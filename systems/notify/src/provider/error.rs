@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-/// The values of the label `outcome`.
+/// The values of the `outcome` label in the metrics.
 pub(super) const OUTCOMES: [&str; 7] =
     ["sent", "bounced", "rejected", "deferred", "throttled", "timed_out", "failed"];
 
-/// The error of a call that was made.
+/// The error of a call that was actually made, as opposed to one that the policy refused.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CallError {
     /// The address does not exist (a hard bounce).
@@ -31,7 +31,7 @@ pub(crate) enum CallError {
 pub(crate) enum NotSent {
     #[error(transparent)]
     Call(CallError),
-    /// The bulkhead or the rate limit has no capacity, and may have some after this time.
+    /// The bulkhead or the rate limit has no capacity now, but may have some after this time.
     #[error("busy")]
     Busy(Duration),
     /// Other calls for this recipient hold its whole share of the bulkhead.
@@ -42,7 +42,8 @@ pub(crate) enum NotSent {
 }
 
 impl NotSent {
-    /// Returns when to retry, or `None` if a call has failed.
+    /// Returns how long to postpone the message, or `None` if a call failed, which uses up an
+    /// attempt.
     pub(crate) fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::Call(CallError::Throttled(time))

@@ -9,7 +9,8 @@ use lettre::{Address, Message};
 use super::config::ProviderConfig;
 use crate::delivery::Delivery;
 
-/// An encoded word with this many bytes keeps its line within the 76 characters of RFC 2047.
+/// The number of bytes in each encoded word, chosen to keep a line within the 76 characters that
+/// RFC 2047 allows.
 const BYTES_PER_WORD: usize = 39;
 
 pub(super) struct Sender {
@@ -55,12 +56,13 @@ impl Sender {
             .header(ContentType::TEXT_PLAIN);
 
         if unsubscribe.starts_with("https:") {
-            // One-click unsubscribe (RFC 8058).
+            // Offer one-click unsubscribe (RFC 8058).
             let post = "List-Unsubscribe=One-Click".to_owned();
             mail = mail.raw_header(header("List-Unsubscribe-Post", post));
         }
 
-        // Some servers take a lone CR for the end of a line, so the body could end the mail early.
+        // Remove CRs. Some servers treat a lone CR as the end of a line, so a crafted body could
+        // end the mail early.
         Ok(mail.body(delivery.text.replace('\r', ""))?.formatted())
     }
 }
@@ -69,8 +71,8 @@ fn header(name: &'static str, value: String) -> HeaderValue {
     HeaderValue::new(HeaderName::new_from_ascii_str(name), value)
 }
 
-/// Encodes a title that looks like an encoded word (RFC 2047), or the reader would see something other than what we
-/// checked.
+/// Returns the `Subject` header. A title that looks like an encoded word (RFC 2047) is encoded
+/// itself. Otherwise, the mail program would decode it, and show text that we have not checked.
 fn subject(title: &str) -> HeaderValue {
     if !title.contains("=?") {
         return header("Subject", title.to_owned());

@@ -30,13 +30,14 @@ impl Secret {
         format!("v1,{}", BASE64_STANDARD.encode(self.mac(id, time, body).finalize().into_bytes()))
     }
 
-    /// Returns whether a request is recent and has a signature of this secret.
+    /// Returns whether a request is recent and was signed with this secret.
     pub(crate) fn verifies(&self, headers: &HeaderMap, body: &[u8]) -> bool {
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
         let Ok(time) = header("webhook-timestamp").parse::<i64>() else { return false };
         let mac = self.mac(header("webhook-id"), time, body);
 
-        // A sender that rotates its secret signs with the old and the new one.
+        // Accept any of several signatures, because a sender that is rotating its secret signs with
+        // both the old and the new one.
         let mut signatures = header("webhook-signature")
             .split(' ')
             .filter_map(|signature| BASE64_STANDARD.decode(signature.strip_prefix("v1,")?).ok());

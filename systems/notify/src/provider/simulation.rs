@@ -1,4 +1,5 @@
-//! Plays outages against the policy of a provider, in simulated time. Only the transport is replaced.
+//! Tests a provider's policy against simulated outages, in simulated time. Only the transport is
+//! replaced.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use super::{CallError, NORMAL, NotSent, Provider, webhook};
 use crate::metrics::DeliveryMetrics;
 use crate::user::UserName;
 
-/// The options that are not named have their defaults.
+/// The configuration of a provider with default options.
 const PROVIDER: &str = "name = 'sms'\nchannel = 'sms'\nurl = 'demo:'";
 
 #[test]
@@ -41,7 +42,7 @@ fn the_policy_survives_outages_and_noisy_recipients() {
     }
 }
 
-/// Does what a webhook does.
+/// Calls the simulated server, and classifies its response as the webhook transport does.
 async fn send(cluster: &Cluster, call: Call) -> Result<(), CallError> {
     match timeout(cluster.timeout(), cluster.call(call)).await {
         Ok(Ok(())) => Ok(()),

@@ -1,7 +1,8 @@
 //! Sends a message through SMTP.
 //!
-//! A mail has two timeouts. Until its body is sent, giving up is harmless, so the next provider soon has its turn.
-//! After that, the server may be delivering it, and giving up would send it twice (RFC 1047). So we wait much longer.
+//! A mail has two timeouts. Before its body is sent, giving up is harmless, so the timeout is short
+//! and the next provider soon gets its turn. After that, the server may be delivering the mail, and
+//! giving up could send it twice (RFC 1047), so we wait much longer.
 
 use std::time::Duration;
 
@@ -29,19 +30,21 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The timeout for the reply to the body, from RFC 5321, section 4.5.3.2.6.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Servers and firewalls close idle connections, and some do so silently.
+/// How long an idle connection is kept for reuse. Servers and firewalls close idle connections, and
+/// some do so silently.
 const MAX_IDLE: Duration = Duration::from_secs(30);
 
-/// The enhanced status codes (RFC 3463, RFC 7505) that say that an address does not exist. A bare 550 can also mean that
-/// the server rejects us.
+/// The enhanced status codes (RFC 3463, RFC 7505) which mean that an address does not exist. A bare
+/// 550 is not enough, because it can also mean that the server rejects us as a sender.
 const BOUNCES: [&str; 6] = ["5.1.1", "5.1.2", "5.1.3", "5.1.6", "5.1.10", "5.2.1"];
 
 pub(super) struct Smtp {
     server: Server,
     sender: Sender,
     timeout: Duration,
-    /// The connections whose last mail has succeeded, the newest last. After an error or a timeout, the next mail could
-    /// read a late reply as its own.
+    /// The connections that can be reused, with the newest last. A connection is only kept after a
+    /// success, because after an error or a timeout, the next mail could read a late reply as its
+    /// own.
     idle: Mutex<Vec<(Instant, Connection)>>,
 }
 
@@ -87,9 +90,10 @@ impl Smtp {
         Ok(())
     }
 
-    /// Returns a connection whose server waits for the body.
+    /// Sends the envelope, and returns the connection once the server is waiting for the body.
     async fn begin_mail(&self, to: Address) -> Result<Connection, CallError> {
-        // Nothing before the recipient depends on the message, so any error there is one of the provider.
+        // Blame the provider for any error before the `RCPT` command, because nothing up to there
+        // depends on the message.
         let failed = |error: smtp::Error| CallError::Failed(error.to_string());
         let mut connection = Box::pin(self.connection()).await.map_err(failed)?;
 
@@ -188,7 +192,7 @@ fn judge(error: &smtp::Error) -> CallError {
     match error.status().map(u16::from) {
         Some(500..) if is_bounce => CallError::Bounced(reason),
         Some(501 | 550..=556) => CallError::Rejected(reason),
-        // Greylisting, or a full mailbox.
+        // These codes usually mean greylisting or a full mailbox, so a later attempt can succeed.
         Some(450 | 452) => CallError::Deferred(reason),
         _ => CallError::Failed(reason),
     }

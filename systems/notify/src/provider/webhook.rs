@@ -18,11 +18,12 @@ use super::error::CallError;
 use super::signature::Secret;
 use crate::delivery::Delivery;
 
-/// The Standard Webhooks specification recommends 15 to 30 s.
+/// The default timeout for a call. The Standard Webhooks specification recommends 15 to 30 s.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The bounds of `Retry-After`. A wait of 0 would make a tight loop, because it uses no attempt. One wrong header
-/// must not delay a message for a day, and a provider that means it can ask again.
+/// The bounds for `Retry-After`. A wait of 0 would cause a tight loop, because postponing uses no
+/// attempt. The upper bound keeps one wrong header from delaying a message for a day. A provider
+/// that really needs longer can send the header again.
 const MIN_RETRY_AFTER: Duration = Duration::from_secs(1);
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(15 * 60);
 
@@ -43,7 +44,8 @@ struct Body<'a> {
 impl Webhook {
     pub(super) fn new(config: &ProviderConfig) -> Result<Self, Error> {
         Ok(Self {
-            // A redirect can turn the POST into a GET, whose success would mean nothing.
+            // Do not follow redirects. A redirect can turn the POST into a GET, which could succeed
+            // without delivering anything.
             client: Client::builder().redirect(redirect::Policy::none()).build()?,
             url: config.url.parse()?,
             secret: config.secret.clone().ok_or("`secret` is missing")?,
@@ -80,7 +82,8 @@ pub(super) fn judge(status: StatusCode, headers: &HeaderMap) -> Result<(), CallE
         return Ok(());
     }
 
-    // The library knows the forms of `Retry-After`, and the headers that vendors send instead.
+    // Use the library's classifier, which parses all forms of `Retry-After` and the headers that
+    // vendors send instead.
     let class = DefaultClassifier.response(status, headers);
     if let Some(time) = class.and_then(ErrorClass::retry_after) {
         return Err(CallError::Throttled(time.clamp(MIN_RETRY_AFTER, MAX_RETRY_AFTER)));
@@ -95,7 +98,7 @@ pub(super) fn judge(status: StatusCode, headers: &HeaderMap) -> Result<(), CallE
     })
 }
 
-/// Leaves out the URL, which may contain a key.
+/// Returns the innermost cause of an error. The URL is left out, because it may contain an API key.
 fn root_cause(error: reqwest::Error) -> CallError {
     let mut cause: &dyn std::error::Error = &error.without_url();
     while let Some(source) = cause.source() {

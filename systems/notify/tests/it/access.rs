@@ -1,4 +1,4 @@
-//! Strangers, other sites, and invalid input change nothing.
+//! Tests that unauthorized users, cross-site requests, and invalid input cannot change anything.
 
 use serde_json::json;
 use testing::{answer, eventually, ok, status};
@@ -7,7 +7,7 @@ use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
 
 #[tokio::test]
-async fn users_services_and_other_sites_have_only_their_rights() {
+async fn routes_enforce_roles_and_reject_cross_site_requests() {
     let system = System::start("", &[]).await;
     let eve = system.add_account("eve", "user").await;
     let shop = system.add_account("shop", "service").await;
@@ -101,7 +101,7 @@ async fn invalid_input_is_refused_with_the_name_of_the_field() {
 }
 
 #[tokio::test]
-async fn a_user_neither_sends_as_the_shop_nor_reads_its_codes() {
+async fn a_user_can_neither_send_service_events_nor_read_sms_and_mail_content() {
     let receiver = Receiver::start(Behavior::Works).await;
     let system = System::start(&receiver.for_all_channels(), &["--digest-after", "1ms"]).await;
     let as_bob = |line| system.anonymous(line).basic_auth("bob", Some("secret"));
@@ -115,7 +115,7 @@ async fn a_user_neither_sends_as_the_shop_nor_reads_its_codes() {
     let readable = deliveries.filter(|it| it["text"] != "" || it["title"] != "");
     assert_eq!(readable.map(|it| &it["channel"]).collect::<Vec<_>>(), ["push", "app"]);
 
-    // Nor does a digest that ends in the inbox.
+    // A digest that ends up in the inbox must not reveal the code either.
     system.prefer("code", "sms", "digest").await;
     system.prefer("digest", "mail", "off").await;
     system

@@ -1,4 +1,4 @@
-//! A failure that a provider reports later loses no message.
+//! Tests that no message is lost when a provider reports a failure in a later callback.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use hmac::{Hmac, KeyInit, Mac};
@@ -9,7 +9,8 @@ use testing::status;
 use crate::receiver::{Behavior, Receiver};
 use crate::support::{PATIENT, SECRET, System};
 
-/// Reports a state for the first message that a provider has taken.
+/// Sends a signed callback that reports `state` for the first message that a provider has accepted.
+/// Returns the HTTP status.
 async fn report(system: &System, provider: &Receiver, state: &str) -> u16 {
     let message = provider.log().messages[0].clone();
     let body = json!({ "id": message["id"], "state": state }).to_string();
@@ -29,7 +30,7 @@ async fn report(system: &System, provider: &Receiver, state: &str) -> u16 {
 }
 
 #[tokio::test]
-async fn a_failure_neither_cancels_a_retry_nor_hides_the_success_of_another_provider() {
+async fn a_failure_callback_neither_cancels_a_retry_nor_overrides_another_provider() {
     let first = Receiver::start(Behavior::LosesAnswer).await;
     let second = Receiver::start(Behavior::Status(500)).await;
     let providers = first.provider("sms", "") + &second.provider("sms", "");

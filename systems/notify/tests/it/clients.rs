@@ -1,4 +1,4 @@
-//! Third-party programs send and receive, unchanged.
+//! Tests with unmodified third-party programs as senders and receivers.
 
 use testing::{Data, client, installed, python};
 

@@ -1,4 +1,4 @@
-//! The routes of notify and its probe, for the conformance suite.
+//! Describes notify's routes and its probe to the conformance suite.
 
 use std::time::Duration;
 
@@ -26,10 +26,12 @@ impl System for Notify {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7400)
             .env(accounts::ENV.0, accounts::ENV.1)
-            // The probe sends more than the default allows. Each event stores up to 4 KiB for two channels, or less for four.
+            // Raise the event limit, because the probe sends more than the default allows. The
+            // quota allows for each event storing up to 4 KiB for two channels, or less for four.
             .options(&["--events-per-hour", "200"])
             .quota(4_000_000)
-            // The database times out after 15 s. The server's own 30 s would hide a statement without a deadline.
+            // Set the deadline between the database's timeout of 15 s and the server's own 30 s,
+            // which would hide a statement that has no timeout.
             .deadline(Duration::from_secs(20))
             .lease(Duration::from_secs(15))
             .readme_setup(concat!("cp '", env!("CARGO_MANIFEST_DIR"), "/providers.toml' ."))

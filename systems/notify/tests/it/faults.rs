@@ -64,7 +64,7 @@ async fn five_crashes_leave_one_delivery_for_each_event_and_channel() {
 }
 
 #[tokio::test]
-async fn a_clock_that_jumps_by_a_year_loses_and_stalls_nothing() {
+async fn no_message_is_lost_or_stalled_when_the_clock_jumps_by_a_year() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let receiver = Receiver::start(Behavior::Status(429)).await;
     let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
@@ -85,7 +85,7 @@ async fn a_clock_that_jumps_by_a_year_loses_and_stalls_nothing() {
 }
 
 #[tokio::test]
-async fn a_restored_backup_sends_the_same_ids_and_readers_go_on() {
+async fn after_a_restore_messages_are_resent_with_the_same_ids_and_readers_resume() {
     let receiver = Receiver::start(Behavior::Status(429)).await;
     let providers = format!("{PATIENT}{}", receiver.provider("sms", ""));
     let mut system = System::start_one(Data::local(), &providers, &[]).await;
@@ -135,14 +135,15 @@ async fn a_full_disk_refuses_events_and_loses_none() {
 }
 
 #[tokio::test]
-async fn a_graceful_stop_repeats_nothing() {
+async fn a_graceful_shutdown_sends_no_message_twice() {
     let receiver = Receiver::start(Behavior::Slow).await;
     let mut system =
         System::start_one(Data::new(), &receiver.provider("sms", "concurrency = 8"), &[]).await;
     system.send("sms", 3, 0..40).await;
     receiver.wait_for(1).await;
 
-    // The receiver runs on this thread, and must keep responding.
+    // Wait for the exit without blocking, because the receiver runs on this thread and must keep
+    // responding.
     let node = &mut system.nodes[0];
     node.signal("-TERM");
     let stat = format!("/proc/{}/stat", node.id());
@@ -156,7 +157,7 @@ async fn a_graceful_stop_repeats_nothing() {
 }
 
 #[tokio::test]
-async fn an_outage_of_the_database_that_outlasts_the_leases_repeats_nothing() {
+async fn a_database_outage_that_outlasts_the_leases_sends_no_message_twice() {
     if !is_long() {
         return testing::skip("only with VOUSSOIR_LONG, because it takes 25 seconds");
     }
@@ -166,7 +167,8 @@ async fn an_outage_of_the_database_that_outlasts_the_leases_repeats_nothing() {
     let db = system.db().await.with_timeout(Duration::from_secs(60));
     system.send("sms", 3, 0..100).await;
 
-    // With SQLite, each transaction blocks all other writes.
+    // Simulate an outage by blocking writes. PostgreSQL needs table locks for that, while in
+    // SQLite, any open transaction blocks all other writes.
     let mut outage = db.begin().await.unwrap();
     outage.execute(Sql::per_dialect("select 1", "lock table jobs, deliveries")).await.unwrap();
     tokio::time::sleep(Duration::from_secs(20)).await;

@@ -1,5 +1,6 @@
-//! Providers misbehave for one recipient, in each way and with random options. Nothing is lost, nothing arrives twice, and
-//! no other recipient is harmed. If they misbehave for all, their breakers open.
+//! Randomized tests in which providers misbehave for one recipient, Eve. No message may be lost or
+//! arrive twice, and other recipients must be unaffected. If providers misbehave for everyone,
+//! their breakers must open.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -13,7 +14,7 @@ use testing::{Data, eventually, is_long};
 use crate::receiver::{Behavior, Receiver};
 use crate::support::System;
 
-/// A short run runs the first six.
+/// The ways in which a provider can misbehave. A short run uses only the first six.
 const FAULTS: [Behavior; 12] = [
     Behavior::Status(500),
     Behavior::Status(410),
@@ -29,24 +30,25 @@ const FAULTS: [Behavior; 12] = [
     Behavior::Resets,
 ];
 
-/// Each stays open for an hour, so the messages of the other users would never arrive.
+/// The breaker configurations to choose from. Each stays open for an hour, so if Eve tripped a
+/// breaker, the other users' messages would never arrive.
 const BREAKERS: [&str; 3] = [
     "breaker = { consecutive_failures = 2, open_for = '1h' }",
     "breaker = { failure_rate = 0.5, min_calls = 4, open_for = '1h' }",
     "breaker = { min_calls = 2, open_for = '1h' }",
 ];
 
-/// More than the workers of a queue.
+/// The number of messages to Eve, which is more than a queue has workers.
 const FLOOD: usize = 50;
 
-/// The messages to the other users.
+/// The number of messages to the other users.
 const OTHERS: usize = 9;
 
 /// One channel and its providers.
 struct Case {
     channel: &'static str,
     priority: u8,
-    /// What each provider does for Eve.
+    /// How each provider misbehaves for Eve.
     faults: Vec<Behavior>,
     receivers: Vec<Receiver>,
     providers: String,
@@ -61,7 +63,7 @@ impl Case {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_recipient_harms_no_other_and_loses_nothing() {
+async fn provider_faults_for_one_recipient_affect_no_others_and_lose_no_message() {
     for seed in 1..=if is_long() { 6 } else { 1 } {
         println!("seed {seed}");
         let mut random = Rng::with_seed(seed);
@@ -79,7 +81,8 @@ async fn one_recipient_harms_no_other_and_loses_nothing() {
 }
 
 async fn generate(channel: &'static str, fault: Behavior, random: &mut Rng) -> Case {
-    // A second provider has the same fault, or one that occupies workers, or any.
+    // Optionally add a second provider, which has the same fault, hangs and so occupies workers, or
+    // has a random fault.
     let any = random.choice(FAULTS);
     let second = random.choice([None, Some(fault), Some(Behavior::Hangs), any]).unwrap();
     let faults: Vec<_> = [fault].into_iter().chain(second).collect();
@@ -109,7 +112,8 @@ async fn play(cases: &[Case]) {
     let others = system.add_users(3).await;
     system.add_user("eve").await;
 
-    // Eve is alone, so no success of others protects the breaker.
+    // Send to Eve first, so that no successful calls for other users help to keep the breaker
+    // closed.
     for Case { channel, priority, receivers, .. } in cases {
         system.send_to(&["eve".to_owned()], channel, *priority, 0..FLOOD).await;
         receivers[0].wait_for_calls(1).await;
@@ -139,7 +143,8 @@ async fn play(cases: &[Case]) {
     for receiver in cases.iter().flat_map(|case| &case.receivers) {
         receiver.log().exceptions.clear();
     }
-    // The calls that have hung fail only now.
+    // The hanging calls fail only now that the faults have ended. Wait for that before replaying
+    // the dead letters.
     system.settle().await;
     system.ok("POST /dead-letters/replay", json!(null)).await;
     system.settle().await;
@@ -156,7 +161,8 @@ async fn play(cases: &[Case]) {
     }
 }
 
-/// The outages differ in their fault, their breaker, their number of recipients, and in whether all calls fail together.
+/// The generated outages vary in their fault, their breaker, their number of recipients, and
+/// whether the first calls all fail at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_provider_that_is_down_is_skipped_until_it_is_back() {
     for seed in 1..=if is_long() { 6 } else { 1 } {
@@ -199,7 +205,7 @@ struct Outage {
     channel: &'static str,
     fault: Behavior,
     recipients: usize,
-    /// Whether the first calls hang, and then fail in the same moment.
+    /// Whether the first calls hang, and then all fail at the same moment.
     is_burst: bool,
     first: Receiver,
     second: Receiver,

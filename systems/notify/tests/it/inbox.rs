@@ -67,6 +67,7 @@ async fn old_messages_are_deleted_except_for_the_newest_and_the_unsent() {
     );
     system.db().await.execute(old).await.unwrap();
 
+    // Retention runs at startup. It keeps the newest 1,000 of 1,100 messages, and the unsent one.
     system.crash();
     eventually("99 are deleted", async || system.inbox("all").await.len() == 1001).await;
 }

@@ -1,4 +1,4 @@
-//! Tests of the program `notify`. With PostgreSQL, most tests run two nodes.
+//! The integration tests of `notify`. With PostgreSQL, most tests run two nodes.
 
 mod access;
 mod callbacks;

@@ -1,4 +1,5 @@
-//! The protocol of ntfy, with its own command line, and with the requests of its apps.
+//! Tests of the ntfy protocol, using ntfy's own command line tool and the requests that its apps
+//! make.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -32,7 +33,8 @@ async fn the_command_line_of_ntfy_publishes_polls_and_subscribes() {
     let polled = program("ntfy", &["subscribe", "--poll", "--user", "bob:secret", &last]).unwrap();
     assert_eq!(polled.lines().map(summary).collect::<Vec<_>>(), ["Grüße 🎉", "你好"].map(expected));
 
-    // The command would reconnect forever, so `timeout` ends it even if the test fails.
+    // Run the subscriber under `timeout`, because it would reconnect forever if the test failed
+    // before killing it.
     let mut subscriber = Command::new("timeout")
         .args(["60", "ntfy", "subscribe", "--since", "latest", "--user", "bob:secret", &last])
         .stdout(Stdio::piped())
@@ -52,7 +54,7 @@ async fn the_command_line_of_ntfy_publishes_polls_and_subscribes() {
 }
 
 #[tokio::test]
-async fn apps_check_the_server_and_read_in_all_forms() {
+async fn the_health_auth_and_poll_requests_of_ntfy_apps_work() {
     let system = System::start("", &[]).await;
     let text = async |line: &str| system.request(line).send().await.unwrap().text().await.unwrap();
     assert_eq!(answer(system.anonymous("GET /v1/health")).await.1, json!({ "healthy": true }));
@@ -69,7 +71,7 @@ async fn apps_check_the_server_and_read_in_all_forms() {
 }
 
 #[tokio::test]
-async fn a_link_publishes_only_with_credentials_that_a_foreign_page_lacks() {
+async fn publishing_by_link_rejects_cookies_cross_site_requests_and_head() {
     let system = System::start("", &[]).await;
     let auth = BASE64_URL_SAFE_NO_PAD.encode(format!("Bearer {}", system.operator_token));
     for path in ["publish", "send", "trigger"] {

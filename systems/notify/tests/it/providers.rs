@@ -10,16 +10,18 @@ use testing::{Data, Program, eventually, is_long};
 use crate::receiver::{Behavior, Receiver};
 use crate::support::{PROGRAM, System};
 
-/// Only long runs check this time, because they have the machine to themselves.
+/// The time within which messages must be sent. Only long runs check it, because only they have the
+/// machine to themselves.
 const REQUIRED: Duration = Duration::from_secs(30);
 
 #[tokio::test]
-async fn the_second_provider_takes_over() {
+async fn the_second_provider_takes_over_when_the_first_fails() {
     let (count, timeout) = if is_long() { (2000, "5s") } else { (30, "1s") };
     for behavior in [Behavior::FailsSixOfTen, Behavior::Hangs, Behavior::LosesAnswer] {
         let first = Receiver::start(behavior).await;
         let second = Receiver::start(Behavior::Works).await;
-        // With one attempt, no message can wait for a retry.
+        // Allow only one attempt, so that a message can only succeed through the failover, not
+        // through a retry.
         let providers =
             first.provider("sms", &format!("timeout = '{timeout}'")) + &second.provider("sms", "");
         let system = System::start(&format!("attempts = 1\n{providers}"), &[]).await;
@@ -40,7 +42,7 @@ async fn the_second_provider_takes_over() {
     }
 }
 
-/// Returns whether the breaker of the first provider is closed, on the node whose turn it is.
+/// Returns whether the first provider's breaker is closed, on whichever node gets the request.
 async fn is_closed(system: &System) -> bool {
     system.list("GET /providers").await[0]["breaker"] == "closed"
 }
@@ -107,7 +109,7 @@ async fn a_message_is_sent_after_its_retry_after_without_using_an_attempt() {
 }
 
 #[tokio::test]
-async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
+async fn a_flaky_sole_provider_is_retried_until_all_messages_are_sent() {
     let only = Receiver::start(Behavior::FailsSixOfTen).await;
     let providers = format!("attempts = 50\nbackoff = '1ms'\n{}", only.provider("sms", ""));
     let system = System::start(&providers, &[]).await;
@@ -115,7 +117,7 @@ async fn the_only_provider_keeps_its_messages_while_it_takes_some_of_them() {
     system.settle().await;
 
     assert_eq!(only.log().ids.len(), 20);
-    // Each attempt has reached the provider, of whose calls the last two of five succeed.
+    // The provider accepts the last two of every five calls, so 20 messages take exactly 50 calls.
     assert_eq!(only.log().calls.len(), 50);
     assert!(is_closed(&system).await);
 }
@@ -141,7 +143,7 @@ async fn a_provider_gets_no_more_than_its_concurrency_and_its_rate_limit() {
 }
 
 #[tokio::test]
-async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
+async fn a_provider_that_declined_is_not_called_again_while_waiting_for_a_slow_one() {
     let first = Receiver::start(Behavior::Status(429)).await;
     let slow = Receiver::start(Behavior::Works).await;
     let providers =
@@ -153,7 +155,7 @@ async fn waiting_for_a_slow_provider_does_not_flood_the_one_that_declined() {
 }
 
 #[tokio::test]
-async fn dead_letters_are_replayed_without_the_other_channels() {
+async fn replaying_dead_letters_does_not_resend_on_other_channels() {
     let sms = Receiver::start(Behavior::Status(429)).await;
     let well = Receiver::start(Behavior::Works).await;
     let providers = sms.provider("sms", "") + &well.provider("mail", "");
@@ -243,11 +245,12 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
         } else {
             testing::skip("the time limit needs VOUSSOIR_LONG=1");
         }
-        // In one queue, the rest of the backlog would come first.
+        // If urgent messages shared the queue, the whole remaining backlog would come first. Expect
+        // less than half of it.
         assert!(2 * (urgent - before) < backlog - before, "{} mails came first", urgent - before);
     }
 
-    // In the order of their arrival, this mail would take minutes.
+    // Another user's mail must overtake the backlog. In order of arrival, it would take minutes.
     let others = system.add_users(1).await;
     let start = Instant::now();
     system.send_to(&others, "mail", 3, 0..1).await;
@@ -259,7 +262,7 @@ async fn a_backlog_of_mails_delays_neither_urgent_messages_nor_other_users() {
 }
 
 #[test]
-fn the_example_file_is_valid_and_mistakes_are_named() {
+fn the_example_providers_file_is_valid_and_mistakes_get_clear_errors() {
     let data = Data::local();
     Program::start(PROGRAM, &data, &["--providers", "providers.toml", "--no-demo"]).stop();
     let file = data.directory().join("wrong.toml");

@@ -1,4 +1,5 @@
-//! A webhook provider on loopback, which can fail in several ways, for all users or for one.
+//! A fake webhook provider on the loopback interface. It can fail in several ways, for all users or
+//! for just one.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub(crate) enum Behavior {
     #[default]
     Works,
     Status(u16),
-    /// A status with the seconds of `Retry-After`.
+    /// Responds with this status, and with a `Retry-After` of this many seconds.
     RetryAfter(u16, u32),
     FailsSixOfTen,
     /// Accepts the message, and responds 300 ms later.
@@ -73,11 +74,12 @@ impl Receiver {
         format!("{channel}-{}", self.port)
     }
 
-    /// Returns the part of a providers file that names this receiver.
+    /// Returns the section of a providers file that points to this receiver.
     pub(crate) fn provider(&self, channel: &str, options: &str) -> String {
         let name = self.name(channel);
         let port = self.port;
-        // A busy test machine must not look like a provider that hangs.
+        // Default to a very long timeout, so that a busy test machine is not mistaken for a
+        // provider that hangs.
         let timeout = if options.contains("timeout") { "" } else { "timeout = '10m'" };
         format!(
             "[[provider]]\nname = '{name}'\nchannel = '{channel}'\n\

@@ -13,7 +13,7 @@ async fn start(options: &[&str]) -> (System, Receiver) {
     (System::start(&format!("{PATIENT}{}", receiver.for_all_channels()), options).await, receiver)
 }
 
-/// Makes the digests due that would wait for an hour.
+/// Makes the open digests due now instead of in an hour, and waits until all jobs have finished.
 async fn end_digests(system: &System) {
     let update = sql!("update jobs set due = 0 where attempts = 0");
     system.db().await.execute(update).await.unwrap();
@@ -27,7 +27,7 @@ async fn begin_quiet_hours(system: &System) {
 }
 
 #[tokio::test]
-async fn an_event_takes_each_channel_once_per_key() {
+async fn an_event_is_delivered_once_on_each_channel_per_idempotency_key() {
     let (system, receiver) = start(&[]).await;
     let post = |token: &str, order| {
         let request = system.anonymous("POST /events").bearer_auth(token);
@@ -52,7 +52,7 @@ async fn an_event_takes_each_channel_once_per_key() {
 #[tokio::test]
 async fn the_sixth_push_message_is_in_exactly_one_digest() {
     let (mut system, receiver) = start(&[]).await;
-    // Failed attempts must not count.
+    // Let the first attempts fail, to check that they do not count against the push limit.
     receiver.log().behavior = Behavior::Status(429);
     system.send("push", 3, 0..3).await;
     receiver.wait_for_calls(9).await;
@@ -76,7 +76,7 @@ async fn the_sixth_push_message_is_in_exactly_one_digest() {
 }
 
 #[tokio::test]
-async fn a_limiter_that_has_forgotten_allows_only_the_rest() {
+async fn the_push_limit_counts_earlier_messages_that_the_limiter_has_lost() {
     let (system, receiver) = start(&[]).await;
     let earlier = sql!(
         "with numbers(n) as (values (1), (2), (3), (4))
@@ -93,7 +93,7 @@ async fn a_limiter_that_has_forgotten_allows_only_the_rest() {
 }
 
 #[tokio::test]
-async fn digests_that_close_while_messages_join_lose_nothing() {
+async fn no_message_is_lost_when_digests_close_while_messages_are_added() {
     let (system, receiver) = start(&["--digest-after", "1ms", "--push-per-hour", "0"]).await;
     system.send("push", 3, 0..110).await;
     system.settle().await;
@@ -104,7 +104,7 @@ async fn digests_that_close_while_messages_join_lose_nothing() {
 #[tokio::test]
 async fn a_digest_that_cannot_be_mailed_becomes_an_in_app_message() {
     let (system, receiver) = start(&["--push-per-hour", "0"]).await;
-    // The first digest meets an unknown address, and the second one an opt-out.
+    // The first digest bounces. For the second one, the user has opted out of mail.
     receiver.log().behavior = Behavior::Status(410);
     for (n, mode) in [(0, "now"), (1, "off")] {
         system.send("push", 3, n..n + 1).await;
@@ -117,7 +117,7 @@ async fn a_digest_that_cannot_be_mailed_becomes_an_in_app_message() {
 }
 
 #[tokio::test]
-async fn a_digest_has_each_text_of_an_event_once() {
+async fn a_digest_lists_identical_texts_of_one_event_only_once() {
     let (system, receiver) = start(&[]).await;
     for channel in ["push", "mail", "app"] {
         system.prefer("*", channel, "digest").await;
@@ -145,7 +145,7 @@ async fn preferences_choose_channel_and_frequency() {
     end_digests(&system).await;
 
     assert_eq!((receiver.texts("sms").len(), receiver.texts("mail").len()), (1, 0));
-    // Without mail, the digest is an in-app message.
+    // The user has opted out of mail, so the digest arrives as an in-app message.
     assert_eq!(
         system.inbox("all").await[0]["message"],
         "* Order shipped: Order 7 is on its way.\n"
@@ -163,7 +163,8 @@ async fn an_opt_out_stops_queued_messages() {
     ];
     let system = System::start(&format!("{PATIENT}{}", providers.concat()), &[]).await;
 
-    // They wait for another attempt, for the rate limit, and in a digest.
+    // Queue seven messages. The SMS waits for a retry, five push messages wait for the provider's
+    // rate limit, and one waits in a digest.
     system.send("sms", 5, 0..1).await;
     system.send("push", 5, 0..5).await;
     system.prefer("*", "push", "digest").await;
@@ -227,11 +228,12 @@ async fn quiet_hours_end_on_time_when_the_clocks_change() {
 }
 
 #[tokio::test]
-async fn quiet_hours_that_are_removed_right_after_the_decision_hold_nothing() {
+async fn a_message_is_sent_if_quiet_hours_are_removed_just_as_it_is_held() {
     let receiver = Receiver::start(Behavior::Works).await;
     let system = System::start_one(Data::local(), &receiver.for_all_channels(), &[]).await;
     begin_quiet_hours(&system).await;
-    // The trigger simulates a request between the decision and its write, whose release finds nothing.
+    // The trigger simulates a request that removes the quiet hours after the plan is made, but
+    // before the delivery is held. That request's release job would find nothing to release.
     let race = sql!(
         "create trigger race before update on deliveries when new.state = 'held'
          begin update users set zone = null; end"

@@ -1,4 +1,5 @@
-//! What one node costs. The timing measurements need `VOUSSOIR_LONG`, a release build, and a quiet machine.
+//! Measurements of one node's throughput and resource use. The timing measurements need
+//! `VOUSSOIR_LONG`, a release build, and a quiet machine.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -39,7 +40,8 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
     }
     let (system, receiver) = start_one_node(data).await;
 
-    // The counter includes polls and health checks, which add more the slower the machine is. So the best event counts.
+    // Measure several events and use the lowest count. The counter also includes polls and health
+    // checks, and a slower machine adds more of those.
     let mut alone = Vec::new();
     while alone.len() < 10 || (alone.len() < 200 && alone.iter().all(|count| *count > 15)) {
         let order = alone.len() + 1;
@@ -75,7 +77,7 @@ async fn an_event_takes_at_most_15_round_trips_to_postgres() {
 
 #[tokio::test]
 async fn idle_streams_cause_no_queries() {
-    // A long run includes a check of the credentials and a keepalive.
+    // A long run lasts long enough to include a recheck of the credentials and a keepalive.
     let (count, seconds, most) = if is_long() { (2000, 30, 40.0) } else { (150, 3, 100.0) };
     let system = System::start_one(Data::new(), "", &[]).await;
 
@@ -103,7 +105,8 @@ async fn idle_streams_cause_no_queries() {
     let cores = system.nodes[0].cpu().saturating_sub(cpu_before).div_duration_f64(start.elapsed());
 
     println!("{count} idle streams: {cores:.3} cores, {queries:.0} round trips per second");
-    // A node without streams polls its queues, which takes up to 25.
+    // The limit leaves room for polling the job queues, which takes up to 25 round trips per second
+    // even without streams.
     assert!(queries < most);
     if is_long() {
         assert!(cores < 0.05);
@@ -137,13 +140,14 @@ async fn deliveries_per_second() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_million_queued_messages_need_no_memory() {
+async fn a_node_with_a_million_queued_messages_stays_below_200_mb() {
     if !is_long() {
         return skip("a benchmark, only with VOUSSOIR_LONG");
     }
     let (mut system, receiver) = start_one_node(Data::new()).await;
 
-    // A million requests would take minutes.
+    // Insert the messages directly into the database, because a million requests would take
+    // minutes.
     system.nodes[0].kill();
     let db = system.db().await.with_timeout(Duration::from_secs(600));
     let deliveries = sql!(
@@ -168,10 +172,10 @@ async fn a_million_queued_messages_need_no_memory() {
     assert!(megabytes < 200);
 }
 
-/// Both store each message in SQLite before they answer. notify also checks a token, and sends a push message to a demo
-/// provider.
+/// Compares notify with ntfy. Both store each message in SQLite before they answer, but notify also
+/// checks a token, and sends a push message to a demo provider.
 #[tokio::test(flavor = "multi_thread")]
-async fn publishes_per_cpu_second_beside_ntfy() {
+async fn measures_publishes_per_cpu_second_against_ntfy() {
     const MESSAGES: usize = 4000;
     if !is_long() {
         return skip("a benchmark, only with VOUSSOIR_LONG");

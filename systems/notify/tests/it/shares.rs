@@ -1,4 +1,4 @@
-//! What one sender puts into a queue does not keep out or hold up the others.
+//! Tests that one sender's backlog neither locks out nor delays other senders.
 
 use serde_json::json;
 use testing::{Data, eventually, status};
@@ -18,7 +18,7 @@ async fn a_full_queue_refuses_only_the_events_that_need_it() {
 }
 
 #[tokio::test]
-async fn each_sender_leaves_space_for_the_next_one() {
+async fn a_sender_at_its_share_of_a_queue_is_refused_while_new_senders_fit() {
     let receiver = Receiver::start(Behavior::Hangs).await;
     let options = ["--max-queued", "16"];
     let system = System::start(&receiver.provider("sms", ""), &options).await;

@@ -10,8 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::System;
 
-/// Starts a server whose replies depend on the recipient. Returns its part of a providers file, and the number of
-/// mails that it has received.
+/// Starts an SMTP server whose replies depend on the recipient. Returns its section for a providers
+/// file, and a counter of the mails that it has received.
 async fn start_server(options: &str) -> (String, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let provider = provider("relay", &listener, options);
@@ -75,7 +75,7 @@ async fn mail_to(system: &System, mailbox: &str) {
 }
 
 #[tokio::test]
-async fn a_server_that_confirms_after_the_timeout_gets_a_mail_once() {
+async fn a_mail_is_not_resent_when_the_server_confirms_it_slowly() {
     let (relay, texts) = start_server("timeout = '1s'").await;
     let system = System::start(&format!("backoff = '1ms'\n{relay}"), &[]).await;
     mail_to(&system, "slow").await;
@@ -86,7 +86,7 @@ async fn a_server_that_confirms_after_the_timeout_gets_a_mail_once() {
 }
 
 #[tokio::test]
-async fn a_server_that_never_greets_is_passed_over() {
+async fn a_server_that_never_greets_times_out_and_the_next_one_is_used() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (relay, texts) = start_server("").await;
     let providers = provider("silent", &silent, "timeout = '100ms'") + &relay;

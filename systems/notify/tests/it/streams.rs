@@ -1,4 +1,5 @@
-//! Streams of one or more topics miss nothing, whatever happens to their connections, to the hints, and to the database.
+//! Tests that streams of one or more topics miss no message, despite reconnects, lost hints, and
+//! lost commits.
 //!
 //! The scenarios of a test have their own users and run concurrently, because they mostly wait for sweeps.
 
@@ -14,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::support::System;
 
-/// Longer than the time between two sweeps.
+/// A pause that is longer than the interval between two sweeps.
 const SWEEP: Duration = Duration::from_millis(1200);
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,7 +27,9 @@ struct Scene<'a> {
 }
 
 impl<'a> Scene<'a> {
-    /// If a topic `is_ahead`, the clock was once a year ahead. Its numbers then count up by one, so they often collide.
+    /// Creates one topic for each entry of `is_ahead`. If the entry is true, the topic acts as if
+    /// the clock had once been far ahead. Its sequence numbers then count up by one, so they often
+    /// collide with those of other such topics.
     async fn new(system: &'a System, db: &'a Db, name: &str, is_ahead: &[bool]) -> Self {
         let mut topics = Vec::new();
         for (number, &is_ahead) in is_ahead.iter().enumerate() {
@@ -41,7 +44,8 @@ impl<'a> Scene<'a> {
         Self { system, db, topics }
     }
 
-    /// Retries the event after an error, because it may wait too long for a transaction of this test.
+    /// Sends an event, and retries after errors, because the request can time out while this test
+    /// holds a transaction open.
     async fn send(&self, topic: &str, text: &str) {
         let event = json!({ "type": "note", "user": topic, "data": { "text": text } });
         eventually("the event is accepted", async || {
@@ -51,7 +55,8 @@ impl<'a> Scene<'a> {
         .await;
     }
 
-    /// Stores a message as a node does that crashes before its hint. Its event has arrived `age` earlier.
+    /// Inserts a message without sending a hint, like a node that crashes right after its commit.
+    /// The message's timestamp is `age` in the past. The caller must commit the transaction.
     async fn store(&self, topic: &str, text: &str, age: Duration) -> Tx {
         let mut tx = self.db.begin().await.unwrap();
         let advance = sql!(
@@ -72,7 +77,7 @@ impl<'a> Scene<'a> {
         tx
     }
 
-    /// Loses the last messages of a topic, as a failover does.
+    /// Deletes the last `count` messages of a topic, as a failover that loses commits does.
     async fn lose(&self, topic: &str, count: usize) {
         let mut tx = self.db.begin().await.unwrap();
         let delete = sql!(
@@ -182,7 +187,8 @@ async fn a_reader_that_reconnects_gets_each_message_once_and_in_order() {
 
 async fn write(scene: &Scene<'_>, numbers: impl Iterator<Item = usize>, mut random: Rng) {
     for text in numbers.map(|number| number.to_string()) {
-        // The first topic has the most messages, so its pages end before those of the others.
+        // Give the first topic the most messages, so that its pages fill up before those of the
+        // other topics.
         let topic =
             &scene.topics[if random.bool() { 0 } else { random.usize(..scene.topics.len()) }];
         if random.bool() {
@@ -190,7 +196,8 @@ async fn write(scene: &Scene<'_>, numbers: impl Iterator<Item = usize>, mut rand
             continue;
         }
 
-        // A digest is an hour old when it is stored. With PostgreSQL, other messages overtake a slow commit.
+        // Make some messages an hour old, as a digest is when it is stored. With PostgreSQL, also
+        // delay the commit, so that other messages overtake it.
         let age = Duration::from_hours(random.u64(..2));
         let tx = scene.store(topic, &text, age).await;
         if scene.system.data.postgres().is_some() {
@@ -211,15 +218,16 @@ async fn read_in_pieces(scene: &Scene<'_>, count: usize, mut random: Rng) -> Vec
     read
 }
 
-/// Each scenario loses some messages and replaces them with fewer, as many, or more, with and without hints.
+/// Each scenario loses one or two messages, and then adds fewer, as many, or more new ones, with
+/// and without hints.
 #[tokio::test]
 async fn an_open_stream_misses_nothing_after_lost_commits_and_lost_hints() {
     let (system, db, mut random) = start().await;
 
     let mut scenes = Vec::new();
     for (lost, added) in [(1, 1), (2, 1), (2, 2), (1, 2)] {
-        // Mostly, only the last message lacks its hint, because an earlier one would make the scenario wait for a
-        // sweep.
+        // `unannounced` is the index of the new message that has no hint. It is usually the last
+        // one, because an earlier one would make the scenario wait for a sweep.
         for unannounced in [added - 1, random.usize(..=added)] {
             let is_ahead = scenes.len() % 2 == 0 || random.bool();
             let is_ahead = vec![is_ahead; random.usize(1..=2)];

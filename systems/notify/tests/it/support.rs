@@ -13,13 +13,13 @@ use testing::{Data, Program, answer, eventually, is_long};
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_notify");
 pub(crate) const SECRET: &str = "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0cyBvbmx5";
 
-/// The start of a providers file, for messages that keep being retried.
+/// The start of a providers file that retries messages often and almost without limit.
 pub(crate) const PATIENT: &str = "backoff = '200ms'\nattempts = 1000\n";
 
 pub(crate) struct System {
     pub(crate) nodes: Vec<Program>,
     pub(crate) data: Data,
-    /// The recipient.
+    /// The default recipient of the test's messages.
     pub(crate) user: String,
     pub(crate) operator_token: String,
     client: Client,
@@ -82,7 +82,7 @@ impl System {
         names
     }
 
-    /// Returns the token of the new account.
+    /// Creates an account, and returns its token.
     pub(crate) async fn add_account(&self, name: &str, role: &str) -> String {
         let new = self.ok("POST /accounts", json!({ "name": name, "role": role })).await;
         new["token"].as_str().unwrap().to_owned()
@@ -99,7 +99,8 @@ impl System {
         self.anonymous(line).bearer_auth(&self.operator_token)
     }
 
-    /// Retries a request that the node has not run, as senders do. On a busy machine, it sheds load.
+    /// Sends a request, and asserts that it succeeds. Like a real sender, it retries if the node
+    /// sheds load, which can happen on a busy machine.
     pub(crate) async fn ok(&self, line: &str, body: Value) -> Value {
         for _ in 0..20 {
             match answer(self.request(line).json(&body)).await {
@@ -155,7 +156,8 @@ impl System {
         stream::iter(numbers).for_each_concurrent(32, send).await;
     }
 
-    /// Returns the sum of all series of all nodes that start with `prefix`, rounded down.
+    /// Returns the sum of the series whose names start with `prefix`, over all nodes. Each value is
+    /// rounded down.
     pub(crate) async fn metric(&self, prefix: &str) -> usize {
         self.sum_of_series(|series| series.starts_with(prefix)).await
     }
@@ -185,7 +187,7 @@ impl System {
         sum
     }
 
-    /// Waits until exactly `count` of the newest 100 deliveries have a state.
+    /// Waits until exactly `count` of the newest 100 deliveries are in this state.
     pub(crate) async fn wait_for(&self, count: usize, state: &str) {
         eventually(&format!("{count} are {state}"), async || {
             let deliveries = self.list("GET /people/NAME/deliveries").await;
@@ -211,7 +213,8 @@ impl System {
         eventually("all jobs end", async || !has_jobs().await.unwrap()).await;
     }
 
-    /// Lets the leases of a crashed node end now, unless the run is long. Returns the payloads of the jobs that have begun.
+    /// Expires the leases of a crashed node right away, except in a long run. Returns the payloads
+    /// of the jobs that have been started.
     pub(crate) async fn end_leases(db: &Db) -> Vec<String> {
         let select = sql!("select payload from jobs where attempts > 0");
         let mut begun: Vec<String> = db.all(select).await.unwrap();
@@ -219,7 +222,8 @@ impl System {
             return begun;
         }
 
-        // Waiting for a locked row could deadlock with a running node, which locks its batches in another order.
+        // Skip locked rows. Waiting for them could deadlock with a running node, which locks its
+        // batches in a different order.
         let update = sql!(
             "update jobs set due = 0
              where id in array(select id from jobs where attempts > 0 for update skip locked)
@@ -237,7 +241,8 @@ impl System {
     }
 }
 
-/// Only long runs keep their connections. On a busy machine, a request could take one that the node has just closed.
+/// Returns an HTTP client that reuses connections only in long runs. On a busy machine, a request
+/// could otherwise pick a connection that the node has just closed.
 fn client() -> Client {
     let idle = if is_long() { usize::MAX } else { 0 };
     Client::builder().pool_max_idle_per_host(idle).build().unwrap()

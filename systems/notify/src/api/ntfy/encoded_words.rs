@@ -1,11 +1,13 @@
-//! Decodes headers such as `=?UTF-8?B?R3LDvMOfZQ==?=` (RFC 2047). ntfy recommends this form for titles that are not
-//! ASCII, because many HTTP clients send nothing else in a header.
+//! Decodes headers such as `=?UTF-8?B?R3LDvMOfZQ==?=` (RFC 2047). ntfy recommends this form for
+//! non-ASCII titles, because many HTTP clients can only send ASCII in a header.
 
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 
-/// Decodes each encoded word. Keeps those that are invalid or have an unknown character set.
+/// Decodes each encoded word in a header. Words that are invalid or have an unknown character set
+/// stay unchanged.
 pub(super) fn decode(header: &str) -> String {
-    // Bytes, because some clients split a character between two words.
+    // Collect bytes rather than text, because some clients split a multi-byte character across two
+    // words.
     let mut decoded = Vec::new();
     let mut follows_word = false;
     let mut rest = header;
@@ -13,7 +15,7 @@ pub(super) fn decode(header: &str) -> String {
     while let Some((before, candidate)) = rest.split_once("=?") {
         let word = decode_word(candidate);
 
-        // The space between two words only separates them.
+        // Drop the whitespace between two encoded words, because it is only a separator.
         if !(follows_word && word.is_some() && before.trim().is_empty()) {
             decoded.extend(before.bytes());
         }
@@ -66,7 +68,7 @@ fn decode_q(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn valid_words_are_decoded_and_all_else_stays() {
+    fn valid_words_are_decoded_and_other_text_is_unchanged() {
         for (header, expected) in [
             ("=?UTF-8?B?R3LDvMOfZQ==?=", "Grüße"),
             ("Re: =?utf-8?q?Gr=C3=BC=C3=9Fe_aus?= Köln", "Re: Grüße aus Köln"),

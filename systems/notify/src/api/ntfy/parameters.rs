@@ -1,4 +1,5 @@
-//! The parameters of a request. Each can be a header or a part of the query, with or without `x-`.
+//! The parameters of an ntfy request. Each can be given as a header or as a query parameter, with
+//! or without the prefix `x-`.
 
 use std::collections::HashMap;
 
@@ -19,7 +20,7 @@ pub(super) struct Parameters {
 }
 
 impl Parameters {
-    /// Returns the value for the first of these names that has one that is not empty.
+    /// Returns the first non-empty value that was given under any of these names.
     pub(super) fn get(&self, names: &[&str]) -> Option<String> {
         let mut names = names.iter().flat_map(|name| [format!("x-{name}"), (*name).to_owned()]);
         names.find_map(|name| {
@@ -31,7 +32,8 @@ impl Parameters {
     fn header(&self, name: &str) -> Option<String> {
         let value = String::from_utf8_lossy(self.headers.get(name)?.as_bytes());
 
-        // Browsers send a header `Priority` with another meaning (RFC 9218).
+        // Ignore the `Priority` header that browsers send, such as `u=1`, because it has a
+        // different meaning (RFC 9218).
         let is_from_browser = name == "priority" && (value.starts_with("u=") || value == "i");
         (!is_from_browser).then(|| encoded_words::decode(&value))
     }
@@ -45,10 +47,12 @@ impl<S: Sync> FromRequestParts<S> for Parameters {
     }
 }
 
-/// Turns `?auth=` into `Authorization`, for clients that cannot set headers. The value is that of the header in Base64.
+/// Turns `?auth=` into an `Authorization` header, for clients that cannot set headers. The
+/// parameter holds the header's value in Base64.
 pub(super) async fn take_credentials_from_query(mut request: Request) -> Result<Request> {
     if let Some(encoded) = query(request.uri())?.get("auth") {
-        // Clients use both alphabets, and a `+` that they do not escape arrives as a space.
+        // Normalize to standard Base64. Some clients use the URL-safe alphabet, and a `+` that was
+        // not escaped arrives as a space.
         let encoded = encoded.trim_end_matches('=').replace(['-', ' '], "+").replace('_', "/");
         let decoded = BASE64_STANDARD_NO_PAD.decode(encoded).ok();
         let header = decoded.and_then(|bytes| HeaderValue::from_bytes(&bytes).ok());

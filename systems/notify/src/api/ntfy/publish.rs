@@ -1,4 +1,4 @@
-//! Publishing: with JSON, with the message as the body, or with a link.
+//! The three ways to publish in ntfy: a JSON body, a plain text body, and a `GET` link.
 
 use std::collections::HashMap;
 
@@ -23,7 +23,8 @@ use crate::error::Result;
 use crate::fanout::{self, Event};
 use crate::templates::{Data, EventType};
 
-/// The features of ntfy without which a message would arrive incomplete, too early, or in the wrong place.
+/// The ntfy parameters that we reject. If we ignored them, the message would arrive incomplete, too
+/// early, or in the wrong place.
 const UNSUPPORTED: [&str; 13] = [
     "attach", "a", "filename", "file", "f", "delay", "at", "in", "email", "e-mail", "mail", "e",
     "call",
@@ -71,7 +72,8 @@ pub(super) async fn link(
     Path(topic): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Message>> {
-    // Any page can make a browser send a `GET` with its cookies, and link previews send `HEAD`.
+    // Publishing by link needs extra checks. Any page can make a browser send a `GET` with its
+    // cookies, and link previews send `HEAD`. Neither should publish a message.
     if origin::is_foreign(&parameters.headers) {
         return Err(Problem::cross_site());
     }
@@ -116,7 +118,7 @@ async fn publish(
 }
 
 fn refuse_unsupported(fields: &HashMap<String, Value>, parameters: &Parameters) -> Result<()> {
-    // Some clients send all fields, with `null` or "" in the unused ones.
+    // Treat `null` and "" as absent, because some clients send all fields, even the unused ones.
     let is_field =
         |name: &str| fields.get(name).is_some_and(|value| !value.is_null() && value != "");
 

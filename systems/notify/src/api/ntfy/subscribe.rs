@@ -1,4 +1,4 @@
-//! Subscribing: the in-app messages of some topics, as a stream or as one poll.
+//! Subscriptions, which return the in-app messages of some topics as a stream or as a single poll.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,13 +28,13 @@ use crate::user::UserName;
 
 const MAX_TOPICS: usize = 10;
 
-/// The idle time before a keepalive, which keeps proxies from closing the stream.
+/// How long a stream can be idle before it sends a keepalive, which keeps proxies from closing it.
 const KEEPALIVE: Duration = Duration::from_secs(25);
 
 /// How long a stream waits before it retries a failed query.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
-/// The length of the ids of ntfy's own server.
+/// The length of the message ids that the original ntfy server generates.
 const FOREIGN_ID_LENGTH: usize = 12;
 
 #[derive(Clone, Copy)]
@@ -63,7 +63,8 @@ pub(super) async fn stream(
     let mut lines = pages(reader, is_poll).map_ok(move |page| format.messages(page)).boxed();
 
     let lines = if is_poll {
-        // Before the response headers, an error still becomes a status. Later, it can only end the connection.
+        // Read the first page before sending the response headers, so that an error can still
+        // become an error status. After that, an error can only close the connection.
         let first = lines.try_next().await?;
         stream::iter(first.map(Ok)).chain(lines).boxed()
     } else {
@@ -72,7 +73,8 @@ pub(super) async fn stream(
     };
     let end = async move {
         tokio::select! {
-            // A poll that ends early would look complete.
+            // End streams at shutdown, but let polls finish, because a truncated poll would look
+            // complete to the client.
             () = app.shutdown.draining.cancelled(), if !is_poll => {}
             () = app.accounts.revoked(&account) => {}
         }
@@ -82,7 +84,8 @@ pub(super) async fn stream(
     Ok((headers, Body::from_stream(lines.take_until(end))).into_response())
 }
 
-/// Returns the users of topics such as `ada,bob`, if the account may read all of them.
+/// Parses a list of topics such as `ada,bob`, and returns their users if the account may read all
+/// of them.
 pub(super) async fn readable_topics(
     app: &App,
     account: &Account,
@@ -110,7 +113,8 @@ fn parse_since(since: &str) -> Result<Since> {
         return Ok(Since::After(id));
     }
 
-    // A client that has moved here from ntfy gets all messages, as it does there for an unknown id.
+    // A client that has switched from an ntfy server may send one of that server's ids. Give it all
+    // messages, as ntfy does for an unknown id.
     let is_foreign_id =
         since.len() == FOREIGN_ID_LENGTH && since.bytes().all(|byte| byte.is_ascii_alphanumeric());
     match since {
@@ -124,7 +128,8 @@ fn parse_since(since: &str) -> Result<Since> {
 /// Returns the messages of a reader. A poll ends with the last one, or with an error. A stream waits for new messages,
 /// and retries transient errors.
 fn pages(reader: Reader, is_poll: bool) -> impl Stream<Item = Result<Vec<Delivery>, DbError>> {
-    // The body outlives the handler, and its reads still count against the share of its client.
+    // The response body is read after the handler has returned, so carry the client along. Its
+    // database reads then still count against that client's share.
     let client = Client::current();
 
     stream::try_unfold((reader, true), move |(reader, has_more)| {
@@ -149,7 +154,7 @@ async fn next_page(
             reader.changed().await;
         }
 
-        // Boxed, so that idle streams stay small.
+        // Box the future, so that an idle stream does not hold the memory for it.
         match Box::pin(reader.read()).await {
             Ok((messages, more)) if messages.is_empty() => has_more = more,
             Ok((messages, more)) => return Ok(Some((messages, (reader, more)))),
@@ -203,7 +208,7 @@ impl Format {
         deliveries.into_iter().map(Message::from).map(line).collect()
     }
 
-    /// Returns an event that is not a message.
+    /// Formats a control event, such as `open` or `keepalive`.
     fn signal(self, event: &str, topics: &str) -> String {
         let id = EventId::generate();
         let data = json!({ "id": id, "time": now() / 1000, "event": event, "topic": topics });
