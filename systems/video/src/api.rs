@@ -1,7 +1,7 @@
 //! The HTTP API. A handler validates its request, calls the domain logic or a query, and builds the response.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route only declares what it costs, in
-//! units of a small query.
+//! The server gives each route a rate limit and a fair share for each client. A route only has to
+//! declare its cost, where one small query costs 1.
 
 mod page;
 mod playback;
@@ -34,7 +34,7 @@ const LIST: u32 = 10;
 type Shared = State<Arc<App>>;
 
 pub(crate) fn routes(app: &Arc<App>) -> Routes {
-    // `Upload-Length` bounds the body.
+    // Set no limit on the body here, because `Upload-Length` already bounds it.
     let upload = |route: Route<_>| route.transfer().max_body(u64::MAX).cost(HEAVY);
     let uploads = Routes::new()
         .route("/uploads", [post(tus::create).cost(HEAVY), options(tus::describe)])
@@ -72,8 +72,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .with_state(Arc::clone(app))
 }
 
-/// Builds the response to a request that the server's limits reject. Players and uploaders on other sites must see the
-/// status.
+/// Builds the response to a request that the server's limits reject. It has CORS headers, so that
+/// players and uploaders on other sites can see the status.
 pub(crate) fn rejection(problem: Problem) -> Response {
     allow_all_sites(problem.into_response())
 }
@@ -97,7 +97,7 @@ impl<S: Send + Sync> FromRequestParts<S> for User {
     }
 }
 
-/// The query of a list: the last number of the previous page.
+/// The query parameter for paging. `before` is the last number of the previous page.
 #[derive(Deserialize)]
 struct Cursor<T> {
     before: Option<T>,

@@ -68,7 +68,8 @@ impl App {
         })
     }
 
-    /// Counts a request that adds rows against `--limit`, which is far lower than the server's limit for all requests.
+    /// Checks a request that changes data against the user's `--limit`, which is far lower than the
+    /// server's general rate limit.
     pub(crate) fn count_change(&self, user: &UserName) -> Result<()> {
         within_limit(self.changes.check(user), "changes")
     }

@@ -1,8 +1,11 @@
-//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`.
+//! All of the system's SQL, which works on both SQLite and PostgreSQL. The tables are defined in
+//! the `migrations` directory.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+//! A function that takes a `Db` is a complete operation. A function that takes a `Tx` is one step
+//! in its caller's transaction.
 //!
-//! To avoid deadlocks, transactions take their locks in this order: the user, the counter, the video, its other rows.
+//! To avoid deadlocks, transactions lock the user first, then the counter, then the video, and then
+//! the video's other rows.
 
 pub(crate) mod attempts;
 pub(crate) mod comments;
@@ -19,12 +22,14 @@ pub(crate) const SCHEMA: Schema = Schema::new("video", &[include_str!("../migrat
 
 type Result<T> = std::result::Result<T, DbError>;
 
-/// Makes the transactions of one user wait for each other, so that they cannot exceed a limit together.
+/// Serializes the transactions of one user, so that concurrent requests cannot exceed a limit
+/// together.
 pub(crate) async fn lock_user(tx: &mut Tx, user: &UserName) -> Result<()> {
     tx.lock(&format!("user:{user}")).await
 }
 
-/// Returns the next value of the counter. Its row stays locked, so readers see the values in their order.
+/// Returns the next value of the counter. Its row stays locked until the commit, so the values
+/// become visible in order.
 async fn next_position(tx: &mut Tx) -> Result<Position> {
     tx.one(sql!("update counter set value = value + 1 returning value")).await
 }

@@ -9,7 +9,8 @@ pub(crate) type Result<T, E = Problem> = std::result::Result<T, E>;
 /// The two ways in which the work on a video fails.
 #[derive(Debug)]
 pub(crate) enum Failure {
-    /// The file cannot be processed, so another attempt would fail too. The string explains that to its owner.
+    /// The file cannot be processed, so another attempt would fail too. The string explains the
+    /// problem to the video's owner.
     File(String),
     /// A disk, a server, or a process has failed, and may work later.
     Service(Error),
@@ -27,7 +28,8 @@ impl<E: Into<Error>> From<E> for Failure {
     }
 }
 
-/// Also the error for a video that belongs to another user.
+/// Returns a 404 error. It is also used for another user's video that the caller is not allowed to
+/// access.
 pub(crate) fn unknown(what: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, "video:unknown", format!("There is no such {what}."))
 }
@@ -40,7 +42,8 @@ pub(crate) fn too_large(detail: impl Into<String>) -> Problem {
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "video:too-large", detail)
 }
 
-/// Returns a trimmed string, if it is one short line. PostgreSQL cannot store the character 0.
+/// Trims a string, and checks that it is a single line of 1 to `max` characters. Rejecting control
+/// characters also keeps out NUL, which PostgreSQL cannot store.
 pub(crate) fn line<'a>(field: &str, input: &'a str, max: usize) -> Result<&'a str> {
     let line = input.trim();
     if !(1..=max).contains(&line.chars().count()) || line.contains(char::is_control) {

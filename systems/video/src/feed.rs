@@ -1,4 +1,4 @@
-//! Design 10: each new video becomes a post in the system `feed`, on behalf of its owner.
+//! Design 10: each new video is posted to the `feed` service on behalf of its owner.
 
 use std::time::Duration;
 
@@ -29,11 +29,13 @@ impl Feed {
             return Err(format!("invalid --feed {url}: expected http://HOST:PORT").into());
         }
 
-        // There is no circuit breaker, because a call per video is too little traffic to need one.
+        // The policy has no circuit breaker, because one call per video is too little traffic to
+        // need one.
         let policy = Policy::builder()
-            // A worker transcodes nothing while it waits.
+            // Keep the timeout short, because the worker cannot transcode while it waits.
             .timeout(Duration::from_secs(10))
-            // One quick retry covers a closed connection. The job queue outlasts an outage.
+            // One quick retry is enough for a closed connection. Longer outages are covered by the
+            // job queue's retries.
             .retry(
                 Retry::new(Backoff::exponential(Duration::from_millis(200)).jitter())
                     .max_attempts(2),
@@ -49,7 +51,8 @@ impl Feed {
         }))
     }
 
-    /// Posts a video. An idempotency key keeps a retry from adding a second post, so the policy may repeat this `POST`.
+    /// Posts a video to the feed. The request has an idempotency key, so the policy can safely
+    /// retry this `POST` without creating a second post.
     pub(crate) async fn post(&self, video: &Video, origin: &str) -> reqwest_middleware::Result<()> {
         let Video { id, owner, title, .. } = video;
         let request = self.client.post(self.statuses.clone()).bearer_auth(&self.token);
@@ -61,7 +64,8 @@ impl Feed {
             .send()
             .await?;
 
-        // Further attempts would not help, and the video is of use without the post.
+        // Give up without failing the video. Retrying would not help, and the video is useful even
+        // without the post.
         if [StatusCode::NOT_FOUND, StatusCode::UNPROCESSABLE_ENTITY].contains(&response.status()) {
             tracing::warn!(%owner, %id, "no post: feed does not know the user or refuses the text");
             return Ok(());

@@ -1,6 +1,6 @@
 //! The ids of videos, attempts, and users, and the names of objects.
 //!
-//! Ids are random. They depend on no clock, and a restored backup never repeats one.
+//! Ids are random, so they do not depend on a clock, and are not reused after a backup is restored.
 
 use std::fmt;
 
@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 
 const LENGTH: usize = 16;
 
-/// The objects below [`VideoId::original`] and [`VideoId::files`].
+/// The pattern of this system's object names, which are below [`VideoId::original`] and
+/// [`VideoId::files`].
 pub(crate) const LAYOUT: Layout = Layout {
     system: "video",
     is_own: |parts| match parts {
@@ -23,7 +24,8 @@ pub(crate) const LAYOUT: Layout = Layout {
     },
 };
 
-/// Defines a string that is safe in a URL, in the name of an object, and in the database.
+/// Defines a validated string type that is safe to use in a URL, in an object name, and in the
+/// database.
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $is_valid:expr, $error:literal) => {
         $(#[$doc])*
@@ -50,23 +52,24 @@ macro_rules! name {
 }
 
 name!(
-    /// Names a video, and its upload.
+    /// The id of a video, and of its upload.
     VideoId, is_id, "invalid id: expected 1 to 16 letters and digits"
 );
 name!(
-    /// Names one attempt to publish a video. Each attempt has its own files, so published files never change.
+    /// The id of one attempt to publish a video. Each attempt has its own files, so published files
+    /// never change.
     AttemptId, is_id, "invalid attempt: expected 1 to 16 letters and digits"
 );
 name!(
-    /// Names an account.
+    /// The name of an account.
     UserName, is_name, "invalid name: expected 1 to 32 characters out of a-z, 0-9, _, and -"
 );
 db::id!(
-    /// Orders the videos, and their changes, without a clock.
+    /// A counter value that orders the videos and their changes without relying on a clock.
     pub(crate) Position
 );
 db::id!(
-    /// Names a comment among those of its video.
+    /// The number of a comment among the comments on its video.
     pub(crate) CommentNumber
 );
 
@@ -75,17 +78,18 @@ impl VideoId {
         Self(random_name())
     }
 
-    /// Returns the prefix of the parts of the original.
+    /// Returns the prefix of the object names for the original's parts.
     pub(crate) fn original(&self) -> String {
         format!("uploads/{self}")
     }
 
-    /// Returns the prefix of the files of all attempts.
+    /// Returns the prefix of the object names for the files of all attempts.
     pub(crate) fn attempts(&self) -> String {
         format!("videos/{self}")
     }
 
-    /// Returns the prefix of the files of one attempt, which is also their path in a URL.
+    /// Returns the prefix of the object names for one attempt's files, which is also their path in
+    /// a URL.
     pub(crate) fn files(&self, attempt: &AttemptId) -> String {
         format!("{}/{attempt}", self.attempts())
     }
@@ -98,7 +102,7 @@ impl AttemptId {
 }
 
 impl UserName {
-    /// Returns the client whose share of the workers this user's jobs take.
+    /// Returns the client that owns this user's jobs, for sharing the workers fairly.
     pub(crate) fn client(&self) -> Client {
         Client::account(&self.0)
     }

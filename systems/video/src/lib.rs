@@ -3,7 +3,8 @@
 //! A video takes seven steps, and each of them is one file:
 //!
 //! 1. `upload`: the original is stored in parts, so that any node can resume after the last one.
-//! 2. `scheduling`: a probe estimates the cost of the video. The cost chooses its queue, and its owner is charged with it.
+//! 2. `scheduling`: a probe estimates the cost of the video. The cost decides its queue, and is
+//!    charged to its owner.
 //! 3. `saga`: a worker transcodes, stores, publishes, and announces the video. `ffmpeg` does the work on the file.
 //! 4. `cleanup`: a job deletes the original, or undoes the steps after a failure (compensation).
 //! 5. `search`: each node follows the published videos, and indexes their titles.
@@ -13,7 +14,8 @@
 //!
 //! Three more ideas surround these steps:
 //!
-//! 8. `quota`: the space of a user is the sum of the videos that the user can see and delete.
+//! 8. `quota`: a user's storage usage is the total size of the videos that the user can see and
+//!    delete.
 //! 9. `likes`: many likes share one update of their video (write-behind).
 //! 10. `feed`: each new video becomes a post in another system.
 //!
@@ -65,7 +67,8 @@ pub async fn start(options: Options) -> Result<Running, Error> {
         sample::add(&app.db, &app.objects).await?;
     }
 
-    // `/readyz` ignores the database and the objects, because a node without them still serves its cached segments.
+    // `/readyz` does not check the database or the object store, because a node can still serve its
+    // cached segments without them.
     let running = Server::new(&app.options.service.server)
         .metrics(&app.metrics)
         .accounts(&app.accounts)

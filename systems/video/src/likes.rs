@@ -1,4 +1,5 @@
-//! Design 9: many likes share one update of their video (write-behind), so they do not wait for each other at its row.
+//! Design 9: many likes share one update of their video's row (write-behind), so that they do not
+//! queue up for its lock.
 //!
 //! The like itself is stored immediately. The queue only holds the ids of videos, so a crash loses nothing.
 
@@ -19,7 +20,8 @@ pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
 /// Creates the queue, with the videos that were in it when a node stopped.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
-    // Counts still look live, and the row of a popular video is written once per second.
+    // Flush once per second. The counts still look live, and even a popular video's row is written
+    // only that often.
     let counts = WriteBehind::builder()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)

@@ -1,4 +1,4 @@
-//! The command `video`.
+//! The `video` command.
 
 #![forbid(unsafe_code)]
 

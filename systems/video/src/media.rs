@@ -7,14 +7,15 @@ use serde::{Deserialize, Serialize};
 pub(crate) const HLS: &str = "master.m3u8";
 pub(crate) const DASH: &str = "stream.mpd";
 
-/// The smallest rendition with the first audio track, for browsers that cannot play HLS.
+/// An MP4 file with the smallest rendition and the first audio track, for browsers that cannot play
+/// HLS.
 pub(crate) const PLAIN: &str = "plain.mp4";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Media {
     /// The duration of the longest stream of the original.
     pub(crate) seconds: f64,
-    /// The smallest rendition comes first.
+    /// The renditions, with the smallest first.
     pub(crate) renditions: Vec<Rendition>,
     /// The language of each track, such as `eng`, or `und` if it is unknown. The default track comes first.
     pub(crate) audio: Vec<String>,
@@ -40,7 +41,8 @@ impl Media {
     }
 }
 
-/// Returns the name of a stream's playlist, which ffmpeg chooses. The audio tracks follow the renditions.
+/// Returns the name that ffmpeg gives a stream's playlist. The renditions are numbered first,
+/// followed by the audio tracks.
 pub(crate) fn playlist(stream: usize) -> String {
     format!("media_{stream}.m3u8")
 }
@@ -58,7 +60,8 @@ pub(crate) fn thumbnail(number: impl Display) -> String {
     format!("thumbnail-{number}.jpg")
 }
 
-/// Returns `None` for a name that no file of a video can have.
+/// Returns the content type of a file, or `None` if the name is not valid for one of a video's
+/// files.
 pub(crate) fn content_type(file: &str) -> Option<&'static str> {
     let (name, extension) = file.split_once('.')?;
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);

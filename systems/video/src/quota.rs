@@ -1,7 +1,9 @@
-//! Design 8: the space of a user is the sum of the videos that the user can see and delete.
+//! Design 8: a user's storage usage is the total size of the videos that the user can see and
+//! delete.
 //!
-//! A video takes the announced length of its upload at first, and the size of its renditions once it is published. A
-//! file that cannot be processed takes nothing. There is no separate counter that a failure could leave too high.
+//! At first, a video counts with the announced length of its upload. Once it is published, it
+//! counts with the size of its renditions. A file that cannot be processed does not count. There is
+//! no separate counter that a failure could leave too high.
 
 use common::db::{DbError, Tx};
 
@@ -10,17 +12,19 @@ use crate::ids::{UserName, VideoId};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Quota {
-    /// In bytes.
+    /// The maximum total size of a user's videos, in bytes.
     pub(crate) limit: u64,
 }
 
 impl Quota {
-    /// Creates a quota. Its bound keeps all sums within the range of the database.
+    /// Creates a quota. The limit is capped, so that sums of sizes cannot overflow the database's
+    /// integers.
     pub(crate) fn new(limit: u64) -> Self {
         Self { limit: limit.min(1 << 61) }
     }
 
-    /// Returns the bytes that a video may take. The owner's other videos cannot grow until the transaction ends.
+    /// Returns how many bytes of the owner's quota are available for this video. It locks the
+    /// owner, so that the other videos cannot grow until the transaction ends.
     pub(crate) async fn available(
         self,
         tx: &mut Tx,

@@ -1,7 +1,8 @@
 //! Design 3: a worker turns an original into a published video, in steps that `cleanup` can undo (a saga).
 //!
-//! The first steps work in a directory of one node. So after a crash, the next worker starts over under a new attempt,
-//! unless the video is published already. The original is kept until the last step has succeeded.
+//! The first steps work in a local directory on one node. After a crash, the next worker therefore
+//! starts over with a new attempt, unless the video is already published. The original is kept
+//! until the last step has succeeded.
 
 mod scratch;
 
@@ -43,7 +44,8 @@ pub(crate) struct Saga<'a> {
 }
 
 impl<'a> Saga<'a> {
-    /// Continues the attempt that has published a video, or else begins a new one. Returns `None` if nothing is left to do.
+    /// Continues the current attempt if it has already published the video, and otherwise begins a
+    /// new one. Returns `None` if nothing is left to do.
     pub(crate) async fn resume(app: &'a App, id: &VideoId) -> Result<Option<Self>, DbError> {
         let Some(video) = db::videos::find(&app.db, id).await? else { return Ok(None) };
         let attempt = match video.published_attempt() {
@@ -64,7 +66,8 @@ impl<'a> Saga<'a> {
         self.step(Step::Probe, ffmpeg::probe(scratch.path(), self.app.options.memory_limit)).await
     }
 
-    /// Runs the remaining steps. They may run hours after the probe and on another node, so they fetch the original again.
+    /// Runs the remaining steps. They may run hours after the probe and on another node, so they
+    /// fetch the original again.
     pub(crate) async fn publish(&self, source: &Source) -> Result<()> {
         if !self.video.is_ready() {
             let scratch = self.step(Step::Fetch, self.fetch()).await?;
@@ -99,7 +102,8 @@ impl<'a> Saga<'a> {
 
         // Boxed, because the futures of all steps together would be too large for the stack.
         Box::pin(run).await.map_err(|failure| match failure {
-            // The owner sees the error of the last attempt, but must not see our paths and addresses.
+            // Log the real error, and return a generic one. The owner sees the last attempt's
+            // error, which must not reveal our paths and addresses.
             Failure::Service(error) => {
                 tracing::warn!(%error, video = %self.video.id, ?step, "a step failed");
                 format!("The server could not {}.", task(step)).into()
@@ -122,7 +126,9 @@ impl<'a> Saga<'a> {
     async fn fetch(&self) -> Result<Scratch> {
         let App { db, objects, options, .. } = self.app;
 
-        // The files of earlier attempts must not fill the disk. A copy of the database may delete nothing.
+        // Delete the files of earlier attempts, so that they do not fill the disk. Skip this on a
+        // copy of the database, because only the database that owns the objects is allowed to
+        // delete them.
         if objects.is_owned() {
             cleanup::delete_abandoned_attempts(self.app, &self.video.id).await?;
         }
@@ -135,7 +141,8 @@ impl<'a> Saga<'a> {
         for (done, name) in parts.iter().enumerate() {
             self.advance(done, parts.len());
             match objects.get(name).await {
-                // A backup of the database can be older than the objects.
+                // This can happen after the database was restored from a backup that is older than
+                // the objects. Retrying would not help.
                 Err(ObjectError::NotFound(_)) => {
                     return Err(Failure::file("The original is lost. Upload it again."));
                 }
@@ -147,8 +154,8 @@ impl<'a> Saga<'a> {
         Ok(scratch)
     }
 
-    /// Also returns the size of the output. A tiny file can become huge, so ffmpeg is stopped when it exceeds the
-    /// owner's quota.
+    /// Transcodes the video, and also returns the size of the output. A tiny file can become huge,
+    /// so ffmpeg is stopped as soon as its output exceeds the owner's quota.
     async fn transcode(&self, scratch: &Scratch, source: &Source) -> Result<(Media, u64)> {
         let App { db, quota, options, .. } = self.app;
         let mut tx = db.begin().await?;
@@ -200,7 +207,8 @@ impl<'a> Saga<'a> {
         self.app.objects.put_stream(&object, content).await
     }
 
-    /// Checks the quota again, because the owner's other videos may have grown during the transcoding.
+    /// Publishes the video. It checks the quota again, because the owner's other videos may have
+    /// grown during the transcoding.
     async fn make_visible(&self, media: &Media, size: u64) -> Result<()> {
         let Video { id, owner, .. } = &self.video;
         let publish = || async {
@@ -231,8 +239,8 @@ impl<'a> Saga<'a> {
     }
 }
 
-/// Retries a write while the database is down, because a short outage must not end hours of work. The timeout of the
-/// job bounds the wait.
+/// Retries a write while the database is down, so that a short outage does not waste hours of work.
+/// The job's timeout bounds the wait.
 async fn outlast_outage<T, F>(write: impl Fn() -> F) -> Result<T, DbError>
 where
     F: Future<Output = Result<T, DbError>>,

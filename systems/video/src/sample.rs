@@ -1,4 +1,5 @@
-//! The clip of the demo. It is transcoded already, so it plays without ffmpeg. `sample/make.sh` creates it.
+//! The demo's sample clip, which `sample/make.sh` creates. It is already transcoded, so it plays
+//! without ffmpeg.
 
 use axum::body::Bytes;
 use common::db::Db;
@@ -12,7 +13,7 @@ use crate::ids::{AttemptId, UserName, VideoId};
 static FILES: Dir<'_> = include_dir!("$CARGO_MANIFEST_DIR/sample/clip");
 const MEDIA: &str = include_str!("../sample/media.json");
 
-/// Adds the clip to a new database. It does not come back after its owner deletes it.
+/// Adds the clip if the database is new, so the clip does not come back after its owner deletes it.
 pub(crate) async fn add(db: &Db, objects: &Objects) -> Result<(), Error> {
     if !db::videos::is_unused(db).await? {
         return Ok(());

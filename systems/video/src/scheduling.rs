@@ -13,8 +13,9 @@
 //! That alone would leave a clip waiting for hours, because a running job is never preempted (head-of-line blocking).
 //! So short videos have workers of their own, and a user gets only one worker of each queue.
 //!
-//! A file can deceive the estimate, for example with frames that grow after the first one. So each job has a time
-//! budget. After an overrun, it starts again in the bulk queue, and is charged the most that a video can take.
+//! The estimate can be wrong, for example if the frames grow after the first one, so each job has a
+//! time budget. A job that overruns it starts again in the bulk queue, and is charged the most that
+//! a video can take.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,17 +33,18 @@ use crate::ids::{UserName, VideoId};
 use crate::saga::{self, Saga};
 use crate::{cleanup, db};
 
-/// The CPU seconds up to which a video of any duration is express.
+/// The maximum cost, in CPU seconds, at which a video of any duration goes into the express queue.
 const MAX_EXPRESS_COST: u32 = 120;
 
-/// A clip may cost more, because its user expects it soon: a minute from a phone in 4K with HDR costs about this much.
+/// A short clip goes into the express queue even at a higher cost, because its user expects it
+/// soon. A minute from a phone in 4K with HDR costs about [`MAX_CLIP_COST`].
 const MAX_CLIP_SECONDS: f64 = 120.0;
 const MAX_CLIP_COST: u32 = 1200;
 
 /// A bulk job may take this many seconds for each CPU second of its estimate, since machines can be slow or busy.
 const BULK_TOLERANCE: u32 = 8;
 
-/// An express job gets this fraction of `--time-limit`, which is 15 minutes by default.
+/// An express job gets `--time-limit` divided by this number, which is 15 minutes by default.
 const EXPRESS_TIME_DIVISOR: u32 = 16;
 
 /// The time allowed for all steps except ffmpeg.
@@ -68,7 +70,7 @@ impl Job for Probe {
 struct Transcode {
     video: VideoId,
     source: Source,
-    /// Whether an earlier job has used up its budget.
+    /// Whether an earlier job for this video has exceeded its time budget.
     has_overrun: bool,
 }
 
@@ -85,13 +87,14 @@ impl Transcode {
         if self.has_overrun { self.source.cost().max(longest) } else { self.source.cost() }
     }
 
-    /// Returns the time after which the job has overrun.
+    /// Returns how long the job can run before it is stopped and requeued.
     fn budget(&self, time_limit: Duration) -> Duration {
         if self.queue() == EXPRESS {
             return time_limit / EXPRESS_TIME_DIVISOR;
         }
 
-        // At the time limit, the video fails anyway, so another start would be wasted.
+        // A budget at or above the time limit is pointless. The video fails at that limit anyway,
+        // so restarting it would be wasted work.
         let budget = Duration::from_secs(self.cost(time_limit).into()) * BULK_TOLERANCE;
         if budget < time_limit { budget } else { Duration::MAX }
     }
@@ -105,7 +108,8 @@ impl Job for Transcode {
     }
 }
 
-/// Adds the first job of a video, if the video has the state `from` and its original. Returns whether it did.
+/// Enqueues the probe job for a video, if the video is in the state `from` and still has its
+/// original. Returns whether it did.
 pub(crate) async fn submit(
     tx: &mut Tx,
     video: &VideoId,
@@ -120,7 +124,8 @@ pub(crate) async fn submit(
     Ok(true)
 }
 
-/// Starts the workers of this node. They take no job without ffmpeg, so videos wait for it or for another node.
+/// Starts this node's workers once ffmpeg is installed. Until then, videos wait in their queues,
+/// unless another node takes them.
 pub(crate) async fn start(app: Arc<App>) {
     if app.options.workers == 0 {
         return;
@@ -140,7 +145,8 @@ pub(crate) async fn start(app: Arc<App>) {
         max_per_owner: Some(1),
         timeout: app.options.time_limit.saturating_add(TRANSFER_TIME),
         attempts: app.options.attempts,
-        // A transcoding would not end in time, and repeating it has no visible effect.
+        // At shutdown, cancel running jobs at once. A transcode would rarely finish within the
+        // grace period, and the next worker can safely repeat it.
         stop_timeout: Duration::ZERO,
         ..QueueOptions::default()
     };
@@ -172,7 +178,8 @@ async fn probe(app: Arc<App>, Probe(id): Probe, attempt: Attempt) -> Result<(), 
 async fn transcode(app: Arc<App>, job: Transcode, attempt: Attempt) -> Result<(), JobError> {
     let id = job.video.clone();
     let Some(saga) = Saga::resume(&app, &id).await? else {
-        // An earlier attempt may have stored files after the video was deleted.
+        // There is nothing to transcode, but schedule a sweep, because an earlier attempt may have
+        // stored files after the video was deleted.
         let mut tx = app.db.begin().await?;
         cleanup::schedule_sweeps(&mut tx, &id).await?;
         return Ok(tx.commit().await?);
@@ -192,7 +199,7 @@ async fn transcode(app: Arc<App>, job: Transcode, attempt: Attempt) -> Result<()
     }
 }
 
-/// Replaces the running job with one that waits in its queue, and charges the owner.
+/// Finishes the running job, and enqueues `job` in its place, with its cost charged to the owner.
 async fn move_on(
     app: &App,
     job: &Transcode,
@@ -209,7 +216,8 @@ async fn move_on(
     Ok(tx.commit().await?)
 }
 
-/// Lets the job run again, unless the file is to blame.
+/// Handles a failed job. If the file is to blame, the video is rejected. Otherwise, the error is
+/// returned, so that the job is retried.
 async fn fail(app: &App, id: VideoId, attempt: &Attempt, failure: Failure) -> Result<(), JobError> {
     let reason = match failure {
         Failure::File(reason) => reason,
@@ -233,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_clips_of_phones_are_express_and_long_videos_are_not() {
+    fn phone_clips_go_to_the_express_queue_and_long_videos_to_bulk() {
         for (height, frame_rate, seconds, is_hdr, queue) in [
             (360, 30, 400, false, EXPRESS),
             (1080, 30, 120, true, EXPRESS),

@@ -1,7 +1,7 @@
 //! Design 5: each node follows the published videos, and keeps their titles in an in-memory index.
 //!
-//! Each publication and each new sum of likes has a position, so a node only reads the changes after the last position
-//! that it has seen.
+//! Each publication and each change in a video's likes gets a position from a counter, so a node
+//! only has to read the changes after the last position that it has seen.
 
 use std::time::Duration;
 
@@ -19,19 +19,21 @@ use crate::ids::Position;
 /// The time between two queries for changes.
 const POLL: Duration = Duration::from_secs(2);
 
-/// A search reads each title that has changed since the last compaction.
+/// The number of changed titles above which the index is compacted. Every search has to scan the
+/// titles that have changed since the last compaction.
 const MAX_CHANGES: usize = 5000;
 
 #[derive(Clone)]
 pub(crate) struct Search {
     db: Db,
-    /// The weight of a title is its number of likes.
+    /// The index of titles. The weight of a title is its number of likes.
     titles: Suggester,
 }
 
 impl Search {
     pub(crate) fn new(db: &Db) -> Result<Self, Error> {
-        // Viewers remember some words of a title, but not their order, case, or accents.
+        // Match words in any order, and ignore case and accents, because viewers rarely remember a
+        // title exactly.
         let titles = Index::builder().fold(Fold::ALL).terms(true).build()?;
         Ok(Self { db: db.clone(), titles: Suggester::new(titles) })
     }
@@ -44,7 +46,8 @@ impl Search {
         let mut found = Vec::new();
         for title in titles {
             let videos = db::videos::with_title(&self.db, &title).await?;
-            // A deleted video leaves no row that `follow` could see.
+            // Remove stale titles here, because a deleted video leaves no row that `follow` could
+            // see.
             if videos.is_empty() {
                 _ = self.titles.remove(&title);
             }
@@ -59,7 +62,8 @@ impl Search {
         Ok(found)
     }
 
-    /// Applies all changes, and lets the edge prefetch the videos that are popular after them. Never returns.
+    /// Keeps the index up to date, and lets the edge prefetch the most popular videos after each
+    /// change. Never returns.
     pub(crate) async fn follow(self, edge: Edge) {
         let mut seen = Position(0);
         loop {
@@ -74,7 +78,8 @@ impl Search {
         let before = *seen;
         while let changes @ [_, ..] = &db::videos::changes(&self.db, *seen).await?[..] {
             for change in changes {
-                // Folding can make a title too long for the index. The other titles must not wait for it.
+                // Skip a title that the index rejects, so that it does not hold up the others.
+                // Folding can make a title too long.
                 _ = self.titles.upsert(&change.title, change.likes);
                 *seen = change.changed;
             }

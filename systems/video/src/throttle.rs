@@ -1,7 +1,7 @@
 //! Design 7: bandwidth throttling for each viewer. A viewer is a network address.
 //!
-//! The limit is a token bucket whose tokens are bytes. All downloads of a viewer share it. The server itself bounds
-//! their number.
+//! The limit is a token bucket whose tokens are bytes. All downloads of a viewer share it, and the
+//! server limits how many downloads there can be.
 
 use common::problem::invalid;
 use voussoir::ratelimit::{RateLimiter, TokenBucket};
@@ -48,7 +48,8 @@ impl ViewerLimits {
     pub(crate) async fn allow(&self, wanted: usize) -> usize {
         let piece = self.limits.iter().map(|limit| limit.piece).fold(wanted, usize::min);
         for limit in &self.limits {
-            // Only a piece above the burst could be denied.
+            // Ignore the result. Only a piece that is larger than the burst could be denied, and
+            // pieces are at most half of it.
             _ = limit.bytes.until_ready_n(&self.viewer, piece as u32).await;
         }
         piece
@@ -59,14 +60,15 @@ impl ViewerLimits {
 struct Bandwidth {
     kbit: u32,
     bytes: RateLimiter,
-    /// The largest piece of a body.
+    /// The maximum number of bytes that are sent at once.
     piece: usize,
 }
 
 impl Bandwidth {
     fn new(kbit: u32) -> Self {
         let per_second = kbit.saturating_mul(1000 / 8);
-        // Players measure their downloads. With a burst of a whole segment, they would see no limit.
+        // Keep the burst small. Players measure the speed of their downloads, and would not notice
+        // the limit if a whole segment fit into the burst.
         let burst = per_second / 20;
         let bytes = RateLimiter::new(TokenBucket::per_second(per_second).burst(burst));
         Self { kbit, bytes, piece: burst as usize / 2 }

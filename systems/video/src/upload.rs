@@ -1,9 +1,10 @@
 //! Design 1: the original is stored in parts, so that any node can resume after the last one.
 //!
-//! Each part becomes an object, and then a row. A part ends when it is full, or two seconds after its first byte. That
-//! second bound matters on unreliable connections. A phone that loses its network does not close its connection: it
-//! falls silent, and resumes on a new one long before the server times out the old one. By then, all that has arrived
-//! is stored.
+//! Each part is stored as an object, and then recorded in a row. A part ends when it is full, or
+//! two seconds after its first byte. The time limit matters on unreliable connections. A phone that
+//! loses its network does not close its connection. It falls silent, and resumes on a new
+//! connection long before the server times out the old one. By then, everything that has arrived is
+//! stored.
 
 use std::time::Duration;
 
@@ -26,38 +27,44 @@ use crate::{db, scheduling};
 /// The size of a full part.
 const PART: usize = 4 << 20;
 
-/// The longest time for which a part stays in memory. It grows in an upload of many hours, which would otherwise use up its
-/// parts, but stays below [`MAX_WAIT`].
+/// How long a part collects bytes before it is stored. In an upload of many hours, the time grows
+/// up to [`MAX_LINGER`], because the upload would otherwise run out of parts. It always stays below
+/// [`MAX_WAIT`].
 const LINGER: Duration = Duration::from_secs(2);
 const MAX_LINGER: Duration = Duration::from_secs(8);
 
-/// The bounds for the number of an upload's parts: see [`max_parts`].
+/// The bounds for the result of [`max_parts`].
 const MIN_PARTS: u64 = 100;
 const MAX_PARTS: u64 = 100_000;
 
-/// The bytes that the slowest connection that the server accepts sends within [`LINGER`].
+/// The number of bytes that the slowest acceptable connection sends within [`LINGER`].
 const SMALL_PART: u64 = 2048;
 
-/// The parts that may be in the memory of a node: 256 MiB, which it takes 16 users to fill.
+/// The maximum number of parts in a node's memory. They add up to 256 MiB, and it takes 16 users to
+/// use them all.
 const MAX_BUFFERS: u32 = 64;
 const MAX_BUFFERS_PER_USER: u32 = 4;
 
-/// The longest wait for a buffer, and for another request's part of the same upload.
+/// How long a request waits for a buffer, or for another request to finish its part of the same
+/// upload.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 
-/// The number of a user's videos that may be on their way to publication.
+/// The maximum number of videos that a user can have uploading, waiting, or being processed.
 const MAX_PENDING: u32 = 20;
 
-/// The number of a user's rejected files whose reason is kept. They take no quota, so nothing else bounds them.
+/// The number of rejected videos that are kept for each user, so that the user can see the reasons.
+/// They use no quota, so nothing else limits them.
 const MAX_REJECTED: u32 = 100;
 
 pub(crate) struct Uploads {
     db: Db,
     objects: Objects,
     quota: Quota,
-    /// A request has a permit only while it fills or stores a part, so a silent connection holds none.
+    /// Limits the parts in memory. A request holds a permit only while it fills or stores a part,
+    /// so a silent connection holds none.
     buffers: Bulkhead,
-    /// One permit for each upload, which is held for the same time.
+    /// Lets only one request at a time write to an upload. Its permit is also held for one part at
+    /// a time.
     turns: Bulkhead,
 }
 
@@ -112,12 +119,13 @@ impl Uploads {
         db::uploads::find(&self.db, video, owner).await?.ok_or_else(|| unknown("upload"))
     }
 
-    /// Like [`find`](Self::find), but first waits for the part that this node is receiving.
+    /// Like [`find`](Self::find), but first waits until the part that this node is receiving has
+    /// been stored.
     pub(crate) async fn find_settled(&self, video: &VideoId, owner: &UserName) -> Result<Upload> {
-        // Other users must not get into the queue of an upload.
+        // Check the owner first, so that other users cannot queue for this upload's permit.
         self.find(video, owner).await?;
 
-        // After a timeout, the stored offset is still a valid one.
+        // Ignore a timeout, because the stored offset is valid in any case.
         drop(self.turns.for_key(video).acquire_async().await);
         self.find(video, owner).await
     }
@@ -150,14 +158,14 @@ impl Uploads {
             return Err(invalid("body", format!("at least {PART} bytes after {max} parts")));
         }
 
-        // Two nodes can write at the same offset, so the offset is not enough for a name.
+        // Add a random suffix to the name, because two nodes can write at the same offset.
         let object = format!("{}/{start}-{}", upload.video.original(), random_name());
         self.objects.put(&object, part).await?;
 
         let mut tx = self.db.begin().await?;
         if !db::uploads::append(&mut tx, &upload.video, &object, start, end).await? {
             drop(tx);
-            // After an error, the sweep of the video deletes the object.
+            // Ignore errors, because the video's sweep deletes the object later.
             _ = self.objects.delete(&object).await;
             return Err(conflict("Another request has continued or deleted this upload."));
         }
@@ -184,13 +192,14 @@ pub(crate) fn check_length(upload: &Upload, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Returns the number of parts after which only full ones are accepted. Each part takes a row and a disk block,
-/// but the quota counts only its bytes.
+/// Returns the number of parts after which an upload accepts only full parts. The limit is needed
+/// because each part takes a row and a disk block, but the quota counts only its bytes.
 fn max_parts(length: u64) -> u64 {
     (MIN_PARTS + length / SMALL_PART).min(MAX_PARTS)
 }
 
-/// Fails if a user may not add a pending video. The transaction must hold the user's lock.
+/// Fails if a user already has the maximum number of pending videos. The transaction must hold the
+/// user's lock.
 async fn check_pending(tx: &mut Tx, owner: &UserName) -> Result<()> {
     if db::videos::count_pending(tx, owner).await? >= MAX_PENDING {
         return Err(conflict(format!(
@@ -200,16 +209,16 @@ async fn check_pending(tx: &mut Tx, owner: &UserName) -> Result<()> {
     Ok(())
 }
 
-/// tus clients retry after this status.
+/// Returns a 423 error, after which tus clients retry.
 fn locked() -> Problem {
     Problem::new(StatusCode::LOCKED, "video:locked", "Another request is writing to this upload.")
 }
 
 /// Splits a body into parts. An error ends the body.
 struct Parts {
-    /// `None` after the end.
+    /// The rest of the body, or `None` once it has ended.
     chunks: Option<BodyDataStream>,
-    /// Bytes that have arrived, and are in no part yet.
+    /// Bytes that have arrived, but are not in a part yet.
     pending: Bytes,
 }
 

@@ -1,4 +1,4 @@
-//! The page with the player. Its files are in the directory `web`.
+//! The page with the player. Its files are in the `web` directory.
 
 use axum::Json;
 use common::{Page, accounts};

@@ -1,4 +1,5 @@
-//! Serves playlists, segments, subtitles, and thumbnails. Everybody may get them, even the pages of other sites.
+//! Serves playlists, segments, subtitles, and thumbnails. They are public, even to pages on other
+//! sites.
 
 use std::io;
 use std::ops::Range;
@@ -56,15 +57,16 @@ pub(super) async fn send(
     let reader = Reader { app: app.0, limits, object, range, block };
     let response = download.response(Body::from_stream(stream::try_unfold(reader, Reader::next)));
 
-    // A shared cache would serve one viewer's 412 or 416 to everybody. A browser's cache would hide a chosen
-    // bandwidth from the player.
+    // Forbid caching in two cases. A shared cache would serve one viewer's 412 or 416 to everybody.
+    // And if the viewer has chosen a bandwidth, the browser's cache would bypass the throttling.
     let is_cacheable = kbit.is_none() && !response.status().is_client_error();
     let caching = if is_cacheable { "public, max-age=31536000, immutable" } else { "no-store" };
     Ok(([(CACHE_CONTROL, caching)], response))
 }
 
-/// Removes the renditions that exceed a bandwidth from a master playlist, except for the smallest one. Chromium
-/// overestimates a slow connection after a few small files, and would stall.
+/// Removes the renditions that exceed a bandwidth from a master playlist, but always keeps the
+/// smallest one. Without this, Chromium would overestimate a slow connection after a few small
+/// files, and stall.
 fn renditions_within(playlist: &str, kbit: u32) -> String {
     const TAG: &str = "#EXT-X-STREAM-INF:BANDWIDTH=";
     let fits = |rendition: &&str| {

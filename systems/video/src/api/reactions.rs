@@ -27,7 +27,8 @@ pub(super) async fn like(
         return Err(unknown("video"));
     }
 
-    // If the queue is full, the next like of the video also counts this one.
+    // Ignore a full queue. The like is already stored, and is added to the sum with the video's
+    // next like.
     _ = app.like_counts.put(id, ());
     Ok(StatusCode::NO_CONTENT)
 }

@@ -24,8 +24,8 @@ const CONTENT_TYPE: &str = "application/offset+octet-stream";
 const MAX_TITLE: usize = 255;
 const MAX_METADATA: usize = 4096;
 
-/// An extractor for a user. Unlike [`User`], it accepts the pages of other sites if they send a token, because a browser
-/// never adds one automatically.
+/// An extractor for the uploading user. Unlike [`User`], it accepts cross-site requests if they
+/// have a bearer token. That is safe because a browser never adds a token automatically.
 pub(super) struct Uploader(UserName);
 
 impl FromRequestParts<Arc<App>> for Uploader {
@@ -47,7 +47,8 @@ impl FromRequestParts<Arc<App>> for Uploader {
     }
 }
 
-/// The middleware for the headers that all requests and responses have.
+/// The middleware that checks `Tus-Resumable` on requests, and adds the tus headers to all
+/// responses.
 pub(super) async fn check_version(request: Request, next: Next) -> impl IntoResponse {
     let is_known = header(request.headers(), "tus-resumable") == VERSION;
     let response = if is_known || request.method() == Method::OPTIONS {
@@ -68,7 +69,7 @@ pub(super) async fn describe(app: Shared) -> impl IntoResponse {
     let headers = [
         ("tus-extension", "creation,termination"),
         ("access-control-allow-methods", "POST, HEAD, PATCH, DELETE"),
-        // The wildcard does not cover `Authorization`.
+        // Name `Authorization` explicitly, because the CORS wildcard does not cover it.
         ("access-control-allow-headers", "authorization, *"),
         ("access-control-max-age", "86400"),
     ];
@@ -139,7 +140,7 @@ pub(super) async fn terminate(
     Ok(videos::delete(app, User(user), id).await?.into_response())
 }
 
-/// Serves clients that can only send `POST`.
+/// Handles `X-HTTP-Method-Override`, for clients that can only send `POST`.
 pub(super) async fn overridden(
     app: Shared,
     user: Uploader,

@@ -93,7 +93,7 @@ pub(super) async fn retry(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Returns a video, if the caller may use it.
+/// Returns a video. If `is_allowed` rejects it, the error is the same 404 as for a missing video.
 pub(super) async fn find(
     app: &App,
     id: &VideoId,
@@ -110,7 +110,7 @@ async fn describe_all(app: &App, videos: &[Video]) -> Result<Json<Value>> {
     Ok(Json(descriptions.into()))
 }
 
-/// Describes a published video with its URLs, and all others with their progress.
+/// Returns the JSON for a video, with its URLs if it is published, and with its progress otherwise.
 async fn describe(app: &App, video: &Video) -> Result<Value> {
     let mut description = json!({
         "id": video.id,

@@ -1,4 +1,5 @@
-//! The progress of a saga. Each write names its attempt, so a worker that was replaced changes nothing (fencing).
+//! The progress of a saga. Each write names its attempt, so that a worker that has been replaced
+//! cannot change anything (fencing).
 
 use common::db::{self, Db, Json, Tx, sql};
 use serde::Serialize;
@@ -46,7 +47,8 @@ pub(crate) struct Progress {
 
 db::from_row!(Progress { step, state, percent });
 
-/// Replaces the current attempt of a video. Returns `None` if the video is deleted, published, or failed.
+/// Starts a new attempt for a video, which replaces the current one. Returns `None` if the video is
+/// deleted, published, or failed.
 pub(crate) async fn begin(db: &Db, video: &VideoId) -> Result<Option<AttemptId>> {
     db.optional(sql!(
         "update videos set state = 'working', attempt = :attempt
@@ -96,7 +98,8 @@ pub(crate) async fn mark_undone(tx: &mut Tx, video: &VideoId) -> Result<()> {
     tx.execute(update).await.map(drop)
 }
 
-/// Shows the video to everybody. From now on, the `size` of its files counts against the quota.
+/// Makes the video public. From now on, the `size` of its transcoded files counts against the
+/// quota.
 pub(crate) async fn publish(
     tx: &mut Tx,
     video: &VideoId,

@@ -1,4 +1,4 @@
-//! The rows of comments. Each video numbers its own.
+//! The rows of comments, which are numbered separately for each video.
 
 use common::db::{self, Db, sql};
 use serde::Serialize;
@@ -17,7 +17,7 @@ pub(crate) struct Comment {
 
 db::from_row!(Comment { number, author, text });
 
-/// Returns `None` if the video is not published.
+/// Adds a comment. Returns `None` if the video is not published.
 pub(crate) async fn insert(
     db: &Db,
     video: &VideoId,
@@ -44,7 +44,7 @@ pub(crate) async fn insert(
     Ok(Some(Comment { number, author, text: text.to_owned() }))
 }
 
-/// Returns the newest comments before a number.
+/// Returns a page of the newest comments whose numbers are below `before`.
 pub(crate) async fn list(
     db: &Db,
     video: &VideoId,

@@ -33,7 +33,7 @@ pub(crate) async fn uncounted(db: &Db, limit: u32) -> Result<Vec<VideoId>> {
         .await
 }
 
-/// Adds the new likes of a video to its sum. It is idempotent.
+/// Updates a video's sum with the likes and withdrawals that are not counted yet. It is idempotent.
 pub(crate) async fn count(db: &Db, video: &VideoId) -> Result<()> {
     let mut tx = db.begin().await?;
     let position = next_position(&mut tx).await?;

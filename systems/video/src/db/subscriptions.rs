@@ -7,7 +7,7 @@ use crate::ids::UserName;
 
 pub(crate) const MAX_PER_USER: u32 = 1000;
 
-/// Returns false if the subscriber has too many other subscriptions.
+/// Adds a subscription. Returns false if the subscriber has too many other subscriptions.
 pub(crate) async fn insert(db: &Db, subscriber: &UserName, owner: &UserName) -> Result<bool> {
     let mut tx = db.begin().await?;
     lock_user(&mut tx, subscriber).await?;

@@ -1,4 +1,5 @@
-//! The rows of uploads. The rows of their parts exist as long as the original is needed.
+//! The rows of uploads and their parts. The parts' rows are kept for as long as the original is
+//! needed.
 
 use common::db::{self, Db, Tx, sql};
 
@@ -9,7 +10,7 @@ use crate::ids::{UserName, VideoId};
 pub(crate) struct Upload {
     pub(crate) video: VideoId,
     pub(crate) owner: UserName,
-    /// In bytes, like `received`.
+    /// The announced size of the file. Like `received`, it is in bytes.
     pub(crate) length: u64,
     pub(crate) received: u64,
     pub(crate) parts: u32,
@@ -21,10 +22,11 @@ pub(crate) struct Upload {
 
 db::from_row!(Upload { video, owner, length, received, parts, metadata, origin });
 
-/// Adds an upload and its video, which takes the whole length from the owner's quota. The owner must be locked.
+/// Adds an upload and its video, whose whole length counts against the owner's quota. The caller
+/// must hold the owner's lock.
 ///
-/// Until its publication, the video is only ordered among those of its owner. With the counter, all users would wait
-/// for each other here.
+/// Until it is published, the video is numbered only among its owner's videos. Using the global
+/// counter here would make all users wait for each other.
 pub(crate) async fn insert(tx: &mut Tx, upload: &Upload, title: &str) -> Result<()> {
     let Upload { video, owner, length, metadata, origin, .. } = upload;
 
@@ -67,7 +69,7 @@ pub(crate) async fn append(
     start: u64,
     end: u64,
 ) -> Result<bool> {
-    // A deletion also locks the video before the upload.
+    // Lock the video before the upload, in the same order as a deletion, to avoid a deadlock.
     tx.optional::<VideoId>(sql!("select id from videos where id = :video for update", video))
         .await?;
 
@@ -97,7 +99,7 @@ pub(crate) async fn parts(db: &Db, video: &VideoId) -> Result<Vec<String>> {
     db.all(sql!("select object from parts where video = :video order by start", video)).await
 }
 
-/// Releases the original, so that a sweep deletes its objects.
+/// Deletes the rows of the original's parts, so that the next sweep deletes their objects.
 pub(crate) async fn delete_parts(tx: &mut Tx, video: &VideoId) -> Result<()> {
     tx.execute(sql!("delete from parts where video = :video", video)).await.map(drop)
 }

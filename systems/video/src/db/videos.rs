@@ -14,10 +14,10 @@ pub(crate) const PAGE: usize = 24;
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
     Uploading,
-    /// In a queue.
+    /// The video waits in a job queue.
     Waiting,
     Working,
-    /// Published.
+    /// The video is published.
     Ready,
     Failed,
 }
@@ -74,11 +74,11 @@ pub(crate) enum List<'a> {
     Unfinished(&'a UserName),
 }
 
-/// A title whose videos have changed.
+/// A change to a published video, as the search index needs it.
 pub(crate) struct Change {
     pub(crate) changed: Position,
     pub(crate) title: String,
-    /// The most likes of a video with this title.
+    /// The highest number of likes among the videos with this title.
     pub(crate) likes: u64,
 }
 
@@ -115,7 +115,8 @@ pub(crate) async fn popular(db: &Db) -> Result<Vec<Video>> {
     db.all(select(sql!("state = 'ready' and videos.likes > 0 order by videos.likes desc"))).await
 }
 
-/// Adds the likes that are not counted yet, so the number is always exact.
+/// Builds a query for videos. It adds the likes that are not yet in the stored sum, so the number
+/// of likes is always exact.
 fn select(condition: Sql) -> Sql {
     let mut select = sql!(
         "select id, owner, title, state, error, size, attempt, media, number,
@@ -128,7 +129,7 @@ fn select(condition: Sql) -> Sql {
     select
 }
 
-/// Returns the next changes of published videos.
+/// Returns up to 1,000 changes of published videos after a position.
 pub(crate) async fn changes(db: &Db, after: Position) -> Result<Vec<Change>> {
     db.all(sql!(
         "select changed, title,
@@ -139,7 +140,7 @@ pub(crate) async fn changes(db: &Db, after: Position) -> Result<Vec<Change>> {
     .await
 }
 
-/// Returns the bytes that the videos of an owner take, except for one.
+/// Returns the total size of an owner's videos, not counting the video `id`.
 pub(crate) async fn size_of_others(tx: &mut Tx, owner: &UserName, id: &VideoId) -> Result<u64> {
     tx.one(sql!(
         "select cast(coalesce(sum(size), 0) as bigint) from videos where owner = :owner and id <> :id",
@@ -158,12 +159,12 @@ pub(crate) async fn count_pending(tx: &mut Tx, owner: &UserName) -> Result<u32> 
     .await
 }
 
-/// Returns whether no video was ever added.
+/// Returns whether no video has ever been published.
 pub(crate) async fn is_unused(db: &Db) -> Result<bool> {
     db.one(sql!("select value = 0 from counter")).await
 }
 
-/// Adds a video whose files exist already, and which takes no quota.
+/// Adds a published video whose files already exist. It does not count against the quota.
 pub(crate) async fn insert_ready(
     db: &Db,
     id: &VideoId,
@@ -189,7 +190,8 @@ pub(crate) async fn insert_ready(
     tx.commit().await
 }
 
-/// Marks a video as waiting if it has the state `from`. Returns whether it had.
+/// Marks a video as waiting if it is in the state `from` and still has its original. Returns
+/// whether it did.
 pub(crate) async fn mark_waiting(tx: &mut Tx, id: &VideoId, from: State) -> Result<bool> {
     let update = sql!(
         "update videos set state = 'waiting', error = null, attempt = null
@@ -200,7 +202,7 @@ pub(crate) async fn mark_waiting(tx: &mut Tx, id: &VideoId, from: State) -> Resu
     Ok(tx.execute(update).await? == 1)
 }
 
-/// Marks a video as failed. Without its original, it takes no quota.
+/// Marks a video as failed. Unless it keeps its original, it no longer counts against the quota.
 pub(crate) async fn mark_failed(
     tx: &mut Tx,
     id: &VideoId,
@@ -216,7 +218,7 @@ pub(crate) async fn mark_failed(
     tx.execute(update).await.map(drop)
 }
 
-/// Deletes the failed videos of an owner that take no quota, except for the newest ones.
+/// Deletes an owner's failed videos that use no quota, except for the newest `kept` of them.
 pub(crate) async fn prune_failed(tx: &mut Tx, owner: &UserName, kept: u32) -> Result<()> {
     let delete = sql!(
         "delete from videos where owner = :owner and state = 'failed' and size = 0 and number <= (

@@ -3,7 +3,7 @@
 use super::source::{Source, Track, Transfer};
 use crate::media::Rendition;
 
-/// The shortest side for which the deinterlacer works.
+/// The minimum width and height, in pixels, that the deinterlacer can handle.
 const MIN_INTERLACED_SIDE: f64 = 8.0;
 
 /// Returns a graph with the outputs `[v0]`, `[v1]`, …, and `[plain]`.
@@ -20,7 +20,8 @@ pub(super) fn graph(source: &Source, renditions: &[Rendition]) -> String {
     chains.join(";")
 }
 
-/// Returns the filters of an audio track. Players wait at gaps, so silence fills them up to the end of the video.
+/// Returns the filters for an audio track. They fill gaps with silence, up to the end of the video,
+/// because players stall at a gap.
 pub(super) fn audio(source: &Source, track: &Track) -> String {
     format!(
         "asetpts={},aresample=48000:async=1:min_hard_comp=0.04,apad=whole_dur={:.6}",
@@ -37,18 +38,21 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
     let Source { picture, frame_rate, seconds, .. } = source;
     let mut filters = Vec::new();
 
-    // It comes before any scaling, which would mix the fields. A broadcast can become interlaced at any frame.
+    // Deinterlace first, because scaling would mix the two fields. Add the filter even if the file
+    // is not marked as interlaced, because a broadcast can become interlaced at any frame.
     if picture.width.min(picture.height) >= MIN_INTERLACED_SIDE {
         let frames = if picture.is_interlaced { "all" } else { "interlaced" };
         filters.push(format!("bwdif=mode=send_frame:deint={frames}"));
     }
 
-    // The cover of a song has no duration, so `fps` would drop it.
+    // Duplicate a lone frame, such as the cover of a song. It has no duration, so `fps` would drop
+    // it.
     if picture.frames == 1 {
         filters.push("tpad=stop_mode=clone:stop=1".to_owned());
     }
 
-    // A decoder can need some seconds after a key frame until it has a whole picture.
+    // Accept a first frame up to 10 s after the first key frame, because a decoder can need a few
+    // seconds until it has a whole picture.
     filters.push(format!("setpts={}", first_frame_at_zero(picture.start + 10.0)));
     filters.push(format!("fps={frame_rate}:eof_action=pass"));
 
@@ -56,21 +60,24 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
         filters.extend([scale(largest), tone_map(transfer)]);
     }
 
-    // Players stall or end where the picture does, so its last frame stays until the longest stream ends.
+    // Hold the last frame until the longest stream ends. Otherwise, players would stall or stop
+    // where the picture ends.
     filters.push(format!("tpad=stop_mode=clone:stop_duration={seconds:.6}"));
     filters
 }
 
-/// Returns an expression that moves the first frame to time 0, if it comes before `latest` seconds. The next filter then
-/// fills the time until a late stream begins.
+/// Returns an expression that moves the first frame to time 0 if it comes before `latest` seconds.
+/// If the stream starts late, the next filter then fills the gap.
 ///
-/// The options `start_time` and `first_pts` seem to do the same. But ffmpeg rebuilds its filters whenever the size or the
-/// channels of a stream change, and they would fill all the time since 0 again.
+/// The `start_time` and `first_pts` options look like a simpler way to do this. But ffmpeg rebuilds
+/// its filters whenever the size or the channels of a stream change, and those options would then
+/// fill all the time since 0 again.
 fn first_frame_at_zero(latest: f64) -> String {
     format!("'if(eq(N,0)*lt(T,{latest:.3}),0,PTS)'")
 }
 
-/// Converts BT.2020 with a high dynamic range to BT.709. The Möbius curve compresses highlights, and keeps other tones.
+/// Returns the filters that convert HDR in BT.2020 to BT.709. The Möbius curve compresses the
+/// highlights, and leaves the other tones as they are.
 fn tone_map(transfer: Transfer) -> String {
     let transfer = match transfer {
         Transfer::Pq => "smpte2084",
@@ -78,12 +85,14 @@ fn tone_map(transfer: Transfer) -> String {
     };
 
     [
-        // Some files name only their transfer function.
+        // Set all color properties explicitly, because some files specify only their transfer
+        // function.
         &format!("setparams=color_trc={transfer}:color_primaries=bt2020:colorspace=bt2020nc"),
         "zscale=transfer=linear:npl=100,format=gbrpf32le,zscale=primaries=bt709",
         "tonemap=mobius:desat=0",
         "zscale=transfer=bt709:matrix=bt709:range=limited,format=yuv420p",
-        // The brightness of the mastering display would make players treat the result as HDR.
+        // Remove the side data, because the mastering display's brightness in it would make players
+        // treat the result as HDR.
         "sidedata=mode=delete",
     ]
     .join(",")

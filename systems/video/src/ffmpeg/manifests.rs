@@ -1,4 +1,5 @@
-//! Completes the manifests of ffmpeg, which lack the subtitles and the exact duration, and in HLS also the languages.
+//! Completes the manifests that ffmpeg writes. They are missing the subtitles and the exact
+//! duration, and for HLS also the languages.
 
 use std::io;
 use std::path::Path;
@@ -7,7 +8,7 @@ use tokio::fs;
 
 use crate::media::{self, DASH, HLS, Media, Rendition};
 
-/// The facts about a rendition that only its segments reveal.
+/// A rendition, with the properties that are only known after it has been encoded.
 struct Encoded<'a> {
     rendition: Rendition,
     codec: &'a str,
@@ -42,7 +43,8 @@ pub(super) async fn write(directory: &Path, media: &Media) -> io::Result<()> {
         (DASH.to_owned(), with_subtitles(&with_duration(&dash, media.seconds), media)),
     ];
 
-    // The player of Chromium cannot change the language, so the page loads a playlist with only one.
+    // Also write a master playlist for each audio track. Chromium's player cannot switch languages,
+    // so the page loads the playlist with only the chosen one.
     for track in 0..audio.len().max(1) {
         let only = audio.get(track..=track).unwrap_or_default();
         files.push((format!("master-{track}.m3u8"), master(&renditions, only, &[])));
@@ -59,7 +61,8 @@ pub(super) async fn write(directory: &Path, media: &Media) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the peak bit rate of a stream's segments. A low-motion video stays far below the bit rate that it may use.
+/// Returns the peak bit rate of a stream's segments. It is measured, because a video with little
+/// motion stays far below its allowed bit rate.
 #[allow(clippy::cast_sign_loss)]
 async fn peak(directory: &Path, stream: usize) -> io::Result<u64> {
     let playlist = fs::read_to_string(directory.join(media::playlist(stream))).await?;
@@ -67,13 +70,15 @@ async fn peak(directory: &Path, stream: usize) -> io::Result<u64> {
     let mut peak = 0;
     for (number, seconds) in (1..).zip(durations(&playlist)) {
         let bytes = fs::metadata(directory.join(media::segment(stream, number))).await?.len();
-        // The last segment can consist of one key frame.
+        // Count each segment as at least a second long. The last one can be a single key frame,
+        // which would inflate the peak.
         peak = peak.max((8.0 * bytes as f64 / seconds.max(1.0)) as u64);
     }
     Ok(peak)
 }
 
-/// Returns the master playlist of HLS. Players begin with its first rendition, which is the smallest.
+/// Returns the HLS master playlist. It lists the smallest rendition first, because players start
+/// with the first one.
 fn master(renditions: &[Encoded<'_>], audio: &[(usize, &String)], texts: &[String]) -> String {
     let mut lines = vec!["#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-INDEPENDENT-SEGMENTS".to_owned()];
     for &(track, language) in audio {
@@ -121,7 +126,8 @@ fn one_segment(file: &str, seconds: f64) -> String {
     )
 }
 
-/// ffmpeg rounds the duration down to a tenth of a second, which cuts off the end, and makes a single frame empty.
+/// Replaces the duration in a DASH manifest with the exact one. ffmpeg rounds it down to a tenth of
+/// a second, which cuts off the end, and leaves nothing of a video with a single frame.
 fn with_duration(dash: &str, seconds: f64) -> String {
     const NAME: &str = "mediaPresentationDuration=\"";
     let replaced = dash.split_once(NAME).and_then(|(before, rest)| {

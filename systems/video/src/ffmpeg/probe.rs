@@ -16,24 +16,27 @@ use crate::error::Failure;
 const MAX_SECONDS: f64 = 4.0 * 3600.0;
 const MAX_TRACKS: usize = 32;
 
-/// All streams end with a whole frame. With the lowest rate, that still changes the duration by less than 0.2 s.
+/// The lowest frame rate of the output. The duration is rounded to whole frames, and even at this
+/// rate, that changes it by less than 0.2 s.
 const MIN_FRAME_RATE: f64 = 5.0;
 const MAX_FRAME_RATE: f64 = 60.0;
 
-/// How often the output may repeat a frame on average, unless it has the lowest rate already.
+/// How many times the output can repeat each frame on average. The frame rate is lowered to stay
+/// within this limit, but not below [`MIN_FRAME_RATE`].
 const MAX_REPEATS: f64 = 100.0;
 
 /// The timeout for reading the whole file.
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 
-/// The size of the longest description that is read. The tags of a file can have any size.
+/// The maximum size of ffprobe's output that is kept. It needs a limit because the tags in a file
+/// can have any size.
 const MAX_OUTPUT: usize = 1 << 20;
 
 const ENTRIES: &str = "format=format_name,duration:stream=index,codec_type,codec_name,width,height,sample_rate,\
     sample_aspect_ratio,r_frame_rate,avg_frame_rate,time_base,nb_frames,field_order,color_transfer:\
     stream_tags=language:stream_disposition=attached_pic,default:stream_side_data=rotation";
 
-/// Other subtitles are images.
+/// The subtitle codecs that contain text. Subtitles in other codecs are images, and are left out.
 const TEXT_CODECS: [&str; 6] = ["subrip", "ass", "ssa", "mov_text", "webvtt", "text"];
 
 pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failure> {
@@ -41,9 +44,10 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     let description = describe(directory, limits).await?;
 
     let mut audio = streams(&description, "audio");
-    // Broadcasts declare tracks that they do not use.
+    // Drop tracks without a sample rate, because broadcasts declare tracks that they do not use.
     audio.retain(|stream| number(&stream["sample_rate"]).is_some());
-    // Not all players follow the mark of the default track, but all of them fall back to the first one.
+    // Put the default track first. Not all players respect the default flag, but all of them fall
+    // back to the first track.
     audio.sort_by_key(|stream| stream["disposition"]["default"] != 1);
 
     let mut subtitles = streams(&description, "subtitle");
@@ -51,7 +55,8 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     let mut audio = tracks(&audio, "audio")?;
     let subtitles = tracks(&subtitles, "subtitle")?;
 
-    // The cover of a song is its picture only if there is no other one, except for unused streams.
+    // Prefer a real video stream, then an attached picture such as the cover of a song, and last a
+    // stream that is declared but unused.
     let videos = streams(&description, "video");
     let video = videos
         .iter()
@@ -68,7 +73,8 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
         track.start = stream.start.unwrap_or(0.0);
     }
 
-    // A stray subtitle is no reason to reject a video.
+    // Leave subtitle tracks that end beyond the limit out of the duration, because one stray
+    // subtitle is no reason to reject a video.
     let (essential, texts) = scan.streams.split_at(1 + audio.len());
     let texts = texts.iter().filter(|stream| stream.end <= MAX_SECONDS);
     let seconds = essential.iter().chain(texts).map(|stream| stream.end).fold(0.0, f64::max);
@@ -87,12 +93,13 @@ pub(crate) async fn probe(directory: &Path, memory: u64) -> Result<Source, Failu
     }
 
     let frame_rate = frame_rate(video, picture.frames as f64 / seconds);
-    // Audio codecs add a few milliseconds, which are not worth another frame.
+    // Round up to whole frames, but ignore up to a quarter of a frame, because audio codecs add a
+    // few milliseconds of padding.
     let frames = (seconds * frame_rate - 0.25).ceil().max(1.0);
     Ok(Source { picture, audio, subtitles, seconds: frames / frame_rate, frame_rate })
 }
 
-/// Returns what the headers of the file say.
+/// Runs ffprobe, and returns its description of the file's headers.
 async fn describe(directory: &Path, limits: Limits) -> Result<Value, Failure> {
     let mut output = String::new();
     let read = |line: &str| {
@@ -116,7 +123,8 @@ fn incomplete() -> Failure {
     Failure::file("The file is incomplete or damaged: it ends too early.")
 }
 
-/// Leaves out streams without a known codec, such as the spatial audio of a phone.
+/// Returns the streams of one kind. Streams without a known codec, such as a phone's spatial audio,
+/// are left out.
 fn streams<'a>(description: &'a Value, kind: &str) -> Vec<&'a Value> {
     let streams = description["streams"].as_array().into_iter().flatten();
     streams.filter(|it| it["codec_type"] == kind && it["codec_name"].is_string()).collect()
@@ -132,7 +140,8 @@ fn picture(video: &Value) -> Result<Picture, Failure> {
         )));
     }
 
-    // Squeezes one side instead of stretching the other, which would invent pixels.
+    // Convert to square pixels by shrinking one side. Stretching the other side would invent
+    // pixels.
     let aspect = number(&video["sample_aspect_ratio"]).unwrap_or(1.0);
     let mut sides = [width * aspect.min(1.0), height / aspect.max(1.0)];
     let mut side_data = video["side_data_list"].as_array().into_iter().flatten();
@@ -162,7 +171,8 @@ fn tracks(streams: &[&Value], kind: &str) -> Result<Vec<Track>, Failure> {
         return Err(Failure::file(format!("The file has more than {MAX_TRACKS} {kind} tracks.")));
     }
 
-    // The language becomes a part of arguments, playlists, and XML.
+    // Accept only simple language tags, because the language ends up in ffmpeg's arguments, in
+    // playlists, and in XML.
     let is_plain = |language: &&str| {
         (2..=12).contains(&language.len())
             && language.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
@@ -175,9 +185,11 @@ fn tracks(streams: &[&Value], kind: &str) -> Result<Vec<Track>, Failure> {
     Ok(streams.iter().map(track).collect())
 }
 
-/// Chooses a constant rate, given the frames per second that the file really has.
+/// Chooses the constant frame rate of the output. `real` is the number of frames per second that
+/// the file actually contains.
 fn frame_rate(video: &Value, real: f64) -> f64 {
-    // With a variable rate, the nominal one can be in the thousands.
+    // Ignore a nominal rate above the maximum. In a file with a variable frame rate, it can be in
+    // the thousands.
     let nominal = number(&video["r_frame_rate"]).filter(|&rate| rate <= MAX_FRAME_RATE);
     let average = number(&video["avg_frame_rate"]).unwrap_or(30.0).round();
     let stated = nominal.unwrap_or(average.clamp(24.0, MAX_FRAME_RATE));
@@ -188,15 +200,18 @@ fn frame_rate(video: &Value, real: f64) -> f64 {
 /// Returns the duration that the file had when it was written, if its format records that.
 fn stated_seconds(format: &Value, video: &Value) -> Option<f64> {
     match format["format_name"].as_str()? {
-        // ffprobe guesses their duration from the timestamps at the end.
+        // These formats record no duration. ffprobe only estimates it from the timestamps at the
+        // end.
         "mpegts" | "mpeg" | "ogg" => None,
-        // ffprobe shortens the duration to fit the size of the file.
+        // Use the frame count, because ffprobe shortens an AVI's duration to fit the size of the
+        // file.
         "avi" => Some(number(&video["nb_frames"])? * number(&video["time_base"])?),
         _ => number(&format["duration"]),
     }
 }
 
-/// Compares the size of a WMV file with the one in its header. ffmpeg reports nothing if they differ.
+/// Returns whether the original is a WMV file that is smaller than its header says. ffmpeg does not
+/// report that.
 async fn is_truncated_wmv(directory: &Path) -> io::Result<bool> {
     // The GUIDs of the Header Object and the File Properties Object, from the ASF specification, 3.1 and 3.2.
     const HEADER: [u8; 16] = 0x3026_b275_8e66_cf11_a6d9_00aa_0062_ce6c_u128.to_be_bytes();
@@ -214,7 +229,7 @@ async fn is_truncated_wmv(directory: &Path) -> io::Result<bool> {
         let size = u64::from_le_bytes(*properties[40..].first_chunk()?);
         (!is_broadcast).then_some(size)
     };
-    // The index at the end of the file is not needed.
+    // Tolerate a file that is up to 2% short, because the index at its end is not needed.
     Ok(stated_size().is_some_and(|stated| size < stated - stated / 50))
 }
 

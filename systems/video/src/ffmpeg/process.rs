@@ -11,24 +11,29 @@ use tokio::time::timeout;
 
 use crate::error::Failure;
 
-/// The name of the original in the directory. It has no extension, so only its content decides the format.
+/// The file name of the original in the work directory. It has no extension, so that ffmpeg detects
+/// the format from the content alone.
 pub(crate) const ORIGINAL: &str = "original";
 
-/// Containers that cannot name other files or URLs, as playlists and concat files do.
+/// The container formats that ffmpeg is allowed to read. Playlists and concat files are excluded,
+/// because they can refer to other files or URLs.
 const FORMATS: &str = "mov,matroska,avi,mpegts,mpeg,flv,ogg,asf";
 
-/// Decoders reject frames above 8K, which could take all memory.
+/// The maximum number of pixels in a frame (8K). Decoders reject larger frames, which could exhaust
+/// the memory.
 pub(super) const MAX_PIXELS: u64 = 8192 * 4320;
 
-/// The threads of each decoder, filter, and encoder. Each thread holds its own frames, so with one thread per core, a
-/// video would need more memory on a larger machine.
+/// The number of threads for each decoder, filter graph, and encoder. It is fixed because each
+/// thread holds its own frames. With one thread per core, a video would need more memory on a
+/// larger machine.
 pub(super) const THREADS: &str = "4";
 
-/// Runs a program, and kills it when the input of the shell closes. That also happens after `kill -9` of this
-/// process, which no destructor sees.
+/// A shell script that runs a program, and kills it when the shell's standard input closes. Unlike
+/// a destructor, this also works when our own process dies from `kill -9`.
 ///
-/// `$0` is its memory limit in KiB. On Linux, `-d` counts all memory that the program can write, but not the
-/// addresses that it only reserves. Other systems may reject the limit.
+/// `$0` is the program's memory limit in KiB. On Linux, `ulimit -d` counts all memory that the
+/// program can write to, but not address space that it has only reserved. Other systems may reject
+/// the limit.
 const SUPERVISOR: &str = r#"
 exec 3<&0
 (read -r _ <&3; kill -9 0) >/dev/null 2>&1 &
@@ -36,7 +41,8 @@ ulimit -d "$0" 2>/dev/null
 exec nice "$@" </dev/null 3<&-
 "#;
 
-/// Messages that blame the machine or its build of ffmpeg. The file is kept then, because a later attempt may work.
+/// Error messages that point to a problem with the machine or its ffmpeg build, rather than with
+/// the file. The file is then kept, because a later attempt may work.
 const SERVER_FAULTS: [&str; 7] = [
     "No space left",
     "Read-only file system",
@@ -47,7 +53,7 @@ const SERVER_FAULTS: [&str; 7] = [
     "Unrecognized option",
 ];
 
-/// Messages about the memory limit.
+/// Error messages which show that the program has hit its memory limit.
 const OUT_OF_MEMORY: [&str; 4] = [
     "allocate memory",
     "malloc of size",          // x264
@@ -59,7 +65,7 @@ const OUT_OF_MEMORY: [&str; 4] = [
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) time: Duration,
-    /// In bytes.
+    /// The memory limit, in bytes.
     pub(crate) memory: u64,
 }
 
@@ -71,25 +77,28 @@ pub(crate) fn is_installed() -> bool {
 
 pub(super) struct Outcome {
     pub(super) is_success: bool,
-    /// The start of the error messages. ffmpeg also succeeds with a damaged file.
+    /// The first error messages. There can be some even after a success, because ffmpeg also
+    /// succeeds with a damaged file.
     pub(super) errors: String,
 }
 
 impl Outcome {
-    /// Blames the file if the program has failed to do something with it, such as `read`.
+    /// Returns an error that blames the file if the program has failed. `task` is the verb for the
+    /// message, such as `read`.
     pub(super) fn check(&self, task: &str) -> Result<(), Failure> {
         if self.is_success {
             return Ok(());
         }
 
-        // A message begins with the name and the memory address of its source, which the owner must not see.
+        // Strip the prefix of ffmpeg's message. It contains a component's name and memory address,
+        // which the owner must not see.
         let first = self.errors.lines().next().unwrap_or("it gives no reason");
         let first = first.rsplit("] ").next().unwrap_or(first).replace(char::is_control, " ");
         Err(Failure::file(format!("ffmpeg cannot {task} the file: {first:.200}")))
     }
 }
 
-/// Runs a program on a file of the directory, and passes each line of its output to `read`.
+/// Runs a program on the file `input` in `directory`, and passes each line of its output to `read`.
 pub(super) async fn run(
     program: &str,
     directory: &Path,
@@ -102,14 +111,15 @@ pub(super) async fn run(
     command.args(["-c", SUPERVISOR, &(memory / 1024).to_string()]);
     command.args([program, "-v", "error", "-threads", THREADS]);
     command.args(["-protocol_whitelist", "file", "-format_whitelist", FORMATS]);
-    // Otherwise, ffmpeg drops each subtitle that is not UTF-8.
+    // Without this option, ffmpeg drops every subtitle that is not UTF-8.
     command.args(["-sub_charenc_mode", "ignore"]);
     command.args(["-max_pixels", &MAX_PIXELS.to_string(), "-i", input]).args(arguments);
 
-    // The environment contains the S3 credentials.
+    // Clear the environment, because it contains the S3 credentials.
     command.current_dir(directory).env_clear().envs(env::var_os("PATH").map(|path| ("PATH", path)));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // `kill -9 0` ends all processes of the group.
+    // Start a new process group, because the supervisor's `kill -9 0` kills every process in its
+    // group.
     #[cfg(unix)]
     command.process_group(0);
 
@@ -133,7 +143,8 @@ pub(super) async fn run(
         return Err(Failure::file(format!("The file makes {program} crash.")));
     }
 
-    // The shell uses 126 and 127 for a program that it cannot start, and ffmpeg 255 after SIGTERM or SIGINT.
+    // These exit codes are not the file's fault. The shell exits with 126 or 127 if it cannot start
+    // the program, and ffmpeg exits with 255 after SIGTERM or SIGINT.
     let is_broken = matches!(status.code(), None | Some(126 | 127 | 255));
     if is_broken || errors.lines().any(is_server_fault) {
         return Err(format!("{program} ended with {status}: {errors}").into());
@@ -142,7 +153,8 @@ pub(super) async fn run(
 }
 
 fn is_server_fault(message: &str) -> bool {
-    // A truncated input causes this error too, but only while ffmpeg reads.
+    // Blame the server for an I/O error only if it is about writing. A truncated input causes the
+    // same error while ffmpeg reads.
     let is_failed_write = message.contains("Input/output error") && message.contains("writ");
     is_failed_write || SERVER_FAULTS.iter().any(|fault| message.contains(fault))
 }
@@ -154,7 +166,8 @@ pub(super) fn ratio(input: &str) -> Option<f64> {
     (number.is_finite() && number > 0.0).then_some(number)
 }
 
-/// Returns whether a program has ended with SIGABRT, SIGFPE, or SIGSEGV. Other signals come from outside.
+/// Returns whether a program has crashed with SIGABRT, SIGFPE, or SIGSEGV. Other signals are
+/// assumed to come from outside.
 #[cfg(unix)]
 fn has_crashed(status: ExitStatus) -> bool {
     use std::os::unix::process::ExitStatusExt;
@@ -166,13 +179,16 @@ fn has_crashed(_: ExitStatus) -> bool {
     false
 }
 
-/// Returns the start of the error messages. A damaged file can cause a message for each frame.
+/// Collects a program's error messages, and fails if it runs out of memory. Only the first 16 KiB
+/// are kept, because a damaged file can cause a message for every frame.
 async fn messages(pipe: ChildStderr, memory: u64) -> Result<String, Failure> {
     let mut start = String::new();
     let lines = each_line(pipe, |line| {
-        // x264 explains each refusal, unless it has no memory for a thread.
+        // If the encoder fails to open without an earlier message, it is out of memory. x264
+        // explains every failure except when it cannot allocate a thread.
         let is_unexplained = start.is_empty() && line.contains("while opening encoder");
-        // ffmpeg itself may continue for hours, skip a part of the file, and succeed.
+        // Fail right away. Left alone, ffmpeg could continue for hours, skip a part of the file,
+        // and report success.
         if is_unexplained || OUT_OF_MEMORY.iter().any(|message| line.contains(message)) {
             let limit = memory / 1_000_000;
             return Err(Failure::file(format!(

@@ -2,7 +2,7 @@
 
 use crate::media::Rendition;
 
-/// The frames into which the renditions fit, by their long and short side: 360p, 720p, 1080p, and 4K.
+/// The bounding boxes of the renditions, as long and short side, for 360p, 720p, 1080p, and 4K.
 const FRAMES: [(f64, f64); 4] =
     [(640.0, 360.0), (1280.0, 720.0), (1920.0, 1080.0), (3840.0, 2160.0)];
 
@@ -20,10 +20,11 @@ pub(super) fn choose(width: f64, height: f64) -> Vec<Rendition> {
 pub(super) fn fit(width: f64, height: f64, (long, short): (f64, f64)) -> Rendition {
     let scale = (long / width.max(height)).min(short / width.min(height)).min(1.0);
 
-    // H.264 needs even sides.
+    // Round down to even numbers, which H.264 requires.
     let [width, height] = [width, height].map(|side| ((side * scale).round() as u32 & !1).max(2));
 
-    // Larger pictures need fewer bits per pixel.
+    // The bit rate grows more slowly than the area, because larger pictures need fewer bits per
+    // pixel.
     let kbit = KBIT_OF_360P * (f64::from(width * height) / (640.0 * 360.0)).powf(0.85);
     Rendition { width, height, kbit: (kbit as u32).max(100) }
 }
@@ -33,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn renditions_reach_from_360p_to_the_original_and_end_at_4k() {
+    fn renditions_range_from_360p_to_the_original_size_but_at_most_4k() {
         let sizes = |width, height| -> Vec<_> {
             choose(width, height).iter().map(|it| (it.width, it.height)).collect()
         };

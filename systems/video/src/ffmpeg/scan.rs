@@ -1,21 +1,23 @@
 //! Finds the real end of each stream by reading all packets, without decoding them.
 //!
-//! Headers cannot be trusted with that. Browser recordings state no duration, Matroska states only one for all
-//! streams, and an attacker states any. ffmpeg does the reading, because it repairs timestamps that jump in the same
-//! way when it transcodes. ffprobe would report two joined recordings as long as one.
+//! The headers cannot be trusted for this. Browser recordings state no duration, Matroska states
+//! only one for all streams, and an attacker can state anything. We read the packets with ffmpeg
+//! rather than ffprobe, because ffmpeg repairs jumps in the timestamps just as it does when it
+//! transcodes. ffprobe would report two concatenated recordings as only as long as one of them.
 
 use std::path::Path;
 
 use super::process::{self, Limits, ORIGINAL};
 use crate::error::Failure;
 
-/// The flags of a packet: it is a key frame, it is cut off or damaged, or an edit list hides it.
+/// The flags of a packet, for a key frame, a truncated or damaged packet, and a packet that an edit
+/// list hides.
 const KEY: u32 = 1;
 const CORRUPT: u32 = 2;
 const DISCARD: u32 = 4;
 
 pub(super) struct Scan {
-    /// In the order in which they were requested.
+    /// The extent of each stream, in the order in which the streams were requested.
     pub(super) streams: Vec<Extent>,
     pub(super) is_damaged: bool,
 }
@@ -25,7 +27,7 @@ pub(super) struct Extent {
     pub(super) packets: u64,
     /// The time of the first key frame, in seconds after the start of the file.
     pub(super) start: Option<f64>,
-    /// The end of the last packet, in the same unit.
+    /// The end of the last packet, in seconds after the start of the file.
     pub(super) end: f64,
     /// The unit of the timestamps, in seconds.
     time_base: f64,
@@ -68,7 +70,8 @@ impl Scan {
         let stream = self.stream(stream)?;
         stream.packets += 1;
 
-        // A missing timestamp is the lowest number.
+        // Take the greater of the two timestamps, because ffmpeg prints a missing one as the lowest
+        // possible number.
         let start = f64::max(dts.parse().ok()?, pts.parse().ok()?) * stream.time_base;
         if flags & KEY != 0 {
             stream.start.get_or_insert(start.max(0.0));

@@ -5,15 +5,16 @@ use serde::{Deserialize, Serialize};
 use super::renditions;
 use crate::media::Rendition;
 
-/// The pixels that ffmpeg scales and encodes in one CPU second. It is fitted to 720p with noise, on one machine. Only the
-/// ratios between videos matter for their order.
+/// The number of pixels that ffmpeg scales and encodes in one CPU second. It was measured on one
+/// machine, with a noisy 720p video. That is good enough for ordering videos, where only the ratios
+/// between their costs matter.
 const PIXELS_PER_SECOND: f64 = 70e6;
 
 /// The cost of decoding and of tone mapping a pixel, relative to encoding one.
 const DECODING: f64 = 0.25;
 const TONE_MAPPING: f64 = 4.0;
 
-/// Even the smallest frame costs as much as this many pixels.
+/// The minimum cost of a frame, in pixels. Even a tiny frame costs this much.
 const MIN_PIXELS: f64 = 10_000.0;
 
 /// The CPU seconds for one second of an audio track.
@@ -22,7 +23,8 @@ const AUDIO: f64 = 0.02;
 /// The CPU seconds for storing one second of a stream's segments.
 const STORING: f64 = 0.005;
 
-/// It is part of a job, so a new version of this type must still read the old form.
+/// The properties of an original, as the probe has found them. They are stored in jobs, so a new
+/// version of this type must still be able to read the old format.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Source {
     pub(super) picture: Picture,
@@ -43,11 +45,11 @@ pub(super) struct Picture {
     /// The size as viewers see it: upright, and with square pixels.
     pub(super) width: f64,
     pub(super) height: f64,
-    /// The pixels of a stored frame.
+    /// The number of pixels in a stored frame.
     pub(super) pixels: f64,
     /// The number of stored frames.
     pub(super) frames: u64,
-    /// Whether the container says so. Single frames can say so too.
+    /// Whether the container marks the stream as interlaced. Individual frames can also be marked.
     pub(super) is_interlaced: bool,
     /// The transfer function, if the picture has a high dynamic range.
     pub(super) hdr: Option<Transfer>,
@@ -81,7 +83,8 @@ impl Source {
         let renditions = self.renditions();
         let pixels = |it: &Rendition| f64::from(it.width * it.height).max(MIN_PIXELS);
 
-        // The plain MP4 file repeats the smallest rendition, and the first audio track.
+        // Count the smallest rendition and the first audio track twice, because the plain MP4 file
+        // encodes them again.
         let mut per_frame: f64 = renditions.iter().chain(renditions.first()).map(pixels).sum();
         if picture.hdr.is_some() {
             per_frame += TONE_MAPPING * renditions.last().map_or(0.0, pixels);
@@ -93,7 +96,7 @@ impl Source {
         let streams = renditions.len() + audio.len();
         let per_second = AUDIO * tracks as f64 + STORING * streams as f64;
 
-        // The cast saturates.
+        // The cast saturates, so a huge cost cannot wrap around.
         ((encoded + DECODING * decoded) / PIXELS_PER_SECOND + seconds * per_second).ceil() as u32
     }
 }

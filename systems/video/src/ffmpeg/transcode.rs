@@ -11,20 +11,23 @@ use super::{filters, manifests, process, renditions};
 use crate::error::Failure;
 use crate::media::{self, DASH, Media, PLAIN, Rendition};
 
-/// Players can start, and switch renditions, after one segment.
+/// The duration of a segment. It is short, because players need a whole segment before they can
+/// start or switch renditions.
 const SEGMENT_SECONDS: f64 = 2.0;
 
-/// A shorter remainder is merged into the previous segment. hls.js never reaches the end if the last segment is tiny.
+/// The minimum duration of the last segment. A shorter remainder is merged into the previous
+/// segment, because hls.js never reaches the end if the last segment is tiny.
 const MIN_LAST_SEGMENT_SECONDS: f64 = 0.9;
 
-/// ffmpeg cuts the audio together with the picture, and after this time. No segment of the picture is this long, so the
-/// audio has no tiny last segment either.
+/// The maximum duration of an audio segment. ffmpeg cuts the audio wherever it cuts the video, and
+/// also after this time. No video segment is this long, so the audio gets no extra cuts that could
+/// leave a tiny last segment.
 const MAX_AUDIO_SEGMENT_SECONDS: f64 = 2.0 * SEGMENT_SECONDS;
 
 const THUMBNAIL_SECONDS: u32 = 10;
 const THUMBNAIL_FRAME: (f64, f64) = (320.0, 180.0);
 
-/// The size of the largest subtitle track, in bytes. A long movie has about 200 kB.
+/// The maximum size of a subtitle track, in bytes. A long movie has about 200 kB.
 const MAX_SUBTITLES: u64 = 10_000_000;
 
 pub(crate) async fn transcode(
@@ -70,7 +73,8 @@ pub(crate) async fn transcode(
     Ok(media)
 }
 
-/// Reads the bytes of subtitles that are not UTF-8 as Latin-1, in which many old ones are written.
+/// Converts a subtitle file to UTF-8. Bytes that are not valid UTF-8 are read as Latin-1, which
+/// many old subtitles use.
 async fn convert_to_utf8(subtitles: &Path) -> Result<(), Failure> {
     if fs::metadata(subtitles).await?.len() > MAX_SUBTITLES {
         return Err(Failure::file(format!(
@@ -86,8 +90,9 @@ async fn convert_to_utf8(subtitles: &Path) -> Result<(), Failure> {
     Ok(fs::write(subtitles, text).await?)
 }
 
-/// Writes the thumbnails, and returns their number. It does not read the original: if the size of its picture changes,
-/// ffmpeg starts its filters again, and would repeat thumbnails.
+/// Writes the thumbnails, and returns how many there are. They are taken from the plain MP4 file.
+/// The original's picture size can change midway, which makes ffmpeg restart its filters and repeat
+/// thumbnails.
 async fn thumbnails(directory: &Path, source: &Source, limits: Limits) -> Result<usize, Failure> {
     let size = renditions::fit(source.picture.width, source.picture.height, THUMBNAIL_FRAME);
     let filter = format!("fps=1/{THUMBNAIL_SECONDS}:round=up,{}", filters::scale(size));
@@ -115,7 +120,8 @@ fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
         outputs.push(format!("-map 0:{} {}", track.stream, media::subtitles(number)));
     }
 
-    // A phone's metadata contains the location of the recording. All streams are padded, and end at the same time.
+    // These options apply to every output. They strip the metadata, in which phones store the
+    // location of the recording, and cut all the padded streams at the same time.
     let each = format!("-map_metadata -1 -map_chapters -1 -t {:.6}", source.seconds);
     let outputs = outputs.join(&format!(" {each} "));
     let graph = filters::graph(source, renditions);
@@ -123,11 +129,12 @@ fn command(source: &Source, renditions: &[Rendition]) -> Vec<String> {
     let line =
         format!("-nostdin -progress pipe:1 {threads} -filter_complex {graph} {each} {outputs}");
 
-    // Only the list of adaptation sets contains spaces, which it writes as `|`.
+    // Split the line into arguments. Only the list of adaptation sets needs spaces inside an
+    // argument, and it uses `|` for them.
     line.split_whitespace().map(|word| word.replace('|', " ")).collect()
 }
 
-/// Returns the output with the segments that HLS and DASH share.
+/// Returns ffmpeg's arguments for the segments that HLS and DASH share.
 fn segments(source: &Source, renditions: &[Rendition]) -> String {
     let mut words = vec![codecs(source)];
     for (at, rendition) in renditions.iter().enumerate() {
@@ -170,11 +177,13 @@ fn audio(source: &Source, at: usize, track: &Track) -> String {
 }
 
 fn codecs(source: &Source) -> String {
-    // All renditions have their key frames at the same times, so that players can switch between them.
+    // Force key frames at the same times in all renditions, so that players can switch between
+    // them.
     let frames = (source.frame_rate * SEGMENT_SECONDS).ceil();
     let last_start = source.seconds - MIN_LAST_SEGMENT_SECONDS;
     let key_frames = format!("expr:not(mod(n,{frames}))*lte(t,{last_start:.3})");
-    // The encoder must add no key frames of its own.
+    // Make the maximum interval longer than a segment, so that the encoder adds no key frames of
+    // its own.
     let max_interval = 2.0 * frames;
 
     format!(
@@ -184,9 +193,11 @@ fn codecs(source: &Source) -> String {
 }
 
 fn bit_rate(at: usize, Rendition { kbit, .. }: Rendition) -> String {
-    // For a tiny picture, x264 would choose level 1b, which dash.js cannot play in Chromium.
+    // Set the level for tiny pictures. x264 would choose level 1b, which dash.js cannot play in
+    // Chromium.
     let level = if kbit < 200 { format!("-level:v:{at} 3.0") } else { String::new() };
-    // Players wait for the whole first segment. With a full buffer at the start, it would be the largest one.
+    // Start with the rate control buffer half full. A full buffer would make the first segment the
+    // largest, and players wait for all of it before they start.
     let start = format!("-rc_init_occupancy:v:{at} {}k", kbit / 2);
 
     format!("-maxrate:v:{at} {kbit}k -bufsize:v:{at} {kbit}k {start} {level}")

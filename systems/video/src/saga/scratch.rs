@@ -1,4 +1,5 @@
-//! The directory in which ffmpeg works. Its worker holds a lock on it, so a directory without a lock is abandoned.
+//! The temporary directory in which ffmpeg works. Its worker holds a file lock on it, so a
+//! directory that is not locked has been abandoned.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use tokio::task::spawn_blocking;
 use crate::ffmpeg::ORIGINAL;
 use crate::ids::random_name;
 
-/// The name of the parent in the data directory.
+/// The subdirectory of the data directory that holds all scratch directories.
 const PARENT: &str = "video-work";
 
 pub(super) struct Scratch {
@@ -25,7 +26,8 @@ impl Scratch {
     pub(super) async fn create(data: &Path) -> io::Result<Self> {
         delete_abandoned(data).await;
 
-        // Until it is locked, another worker would treat a directory with the final name as abandoned.
+        // Create and lock the directory under a temporary name. Under its final name, another
+        // worker could delete it as abandoned before we have the lock.
         let path = data.join(PARENT).join(random_name());
         let unlocked = path.with_extension("new");
         fs::create_dir_all(&unlocked)?;
@@ -39,7 +41,8 @@ impl Scratch {
         &self.path
     }
 
-    /// Fails if this many more bytes would take the space that the database needs.
+    /// Fails if writing this many more bytes would use up the space that is reserved for the
+    /// database.
     pub(super) fn check_space(&self, bytes: u64) -> io::Result<()> {
         let free = disk::free_bytes(&self.path)?;
         let needed = bytes.saturating_add(2 * disk::reserve_of(&self.path));
@@ -60,10 +63,10 @@ impl Scratch {
         Ok(names)
     }
 
-    /// Returns the space that these files take.
+    /// Returns the total size of the files that ffmpeg has written.
     pub(super) async fn output_size(&self) -> io::Result<u64> {
         let path = self.path.clone();
-        // ffmpeg renames files while it runs.
+        // Skip files that have disappeared, because ffmpeg renames files while it runs.
         let size = move |name| Some(path.join(name).metadata().ok()?.len().max(MIN_SIZE));
         let sizes = self.outputs().await?.into_iter().filter_map(size);
         Ok(spawn_blocking(|| sizes.sum()).await?)
@@ -74,8 +77,8 @@ impl Drop for Scratch {
     fn drop(&mut self) {
         let path = self.path.clone();
         spawn_blocking(move || {
-            // A canceled ffmpeg adds files until its signal arrives. After the last attempt, `delete_abandoned` takes
-            // over.
+            // Retry, because a canceled ffmpeg keeps adding files until it is killed. If all
+            // attempts fail, `delete_abandoned` removes the directory later.
             for _ in 0..100 {
                 match fs::remove_dir_all(&path) {
                     Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {

@@ -1,4 +1,5 @@
-//! What the conformance suite does not try: an operator with a user's ids, pages of other sites, and paths.
+//! Access checks that the conformance suite does not cover: an operator who uses another user's
+//! ids, cross-site requests, and path traversal.
 
 use serde_json::json;
 use testing::{ok, status};
@@ -46,7 +47,7 @@ async fn only_the_owner_sees_continues_or_deletes_a_video() {
 }
 
 #[tokio::test]
-async fn the_name_of_a_file_cannot_lead_to_other_objects() {
+async fn path_traversal_in_a_file_name_gets_404() {
     let node = start(&new_data(), &NO_WORKER);
     for file in ["..%2F1%2Fmaster.m3u8", "%2E%2E%2F..%2F..%2Fvideo.mp4", "a%00.m4s", "original"] {
         let request = http().get(node.url(&format!("/videos/sample/1/{file}")));
@@ -55,7 +56,7 @@ async fn the_name_of_a_file_cannot_lead_to_other_objects() {
 }
 
 #[tokio::test]
-async fn pages_of_other_sites_may_play_but_change_nothing_with_a_cookie() {
+async fn other_sites_can_play_videos_but_cannot_make_changes_with_a_cookie() {
     let node = start(&new_data(), &NO_WORKER);
     let ada = User::new(&node, "ada").await;
     let id = ada.create("Cat", 10).await;

@@ -1,4 +1,4 @@
-//! Third-party clients, and the page. The players are in `files`.
+//! Tests with third-party clients and with the page. The tests with video players are in `files`.
 
 use std::fs;
 
@@ -20,7 +20,7 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
     client("video-tus.mjs", &[&node.url(""), &ada.token, path.to_str().unwrap()]);
     let videos = ok(ada.request("GET /unfinished")).await;
 
-    // The list is empty if the client is not installed.
+    // If `tus-js-client` is not installed, nothing was uploaded, and the list is empty.
     if let Some(id) = videos[0]["id"].as_str() {
         eventually("only the file is stored", async || original(&data, id).await == file).await;
         let _worker = start(&data, &[]);
@@ -29,14 +29,14 @@ async fn tus_js_client_continues_after_its_connection_breaks() {
 }
 
 #[tokio::test]
-async fn the_sample_plays_without_ffmpeg_and_the_slider_makes_it_coarser() {
+async fn the_sample_plays_without_ffmpeg_and_the_slider_lowers_its_quality() {
     let tools = Tools::without_ffmpeg();
     let node = tools.start(&new_data(), &[]);
     client("video-sample.mjs", &[&node.url("")]);
 }
 
 #[tokio::test]
-async fn the_page_uploads_explains_and_reacts() {
+async fn uploads_error_messages_and_reactions_work_on_the_page() {
     let Some(file) = tiny_clip() else { return };
     let directory = Data::local();
     let (node, _worker) = start_nodes(&new_data(), &[]);

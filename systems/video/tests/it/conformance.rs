@@ -1,4 +1,4 @@
-//! The routes of the video service, and its probe, for the conformance suite.
+//! Describes the video service's routes and its probe to the conformance suite.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
@@ -9,7 +9,8 @@ use testing::{ensure, is_long};
 
 use crate::support::VIDEO;
 
-/// A user's quota of 5 MB, and the rows that the user's rate limit allows during an attack, with their indexes.
+/// The number of bytes that one user can cause to be stored. It covers the quota of 5 MB, plus the
+/// rows and index entries that the user's rate limit allows during an attack.
 const STORED: u64 = 8_000_000;
 
 #[test]
@@ -45,7 +46,8 @@ impl System for Video {
             description = description
                 .depends_on(Dependency::Postgres, "db_up")
                 .depends_on(Dependency::Peer, "db_nodes");
-            // The S3 server takes long to start. Without it, the nodes share a directory beside their own.
+            // Use S3 only in long runs, because its server is slow to start. Otherwise, the nodes
+            // share a directory next to their data directories.
             description = if is_long() {
                 description.depends_on(Dependency::S3, "objects_up")
             } else {
@@ -57,7 +59,8 @@ impl System for Video {
         description
     }
 
-    /// Adds an unfinished upload or a comment if an example needs one.
+    /// Creates an account, plus an unfinished upload or a comment if a route's example request
+    /// needs one.
     async fn sign_up(&self, client: &mut Client, role: Role) -> Result {
         accounts::sign_up(client, role).await?;
 
@@ -152,7 +155,8 @@ async fn create(client: &Client, title: &str, length: u64) -> Result<String> {
     Ok(location.replace("/uploads/", ""))
 }
 
-/// Each probe that a fault interrupts leaves an upload behind, and a user may only have 20.
+/// Deletes old unfinished uploads. Each probe that is interrupted by a fault leaves one behind, and
+/// a user can only have 20.
 async fn delete_leftovers(client: &Client) -> Result {
     let unfinished: Vec<Value> = serde_json::from_slice(&client.ok("GET /unfinished").await?.body)?;
     for id in unfinished.iter().skip(10).filter_map(|video| video["id"].as_str()) {

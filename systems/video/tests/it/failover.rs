@@ -1,4 +1,5 @@
-//! PostgreSQL fails over to a standby that lacks a video, so the next video gets the same position.
+//! Tests in which PostgreSQL fails over to a standby that is missing a video, so the next video
+//! gets the same position again.
 
 use testing::{Postgres, Program, eventually};
 
@@ -10,7 +11,7 @@ async fn finds(node: &Program, title: &str) -> bool {
     videos.as_array().unwrap().iter().any(|video| video["title"] == title)
 }
 
-/// Starts a node whose search has seen a video that the standby misses.
+/// Starts a node, and lets its search index see a video that never reaches the standby.
 async fn outrun_standby(server: &Postgres, file: &[u8]) -> Program {
     let node = start(&server.data(), &[]);
     server.cut_off_standby();
@@ -25,7 +26,8 @@ async fn finds_next_video(node: &Program, file: &[u8]) -> bool {
     let ada = User::new(node, "ada").await;
     ada.publish("quokka", file).await;
 
-    // The search reads the videos in order, so a later video shows that it has passed the first.
+    // Publish a second video as a marker. The search reads the videos in order, so once it finds
+    // this one, it has gone past the first.
     ada.publish("zebra", file).await;
     eventually("the search finds a later video", async || finds(node, "zebra").await).await;
 
@@ -33,7 +35,7 @@ async fn finds_next_video(node: &Program, file: &[u8]) -> bool {
 }
 
 #[tokio::test]
-async fn a_restarted_node_finds_the_next_video() {
+async fn the_search_finds_the_next_video_if_the_node_was_restarted() {
     let Some(server) = Postgres::start() else { return };
     let Some(file) = tiny_clip() else { return };
     let mut node = outrun_standby(&server, &file).await;
@@ -46,7 +48,7 @@ async fn a_restarted_node_finds_the_next_video() {
 }
 
 #[tokio::test]
-async fn a_node_that_was_not_restarted_misses_the_next_video() {
+async fn the_search_misses_the_next_video_if_the_node_was_not_restarted() {
     let Some(server) = Postgres::start() else { return };
     let Some(file) = tiny_clip() else { return };
     let node = outrun_standby(&server, &file).await;

@@ -17,7 +17,8 @@ use crate::support::{
 };
 use crate::tools::{Tools, padded_clip, tiny_clip};
 
-/// Uploads and comments until the node is gone. Returns the last offset and comment that it has acknowledged.
+/// Uploads and comments until the node is gone. Returns the last upload offset and the last comment
+/// number that the node acknowledged.
 async fn write_until_crash(ada: &User, id: &str, file: &[u8]) -> (usize, Option<u64>) {
     let upload = async {
         let mut offset = ada.offset(id).await;
@@ -72,7 +73,8 @@ async fn crashes_under_load_lose_nothing_that_was_acknowledged() {
 async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
     let Some(file) = tiny_clip() else { return };
     let Some(clock) = FakeClock::new("+0") else { return };
-    // The objects are in a directory, because S3 rejects the requests of a node with a wrong clock.
+    // Store the objects in a directory, because S3 would reject the requests of a node with a wrong
+    // clock.
     let node = clock.start(VIDEO, &Data::new(), &PASSWORD);
     let ada = User::new(&node, "ada").await;
 
@@ -93,11 +95,11 @@ async fn a_clock_that_jumps_by_a_year_loses_no_upload_and_changes_no_order() {
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_uploads_and_ffmpeg_only_for_a_while() {
+async fn uploads_and_transcoding_recover_after_a_full_disk() {
     let wait = "echo >>$here/runs; while [ ! -e $here/go ]; do sleep 0.1; done";
     let Some(tools) = Tools::with_ffmpeg(wait) else { return };
     let video = tools.path("video").display().to_string();
-    // The objects are in a directory, so that they share the disk with ffmpeg.
+    // Store the objects in a directory, so that they share the small disk with ffmpeg.
     let Some((node, disk)) = SmallDisk::start(&video, &Data::new(), &PASSWORD) else { return };
     let ada = User::new(&node, "ada").await;
     let file = tiny_clip().unwrap();
@@ -119,7 +121,8 @@ async fn a_full_disk_stops_uploads_and_ffmpeg_only_for_a_while() {
     ada.until(&second, "ready").await;
 }
 
-/// Starts a proxy in front of PostgreSQL. Returns its URL, and a switch that makes it silent.
+/// Starts a proxy in front of PostgreSQL. Returns its URL, and a switch that makes it stop
+/// forwarding.
 async fn proxy(store: &str) -> (String, watch::Sender<bool>) {
     let server = store.split(['@', '/']).rev().nth(1).unwrap().to_owned();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -144,7 +147,8 @@ async fn proxy(store: &str) -> (String, watch::Sender<bool>) {
     (url, switch)
 }
 
-/// PostgreSQL stops answering. SQLite cannot do that, so it loses the table of videos.
+/// With PostgreSQL, the server stops answering. That is not possible with SQLite, so the test
+/// renames the `videos` table instead.
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_segments_keep_playing_while_the_database_is_down() {
     let data = Data::new();
@@ -165,7 +169,8 @@ async fn cached_segments_keep_playing_while_the_database_is_down() {
     } else {
         open_db(&data).await.execute(sql!("alter table videos rename to lost")).await.unwrap();
     }
-    // A node trusts the last result from the database for 5 s in any case.
+    // Wait until the cached answer has expired. For its first 5 s, a node would use it even without
+    // an outage.
     let expiry = sleep(Duration::from_secs(6));
     let (listing, ()) = tokio::join!(status(http().get(node.url("/videos"))), expiry);
     assert_eq!(listing, 503);
@@ -178,7 +183,7 @@ async fn cached_segments_keep_playing_while_the_database_is_down() {
 }
 
 #[tokio::test]
-async fn a_backup_names_a_missing_original() {
+async fn the_backup_report_lists_a_missing_original() {
     let data = Data::new();
     let node = start(&data, &NO_WORKER);
     let ada = User::new(&node, "ada").await;
@@ -198,7 +203,7 @@ fn restore_backup_of(data: &Data) -> impl FnOnce() -> Program + use<> {
     let restored = Data::new();
     let backup = place.directory().join("backup");
     assert!(data.back_up(VIDEO, &backup));
-    // A backup contains no objects of S3, so these stay as they are.
+    // A backup does not contain the objects in S3, so the restored node keeps using the same ones.
     let objects = data.objects().map(String::from);
 
     move || {

@@ -1,4 +1,5 @@
-//! Files as users have them. Each one must become a video that three players play to its end.
+//! Tests with the kinds of files that users really upload. Each must become a video that three
+//! different players play to its end.
 
 use std::fs;
 
@@ -9,14 +10,14 @@ use testing::{Data, Program, client, installed, is_long, program};
 use crate::support::{User, download, new_data, start_nodes, text, until_nothing_is_left_over};
 use crate::tools::{TINY, clip, clip_in, streams};
 
-/// The color of the HDR files, before their conversion.
+/// The color that the HDR test files show, as it is before the conversion to HDR.
 const RED: [u8; 3] = [0xa0, 0x30, 0x20];
 
 /// A user who uploads files, and the videos that they have become.
 struct Library {
     node: Program,
     user: User,
-    /// For the inputs of ffmpeg.
+    /// The directory for ffmpeg's input and output files.
     directory: Data,
     videos: Vec<Value>,
 }
@@ -26,7 +27,8 @@ impl Library {
         clip_in(&self.directory, arguments).unwrap()
     }
 
-    /// Publishes a file, and checks that its description, DASH, and each stream last as long as its longest stream.
+    /// Publishes a file whose longest stream lasts `seconds`. Checks that the video's description,
+    /// its DASH manifest, and each of its streams have that duration.
     async fn publish(&mut self, title: &str, file: &[u8], seconds: f64) -> Value {
         let video = self.user.publish(title, file).await;
         let mut durations = vec![video["media"]["seconds"].as_f64().unwrap()];
@@ -46,7 +48,8 @@ impl Library {
         let picture = self.segments(&video, 0).await;
         assert!(matches!(picture[..], [_] | [.., 0.8..=3.2]), "{title}: segments of {picture:?}");
 
-        // The output ends with a whole frame, which lasts up to 0.2 s.
+        // Allow the output to be a little longer, because it ends with a whole frame, which lasts
+        // up to 0.2 s.
         let is_right = |duration: &f64| (-0.1..0.3).contains(&(duration - seconds));
         assert!(durations.iter().all(is_right), "{title}: {durations:?}, expected {seconds}");
         self.videos.push(video.clone());
@@ -105,7 +108,7 @@ async fn check_and_play(publish: impl AsyncFnOnce(&mut Library)) {
 #[tokio::test]
 async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
     check_and_play(async |library| {
-        // Silence is the cheapest song to encode.
+        // Use silence as the song, because it is the cheapest audio to encode.
         let song = "-f lavfi -i anullsrc=duration=6";
         library.add("Long song", &format!("{TINY} {song} a.mp4"), 6.0).await;
 
@@ -121,7 +124,7 @@ async fn a_video_lasts_as_long_as_its_longest_stream_and_plays_to_its_end() {
         let video = library.add("Empty audio", &format!("{TINY} {nothing} a.mkv"), 3.0).await;
         assert_eq!(video["media"]["audio"], json!(["und"]));
 
-        // The timestamps of the second recording start again.
+        // Concatenate two recordings, so that the timestamps start over in the middle of the file.
         let recording = library.make(&format!("{TINY} -c:v libx264 a.ts"));
         library.publish("Joined", &recording.repeat(2), 6.0).await;
 
@@ -156,7 +159,7 @@ async fn any_picture_becomes_upright_progressive_sdr_and_plays_to_its_end() {
     .await;
 }
 
-/// Streams of random durations and delays, in random containers.
+/// Publishes files whose streams have random durations and delays, in random containers.
 async fn generated(library: &mut Library) {
     let seed = testing::seed();
     println!("seed {seed}");
@@ -180,7 +183,8 @@ async fn generated(library: &mut Library) {
 }
 
 async fn variable_frame_rate(library: &mut Library) {
-    // The frames have ever longer gaps. The last one is at 10 s, and the file does not state its duration.
+    // The gaps between the frames keep growing. The last frame is at 10 s, and the file does not
+    // state its duration.
     let frames = "-vf settb=1/1000,setpts=N*N*100 -frames 11 -vsync vfr -live 1";
     let arguments = format!("-f lavfi -i testsrc=size=64x48:rate=10 {frames} a.mkv");
     let video = library.add("Screen", &arguments, 10.1).await;
@@ -189,7 +193,8 @@ async fn variable_frame_rate(library: &mut Library) {
     assert_eq!(video["media"]["thumbnails"], 2);
 }
 
-/// The second audio track is the default, and the only one that is not silent. One subtitle is in Latin-1.
+/// Publishes a file with two audio tracks and two subtitle tracks. The second audio track is the
+/// default, and the only one that is not silent. One subtitle is in Latin-1.
 async fn tracks(library: &mut Library) {
     let cue = |words: &[u8]| [b"1\n00:00:00,500 --> 00:00:02,000\n", words, b"\n"].concat();
     fs::write(library.directory.directory().join("a.srt"), cue("Grüße".as_bytes())).unwrap();
@@ -220,7 +225,8 @@ async fn tracks(library: &mut Library) {
 async fn rotation(library: &mut Library) {
     let mut file = library.make(&format!("{TINY} -metadata location=+48.8+2.2/ a.mov"));
     assert!(file.windows(5).any(|bytes| bytes == b"+48.8"));
-    // The matrix of the track, for a quarter turn. The versions of ffmpeg have no common option for it.
+    // Patch the track's matrix to rotate the picture by 90 degrees. No option for that works in all
+    // versions of ffmpeg.
     let matrix = file.windows(4).position(|name| name == b"tkhd").unwrap() + 44;
     let turned = [0, 1 << 16, 0, -1 << 16, 0].map(i32::to_be_bytes).concat();
     file[matrix..][..turned.len()].copy_from_slice(&turned);
@@ -233,7 +239,8 @@ async fn rotation(library: &mut Library) {
     assert!(!all.contains("rotation") && !all.contains("TAG:location"), "{all}");
 }
 
-/// ffmpeg rebuilds its filters when the size of the picture or the number of channels changes.
+/// Publishes a file whose picture size and number of channels change midway, which makes ffmpeg
+/// rebuild its filters.
 async fn changing_format(library: &mut Library) {
     let part = |size, channels, start| {
         library.make(&format!(
@@ -250,7 +257,8 @@ async fn changing_format(library: &mut Library) {
     assert_eq!(video["media"]["thumbnails"], 2);
 }
 
-/// A white bar grows to the right. All rows of a progressive frame are equal, so only combs make them differ.
+/// Publishes an interlaced video of a white bar that grows to the right. All rows of a progressive
+/// frame are equal, so any difference between rows is a combing artifact.
 async fn interlacing(library: &mut Library) {
     let bar = "color=size=128x48:rate=50:duration=0.4,geq=lum=125+109*sgn(6*N-X):cb=128:cr=128";
     let encoder = "-vf tinterlace=interleave_top -flags +ildct+ilme -c:v mpeg2video -q:v 2";
@@ -266,7 +274,8 @@ async fn interlacing(library: &mut Library) {
     assert!(before > 2000 && after < before / 10, "{before} combed pixels became {after}");
 }
 
-/// Without tone mapping, the red becomes a grayish brown.
+/// Publishes a red HDR video, and checks its color. Without tone mapping, the red would become a
+/// grayish brown.
 async fn high_dynamic_range(library: &mut Library, transfer: &str) {
     let [red, green, blue] = RED;
     let arguments = format!(
@@ -289,7 +298,7 @@ async fn high_dynamic_range(library: &mut Library, transfer: &str) {
 }
 
 #[tokio::test]
-async fn renditions_reach_from_360p_to_4k() {
+async fn a_4k_upload_gets_renditions_from_360p_to_4k() {
     let Some(file) = clip("-f lavfi -i color=size=4096x2304:rate=5 -frames 1 -c:v mjpeg a.avi")
     else {
         return;
@@ -303,7 +312,7 @@ async fn renditions_reach_from_360p_to_4k() {
 }
 
 #[tokio::test]
-async fn the_first_segments_of_noise_leave_time_to_start_at_one_megabit() {
+async fn the_first_segments_of_a_noisy_video_are_small_enough_for_1_mbit_per_second() {
     let noise = "-f lavfi -i testsrc2=size=640x360,noise=alls=30:allf=t -f lavfi -i anoisesrc";
     let Some(file) = clip(&format!("{noise} -t 3 -preset ultrafast a.mp4")) else { return };
     let (node, _worker) = start_nodes(&new_data(), &[]);

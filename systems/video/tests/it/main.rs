@@ -1,4 +1,5 @@
-//! Tests of the program `video`. With PostgreSQL, one node takes the requests and another one transcodes.
+//! The integration tests of `video`. With PostgreSQL, one node takes the requests and another one
+//! transcodes.
 
 mod access;
 mod clients;

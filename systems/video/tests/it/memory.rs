@@ -9,7 +9,7 @@ use crate::tools::{TINY, Tools, clip};
 
 #[tokio::test]
 async fn a_tiny_file_cannot_take_more_memory_than_the_limit() {
-    // Silence for a gap of half an hour takes more than 600 MB.
+    // This audio has a gap of half an hour. Filling it with silence takes more than 600 MB.
     let gap = "-f lavfi -i sine=duration=1 -af asetpts=PTS+floor(2*T)*1800/TB -c:a flac";
     let Some(gap) = clip(&format!("{TINY} {gap} a.mkv")) else { return };
     let large = clip("-f lavfi -i color=size=3840x2160:rate=1 -frames 1 -c:v mjpeg a.avi").unwrap();
@@ -22,7 +22,7 @@ async fn a_tiny_file_cannot_take_more_memory_than_the_limit() {
 }
 
 #[tokio::test]
-async fn ffprobe_has_the_same_limit_of_memory() {
+async fn the_memory_limit_also_applies_to_ffprobe() {
     let Some(tools) = Tools::with_ffmpeg("") else { return };
     tools.wrap("ffprobe", "ulimit -d >$here/limit");
     let node = tools.start(&new_data(), &["--memory-limit", "1024MB"]);
@@ -32,7 +32,7 @@ async fn ffprobe_has_the_same_limit_of_memory() {
 }
 
 #[tokio::test]
-async fn many_cores_get_no_more_threads_which_would_need_more_memory() {
+async fn ffmpeg_uses_fewer_threads_than_cores_on_a_64_core_machine() {
     let slow_on_64_cores = r#"set -- -cpucount 64 -readrate 10 "$@""#;
     let Some(tools) = Tools::with_ffmpeg(slow_on_64_cores) else { return };
     let picture = "-f lavfi -i color=size=64x48:rate=5:duration=600";

@@ -1,4 +1,4 @@
-//! The cache, and the limits of viewers.
+//! Tests of the segment cache, and of the limits for viewers.
 
 use std::time::{Duration, Instant};
 
@@ -27,7 +27,8 @@ async fn a_thousand_readers_of_a_segment_cause_one_read() {
     let client = http();
     let url = node.url(&format!("{SAMPLE}/1-3.m4s"));
 
-    // In two waves, because a process often has only 1,024 file descriptors.
+    // Send the requests in two waves of 500, because a process often has only 1,024 file
+    // descriptors.
     for wave in 0..2 {
         let readers = (0..500).map(async |reader| {
             let address = format!("10.{wave}.{}.{}", reader / 256, reader % 256);
@@ -54,7 +55,7 @@ async fn a_missing_segment_is_not_read_for_each_request() {
 }
 
 #[tokio::test]
-async fn caches_may_keep_a_segment_but_no_error() {
+async fn segments_are_cacheable_but_error_responses_are_not() {
     let node = start(&new_data(), &NO_WORKER);
     for (name, value, expected, is_cacheable) in [
         ("range", "bytes=0-9", 206, true),
@@ -69,7 +70,8 @@ async fn caches_may_keep_a_segment_but_no_error() {
     }
 }
 
-/// Returns how many reads the start of a video causes.
+/// Downloads the first files of a video, and returns how many reads from the object store that
+/// causes.
 async fn reads_for_start(node: &Program, files: &str) -> u64 {
     let before = object_reads(node).await;
     for file in ["master.m3u8", "media_0.m3u8", "0-0.m4s", "0-1.m4s"] {
@@ -79,7 +81,7 @@ async fn reads_for_start(node: &Program, files: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn new_and_popular_videos_are_pushed_and_others_pulled() {
+async fn new_and_popular_videos_are_prefetched_and_others_load_on_demand() {
     let Some(file) = tiny_clip() else { return };
     let data = new_data();
     let worker = start(&data, &[]);
@@ -91,14 +93,15 @@ async fn new_and_popular_videos_are_pushed_and_others_pulled() {
     assert_eq!(reads_for_start(&edge, text(&video["files"])).await, 4);
 
     assert_eq!(status(ada.request("PUT /videos/sample/like")).await, 204);
-    // Two manifests, and three files each for two renditions and the sound.
+    // Prefetching adds 11 reads to the earlier 4: two manifests, and three files each for two
+    // renditions and the audio.
     eventually("the edge has loaded the sample", async || object_reads(&edge).await == 4 + 11)
         .await;
     assert_eq!(reads_for_start(&edge, &format!("{SAMPLE}/")).await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn edges_behind_the_gateway_share_the_segments() {
+async fn behind_the_gateway_each_segment_is_cached_by_only_one_edge() {
     let data = new_data();
     let edges = [start(&data, &NO_WORKER), start(&data, &NO_WORKER)];
 
@@ -111,7 +114,7 @@ async fn edges_behind_the_gateway_share_the_segments() {
         Config::parse("gateway.toml", &(config.to_owned() + &upstreams.collect::<String>()));
     let gateway = Gateway::start(config.unwrap()).await.unwrap();
 
-    // Asks three times for each of 20 segments.
+    // Request each of 20 segments three times.
     for at in (0..20).flat_map(|at| [at; 3]) {
         let url = format!("http://{}{SAMPLE}/{}-{}.m4s", gateway.address(), at / 5, at % 5);
         assert_eq!(status(http().get(url)).await, 200);
@@ -122,7 +125,7 @@ async fn edges_behind_the_gateway_share_the_segments() {
 }
 
 #[tokio::test]
-async fn ranges_cross_the_blocks_of_the_cache() {
+async fn range_requests_work_across_cache_block_boundaries() {
     let data = new_data();
     let node = start(&data, &["--workers", "0", "--bandwidth", "0"]);
     let content = add_large_file(&data, 5 << 20).await;
@@ -151,7 +154,8 @@ async fn the_downloads_of_a_viewer_share_one_bandwidth() {
     let node = start(&data, &["--workers", "0", "--bandwidth", "1000"]);
     add_large_file(&data, 31_500).await;
 
-    // Each round needs at least a second. A choice above the limit of the node does not raise it.
+    // At the effective bandwidth, each round takes about a second or more. Choosing 10,000 kbit/s
+    // must not raise the node's limit of 1,000.
     for (prefix, downloads) in [("", 4), ("/kbit/10000", 4), ("/kbit/300", 2)] {
         let path = format!("{prefix}{SAMPLE}/large.mp4");
         let start = Instant::now();
@@ -182,7 +186,7 @@ async fn a_viewer_who_never_reads_delays_no_other_and_takes_little_memory() {
 }
 
 #[tokio::test]
-async fn a_deleted_video_leaves_all_nodes_and_does_not_come_back() {
+async fn a_deleted_video_disappears_from_all_nodes_and_does_not_come_back() {
     let data = new_data();
     let mut first = start(&data, &NO_WORKER);
     let second = start(&data, &NO_WORKER);

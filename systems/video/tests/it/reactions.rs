@@ -14,7 +14,7 @@ fn column(rows: &Value, field: &str) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn the_search_finds_words_of_titles_and_prefers_likes() {
+async fn the_search_matches_words_in_titles_and_ranks_by_likes() {
     let Some(file) = tiny_clip() else { return };
     let (node, _worker) = start_nodes(&new_data(), &[]);
     let ada = User::new(&node, "ada").await;
@@ -34,7 +34,7 @@ async fn the_search_finds_words_of_titles_and_prefers_likes() {
 }
 
 #[tokio::test]
-async fn thousands_of_videos_have_pages_and_can_be_found() {
+async fn paging_and_search_work_with_thousands_of_videos() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
     let copies = "with recursive copies(n) as (select 2 union all select n + 1 from copies where n < 6000) \
@@ -93,7 +93,7 @@ async fn a_restart_counts_the_pending_likes_of_more_than_a_thousand_videos() {
 }
 
 #[tokio::test]
-async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
+async fn comments_are_paged_and_only_their_author_or_the_video_owner_can_delete_them() {
     let node = start(&new_data(), &["--workers", "0", "--limit", "60/h"]);
     let ada = User::new(&node, "ada").await;
     let bob = User::new(&node, "bob").await;
@@ -123,7 +123,7 @@ async fn comments_have_pages_and_only_their_author_or_the_owner_removes_them() {
 }
 
 #[tokio::test]
-async fn a_subscription_lists_the_videos_of_its_owner() {
+async fn subscribing_to_a_user_lists_that_users_videos() {
     let node = start(&new_data(), &NO_WORKER);
     let bob = User::new(&node, "bob").await;
     for (line, expected, videos) in [

@@ -14,7 +14,8 @@ use crate::tools::{TINY, Tools, clip, clip_in, long_clip, tiny_clip};
 
 const QUOTA: usize = 1_000_000;
 
-/// Checks that a file fails with a reason, and that nothing else is left of it by then.
+/// Uploads a file, and checks that it fails with `reason` and leaves no objects or quota usage
+/// behind.
 async fn assert_rejected(data: &Data, user: &User, file: &[u8], reason: &str) {
     let id = user.upload(reason, file).await;
     let video = user.until(&id, "failed").await;
@@ -29,7 +30,7 @@ async fn assert_rejected(data: &Data, user: &User, file: &[u8], reason: &str) {
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_processed_gets_a_reason_and_leaves_nothing() {
+async fn an_unusable_file_fails_with_a_reason_and_leaves_no_objects() {
     let Some(index_last) = tiny_clip() else { return };
     let cut = |file: Vec<u8>| file[..file.len() * 2 / 3].to_vec();
     let mut files = vec![
@@ -38,7 +39,8 @@ async fn a_file_that_cannot_be_processed_gets_a_reason_and_leaves_nothing() {
         (clip(&format!("{TINY} -frames 1 a.png")).unwrap(), "not a video"),
         (clip("-f lavfi -i sine=duration=1 a.m4a").unwrap(), "no picture"),
         (long_clip(15_000).unwrap(), "too long"),
-        // Thousands of segments, each of which takes a block of the disk.
+        // This tiny file becomes thousands of segments, each of which counts as at least one disk
+        // block.
         (clip("-f lavfi -i color=size=16x16:rate=1/3600 -frames 2 a.mkv").unwrap(), "your quota"),
     ];
     for output in ["-movflags +faststart a.mp4", "a.mkv", "a.avi", "a.flv", "a.wmv"] {
@@ -52,7 +54,9 @@ async fn a_file_that_cannot_be_processed_gets_a_reason_and_leaves_nothing() {
         assert_rejected(&data, &ada, &file, reason).await;
     }
 
-    // The whole quota is free again. The clip ends before the first check of its size, and other videos count too.
+    // The rejected files use no quota, so another upload can reserve all but the clip's own size.
+    // The clip's output must then be rejected, even though it is finished before the first periodic
+    // size check.
     let file = tiny_clip().unwrap();
     ada.create("Large", QUOTA - file.len()).await;
     assert_rejected(&data, &ada, &file, &format!("the {} bytes that are free", file.len())).await;
@@ -84,11 +88,12 @@ async fn a_video_cannot_take_the_space_that_an_upload_has_reserved_meanwhile() {
 }
 
 #[tokio::test]
-async fn only_the_newest_100_reasons_are_kept() {
+async fn only_the_newest_100_rejected_videos_are_kept() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
     let db = open_db(&data).await;
-    // The oldest one still has its original.
+    // Insert 110 failed videos. `1 / n` gives only the oldest one a size, which means that it still
+    // has its original and must be kept.
     let failures = sql!(
         "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 110)
          insert into videos(id, owner, title, state, size, number)
@@ -123,7 +128,8 @@ async fn an_upload_cannot_make_ffmpeg_read_other_files_or_addresses() {
     assert!(listener.accept().is_err());
 }
 
-/// ffmpeg itself allows a concat file to name its neighbors, so only the list of formats stops this one.
+/// ffmpeg itself lets a concat file refer to files in the same directory, so only our list of
+/// allowed formats stops this attack.
 #[tokio::test]
 async fn a_concat_file_cannot_even_read_its_own_directory() {
     let Some(tools) = Tools::with_ffmpeg("") else { return };

@@ -1,4 +1,5 @@
-//! The benchmarks of the README. They print measurements, and run only with `VOUSSOIR_LONG`.
+//! The benchmarks behind the README's figures. They print measurements, and run only with
+//! `VOUSSOIR_LONG`.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
@@ -27,9 +28,9 @@ fn cpu_of_children(node: &Program) -> f64 {
 }
 
 #[tokio::test]
-async fn transcoding_and_playback_at_one_megabit() {
+async fn measures_transcoding_cost_and_playback_at_1_mbit_per_second() {
     const SECONDS: f64 = 20.0;
-    // The noise makes each rendition use its whole rate.
+    // Add noise, so that each rendition uses its full bit rate.
     let source = format!(
         "-f lavfi -i testsrc2=size=1280x720:rate=30,noise=alls=20:allf=t -f lavfi -i anoisesrc \
          -t {SECONDS} -preset ultrafast -b:v 3M a.mp4"
@@ -53,7 +54,7 @@ async fn transcoding_and_playback_at_one_megabit() {
 }
 
 #[tokio::test]
-async fn memory_of_a_large_upload() {
+async fn measures_the_memory_of_a_2_gib_upload() {
     const MIB: usize = 2048;
     if !is_long() {
         return;
@@ -92,7 +93,7 @@ fn requests_per_second(url: &str) -> f64 {
 }
 
 #[tokio::test]
-async fn cached_segments_against_nginx() {
+async fn measures_cached_segment_throughput_against_nginx() {
     if !(is_long() && installed("nginx") && installed("wrk")) {
         return;
     }
@@ -113,7 +114,7 @@ async fn cached_segments_against_nginx() {
     let mut nginx = Command::new("nginx").arg("-c").arg(config).spawn().unwrap();
     eventually("nginx listens", async || TcpStream::connect(address).is_ok()).await;
 
-    // About two seconds in 360p and in 1080p.
+    // These are the sizes of about two seconds of video in 360p and in 1080p.
     for kilobytes in [150, 1000] {
         let path = format!("{SAMPLE}/{kilobytes}.m4s");
         objects(&data).put(&path[1..], vec![7; 1000 * kilobytes].into()).await.unwrap();

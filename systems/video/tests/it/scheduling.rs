@@ -10,7 +10,8 @@ use testing::{Data, eventually, installed, is_long, status};
 use crate::support::{User, new_data, open_db, start};
 use crate::tools::{Tools, long_clip, tiny_clip};
 
-/// An ffmpeg that notes the duration of each video in 360p, waits for the file `go`, and crashes. So hours take no CPU time.
+/// Returns tools with a fake ffmpeg for 360p videos. It logs the video's duration, waits until the
+/// file `go` exists, and then crashes. Hours of video thus take no CPU time.
 fn tools_that_hold_360p() -> Option<Tools> {
     Tools::with_ffmpeg(
         r#"case "$*" in *scale=640*)
@@ -42,7 +43,7 @@ async fn a_short_clip_starts_while_three_other_users_have_hours_queued() {
     let node = tools.start(&data, &[]);
     let ada = User::new(&node, "ada").await;
 
-    // Each of them also has clips that look cheap, but never end.
+    // Each of three users uploads one long video, and two clips that look cheap but never finish.
     let files = [14_000, 2, 2].map(|seconds| long_clip(seconds).unwrap());
     for name in ["carol", "dan", "eve"] {
         let user = ada.add_user(name).await;
@@ -57,7 +58,8 @@ async fn a_short_clip_starts_while_three_other_users_have_hours_queued() {
     let start = Instant::now();
     ada.publish("Clip", &file).await;
     println!("the clip was published after {:.1?}", start.elapsed());
-    // Without any load, as in a long run, the whole publication takes less than the bar for its start.
+    // The README requires only that the clip starts within 10 s. In a long run, which has no other
+    // load, it is even published in that time.
     if is_long() {
         assert!(start.elapsed() < Duration::from_secs(10));
     } else {
@@ -108,7 +110,7 @@ async fn a_user_keeps_only_one_worker_of_a_queue_busy_on_all_nodes() {
 }
 
 #[tokio::test]
-async fn no_video_misses_its_turn_while_two_nodes_add_and_delete_others() {
+async fn every_video_is_processed_while_two_nodes_add_and_delete_others() {
     if !installed("ffmpeg") {
         return;
     }

@@ -22,7 +22,8 @@ pub(crate) fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(VIDEO, data, &[&PASSWORD, options].concat())
 }
 
-/// Returns a node for requests. With PostgreSQL, it leaves the transcoding to a second node.
+/// Starts a node for requests. With PostgreSQL, also starts a second node, which does all the
+/// transcoding.
 pub(crate) fn start_nodes(data: &Data, options: &[&str]) -> (Program, Option<Program>) {
     if is_postgres(data) {
         (start(data, &[&NO_WORKER, options].concat()), Some(start(data, options)))
@@ -39,7 +40,7 @@ pub(crate) async fn open_db(data: &Data) -> Db {
     Db::open(&data.store("video"), &[]).await.unwrap()
 }
 
-/// Keeps no connection, because nodes restart.
+/// Returns an HTTP client that does not reuse connections, because the tests restart nodes.
 pub(crate) fn http() -> Client {
     Client::builder().tls_certs_only([]).pool_max_idle_per_host(0).build().unwrap()
 }
@@ -94,7 +95,7 @@ pub(crate) async fn until_nothing_is_left_over(data: &Data, video: &Value) {
     .await;
 }
 
-/// A user at one node.
+/// A signed-in user who sends requests to one node.
 #[derive(Clone, Debug)]
 pub(crate) struct User {
     pub(crate) token: String,
@@ -107,7 +108,7 @@ impl User {
         Self { token: text(&ok(request).await["token"]).to_owned(), url: node.url("") }
     }
 
-    /// Creates another user, if this one is an operator.
+    /// Creates another user. This user must be an operator.
     pub(crate) async fn add_user(&self, name: &str) -> Self {
         let account = ok(self.request("POST /accounts").json(&json!({ "name": name }))).await;
         Self { token: text(&account["token"]).to_owned(), ..self.clone() }
@@ -167,10 +168,11 @@ impl User {
         ok(self.request(&format!("GET /videos/{id}"))).await
     }
 
-    /// Waits until a video has a state, and returns it.
+    /// Waits until a video is in this state, and returns the video.
     pub(crate) async fn until(&self, id: &str, state: &str) -> Value {
         eventually(&format!("the video is {state}"), async || {
-            // Frequent requests would take the CPU from ffmpeg, which has a lower priority.
+            // Poll slowly. Frequent requests would take the CPU away from ffmpeg, which runs at a
+            // lower priority.
             tokio::time::sleep(std::time::Duration::from_millis(300)).await;
             let video = self.video(id).await;
             assert!(video["state"] != "failed" || state == "failed", "{video}");

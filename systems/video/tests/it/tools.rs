@@ -1,4 +1,5 @@
-//! Clips from ffmpeg, and nodes that find other programs under its name.
+//! Helpers that generate clips with ffmpeg, and that start nodes with a wrapper script in place of
+//! ffmpeg.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,10 +10,11 @@ use testing::{Data, Program, eventually, installed, program};
 
 use crate::support::{PASSWORD, VIDEO};
 
-/// The start of a command for a clip that costs next to nothing.
+/// The ffmpeg input options for a clip that costs next to nothing to transcode.
 pub(crate) const TINY: &str = "-f lavfi -i testsrc=size=64x48:rate=5:duration=3";
 
-/// Runs ffmpeg, whose last argument is the name of a file, and returns that file. `{}` is a placeholder for its directory.
+/// Runs ffmpeg, and returns the content of the output file, whose name is the last of the
+/// `arguments`. In the arguments, `{}` stands for `directory`.
 pub(crate) fn clip_in(directory: &Data, arguments: &str) -> Option<Vec<u8>> {
     let (arguments, name) = arguments.rsplit_once(' ').unwrap();
     let line = format!("-v error -y {arguments} {{}}/{name}");
@@ -29,7 +31,7 @@ pub(crate) fn tiny_clip() -> Option<Vec<u8>> {
     clip(&format!("{TINY} tiny.mp4"))
 }
 
-/// Returns a tiny clip that is padded to a size, with a box that players skip.
+/// Returns a tiny clip that is padded to `size` bytes with an MP4 `free` box, which players skip.
 pub(crate) fn padded_clip(size: usize) -> Option<Vec<u8>> {
     let clip = tiny_clip()?;
     let padding = u32::try_from(size - clip.len()).unwrap();
@@ -38,7 +40,7 @@ pub(crate) fn padded_clip(size: usize) -> Option<Vec<u8>> {
     Some(padded)
 }
 
-/// Returns a few kilobytes that last for many seconds: two black frames in 360p.
+/// Returns a clip of a few kilobytes that lasts `seconds`. It consists of two black frames in 360p.
 pub(crate) fn long_clip(seconds: u32) -> Option<Vec<u8>> {
     clip(&format!("-f lavfi -i color=size=640x360:rate=2/{seconds} -frames 2 a.mkv"))
 }
@@ -51,7 +53,8 @@ pub(crate) fn streams(url: &str) -> Vec<Value> {
     description["streams"].as_array().unwrap().clone()
 }
 
-/// A `PATH` with few programs, which a test can change while a node runs.
+/// A directory that serves as a node's `PATH`. It has only a few programs, which a test can replace
+/// while the node runs.
 pub(crate) struct Tools(Data);
 
 impl Tools {
@@ -64,7 +67,8 @@ impl Tools {
         tools
     }
 
-    /// Lets ffmpeg run a shell command before it transcodes, in which `$here` is this directory.
+    /// Returns tools whose ffmpeg runs the shell command `before` each time it transcodes. In that
+    /// command, `$here` is the tools' directory.
     pub(crate) fn with_ffmpeg(before: &str) -> Option<Self> {
         installed("ffmpeg").then(|| {
             let tools = Self::without_ffmpeg();
@@ -112,7 +116,7 @@ impl Tools {
         move || is_running(pid)
     }
 
-    /// Returns the id of the last process that has transcoded.
+    /// Returns the process id of the last ffmpeg that was started for transcoding.
     pub(crate) fn last_ffmpeg(&self) -> Option<u32> {
         fs::read_to_string(self.path("pid")).ok()?.trim().parse().ok()
     }
@@ -123,7 +127,8 @@ impl Tools {
     }
 }
 
-/// A process that has exited is a zombie (state `Z`) until its parent waits for it.
+/// Returns whether a process is running. One that has exited stays in `/proc` as a zombie (state
+/// `Z`) until its parent waits for it, and does not count.
 pub(crate) fn is_running(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }

@@ -11,14 +11,15 @@ use crate::support::{
     NO_WORKER, User, http, names_below, new_data, objects, open_db, send_raw, start,
 };
 
-/// Joins the objects of an upload.
+/// Returns the concatenated parts of an upload from the object store.
 pub(crate) async fn original(data: &Data, id: &str) -> Vec<u8> {
     let mut names = names_below(data, &format!("uploads/{id}")).await;
     names.sort_by_key(|name| name.split(['/', '-']).nth(2).unwrap().parse::<u64>().unwrap());
     let objects = objects(data);
     let mut original = Vec::new();
     for name in names {
-        // A request that has lost a race deletes its object.
+        // Ignore an object that has disappeared, because a request that loses a race deletes its
+        // object.
         original.extend_from_slice(&objects.get(&name).await.unwrap_or_default());
     }
     original
@@ -43,9 +44,10 @@ async fn another_node_continues_after_the_last_byte_of_a_broken_connection() {
     assert!(original(&data, &id).await == file);
 }
 
-/// The connections stay open, so the server ends them only after 30 s. There are more of them than a user has buffers.
+/// The silent connections stay open, so the server would only close them after 30 s. There are more
+/// of them than a user has buffers, so they must not hold any.
 #[tokio::test]
-async fn an_upload_whose_line_goes_silent_resumes_where_it_stopped() {
+async fn an_upload_whose_connection_goes_silent_resumes_where_it_stopped() {
     let data = new_data();
     let nodes = [start(&data, &NO_WORKER), start(&data, &NO_WORKER)];
     let ada = User::new(&nodes[0], "ada").await;
@@ -70,7 +72,7 @@ async fn an_upload_whose_line_goes_silent_resumes_where_it_stopped() {
 }
 
 #[tokio::test]
-async fn only_one_of_several_requests_at_one_offset_counts() {
+async fn only_one_of_several_concurrent_patches_at_the_same_offset_succeeds() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
     let ada = User::new(&node, "ada").await;
@@ -123,7 +125,7 @@ async fn invalid_requests_name_their_field_and_change_nothing() {
 }
 
 #[tokio::test]
-async fn simultaneous_uploads_cannot_pass_the_quota_and_a_deletion_frees_it() {
+async fn concurrent_uploads_cannot_exceed_the_quota_and_a_deletion_frees_it() {
     let node = start(&new_data(), &["--workers", "0", "--quota", "1MB"]);
     let ada = User::new(&node, "ada").await;
     let id = ada.create("First", 400_000).await;
