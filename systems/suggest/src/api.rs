@@ -1,7 +1,9 @@
-//! The HTTP API. A handler validates its request, calls a module of the design, and serializes the result.
+//! The HTTP API. A handler validates its request, calls the domain logic, and serializes the
+//! result.
 //!
-//! The server gives each route a rate limit and a fair share for each client. A route declares what it costs, in
-//! units of a keystroke. Keystrokes and reported searches run behind the layers of `load_shedding`.
+//! The server gives each route a rate limit and a fair share for each client. A route declares its
+//! cost, where the request for one keystroke costs 1. Keystrokes and reported searches also run
+//! behind the layers in `load_shedding`.
 
 mod complete;
 mod load_shedding;
@@ -23,14 +25,16 @@ use crate::app::App;
 /// The cost of a request that waits for a commit.
 const WRITE: u32 = 2;
 
-/// Enough for a query and 20 earlier searches in any script.
+/// The maximum size of a request body. It is enough for a query and 20 earlier searches in any
+/// writing system.
 const MAX_BODY: u64 = 16 << 10;
 
 pub(crate) fn routes(app: &Arc<App>) -> Routes {
     let cors =
         CorsLayer::new().allow_origin(app.options.origin.clone()).allow_headers([CONTENT_TYPE]);
 
-    // Two bulkheads, so that searches that wait for the database take no permits from keystrokes.
+    // Use separate bulkheads, so that searches that wait for the database cannot take permits away
+    // from keystrokes.
     let keystrokes = load_shedding::layers(&app.options.service.server);
     let searches = load_shedding::layers(&app.options.service.server);
     let complete = post(complete::for_widget).max_body(MAX_BODY).bulkhead(keystrokes.clone());
@@ -48,7 +52,8 @@ pub(crate) fn routes(app: &Arc<App>) -> Routes {
         .with_state(Arc::clone(app))
 }
 
-/// Reads JSON from any origin and with any content type, because `text/plain` saves browsers a preflight request.
+/// Parses a JSON body, whatever its content type. That lets browsers send it as `text/plain`, which
+/// needs no CORS preflight request.
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(body).map_err(|error| invalid_json(&error))
 }

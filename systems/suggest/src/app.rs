@@ -40,7 +40,7 @@ impl App {
         let retention = Arc::new(Retention::new(&db, &options, registry));
         let refresh = Refresh::open(&db, &secret, &suggestions, &options, registry).await?;
 
-        // A crash may have interrupted an erasure.
+        // If a crash interrupted an erasure, the erased text could still be in the database's log.
         db::truncate_log(&db).await?;
 
         Ok(Self {

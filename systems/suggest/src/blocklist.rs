@@ -1,7 +1,8 @@
-//! Design 6: a blocked phrase is stored as a hash and a length, so the list does not keep what it hides.
+//! Design 6: a blocked phrase is stored as a hash and a length, so the blocklist does not contain
+//! the text that it hides.
 //!
-//! Operators often block a name or a leaked secret. To check a phrase, a node hashes those of its parts that consist of
-//! whole words and have the length of a blocked phrase.
+//! This matters because operators often block a name or a leaked secret. To check a phrase, a node
+//! hashes each run of whole words in it that has the same length as a blocked phrase.
 
 use std::collections::HashSet;
 
@@ -10,7 +11,7 @@ use crate::secret::{Block, FormId, Secret};
 use crate::text::{self, Form};
 
 pub(crate) struct Blocklist {
-    /// The list includes all commands up to this one.
+    /// The version of the last operator command that this list reflects.
     pub(crate) version: Version,
     secret: Secret,
     forms: HashSet<FormId>,
@@ -32,7 +33,7 @@ impl Blocklist {
         text::is_publishable(search) && !self.hides(search)
     }
 
-    /// Returns whether a word of the phrase is blocked, or several words in a row.
+    /// Returns whether the phrase contains a blocked word or a blocked sequence of words.
     pub(crate) fn hides(&self, phrase: &str) -> bool {
         if self.forms.is_empty() {
             return false;

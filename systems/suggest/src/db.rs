@@ -1,7 +1,8 @@
-//! All SQL of the system, for SQLite and PostgreSQL alike. The tables are in the directory `migrations`. All times come
-//! from the clock of the database.
+//! All of the system's SQL, which works on both SQLite and PostgreSQL. The tables are defined in
+//! the `migrations` directory. All times come from the database's clock.
 //!
-//! A function that takes a `Db` is complete by itself. One that takes a `Tx` is a step of its caller's transaction.
+//! A function that takes a `Db` is a complete operation. A function that takes a `Tx` is one step
+//! in its caller's transaction.
 
 pub(crate) mod blocks;
 pub(crate) mod phrases;
@@ -19,7 +20,7 @@ pub(crate) const BATCH: u64 = 2_000;
 
 type Result<T> = std::result::Result<T, DbError>;
 
-/// Empties the write-ahead log of SQLite, which still contains deleted phrases.
+/// Empties SQLite's write-ahead log, which could otherwise still contain deleted phrases.
 pub(crate) async fn truncate_log(db: &Db) -> Result<()> {
     let is_busy = db.one(Sql::per_dialect("pragma wal_checkpoint(truncate)", "select 0")).await?;
     if is_busy {
@@ -28,7 +29,7 @@ pub(crate) async fn truncate_log(db: &Db) -> Result<()> {
     Ok(())
 }
 
-/// Returns the database for statements that may visit all searches.
+/// Returns a handle with a longer timeout, for statements that may visit all searches.
 fn bulk(db: &Db) -> Db {
     db.with_timeout(Duration::from_mins(2))
 }

@@ -1,7 +1,8 @@
 //! Design 7: a phrase or a user is deleted in small batches, while the service runs.
 //!
-//! All other writes to SQLite wait for each transaction, so none of them grows with the table. Each one leaves a
-//! consistent state and tells the nodes about it. So after a failure, repeating the command completes it.
+//! In SQLite, every transaction blocks all other writes, so the size of a batch must not grow with
+//! the table. Each batch leaves a consistent state, and notifies the nodes of what they need to
+//! drop. After a failure, repeating the command therefore completes it.
 
 use std::collections::BTreeSet;
 
@@ -38,8 +39,9 @@ impl Erasure {
     /// Deletes the searches of a cookie or a network, and the text of the phrases that then have too few users. Returns
     /// whether anything was stored.
     ///
-    /// A user has a different pseudonym for each phrase, so no index can find these searches. That is the purpose of the
-    /// pseudonyms, and the price is a scan, one page at a time.
+    /// A user has a different pseudonym for each phrase, precisely so that nobody can look up a
+    /// user's searches. No index can find them either, so this scans the whole table, one page at a
+    /// time.
     pub(crate) async fn erase_user(&self, user: &str) -> Result<bool, DbError> {
         let mut is_found = false;
         let mut phrases = BTreeSet::new();
@@ -79,7 +81,8 @@ impl Erasure {
             let deleted = db::searches::delete_some_of_phrase(&mut tx, phrase).await?;
             is_found |= deleted > 0;
 
-            // The text goes last. Otherwise, the next search would publish it again, with the users that are left.
+            // Delete the text only with the last batch. Otherwise, the remaining searches would be
+            // enough for the next search to publish it again.
             let is_last = deleted < db::BATCH;
             if is_last && db::phrases::withdraw(&mut tx, phrase).await? {
                 is_found = true;

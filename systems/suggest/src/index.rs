@@ -1,7 +1,7 @@
 //! Design 4: popularity decays exponentially, and a new index is built from scratch.
 //!
-//! An index is immutable and compressed. It combines the operator's list with the stored searches, so whatever has been
-//! erased or has expired is gone from the next one.
+//! An index is immutable and compressed. It is built from the operator's list and the stored
+//! searches, so whatever has been erased or has expired is missing from the next index.
 
 use std::fs;
 use std::path::Path;
@@ -15,23 +15,25 @@ use crate::db::phrases::{Popularity, TYPED};
 use crate::db::state::Version;
 use crate::text::FOLD;
 
-/// The time after which a search counts half. A day evens out the hours, and still lets news rise.
+/// The time after which a search counts half as much. A day evens out the differences between
+/// hours, and still lets news rise quickly.
 const HALF_LIFE: Duration = Duration::from_hours(24);
 
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../words/words.tsv");
 
 pub(crate) struct Indexes {
-    /// The payload of a phrase is the part of its total that its weight includes.
+    /// The index of phrases. A phrase's payload is how much of its total is already included in its
+    /// weight.
     pub(crate) phrases: Index<Vec<u8>, DecayedWeight>,
     /// The words of all phrases, for correcting typos.
     pub(crate) words: Index<Vec<u8>, DecayedWeight>,
-    /// The last command that the indexes reflect.
+    /// The version of the last operator command that the indexes reflect.
     pub(crate) version: Version,
     pub(crate) built_at: Nanos,
 }
 
-/// A public phrase with all of its searches.
+/// A public phrase, with the decayed weight of all its searches.
 pub(crate) struct Learned {
     text: String,
     total: u64,
@@ -41,7 +43,7 @@ pub(crate) struct Learned {
 impl Learned {
     pub(crate) fn new(phrase: Popularity, now: Nanos) -> Self {
         let add = |sum, (start, weight): &(i64, u64)| {
-            // A time in the future counts as now.
+            // Treat a time in the future as now, so that a wrong clock cannot inflate the weight.
             decay().add(time(*start).min(now), Some(sum), *weight as f64)
         };
         let weight = phrase.hours.iter().fold(DecayedWeight::ZERO, add);
@@ -53,7 +55,7 @@ pub(crate) fn decay() -> Decay {
     Decay::half_life(HALF_LIFE).expect("the half-life is not zero")
 }
 
-/// Converts a time of the database.
+/// Converts a database timestamp, in milliseconds since 1970.
 pub(crate) fn time(millis: i64) -> Nanos {
     Nanos::from_millis(millis.try_into().unwrap_or(0))
 }
@@ -67,7 +69,8 @@ pub(crate) fn build(
     let file = list.map(fs::read_to_string).transpose();
     let file = file.map_err(|error| format!("cannot read the file of `--words`: {error}"))?;
 
-    // `terms` finds words in any order. Spellings that fold to one phrase add up their popularity.
+    // `terms` lets a query match words in any order. Spellings that fold to the same phrase add up
+    // their popularity.
     let mut phrases = Index::builder().fold(FOLD).terms(true).duplicates(Duplicates::Sum);
     for (number, line) in (1..).zip(file.as_deref().unwrap_or(WORDS).lines()) {
         if line.trim().is_empty() {
@@ -88,7 +91,7 @@ pub(crate) fn build(
     }
     let phrases = phrases.build()?;
 
-    // A word is as popular as all phrases that contain it.
+    // A word's weight is the sum of the weights of all phrases that contain it.
     let mut known = Index::builder().duplicates(Duplicates::Sum);
     for phrase in phrases.iter() {
         words(&phrase.key()).try_for_each(|word| known.add(word, phrase.weight()))?;

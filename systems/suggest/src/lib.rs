@@ -7,9 +7,10 @@
 //! 3. `secret`: until then, the database has only keyed hashes of the phrase and of its users (pseudonymization).
 //! 4. `index`: popularity decays exponentially, and a new index is built from scratch.
 //! 5. `refresh`: nodes share only the database, which they poll for new phrases and commands.
-//! 6. `blocklist`: a blocked phrase is stored as a hash, so the list does not keep what it hides.
+//! 6. `blocklist`: a blocked phrase is stored as a hash, so the blocklist does not contain the text
+//!    that it hides.
 //! 7. `erasure`: a phrase or a user is deleted in small batches, while the service runs.
-//! 8. `retention`: nothing that anonymous clients send is stored without a bound.
+//! 8. `retention`: everything that anonymous clients cause to be stored has a limit.
 //!
 //! `api` has the HTTP routes, and `db` has all SQL. To follow a keystroke, start in `api/complete.rs`. To follow a
 //! search, start in `api/search.rs`.
@@ -44,7 +45,7 @@ use common::{Error, Metrics, Objective, Running, Server, Shutdown};
 use app::App;
 pub use options::Options;
 
-/// Suggestions that take longer lag behind the typing.
+/// The service level objective. Suggestions that take longer than this lag behind the typing.
 const OBJECTIVE: Objective = Objective { target: 0.99, within: Duration::from_millis(100) };
 
 /// Starts the service.
@@ -62,7 +63,7 @@ pub async fn start(options: Options) -> Result<Running, Error> {
     let app = Arc::new(App::open(options, &mut registry).await?);
     shutdown.spawn(Arc::clone(&app).run());
 
-    // A node suggests without its database, so `/readyz` does not depend on it.
+    // `/readyz` does not check the database, because a node can serve suggestions without it.
     let metrics = Metrics::with_registry(registry, "suggest", OBJECTIVE);
     let running = Server::new(&app.options.service.server)
         .metrics(&metrics)

@@ -1,4 +1,4 @@
-//! The command `suggest`.
+//! The `suggest` command.
 
 #![forbid(unsafe_code)]
 

@@ -1,8 +1,9 @@
 //! Design 5: nodes share only the database, which they poll for new phrases and commands.
 //!
-//! Each command of the operator raises a version. A node that sees a new version reads the blocklist, which applies
-//! immediately, and then builds a new index. Only the loops of this file do so, which needs no lock: a command wakes
-//! them, and waits for their result. Polling continues during a build, and requests wait for neither.
+//! Each operator command increases a version in the database. A node that sees a new version
+//! reloads the blocklist, which applies immediately, and then builds a new index. Only the loops in
+//! this file do these things, so they need no lock. A command just wakes them and waits for the
+//! result. Polling continues during a build, and other requests wait for neither.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -26,8 +27,8 @@ use crate::options::Options;
 use crate::secret::{PhraseId, Secret};
 use crate::suggestions::Suggestions;
 
-/// A polling schedule. A phrase becomes visible some time after the time in its row, so each poll overlaps with the one
-/// before.
+/// A polling schedule. A phrase's row is committed some time after its timestamp, so each poll
+/// looks back further than the previous poll, by `overlap_ms`.
 struct Poll {
     interval: Duration,
     overlap_ms: i64,
@@ -35,7 +36,8 @@ struct Poll {
 
 const FAST_POLL: Poll = Poll { interval: Duration::from_millis(250), overlap_ms: 2_000 };
 
-/// For slow commits. Its overlap covers all deadlines of a transaction, but is too expensive for each poll.
+/// A second poll that catches slow commits. Its overlap covers all of a transaction's timeouts,
+/// which would be too expensive for the fast poll.
 const SLOW_POLL: Poll = Poll { interval: Duration::from_secs(5), overlap_ms: 16_000 };
 
 /// The pause after a failure.
@@ -44,7 +46,8 @@ const PAUSE: Duration = Duration::from_secs(2);
 /// The age at which an index is replaced.
 const MAX_AGE: Duration = Duration::from_mins(15);
 
-/// The number of changed phrases at which an index is replaced earlier, because they slow down queries.
+/// The number of changed phrases above which an index is replaced early, because changes slow down
+/// queries.
 const MAX_CHANGES: usize = 10_000;
 
 /// How long a command waits for the next index.
@@ -55,7 +58,7 @@ pub(crate) struct Refresh {
     secret: Secret,
     suggestions: Arc<Suggestions>,
     words: Option<PathBuf>,
-    /// The time of the database before the first index was read.
+    /// The database's time just before the first index was read.
     started_at: i64,
     poll_now: Notify,
     polled: Notify,
@@ -100,7 +103,7 @@ impl Refresh {
         Ok(refresh)
     }
 
-    /// Follows the searches and commands of all nodes. Never returns.
+    /// Keeps this node up to date with the searches and commands from all nodes. Never returns.
     pub(crate) async fn run(&self) {
         tokio::join!(
             self.follow_commands(),
@@ -158,7 +161,8 @@ impl Refresh {
     }
 
     async fn poll_blocklist(&self) -> Result<(), Error> {
-        // Not only a higher version counts, because a failover can lose commands.
+        // Reload on any change of the version, not just an increase, because a failover can lose
+        // commands and so lower the version.
         let version = db::state::version(&self.db).await?;
         if version != self.suggestions.blocklist().version {
             let blocks = db::blocks::all(&self.db).await?;
@@ -167,10 +171,11 @@ impl Refresh {
         Ok(())
     }
 
-    /// Learns the phrases that have changed since the `last` poll, and returns the time of this one.
+    /// Learns the phrases that have changed since the `last` poll, and returns the time of this
+    /// poll.
     async fn poll_phrases(&self, last: i64, overlap_ms: i64) -> Result<i64, Error> {
         let now = self.db.now().await?;
-        // The clock may have been set back.
+        // Start from the earlier of the two times, in case the clock has been set back.
         let since = last.min(now) - overlap_ms;
 
         self.suggestions.learn(db::phrases::changed(&self.db, since).await?)?;

@@ -1,4 +1,4 @@
-//! Design 8: nothing that anonymous clients send is stored without a bound.
+//! Design 8: everything that anonymous clients cause to be stored has a limit.
 //!
 //! A search is a row of fixed size, and a phrase is kept only as long as one of its searches. So bounding the searches
 //! also bounds the phrases, on the disk and in the index.
@@ -23,7 +23,7 @@ use crate::db;
 use crate::db::searches::{HOUR, RowKey};
 use crate::options::Options;
 
-/// In hours.
+/// The age at which a search is deleted, in hours.
 const MAX_AGE: i64 = 30 * 24;
 
 const SWEEP_INTERVAL: Duration = Duration::from_mins(1);
@@ -50,15 +50,16 @@ impl Retention {
         }
     }
 
-    /// Charges a network for a search, or rejects it.
+    /// Counts a search against its network's rate limit, and rejects it if the limit is exceeded.
     pub(crate) fn admit(&self, network: &str) -> Result<(), Problem> {
         within_limit(self.budgets.check(network), "searches")
     }
 
-    /// Applies the bounds for all clients. Each node does so, which needs no leader. Never returns.
+    /// Periodically deletes the searches that are too many or too old. Every node does this, so no
+    /// leader is needed. Never returns.
     pub(crate) async fn run(&self) {
         loop {
-            // Deleting needs space for the log of the database, even on a disk that is almost full.
+            // Use the disk's reserve, because even deleting needs space for the database's log.
             match disk::with_reserve(self.sweep()).await {
                 Ok(()) => _ = self.sweeps.inc(),
                 Err(error) => tracing::warn!(%error, "cannot delete old searches"),
@@ -72,7 +73,8 @@ impl Retention {
             self.delete_oldest(last, u64::MAX).await?;
         }
 
-        // Only once a day, and at most a tenth, because the clock may be wrong.
+        // Delete by age only once a day, and at most a tenth of the searches, so that a wrong clock
+        // cannot wipe the table.
         let now = self.db.now().await?;
         if db::state::claim_daily_expiry(&self.db, now).await? {
             let last = RowKey::end_of_hour(now / HOUR - MAX_AGE - 1);

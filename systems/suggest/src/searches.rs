@@ -1,7 +1,8 @@
 //! Design 2: the text of a search is stored only after enough users have searched for it (k-anonymity).
 //!
-//! So the database does not contain a password that a user has typed into the wrong field, and one user cannot put a
-//! phrase in front of all others. A user can have many cookies or many addresses, so the smaller number counts.
+//! The database therefore does not contain a password that someone has typed into the wrong field,
+//! and a single user cannot push a phrase on everyone else. One user can have many cookies or many
+//! addresses, so we count both, and use the smaller number.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::text;
 
 /// The two identifiers by which users are told apart.
 pub(crate) struct User<'a> {
-    /// Empty for all clients without a cookie, so they count as one user.
+    /// The user's cookie. It is empty for all clients without one, so they count as a single user.
     pub(crate) cookie: &'a str,
     pub(crate) network: &'a str,
 }
@@ -48,7 +49,8 @@ impl Searches {
         }
     }
 
-    /// Stores what a user has searched for, and returns when it is durable. Ignores a phrase that is never suggested.
+    /// Stores what a user has searched for, and returns once it is durable. Ignores a phrase that
+    /// is blocked or may never be suggested.
     pub(crate) async fn add(
         &self,
         text: &str,
@@ -74,9 +76,11 @@ impl Searches {
         self.suggestions.learn(total).map_err(Problem::unavailable)
     }
 
-    /// Returns the new total of the phrase if the search counts and the phrase is public.
+    /// Stores a search. Returns the phrase's new total if the search counts and the phrase is
+    /// public.
     async fn store(&self, search: &Search, text: &str) -> Result<Option<PhraseTotal>, DbError> {
-        // A phrase from the operator's list is not a secret.
+        // A phrase from the operator's list is public already, so it needs no minimum number of
+        // users.
         let min_users = if self.suggestions.is_only_listed(text) { 0 } else { self.min_users };
 
         let mut tx = self.db.begin().await?;

@@ -1,7 +1,7 @@
 //! Design 3: the database has only keyed hashes of users and of rare phrases (pseudonymization).
 //!
-//! The key is not in the database. So whoever gets a copy of the database cannot find a phrase or an address by brute
-//! force. The same secret is the API key of the operator.
+//! The key is not in the database, so whoever gets a copy of the database cannot find a phrase or
+//! an address by brute force. The same secret serves as the operator's API key.
 
 use std::fs;
 use std::io::Write;
@@ -15,7 +15,7 @@ use tempfile::NamedTempFile;
 use crate::options::Options;
 use crate::text::Form;
 
-/// The shortest secret, in bytes.
+/// The minimum length of the secret, in bytes.
 const MIN_LEN: usize = 16;
 
 db::id!(
@@ -37,7 +37,7 @@ db::id!(
 /// All that is stored of a blocked phrase.
 pub(crate) struct Block {
     pub(crate) form: FormId,
-    /// The bytes of the form.
+    /// The length of the phrase's [`Form`], in bytes.
     pub(crate) length: usize,
 }
 
@@ -47,7 +47,8 @@ db::from_row!(Block { form, length });
 pub(crate) struct Secret(Arc<str>);
 
 impl Secret {
-    /// Returns the secret of the options, or that of the data directory, which it creates.
+    /// Returns the secret from `--api-key`, or else from the `key` file in the data directory,
+    /// which is created if necessary.
     pub(crate) fn open(options: &Options) -> Result<Self, Error> {
         let secret = match &options.api_key {
             Some(secret) => secret.clone(),
@@ -65,7 +66,8 @@ impl Secret {
         ApiKey::new("operator", &self.0)
     }
 
-    /// Returns a number by which a database recognizes its secret.
+    /// Returns a fingerprint that the database stores, so that a node with a different secret is
+    /// detected.
     pub(crate) fn fingerprint(&self) -> i64 {
         self.hash("key")
     }
@@ -101,12 +103,13 @@ fn read_or_create(directory: &Path) -> Result<String, Error> {
     if !path.exists() {
         fs::create_dir_all(directory)?;
 
-        // Only its owner can read a temporary file.
+        // Write the key to a temporary file, which only its owner can read.
         let mut file = NamedTempFile::new_in(directory)?;
         write!(file, "{:016x}{:016x}", getrandom::u64()?, getrandom::u64()?)?;
         file.as_file().sync_all()?;
 
-        // Fails if another node has just created the key.
+        // This fails if another node has just created the key. That is fine, because we then read
+        // that node's key.
         drop(file.persist_noclobber(&path));
     }
     Ok(fs::read_to_string(path)?.trim().to_owned())

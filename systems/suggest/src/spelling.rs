@@ -13,10 +13,12 @@ const CANDIDATES: usize = 4;
 /// The maximum number of words in a query that is corrected. Each word costs several searches.
 const MAX_WORDS: usize = 8;
 
-/// The longest word that may be left out, such as `in` or `the`, in bytes.
+/// The maximum length, in bytes, of a filler word that can be dropped from a query, such as `in` or
+/// `the`.
 const MAX_FILLER: usize = 3;
 
-/// Returns a similar query whose words occur together in a phrase.
+/// Returns a corrected query whose words all occur together in some phrase, or `None` if it finds
+/// none.
 pub(crate) fn correct(
     typed: &str,
     phrases: &SuggesterReader<Vec<u8>, DecayedWeight>,
@@ -27,10 +29,12 @@ pub(crate) fn correct(
     let last = words.len().checked_sub(1).filter(|&last| last < MAX_WORDS)?;
     let mut query = vec![String::new(); words.len()];
 
-    // Long words say most about the phrase, so the short ones must fit them.
+    // Correct the longest words first, because they say the most about the phrase. The short words
+    // then have to fit them.
     words.sort_by_key(|(_, word)| Reverse(word.len()));
     for (at, word) in words {
-        // A space marks a word as finished.
+        // Add a space after every word but the last, so that only the last one is matched as a
+        // prefix.
         let own = if at == last { word.to_owned() } else { format!("{word} ") };
         let similar = known.complete(word).fuzzy(Fuzzy::auto()).map(|hit| hit.key() + " ");
         let is_filler = word.len() <= MAX_FILLER && at != last;

@@ -2,18 +2,20 @@
 
 use voussoir::trie::Fold;
 
-/// The differences between strings that do not matter: case, accents, variant letters, and more.
+/// The differences that are ignored when strings are compared, such as case, accents, and variant
+/// letters.
 pub(crate) const FOLD: Fold = Fold::ALL;
 
 /// The longest phrase that is stored or completed, in characters.
 pub(crate) const MAX_LEN: usize = 100;
 
-/// The number of digits from which a number may be that of a phone, a card, or an account.
+/// The number of digits at which a number could be a phone, card, or account number.
 const MANY_DIGITS: usize = 6;
 
 /// Returns a search as it would be suggested: in lower case, with single spaces, and without hidden characters.
 pub(crate) fn clean(text: &str) -> String {
-    // The lower case of `İ` has a second dot.
+    // Replace `İ` by hand, because `to_lowercase` would turn it into an `i` with an extra combining
+    // dot.
     let text = text.replace(is_hidden, "").replace('İ', "i").to_lowercase();
     let text = text.replace(char::is_control, " ");
     text.split_whitespace().collect::<Vec<_>>().join(" ")
@@ -31,7 +33,8 @@ pub(crate) fn is_publishable(text: &str) -> bool {
 
 /// Returns whether a character is invisible, and so can carry a hidden message or reverse the text (U+202E).
 fn is_hidden(character: char) -> bool {
-    // Persian, Indic scripts, and emoji are displayed wrongly without the joiners and the variation selectors.
+    // Keep the joiners and the variation selectors, because Persian, Indic scripts, and emoji are
+    // displayed wrongly without them.
     if character.is_ascii()
         || matches!(character, '\u{200c}' | '\u{200d}' | '\u{fe0e}' | '\u{fe0f}')
     {
@@ -48,13 +51,15 @@ fn has_email_address(text: &str) -> bool {
         || text.split_once('@').is_some_and(|(_, domain)| domain.contains('.'))
 }
 
-/// Spaces and punctuation may group the digits of a number, so only a letter ends it: `rtx 4090 vs 5090` has two.
+/// Returns whether the text has a number with [`MANY_DIGITS`] or more digits. Spaces and
+/// punctuation can group digits, so only a letter ends a number. For example, `rtx 4090 vs 5090`
+/// has two short numbers.
 fn has_long_number(text: &str) -> bool {
     let mut numbers = text.split(|c: char| c.is_alphabetic() && !c.is_numeric());
     numbers.any(|number| number.matches(char::is_numeric).count() >= MANY_DIGITS)
 }
 
-/// A string without case, accents, punctuation, and spaces.
+/// The normalized form of a string, without case, accents, punctuation, and spaces.
 pub(crate) struct Form {
     pub(crate) letters: String,
     /// The positions in `letters` at which a word starts or ends, in ascending order.
@@ -64,7 +69,8 @@ pub(crate) struct Form {
 impl Form {
     pub(crate) fn of(text: &str) -> Self {
         let text = FOLD.fold(text);
-        // A string of symbols alone, such as an emoji, keeps them.
+        // If the string consists only of symbols, such as an emoji, keep them. Its form would
+        // otherwise be empty.
         let has_words = text.contains(char::is_alphanumeric);
 
         let mut letters = String::new();
@@ -91,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_long_number_is_private_however_it_is_grouped() {
+    fn a_long_number_is_not_published_however_its_digits_are_grouped() {
         for digits in ["555010", "٥٥٥٠١٠", "５５５０１０"] {
             for (at, _) in digits.char_indices().skip(1) {
                 let (start, end) = digits.split_at(at);
@@ -108,10 +114,10 @@ mod tests {
     }
 
     #[test]
-    fn no_character_that_controls_the_direction_is_published() {
+    fn bidi_controls_and_invisible_characters_are_not_published() {
         let marks = ['\u{61c}', '\u{200e}', '\u{200f}'].into_iter();
         let controls = marks.chain('\u{202a}'..='\u{202e}').chain('\u{2066}'..='\u{2069}');
-        // A soft hyphen, a zero-width space, and a tag.
+        // Also test a soft hyphen, a zero-width space, and a Unicode tag character.
         for hidden in controls.chain(['\u{ad}', '\u{200b}', '\u{e0041}']) {
             let text = format!("{hidden}invoice {hidden} fdp{hidden}.exe");
             assert_eq!(clean(&text), "invoice fdp.exe", "{hidden:?}");
@@ -120,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn joiners_stay_but_are_no_phrase() {
+    fn joiners_are_kept_in_a_phrase_but_are_not_publishable_alone() {
         for text in ["می\u{200c}خواهم", "👩\u{200d}💻", "❤\u{fe0f}"] {
             assert_eq!(clean(text), text);
             assert!(is_publishable(text));

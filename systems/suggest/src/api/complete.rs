@@ -15,7 +15,7 @@ use voussoir::trie::{DecayedWeight, Hit};
 
 use crate::app::App;
 
-/// The number of earlier searches that count.
+/// The maximum number of a user's earlier searches that affect the ranking.
 const MAX_RECENT: usize = 20;
 
 #[derive(Default, Deserialize)]
@@ -27,7 +27,8 @@ pub(super) struct Typed {
     recent: Vec<String>,
 }
 
-/// Returns suggestions to the script. The earlier searches are in the body, so that proxies do not log them.
+/// Returns suggestions to the search box script. It is a `POST` with the earlier searches in the
+/// body, so that proxies do not log them.
 pub(super) async fn for_widget(app: State<Arc<App>>, body: Bytes) -> Result<Json<Value>, Problem> {
     let Typed { q, mut recent } = super::parse(&body)?;
     recent.truncate(MAX_RECENT);
@@ -44,7 +45,8 @@ pub(super) async fn for_opensearch(
     ([(CONTENT_TYPE, "application/x-suggestions+json")], Json((q, suggestions)))
 }
 
-/// Describes a suggestion, with the parts that match in UTF-16 code units, which JavaScript uses.
+/// Returns the JSON for a suggestion. The spans of the matching parts are in UTF-16 code units, as
+/// JavaScript expects.
 fn with_spans(hit: Hit<'_, DecayedWeight>) -> Value {
     let text = hit.display();
     let units = |at: usize| text[..at].encode_utf16().count();

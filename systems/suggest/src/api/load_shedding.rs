@@ -1,4 +1,5 @@
-//! Load shedding and timeouts with voussoir's middleware, which fits because the requests of users are short and small.
+//! Load shedding and timeouts with voussoir's middleware, which suits these routes because their
+//! requests are short and small.
 
 use std::borrow::Cow;
 use std::time::Duration;
@@ -8,16 +9,20 @@ use http::request::Parts;
 use voussoir::breaker::Bulkhead;
 use voussoir::tower::{BulkheadLayer, TimeoutLayer};
 
-/// The clients that can use their whole share at the same time. More would only wait for the CPU or the database.
+/// The number of clients that can use their whole share at the same time. Admitting more would only
+/// make them wait for the CPU or the database.
 const CLIENTS: u32 = 32;
 
-/// Requests that arrive together count as concurrent, so the queue holds all that the server keeps open by default.
+/// The length of the bulkhead's queue. Requests that arrive together all count as concurrent, so
+/// the queue has room for as many as the server keeps open by default.
 const QUEUE: u32 = 4096;
 
-/// Outlasts a stall of the disk. After a longer wait, the user has moved on.
+/// How long a request waits for a permit. It is long enough to outlast a disk stall. After a longer
+/// wait, the user has moved on anyway.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 
-/// Longer than the database's timeout for one statement, whose error says more.
+/// The timeout for a request that has a permit. It is longer than the database's timeout for one
+/// statement, so that the database's more specific error comes first.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns a new bulkhead with a share for each client, and behind it a timeout that bounds how long a permit is held.

@@ -1,4 +1,4 @@
-//! The commands of the operator. The body of a request contains the text, so that proxies do not log it.
+//! The operator's commands. Each takes its text in the request body, so that proxies do not log it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use super::{MAX_BODY, pages};
 use crate::app::App;
 use crate::{db, text};
 
-/// A command builds a new index, or reads many rows.
+/// The cost of a command, which is high because a command builds a new index or reads many rows.
 const COST: u32 = 10;
 
-/// Erasing a user reads all searches.
+/// The timeout for `/erase`, which is long because erasing a user reads all searches.
 const ERASURE_TIMEOUT: Duration = Duration::from_mins(10);
 
 type Answer = Result<Json<Value>, Problem>;
@@ -52,7 +52,8 @@ async fn authorize(
         return Err(Problem::new(StatusCode::FORBIDDEN, "suggest:wrong-key", detail));
     }
 
-    // An operator must be able to block and erase when the disk is almost full.
+    // Let commands use the disk's reserve, because an operator must be able to block and erase when
+    // the disk is almost full.
     Ok(disk::with_reserve(next.run(request)).await)
 }
 
@@ -98,7 +99,8 @@ async fn finish(app: &App, is_changed: bool) -> Answer {
     let caught_up = app.refresh.catch_up().await;
     db::truncate_log(&app.db).await?;
 
-    // The operator learns the cause, such as an invalid line in the list of phrases.
+    // Pass the cause on to the operator. It could be an invalid line in the `--words` file, for
+    // example.
     caught_up.map_err(|error| {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, "suggest:incomplete", error.to_string())
     })?;

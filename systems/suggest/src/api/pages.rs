@@ -1,4 +1,5 @@
-//! The pages, the script for other websites, and the description for browsers. Their files are in the directory `web`.
+//! The pages, the script for other websites, and the OpenSearch description. Their files are in the
+//! `web` directory.
 
 use std::sync::LazyLock;
 
@@ -38,7 +39,8 @@ pub(super) async fn widget() -> impl IntoResponse {
     ([(CONTENT_TYPE, "text/javascript; charset=utf-8"), (CACHE_CONTROL, "max-age=3600")], WIDGET)
 }
 
-/// Describes the service to browsers, with the address that they use.
+/// Returns the OpenSearch description, filled in with the origin under which the browser has
+/// reached us.
 pub(super) async fn description(headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
     let Some(origin) = origin::own(&headers) else {
         let detail = "The header `Host` is missing or invalid.";

@@ -15,7 +15,7 @@ use super::pages;
 use crate::app::App;
 use crate::searches::User;
 
-/// How long the page of a search waits for the database.
+/// How long the results page waits for the search to be stored.
 const PATIENCE: Duration = Duration::from_millis(200);
 
 #[derive(Default, Deserialize)]
@@ -24,7 +24,8 @@ pub(super) struct Search {
     q: String,
     /// Whether the user has picked a suggestion.
     picked: bool,
-    /// The cookie of the user. It belongs to the website, so browsers do not send it to another host.
+    /// The user's cookie. It is sent in the body, because it belongs to the website, and browsers
+    /// would not send it to our host.
     user: String,
 }
 
@@ -48,7 +49,7 @@ pub(super) async fn report(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Shows the page of a search. A real system would show results.
+/// Shows the results page for a search. This demo has no results, so it shows the home page.
 pub(super) async fn results(
     app: State<Arc<App>>,
     client: ClientInfo,
@@ -56,13 +57,15 @@ pub(super) async fn results(
     headers: HeaderMap,
     Query(search): Query<Search>,
 ) -> Page {
-    // Any page can make its visitors send a `GET`, so only searches from the address bar count here.
+    // Count only searches that were typed into the address bar. Otherwise, any page could inflate a
+    // phrase by making its visitors send this `GET`.
     let is_typed = headers.get("sec-fetch-site").is_some_and(|site| site == "none");
     if method == Method::GET && is_typed && !bots::is_automatic(&headers) {
         let cookie = client.cookie("suggest").unwrap_or_default();
         let user = User { cookie, network: client.network() };
 
-        // The page matters more than the count.
+        // Ignore errors and timeouts, because showing the page matters more than counting the
+        // search.
         _ = timeout(PATIENCE, app.searches.add(&search.q, user, search.picked)).await;
     }
     pages::HOME.clone()

@@ -1,4 +1,4 @@
-//! The blocked phrases, in the table `blocks`.
+//! The `blocks` table, which holds the blocked phrases.
 
 use common::db::{Db, Sql, sql};
 
@@ -9,13 +9,13 @@ pub(crate) async fn all(db: &Db) -> Result<Vec<Block>> {
     db.all(sql!("select form, length from blocks")).await
 }
 
-/// Returns whether the block is new.
+/// Adds a block, and returns whether it is new.
 pub(crate) async fn add(db: &Db, Block { form, length }: Block) -> Result<bool> {
     let insert = "insert into blocks(form, length) values (:form, :length) on conflict do nothing";
     change(db, sql!(insert, form, length)).await
 }
 
-/// Returns whether the block existed.
+/// Removes a block, and returns whether it existed.
 pub(crate) async fn remove(db: &Db, Block { form, .. }: Block) -> Result<bool> {
     change(db, sql!("delete from blocks where form = :form", form)).await
 }

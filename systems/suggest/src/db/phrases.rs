@@ -1,4 +1,4 @@
-//! The table `phrases`, which has the text of each public phrase.
+//! The `phrases` table, which holds the text of each public phrase.
 
 use common::db::{self, Db, Sql, Tx, sql};
 
@@ -14,14 +14,15 @@ pub(crate) const TYPED: u32 = 1_000;
 /// because it is suggested (a feedback loop).
 const PICKED: u32 = 100;
 
-/// The number of phrases whose [`popularity`] is read together. Each has a row for every hour with searches.
+/// The number of phrases that one call of [`popularity`] reads. Each phrase yields a row for every
+/// hour in which it had searches.
 const PAGE: u32 = 250;
 
-/// The sum of the weights of all searches since a phrase became public.
+/// A phrase, with the sum of the weights of all its searches since it became public.
 pub(crate) struct PhraseTotal {
     pub(crate) text: String,
     pub(crate) total: u64,
-    /// The version at which this was read.
+    /// The version of the operator's commands at the time when this total was read.
     pub(crate) version: Version,
 }
 
@@ -46,13 +47,14 @@ struct HourRow {
 
 db::from_row!(HourRow { phrase, text, total, hour, weight });
 
-/// Locks a phrase, whether it is public or not. Otherwise, PostgreSQL would not count the users whose searches are being
-/// added, and would still count those whose searches are being erased.
+/// Locks a phrase, whether it is public or not. Without the lock, counting its users in PostgreSQL
+/// would miss searches that are being added, and would include searches that are being erased.
 pub(crate) async fn lock(tx: &mut Tx, phrase: PhraseId) -> Result<()> {
     tx.lock(&format!("phrase {phrase}")).await
 }
 
-/// Adds a search to the total of its phrase, if the phrase is public or now has `min_users`.
+/// Adds a search to its phrase's total, and returns the new total. Does nothing and returns `None`
+/// if the phrase is not public and still has fewer than `min_users` users.
 pub(crate) async fn publish(
     tx: &mut Tx,
     search: &Search,
@@ -84,7 +86,8 @@ pub(crate) async fn changed(db: &Db, since: i64) -> Result<Vec<PhraseTotal>> {
     db.all(sql!(select, since)).await
 }
 
-/// Returns the next phrases in the order of their ids, beginning with `first`.
+/// Returns a page of phrases with their searches per hour, in the order of their ids, beginning
+/// with `first`.
 pub(crate) async fn popularity(db: &Db, first: PhraseId) -> Result<Vec<Popularity>> {
     let select = sql!(
         "select page.phrase, text, total, hour,
@@ -108,7 +111,8 @@ pub(crate) async fn popularity(db: &Db, first: PhraseId) -> Result<Vec<Popularit
     Ok(phrases.collect())
 }
 
-/// Returns the latest phrases that contain a string, with the numbers of their searches.
+/// Returns the 50 most recently changed phrases that contain `part`, each with its number of
+/// searches.
 pub(crate) async fn latest(db: &Db, part: &str) -> Result<Vec<(String, u64)>> {
     db.all(sql!(
         "select text, (select count(*) from searches where phrase = phrases.phrase) from phrases
@@ -135,7 +139,7 @@ pub(crate) async fn withdraw_if_rare(tx: &mut Tx, phrase: PhraseId, min_users: u
     tx.execute(delete).await.map(drop)
 }
 
-/// Deletes those of the phrases that have no searches.
+/// Deletes any of these phrases that have no searches left.
 pub(crate) async fn withdraw_unused(tx: &mut Tx, phrases: &[PhraseId]) -> Result<()> {
     let delete = sql!(
         "delete from phrases where phrase in :phrases
@@ -145,7 +149,8 @@ pub(crate) async fn withdraw_unused(tx: &mut Tx, phrases: &[PhraseId]) -> Result
     tx.execute(delete).await.map(drop)
 }
 
-/// Returns the condition that a phrase has `count` different cookies and addresses. It stops counting there.
+/// Returns an SQL condition that is true if a phrase was searched with at least `count` different
+/// cookies and `count` different addresses. The query stops counting at `count`.
 fn has_users(phrase: PhraseId, count: u32) -> Sql {
     sql!(
         "(:count = (select count(*) from

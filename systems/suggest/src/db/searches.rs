@@ -1,11 +1,11 @@
-//! The table `searches`. It has one row for each phrase, user, and hour, and no text.
+//! The `searches` table. It has one row for each phrase, user, and hour, and contains no text.
 
 use common::db::{self, Db, Tx, sql};
 
 use super::{BATCH, Result, bulk};
 use crate::secret::{FormId, PhraseId, Pseudonym};
 
-/// In milliseconds.
+/// One hour, in milliseconds.
 pub(crate) const HOUR: i64 = 3_600_000;
 
 /// A new search.
@@ -42,7 +42,7 @@ impl StoredSearch {
 pub(crate) struct RowKey {
     phrase: PhraseId,
     address: Pseudonym,
-    /// Since 1970.
+    /// The number of hours since 1970.
     hour: i64,
 }
 
@@ -57,10 +57,12 @@ impl RowKey {
     }
 }
 
-/// Stores a search. Returns `false` if its cookie or its address has searched for the phrase in this hour.
+/// Stores a search. Returns `false` if the same cookie or address has already searched for the
+/// phrase in this hour.
 pub(crate) async fn insert(tx: &mut Tx, search: &Search) -> Result<bool> {
     let Search { phrase, form, cookie, address, picked } = search;
-    // A `bool` is sent as a number, but this column is a `boolean`.
+    // `:picked <> 0` converts the parameter, because a `bool` is sent as a number, but the column
+    // is a `boolean`.
     let insert = sql!(
         "insert into searches(phrase, form, cookie, address, picked, hour)
          values (:phrase, :form, :cookie, :address, :picked <> 0, now_ms() / :hour)
@@ -94,12 +96,13 @@ pub(crate) async fn page(db: &Db, after: RowKey) -> Result<Vec<StoredSearch>> {
     .await
 }
 
-/// Returns one of the phrases that have a form.
+/// Returns any stored phrase that has this normalized form.
 pub(crate) async fn any_spelling(db: &Db, form: FormId) -> Result<Option<PhraseId>> {
     db.optional(sql!("select phrase from searches where form = :form limit 1", form)).await
 }
 
-/// Returns the search that follows the `newest` ones, if there are more than those.
+/// Returns the newest search that is not among the `newest` most recent ones, or `None` if there
+/// are no more than that.
 pub(crate) async fn after_newest(db: &Db, newest: u32) -> Result<Option<RowKey>> {
     let select = sql!(
         "select phrase, address, hour from searches
@@ -111,14 +114,16 @@ pub(crate) async fn after_newest(db: &Db, newest: u32) -> Result<Option<RowKey>>
 
 /// Begins a transaction that deletes searches.
 ///
-/// Only one of them runs at a time. Two would each see the searches that the other one deletes, and keep their phrase.
+/// Only one such transaction runs at a time. If two ran concurrently, each would still see the
+/// searches that the other deletes, and neither would delete a phrase that has none left.
 pub(crate) async fn begin_deletion(db: &Db) -> Result<Tx> {
     let mut tx = db.begin().await?;
     tx.lock("deletion of searches").await?;
     Ok(tx)
 }
 
-/// Deletes the oldest searches up to `last`, and returns the phrase of each.
+/// Deletes up to `limit` of the oldest searches, but none that is newer than `last`. Returns the
+/// phrase of each.
 pub(crate) async fn delete_oldest(tx: &mut Tx, last: RowKey, limit: u64) -> Result<Vec<PhraseId>> {
     let RowKey { phrase, address, hour } = last;
     tx.all(sql!(
@@ -147,7 +152,7 @@ pub(crate) async fn delete_some_of_phrase(tx: &mut Tx, phrase: PhraseId) -> Resu
 }
 
 pub(crate) async fn delete_of_user(tx: &mut Tx, phrase: PhraseId, user: Pseudonym) -> Result<()> {
-    // With `or`, SQLite would read all searches of a popular phrase.
+    // Use two statements. With a single `or`, SQLite would read all searches of a popular phrase.
     let by_cookie = "delete from searches where phrase = :phrase and cookie = :user";
     tx.execute(sql!(by_cookie, phrase, user)).await?;
 

@@ -1,4 +1,4 @@
-//! The two tables with one row: `state` and `keys`.
+//! The `state` and `keys` tables, which have one row each.
 
 use common::db::{self, Db, Tx, sql};
 
@@ -7,7 +7,7 @@ use super::Result;
 const DAY: i64 = 86_400_000;
 
 db::id!(
-    /// A number that grows with each command of the operator.
+    /// A number that increases with each operator command.
     pub(crate) Version
 );
 
@@ -20,23 +20,25 @@ pub(crate) async fn version(db: &Db) -> Result<Version> {
     db.one(sql!("select version from state")).await
 }
 
-/// Makes all nodes read the blocklist and build a new index.
+/// Increases the version, which makes all nodes reload the blocklist and build a new index.
 pub(crate) async fn raise_version(tx: &mut Tx) -> Result<()> {
     tx.execute(sql!("update state set version = version + 1")).await.map(drop)
 }
 
-/// Returns `true` to one node per day.
+/// Claims the daily deletion of expired searches. Returns `true` for only one node per day.
 pub(crate) async fn claim_daily_expiry(db: &Db, now: i64) -> Result<bool> {
-    // A time in the future counts as now. Otherwise, nothing would expire until then.
+    // If the stored time is in the future, reset it to now. Otherwise, nothing would expire until
+    // that time.
     db.execute(sql!("update state set expired_at = :now where expired_at > :now", now)).await?;
 
     let claim = "update state set expired_at = :now where expired_at <= :yesterday";
     Ok(db.execute(sql!(claim, now, yesterday = now - DAY)).await? == 1)
 }
 
-/// Returns the fingerprint of the database's secret. The first node's `proposal` becomes that fingerprint.
+/// Returns the fingerprint of the secret that this database was created with. If none is stored
+/// yet, stores `proposal`.
 pub(crate) async fn fingerprint(db: &Db, proposal: i64) -> Result<i64> {
-    // A read comes first, so that a node also starts on a full disk.
+    // Try reading before writing, so that a node can also start on a full disk.
     let select = || sql!("select hash from keys");
     if let Some(fingerprint) = db.optional(select()).await? {
         return Ok(fingerprint);

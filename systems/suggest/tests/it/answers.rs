@@ -15,7 +15,7 @@ async fn typos_and_the_order_of_words_do_not_matter() {
 }
 
 #[tokio::test]
-async fn own_searches_come_earlier() {
+async fn a_users_recent_searches_rank_higher() {
     let node = start(&Data::new(), &[]);
     assert_eq!(suggest(&node, "sym").await[..2], ["symbol", "symphony"]);
 
@@ -41,7 +41,7 @@ async fn new_searches_move_a_phrase_up_immediately() {
 }
 
 #[tokio::test]
-async fn invisible_characters_do_not_make_another_phrase() {
+async fn searches_that_differ_only_in_invisible_characters_count_as_one_phrase() {
     let node = start(&Data::new(), &["--min-users", "2"]);
     users_search(&node, 0..1, "quokka photos").await;
     users_search(&node, 1..2, "quokka \0 photos").await;
@@ -73,7 +73,8 @@ async fn typos_are_corrected_in_every_word() {
         users_search(&node, 0..1, phrase).await;
     }
 
-    // First as new phrases, then from the index.
+    // Check twice, first while the phrases are freshly learned, and then after they have been built
+    // into the index.
     for _ in 0..2 {
         for (typed, expected) in [
             ("weather in amstredam", "weather amsterdam"),

@@ -17,13 +17,13 @@ async fn the_description_and_the_answers_follow_opensearch() {
 }
 
 #[test]
-fn two_lines_add_suggestions_to_a_shop_and_an_operator_moderates_them() {
+fn the_readme_snippet_adds_suggestions_to_a_site_and_moderation_works() {
     let node = start(&Data::new(), &["--origin", "http://Shop.test/", "--min-users", "2"]);
     client("suggest-site.mjs", &[&node.url(""), KEY]);
 }
 
 #[test]
-fn an_operator_learns_which_feature_is_missing() {
+fn the_startup_error_mentions_the_postgres_feature_only_if_it_is_missing() {
     let data = Data::local();
     let mut command = Command::new(PROGRAM);
     command.args(data.options()).args(["--store", "postgres://127.0.0.1:1/none"]);

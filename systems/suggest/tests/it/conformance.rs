@@ -1,4 +1,4 @@
-//! The routes of `suggest` and its probe, for the conformance suite.
+//! Describes the routes of `suggest` and its probe to the conformance suite.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
@@ -11,7 +11,8 @@ use testing::ensure;
 
 use crate::{KEY, PROGRAM};
 
-/// How long the probe waits for another node. It finds a slow commit within 5 s.
+/// How long the probe waits for a phrase to reach another node. Even after a slow commit, a node
+/// finds it within 5 s.
 const PROPAGATION: Duration = Duration::from_secs(15);
 
 #[test]
@@ -29,9 +30,11 @@ struct Suggest;
 impl System for Suggest {
     fn describe(&self) -> Description {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7200)
-            // So one attacker also publishes phrases, and the probe sees its own.
+            // With `--min-users 1`, a single attacker can publish phrases, and the probe sees the
+            // phrase that it has searched for.
             .options(&["--api-key", KEY, "--min-users", "1"])
-            // The database gives up after 15 s. The server's own 30 s would hide a statement without a deadline.
+            // Set the deadline between the database's timeout of 15 s and the server's own 30 s,
+            // which would hide a statement that has no timeout.
             .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())
@@ -58,7 +61,7 @@ impl System for Suggest {
     async fn probe(&self, client: &Client) -> Result {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        // Six digits in a row would not be stored.
+        // Split the number with an `x`, because a search with six digits in a row is not stored.
         let phrase = format!("quokka {}x{:03}", number / 1_000, number % 1_000);
         client.ok(Request::new("POST /search").json(&json!({ "q": phrase }))).await?;
 
@@ -76,7 +79,8 @@ impl System for Suggest {
         }
     }
 
-    /// The key is an option, so a revoked key is one that the nodes no longer have.
+    /// Switches to a wrong key. The key is set by an option, so a revoked key is simply one that
+    /// the nodes no longer have.
     async fn revoke(&self, mut client: Client) -> Result<Vec<Client>> {
         client.authenticate("authorization", "Bearer the-former-key");
         Ok(vec![client])
@@ -85,7 +89,8 @@ impl System for Suggest {
 
 fn public_routes() -> Vec<Route> {
     let typed = json!({ "q": "sytsem {text}", "recent": ["{text}"] });
-    // A longer phrase would be accepted, but not stored.
+    // Limit the text to 90 characters, because a phrase of more than 100 would be accepted but not
+    // stored.
     let search = json!({ "q": "{unique_word} {text:90}", "user": "{unique}{text}" });
     let from_address_bar = Request::new("GET /search?q={unique_word}+{text:90}");
 

@@ -1,4 +1,5 @@
-//! PostgreSQL fails over to a standby that lacks a block, so the next block gets the same version.
+//! Tests in which PostgreSQL fails over to a standby that is missing a block, so the next block
+//! gets the same version again.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ async fn suggests(node: &Program, phrase: &str) -> bool {
     suggest(node, phrase).await.iter().any(|suggestion| suggestion == phrase)
 }
 
-/// Starts a node that suggests the phrase, and has seen another block that the standby misses.
+/// Starts a node that suggests [`PHRASE`], and has seen a block of another phrase that never
+/// reaches the standby.
 async fn outrun_standby(server: &Postgres, data: &Data) -> Program {
     let node = start(data, &[]);
     users_search(&node, 0..5, PHRASE).await;
@@ -25,10 +27,11 @@ async fn outrun_standby(server: &Postgres, data: &Data) -> Program {
 /// Blocks the phrase on another node. Then wakes the frozen node, and waits until it polls again.
 ///
 /// A node that polls between the failover and the block notices that the version has gone back.
-/// Freezing it makes sure that it misses that moment, as it can while it pauses after an error.
+/// Freezing the node makes sure that it misses that moment, as can also happen while it pauses
+/// after an error.
 async fn block_and_wake(data: &Data, frozen: &Program) {
     let other = start(data, &[]);
-    // The frozen node may hold a lock, until the database ends its transaction.
+    // Retry, because the frozen node may hold a lock until the database ends its transaction.
     until("the block is stored", async || command(&other, "/block", PHRASE).await == 200).await;
     frozen.signal("-CONT");
 
@@ -62,7 +65,8 @@ async fn a_node_that_was_not_restarted_can_miss_the_next_block() {
     server.fail_over();
     block_and_wake(&data, &node).await;
 
-    // A poll that finds no new block leaves no trace, so outlast the pause of 2 s after an error.
+    // There is nothing to wait for when a poll finds no new block, so sleep longer than the node's
+    // pause of 2 s after an error.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert!(suggests(&node, PHRASE).await);
 }

@@ -24,7 +24,8 @@ async fn kill_9_loses_no_acknowledged_search() {
         let mut phrases = Vec::new();
         while !done.load(Ordering::Relaxed) {
             let phrase = format!("quokka {number} {}", phrases.len());
-            // Four of the five searches may be older than the next crash.
+            // A phrase needs all five searches to be published, so the loss of any of them in a
+            // crash shows up as a missing phrase.
             for user in 0..5 {
                 let request = || search(&client, &url, user, json!({ "q": phrase })).send();
                 while !request().await.is_ok_and(|response| response.status() == 204) {
@@ -113,7 +114,7 @@ async fn new_indexes_and_blocks_cause_no_failed_and_no_stale_response() {
 }
 
 #[tokio::test]
-async fn visitors_do_not_notice_a_locked_database() {
+async fn the_results_page_and_suggestions_work_while_the_database_is_locked() {
     let data = Data::local();
     let node = start(&data, &[]);
     let db = database(&data).await;
@@ -125,7 +126,7 @@ async fn visitors_do_not_notice_a_locked_database() {
     assert_eq!(suggest(&node, "syst").await[0], "system design");
 }
 
-/// The time in the row is 5 s older than its commit.
+/// Simulates a slow commit with a row whose timestamp is 5 s in the past.
 #[tokio::test]
 async fn a_node_learns_a_phrase_whose_commit_was_slow() {
     let data = Data::new();
@@ -138,7 +139,7 @@ async fn a_node_learns_a_phrase_whose_commit_was_slow() {
 }
 
 #[tokio::test]
-async fn a_list_may_have_blank_lines_and_long_numbers() {
+async fn the_words_file_may_have_blank_lines_and_long_numbers() {
     let data = Data::local();
     let words = data.directory().join("words");
     fs::write(&words, "\nquokka\t1\r\n \r\nrtx 3060 12gb\t1\n\n").unwrap();
@@ -148,7 +149,7 @@ async fn a_list_may_have_blank_lines_and_long_numbers() {
 }
 
 #[tokio::test]
-async fn an_invalid_list_keeps_the_old_index_and_shows_in_the_answer_and_the_metrics() {
+async fn an_invalid_words_file_is_reported_and_the_old_index_stays() {
     let data = Data::local();
     let words = data.directory().join("words");
     fs::write(&words, "quokka\t1").unwrap();

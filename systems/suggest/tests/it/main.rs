@@ -1,4 +1,4 @@
-//! Tests of the program `suggest`, as clients see it.
+//! The integration tests of `suggest`, from the point of view of its clients.
 
 mod answers;
 mod clients;
@@ -21,14 +21,16 @@ const KEY: &str = "a key for all tests";
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_suggest");
 
-/// Nodes trust the header `X-Forwarded-For`, so that a test can be many users.
+/// The options of all nodes. They trust the `X-Forwarded-For` header, so that a test can act as
+/// many users.
 const OPTIONS: [&str; 4] = ["--api-key", KEY, "--trust", "127.0.0.0/8"];
 
 fn start(data: &Data, options: &[&str]) -> Program {
     Program::start(PROGRAM, data, &[&OPTIONS, options].concat())
 }
 
-/// Prepares a search from the address with this number. By default, the cookie has the same number.
+/// Builds a search request from the address `10.0.0.{user}`. Unless `search` names a cookie, it is
+/// `cookie{user}`.
 fn search(client: &Client, url: &str, user: usize, mut search: Value) -> RequestBuilder {
     search.as_object_mut().unwrap().entry("user").or_insert(format!("cookie{user}").into());
     client.post(url).json(&search).header("x-forwarded-for", format!("10.0.0.{user}"))
@@ -76,7 +78,8 @@ async fn searches(data: &Data) -> i64 {
     number(data, sql!("select count(*) from searches")).await
 }
 
-/// Stores searches of this hour by different users. Their phrases are spread over all ids, and are not public.
+/// Inserts `count` searches by different users in the current hour. Their phrases are spread over
+/// the whole range of ids, and are not public.
 async fn add_rare_searches(data: &Data, count: i64) {
     let insert = sql!(
         "with recursive numbers(n) as (select cast(1 as bigint) union all select n + 1 from numbers where n < :count)
@@ -88,7 +91,7 @@ async fn add_rare_searches(data: &Data, count: i64) {
     database(data).await.execute(insert).await.unwrap();
 }
 
-/// Returns whether a string is in the files of SQLite, or in the rows of PostgreSQL.
+/// Returns whether a string occurs in SQLite's files, or in a dump of PostgreSQL.
 fn files_contain(data: &Data, text: &str) -> bool {
     if let Some(url) = data.postgres() {
         return testing::program("pg_dump", &[url]).unwrap().contains(text);

@@ -10,7 +10,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn a_block_hides_all_spellings_and_keeps_no_text() {
+async fn a_block_hides_all_spellings_and_deletes_the_stored_text() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
     users_search(&node, 0..1, "quokka jane doe").await;
@@ -32,7 +32,7 @@ async fn a_block_hides_all_spellings_and_keeps_no_text() {
 }
 
 #[tokio::test]
-async fn an_erased_phrase_leaves_all_nodes_and_files() {
+async fn an_erased_phrase_disappears_from_all_nodes_and_database_files() {
     let data = Data::new();
     let nodes = [(); 2].map(|()| start(&data, &[]));
 
@@ -42,7 +42,8 @@ async fn an_erased_phrase_leaves_all_nodes_and_files() {
     until("the other node learns", async || suggest(&nodes[1], "quokka").await.len() == 2).await;
 
     assert_eq!(command(&nodes[0], "/erase", "Quokka Secret").await, 200);
-    // The other node may still have the phrase in memory. This search must not publish it again.
+    // The other node may still have the phrase in memory, but a search there must not publish it
+    // again.
     users_search(&nodes[1], 9..10, "quokka secret").await;
     assert!(suggest(&nodes[0], "quokka").await.is_empty());
     until("the other node forgets", async || suggest(&nodes[1], "quokka").await.is_empty()).await;
@@ -70,13 +71,14 @@ async fn an_erased_user_no_longer_counts() {
 
 /// The user's searches are spread over several pages of the table, and need several transactions.
 #[tokio::test]
-async fn erasing_a_user_finds_each_search_in_a_large_table_and_no_other() {
+async fn erasing_a_user_deletes_exactly_their_searches_from_a_large_table() {
     const PHRASES: usize = 120;
     let data = Data::new();
     let node = start(&data, &["--min-users", "2"]);
     add_rare_searches(&data, 5_000).await;
 
-    // In turn, a phrase has the users 0, 0 and 1, or 0 to 2.
+    // A third of the phrases are searched by user 0 alone, a third by users 0 and 1, and a third by
+    // users 0 to 2. That adds 240 searches, and makes 80 phrases public.
     let client = Client::new();
     let url = node.url("/search");
     let all = (0..PHRASES).flat_map(|phrase| (0..=phrase % 3).map(move |user| (phrase, user)));
@@ -109,9 +111,9 @@ async fn a_popular_phrase_is_erased_completely() {
     assert!(!files_contain(&data, "quokka"));
 }
 
-/// An index reads the phrases in pages.
+/// A build reads the phrases in pages of 250, so 600 phrases take three pages.
 #[tokio::test]
-async fn a_new_index_has_each_of_many_phrases() {
+async fn a_rebuild_includes_the_phrases_of_every_page() {
     let data = Data::new();
     let node = start(&data, &[]);
     add_rare_searches(&data, 600).await;
@@ -120,14 +122,14 @@ async fn a_new_index_has_each_of_many_phrases() {
     database(&data).await.execute(sql!(publish)).await.unwrap();
     assert_eq!(command(&node, "/rebuild", "").await, 200);
 
-    // The first and the last phrase of each page.
+    // Check the first and the last phrase of each page.
     for phrase in [1, 250, 251, 500, 501, 600].map(|form| format!("quokka {}", 1000 + form)) {
         assert_eq!(suggest(&node, &phrase).await[0], phrase);
     }
 }
 
 #[tokio::test]
-async fn a_client_that_guesses_keys_is_stopped_and_locks_out_no_other() {
+async fn guessing_keys_locks_out_only_the_guessing_client() {
     let node = start(&Data::local(), &[]);
     let client = Client::new();
     let attempt = |address: &str, key: &str| {
@@ -137,7 +139,8 @@ async fn a_client_that_guesses_keys_is_stopped_and_locks_out_no_other() {
     };
     assert_eq!(attempt("10.0.0.1", "wrong").await, 403);
 
-    // A token returns every 2 s, which can let a single attempt pass.
+    // Retry until both attempts are refused. The rate limit regains a token every 2 s, which can
+    // let a single attempt through.
     let is_locked =
         async || attempt("10.0.0.1", "wrong").await == 429 && attempt("10.0.0.1", KEY).await == 429;
     until("even the right key is refused", is_locked).await;

@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn only_what_five_users_asked_for_is_suggested() {
+async fn a_phrase_is_suggested_only_after_five_users_have_searched_for_it() {
     let node = start(&Data::new(), &[]);
     for _ in 0..3 {
         users_search(&node, 0..4, "quokka").await;
@@ -52,7 +52,7 @@ async fn a_user_counts_once_an_hour() {
 }
 
 #[tokio::test]
-async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
+async fn picked_suggestions_count_less_than_typed_searches() {
     let node = start(&Data::new(), &[]);
     users_search(&node, 0..5, "quokka photos").await;
     for user in 100..150 {
@@ -67,7 +67,7 @@ async fn a_suggestion_does_not_stay_popular_because_it_is_suggested() {
 }
 
 #[tokio::test]
-async fn neither_many_addresses_nor_many_cookies_make_many_users() {
+async fn users_count_as_different_only_if_both_address_and_cookie_differ() {
     let Some(clock) = FakeClock::new("+0") else { return };
     let node = clock.start(PROGRAM, &Data::new(), &OPTIONS);
     let client = Client::new();
@@ -89,7 +89,7 @@ async fn neither_many_addresses_nor_many_cookies_make_many_users() {
 }
 
 #[tokio::test]
-async fn addresses_and_long_numbers_are_never_published() {
+async fn email_addresses_and_long_numbers_are_never_published() {
     let node = start(&Data::new(), &["--min-users", "1"]);
     for text in
         ["555 010", "٥٥٥-٠١٠", "jane@corp", "jane＠example.com", "jane @ example.com", "12345"]
@@ -103,7 +103,7 @@ async fn addresses_and_long_numbers_are_never_published() {
 }
 
 #[tokio::test]
-async fn bots_prefetches_and_other_pages_do_not_count() {
+async fn searches_from_bots_prefetches_and_other_sites_are_not_counted() {
     let data = Data::new();
     let node = start(&data, &["--min-users", "1"]);
 
@@ -170,7 +170,7 @@ async fn all_nodes_follow_searches_and_blocks() {
 
 #[cfg(unix)]
 #[tokio::test]
-async fn only_the_operator_can_read_the_key() {
+async fn the_key_file_is_readable_only_by_its_owner() {
     use std::os::unix::fs::PermissionsExt;
 
     let data = Data::new();

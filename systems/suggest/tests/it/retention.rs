@@ -9,7 +9,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn one_address_stores_only_its_budget_whatever_its_cookies_and_routes() {
+async fn the_search_limit_of_an_address_applies_across_cookies_and_routes() {
     let data = Data::new();
     let node = start(&data, &["--limit", "3/day"]);
     let client = Client::new();
@@ -27,7 +27,8 @@ async fn one_address_stores_only_its_budget_whatever_its_cookies_and_routes() {
     assert_eq!(searches(&data).await, 4);
 }
 
-/// Nearly all searches are from the same hour, so a boundary of whole hours would delete all of them or none.
+/// Nearly all searches are from the same hour, so the test fails if the cutoff can only fall
+/// between whole hours.
 #[tokio::test]
 async fn two_nodes_keep_exactly_the_newest_searches_and_only_their_phrases() {
     let data = Data::new();
@@ -50,7 +51,8 @@ async fn two_nodes_keep_exactly_the_newest_searches_and_only_their_phrases() {
     assert!(!files_contain(&data, "quokka old"));
 }
 
-/// A node applies the bounds when it starts. The clock of PostgreSQL would stay right, so this test uses SQLite.
+/// The test restarts the node to make it delete old searches. It uses SQLite, because the fake
+/// clock would not affect PostgreSQL's time.
 #[tokio::test]
 async fn a_wrong_clock_deletes_at_most_a_tenth_per_day_and_favors_no_phrase() {
     let Some(clock) = FakeClock::new("+0") else { return };
@@ -68,7 +70,8 @@ async fn a_wrong_clock_deletes_at_most_a_tenth_per_day_and_favors_no_phrase() {
     assert_eq!(suggest(&node, "system").await[0], "system design");
     assert_eq!(suggest(&node, "quokka").await, ["quokka"]);
 
-    // The wrong time does not delay the next deletion.
+    // The last deletion was recorded at the wrong time of +42d, but that must not delay the next
+    // one. It deletes 5 of the 41 searches.
     restart_at(&mut node, &clock, "+31d").await;
     assert_eq!(searches(&data).await, 36);
 }

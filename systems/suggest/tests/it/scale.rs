@@ -11,8 +11,8 @@ use crate::{command, start, suggest, users_search};
 /// The phrases that come with the program.
 const WORDS: &str = include_str!("../../words/words.tsv");
 
-/// Returns what users type while they enter a phrase: its first one to eight letters, every tenth time
-/// with two letters swapped. Popular phrases are more frequent.
+/// Returns a generator of the queries that users type. A query is the first one to eight letters of
+/// a phrase, and every tenth has two letters swapped. Popular phrases are chosen more often.
 fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     let mut sum = 0.0;
     let phrases = text.lines().map(|line| {
@@ -23,7 +23,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     let phrases: Vec<_> = phrases.collect();
 
     move |number| {
-        // Multiples of the golden ratio are spread evenly.
+        // Multiples of the golden ratio are spread evenly, so they can stand in for random numbers.
         let at = sum * (number as f64 * 0.618_033_988_749_895).fract();
         let (_, phrase) = &phrases[phrases.partition_point(|(sum, _)| *sum < at)];
         let mut letters = phrase[..phrase.len().min(1 + number % 8)].to_vec();
@@ -39,7 +39,7 @@ fn typed(text: &str) -> impl Fn(usize) -> String + use<> {
     }
 }
 
-/// Prints the numbers of the README. `WORDS` may name another file with phrases:
+/// Prints the measurements that the README refers to. Set `WORDS` to use another file of phrases:
 ///
 /// ```sh
 /// VOUSSOIR_LONG=1 cargo test --release -p suggest --test suggest scale -- --nocapture --test-threads 1
@@ -76,7 +76,7 @@ async fn completions_do_not_wait_for_new_indexes() {
     let (swapped, ()) = tokio::join!(completions, changes);
     println!("completions with a new index each second: {swapped}");
 
-    // Searches with six digits would not be stored.
+    // Turn the digits into letters, because a search with six digits would not be stored.
     let phrase = |number: usize| {
         number.to_string().bytes().map(|digit| char::from(digit - b'0' + b'a')).collect()
     };
@@ -101,7 +101,8 @@ fn catalog(data: &Data, size: usize) -> (Program, Vec<String>) {
     (start(data, &["--words", file.to_str().unwrap()]), phrases)
 }
 
-/// Sends the first 0 to 15 letters of phrases, every eleventh time with a typo, and with 20 earlier searches.
+/// Runs a load test on a catalog of `size` phrases. Each request has the first 0 to 15 letters of a
+/// phrase, and 20 earlier searches. Every eleventh has a typo.
 async fn type_phrases(size: usize, seconds: u64) -> Load {
     let (node, phrases) = catalog(&Data::local(), size);
     assert_eq!(command(&node, "/block", "quokka").await, 200);
@@ -122,9 +123,9 @@ async fn type_phrases(size: usize, seconds: u64) -> Load {
     load
 }
 
-/// Compares CPU times, which do not depend on other programs.
+/// Compares the throughput per CPU second, which does not depend on what else runs on the machine.
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_do_not_read_all_phrases_of_equal_popularity() {
+async fn completions_stay_fast_with_many_equally_popular_phrases() {
     let few = type_phrases(200, 2).await;
     let many = type_phrases(40_000, 2).await;
     assert!(many.per_core() > few.per_core() / 4.0, "{few}, but {many}");
