@@ -11,7 +11,7 @@ use common::ServerOptions;
 use crate::cluster::ClusterId;
 use crate::topology::NodeId;
 
-/// The default offset between the ports of a node for Redis clients and for HTTP.
+/// The default offset from a node's port for Redis clients to its HTTP port.
 pub(crate) const HTTP_PORTS: u16 = 50;
 
 /// A distributed key-value store for Redis clients.
@@ -21,58 +21,66 @@ pub(crate) const HTTP_PORTS: u16 = 50;
 #[command(group(ArgGroup::new("task").args(["members", "join", "backup", "restore", "remove"]).requires("node")))]
 #[command(group(ArgGroup::new("admin").args(["backup", "restore", "remove"])))]
 pub struct Options {
-    /// Address of the page [default: 127.0.0.1:7500], or of the metrics of one node [default: 127.0.0.1, 50
-    /// ports above --resp]
+    /// Address on which to serve the web page [default: 127.0.0.1:7500]. With --node, the address
+    /// for the node's status and metrics [default: 127.0.0.1, 50 ports above --resp]
     #[arg(long, value_name = "ADDRESS:PORT")]
     pub listen: Option<SocketAddr>,
-    /// Directory for the data
+    /// Directory in which to store the data
     #[arg(long, value_name = "DIRECTORY", default_value = "data/kv")]
     pub data: PathBuf,
-    /// Address for Redis clients. The nodes of a local cluster use this port and the following ones
+    /// Address on which to serve Redis clients. The nodes of a local cluster use this port and the
+    /// following ones
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "127.0.0.1:7600")]
     pub resp: SocketAddr,
-    /// Name under which browsers may open the page, in addition to `localhost` and IP addresses
+    /// Host name under which browsers may open the page, in addition to `localhost` and IP
+    /// addresses
     #[arg(long, value_name = "NAME")]
     pub host: Vec<String>,
     /// Number of nodes in a local cluster
     #[arg(long, value_name = "NUMBER", default_value_t = 5, conflicts_with = "node")]
     #[arg(value_parser = value_parser!(u16).range(3..=20))]
     pub nodes: u16,
-    /// Start one node, at this address for other nodes. With --backup, --restore, or --remove: the running node to ask
+    /// Start a single node, which other nodes reach at this address. With --backup, --restore, or
+    /// --remove, this is the address of the running node to talk to
     #[arg(long, value_name = "HOST:PORT", value_parser = node)]
     pub node: Option<NodeId>,
     /// Address to listen on for other nodes, if it differs from --node, as in a container
     #[arg(long, value_name = "ADDRESS:PORT", requires = "node")]
     pub bind: Option<SocketAddr>,
-    /// Nodes of a new cluster, including this one. All of them need the same list
+    /// Addresses of the nodes of a new cluster, including this node. All of them need the same list
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
     pub members: Vec<NodeId>,
-    /// Any nodes of a running cluster, to join it
+    /// Addresses of one or more nodes of a running cluster that this node should join
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
     pub join: Vec<NodeId>,
-    /// Reject a data directory or a node that belongs to another cluster than this one
+    /// Id of the expected cluster. A data directory or a node that belongs to any other cluster is
+    /// rejected
     #[arg(long, value_name = "ID", requires = "node")]
     pub cluster: Option<ClusterId>,
-    /// Copy the data of a running node to a new directory
+    /// Back up the data of a running node into this new directory
     #[arg(long, value_name = "DIRECTORY")]
     pub backup: Option<PathBuf>,
-    /// Load the backups of one cluster into a new, empty cluster
+    /// Load the backups in these directories, which must come from one cluster, into a new, empty
+    /// cluster
     #[arg(long, value_name = "DIRECTORY,…", value_delimiter = ',')]
     pub restore: Vec<PathBuf>,
-    /// Remove running or dead nodes from the cluster, after the others have copied their keys
+    /// Remove these running or dead nodes from the cluster, once the other nodes have copied their
+    /// keys
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = node)]
     pub remove: Vec<NodeId>,
-    /// Accept a loss of data. With --remove: give up the data of the nodes. With --backup: copy a node that no other
-    /// one confirms. With --restore: load incomplete backups, or into a cluster that is not empty
+    /// Accept a loss of data. With --remove, give up the data of the removed nodes. With --backup,
+    /// copy a node even if no other node confirms that it is up to date. With --restore, load the
+    /// backups even if they are incomplete or the cluster is not empty
     #[arg(long, requires = "admin")]
     pub force: bool,
-    /// Time for which all replicas keep the tombstone of a deleted key. Older data directories and backups are rejected
+    /// How long all replicas keep the tombstone of a deleted key. Data directories and backups that
+    /// are older than this are rejected
     #[arg(long, value_name = "DURATION", default_value = "10d", value_parser = grace)]
     pub grace: Duration,
-    /// The limits of clients.
+    /// The limits for each client.
     #[command(flatten)]
     pub server: ServerOptions,
-    /// End when the standard input is closed, because the cluster has ended
+    /// Exit when the standard input is closed, which means that the launcher has ended
     #[arg(long, hide = true)]
     pub supervised: bool,
 }
