@@ -15,20 +15,23 @@ pub struct Options {
     /// The options for accounts.
     #[command(flatten)]
     pub accounts: AccountOptions,
-    /// File that names the providers [default: demo providers, which send nothing]
+    /// TOML file that configures the providers [default: demo providers, which send nothing]
     #[arg(long, value_name = "FILE")]
     pub providers: Option<PathBuf>,
-    /// Push messages per hour and user. Further ones go into a digest
+    /// Maximum number of push messages that a user gets per hour. Further ones go into a digest,
+    /// unless they are urgent
     #[arg(long, value_name = "NUMBER", default_value_t = 5)]
     pub push_per_hour: u32,
-    /// Events per hour that an account with the role user may send to each node
+    /// Maximum number of events per hour that an account with the `user` role can send to each node
     #[arg(long, value_name = "NUMBER", default_value_t = 60)]
     pub events_per_hour: u32,
-    /// Time for which a digest collects messages [default: 1h, or 15s with demo providers]
+    /// How long a digest collects messages before it is sent [default: 1h, or 15s with demo
+    /// providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,
-    /// Length of a queue at which events that need it get 503. One sender may fill half of it. Each channel has one queue
-    /// for urgent messages, and one for the rest
+    /// Maximum number of messages in a queue. Events that need a full queue get a 503, and a single
+    /// sender can fill half of a queue. Push, SMS, and mail each have one queue for urgent
+    /// messages, and one for the rest
     #[arg(long, value_name = "NUMBER", default_value_t = 2_000_000)]
     pub max_queued: u32,
 }
