@@ -14,23 +14,25 @@ pub struct Options {
     /// Options of every system.
     #[command(flatten)]
     pub service: common::Options,
-    /// Phrases to start with, as lines of a phrase, a tab, and its popularity [default: a small list]
+    /// File with the phrases to start with. Each line has a phrase, a tab, and its popularity
+    /// [default: a small built-in list]
     #[arg(long, value_name = "FILE")]
     pub words: Option<PathBuf>,
     /// How many users must search for a phrase before it is suggested
     #[arg(long, value_name = "COUNT", default_value_t = 5)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     pub min_users: u32,
-    /// How many searches of one address are stored, or `unlimited`
+    /// Rate limit for the searches that each node stores from one IP address, or `unlimited`
     #[arg(long, value_name = "LIMIT", default_value = "1000/day burst 200")]
     pub limit: Limit,
-    /// How many of the newest searches are kept
+    /// Maximum number of searches to keep. The oldest ones are deleted first
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     pub keep_searches: u32,
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated
     #[arg(long, value_name = "URL", value_parser = origin)]
     pub origin: Vec<HeaderValue>,
-    /// Secret for commands and hashes, the same for all nodes [default: the file `key` in the data directory]
+    /// Secret that authorizes the operator's commands, and is the key for the stored hashes. It
+    /// must be the same on all nodes [default: the file `key` in the data directory]
     #[arg(long, value_name = "KEY", env = "API_KEY", hide_env_values = true)]
     pub api_key: Option<String>,
 }
