@@ -70,13 +70,14 @@ fn print_loss(topology: &Topology, nodes: &[NodeId]) {
     println!("Without the data of {}:", nodes.join(", "));
     if one > 0.0 {
         println!(
-            "* {one:.1}% of the keys keep two replicas. They can only lose writes at CONSISTENCY ONE."
+            "* {one:.1}% of the keys keep two replicas. They can only lose writes at CONSISTENCY \
+             ONE."
         );
     }
     if two > 0.0 {
         println!(
-            "* {two:.1}% of the keys keep one replica. They lose the acknowledged writes and deletions that it has \
-             missed."
+            "* {two:.1}% of the keys keep one replica. They lose the acknowledged writes and \
+             deletions that it has missed."
         );
     }
     if three > 0.0 {

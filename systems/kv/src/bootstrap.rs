@@ -82,8 +82,8 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
     let age = Duration::from_millis(now.saturating_sub(stored.ran));
     if age >= grace {
         return Err(format!(
-            "is {} old, but tombstones are only kept for {} (--grace), so deleted keys could come back; \
-             check the clock, or {START_EMPTY}. {RESTORE}",
+            "is {} old, but tombstones are only kept for {} (--grace), so deleted keys could come \
+             back; check the clock, or {START_EMPTY}. {RESTORE}",
             rounded(age),
             rounded(grace)
         ));
@@ -91,8 +91,8 @@ async fn resume(me: &NodeId, mut stored: Metadata, options: &Options) -> Result<
 
     if stored.backup_grace.is_some() {
         tracing::warn!(
-            "starting from a backup that is {} old. Unless another replica has them, later writes are lost, and \
-             keys that were deleted since then come back",
+            "starting from a backup that is {} old. Unless another replica has them, later writes \
+             are lost, and keys that were deleted since then come back",
             rounded(age)
         );
         stored.dropped = now;
@@ -188,7 +188,8 @@ impl Node {
                         continue;
                     }
                     Some(Cluster { id, .. }) => format!(
-                        "it belongs to the cluster {id}; correct --members, or use --join to enter that cluster"
+                        "it belongs to the cluster {id}; correct --members, or use --join to enter \
+                         that cluster"
                     ),
                 },
             };

@@ -94,7 +94,13 @@ async fn watch(launcher: Arc<Launcher>) {
             let at = processes.clients(node).filter(|_| local.contains(node));
             let runs = at.is_none() || processes.runs(node);
             let state = members.view.state(node);
-            json!({ "node": node, "clients": at, "runs": runs, "state": state, "status": status.ok() })
+            json!({
+                "node": node,
+                "clients": at,
+                "runs": runs,
+                "state": state,
+                "status": status.ok(),
+            })
         });
 
         let shown: Vec<_> = shown.collect();

@@ -44,7 +44,8 @@ impl Node {
             && nodes.iter().any(|node| members.state(node) == Leaving)
         {
             return Err(invalid(format!(
-                "the cluster needs {REPLICAS} nodes, but {remaining} would remain: first start more with --join"
+                "the cluster needs {REPLICAS} nodes, but {remaining} would remain: first start \
+                 more with --join"
             )));
         }
 

@@ -114,7 +114,8 @@ impl Node {
             // The node has left and rejoined since this directory was written. While it was not a
             // member, the others could remove tombstones without asking it.
             Ordering::Greater => Some(
-                "has left and joined again since this directory was written, so deleted keys could come back",
+                "has left and joined again since this directory was written, so deleted keys could \
+                 come back",
             ),
             // We think that we are still joining, but others know us as a full member. Only a node
             // itself can finish its join, so this node must have lost its disk, and then asked a
@@ -123,7 +124,8 @@ impl Node {
                 if ours.state(me) == Joining && matches!(members.state(me), Up | Leaving) =>
             {
                 Some(
-                    "was a full member with another directory, so this one lacks acknowledged writes",
+                    "was a full member with another directory, so this one lacks acknowledged \
+                     writes",
                 )
             }
             _ => None,

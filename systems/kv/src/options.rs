@@ -18,7 +18,9 @@ pub(crate) const HTTP_PORTS: u16 = 50;
 ///
 /// Starts a cluster on this machine, or one node of a cluster with `--node`.
 #[derive(Clone, Debug, clap::Parser)]
-#[command(group(ArgGroup::new("task").args(["members", "join", "backup", "restore", "remove"]).requires("node")))]
+#[command(group(
+    ArgGroup::new("task").args(["members", "join", "backup", "restore", "remove"]).requires("node")
+))]
 #[command(group(ArgGroup::new("admin").args(["backup", "restore", "remove"])))]
 pub struct Options {
     /// Address on which to serve the web page [default: 127.0.0.1:7500]. With --node, the address

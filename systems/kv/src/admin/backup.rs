@@ -85,7 +85,8 @@ impl Admin {
 
         if answers.iter().all(Result::is_err) {
             return Err(format!(
-                "no other node answers, so the data of {node} may be outdated; use --force to copy it anyway"
+                "no other node answers, so the data of {node} may be outdated; use --force to copy \
+                 it anyway"
             )
             .into());
         }

@@ -59,7 +59,10 @@ impl Admin {
         let mut count = 0;
         for source in &sources {
             count += self.load(source, &target).await.map_err(|error| {
-                format!("the restore is incomplete: {error}; keep clients away, and repeat it with --force")
+                format!(
+                    "the restore is incomplete: {error}; keep clients away, and repeat it with \
+                     --force"
+                )
             })?;
         }
         println!("restored {count} records into the cluster {}", self.cluster.id);
@@ -81,8 +84,8 @@ impl Admin {
             let id = metadata.cluster.id;
             if id == self.cluster.id {
                 return Err(format!(
-                    "{name} is from this cluster, where it could bring deleted keys back. Restore it into a new \
-                     cluster. To repair a single node, {START_EMPTY}"
+                    "{name} is from this cluster, where it could bring deleted keys back. Restore \
+                     it into a new cluster. To repair a single node, {START_EMPTY}"
                 )
                 .into());
             }
@@ -111,8 +114,8 @@ impl Admin {
         let oldest = all().map(|metadata| metadata.ran).min().unwrap_or_default();
         let age = rounded(Duration::from_millis(self.greeting.time.saturating_sub(oldest)));
         println!(
-            "The oldest backup is {age} old. Later writes can be lost, and keys that were deleted since then can \
-             come back."
+            "The oldest backup is {age} old. Later writes can be lost, and keys that were deleted \
+             since then can come back."
         );
 
         let mut members = Members::default();

@@ -20,14 +20,15 @@ use arguments::{expiry, limited, number};
 pub(crate) use arguments::{level, needs_consensus};
 
 /// The commands that the store accepts, including those that the session handles.
-const SUPPORTED: &str = "CLIENT COMMAND CONFIG CONSISTENCY DBSIZE DEL ECHO EXISTS EXPIRETIME GET GETRANGE HELLO INFO \
-    MGET MSET PEXPIRETIME PING PSETEX PTTL QUIT REPAIR SCAN SELECT SET SETEX STRLEN TIME TTL TYPE UNLINK VGET VSET";
+const SUPPORTED: &str = "CLIENT COMMAND CONFIG CONSISTENCY DBSIZE DEL ECHO EXISTS EXPIRETIME GET \
+    GETRANGE HELLO INFO MGET MSET PEXPIRETIME PING PSETEX PTTL QUIT REPAIR SCAN SELECT SET SETEX \
+    STRLEN TIME TTL TYPE UNLINK VGET VSET";
 
 /// The commands that are rejected because they must read and write in one atomic step. That would
 /// need consensus, since two nodes can run commands on the same key concurrently.
-const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPIRE EXPIREAT FCALL GETDEL \
-    GETEX GETSET INCR INCRBY INCRBYFLOAT MSETNX PERSIST PEXPIRE PEXPIREAT RENAME RENAMENX SETBIT SETNX \
-    SETRANGE UNWATCH WATCH";
+const NEED_CONSENSUS: &str = "APPEND BITFIELD COPY DECR DECRBY EVAL EVALSHA EXPIRE EXPIREAT FCALL \
+    GETDEL GETEX GETSET INCR INCRBY INCRBYFLOAT MSETNX PERSIST PEXPIRE PEXPIREAT RENAME RENAMENX \
+    SETBIT SETNX SETRANGE UNWATCH WATCH";
 
 /// A command and its arguments.
 #[derive(Clone, Debug)]
@@ -210,7 +211,8 @@ fn info(node: &Node) -> String {
     let Status { cluster, keys, recovering, repairs, commands, down, .. } = node.status();
     format!(
         "# Server\r\nredis_version:7.0.0\r\nredis_mode:standalone\r\nloading:0\r\n\
-         # Cluster\r\ncluster_id:{}\r\nrecovering:{recovering}\r\nrepairs:{repairs}\r\nnodes_down:{}\r\n\
+         # Cluster\r\ncluster_id:{}\r\nrecovering:{recovering}\r\n\
+         repairs:{repairs}\r\nnodes_down:{}\r\n\
          # Stats\r\ntotal_commands_processed:{commands}\r\n# Keyspace\r\ndb0:keys={keys}\r\n",
         cluster.unwrap_or_default(),
         down.len()

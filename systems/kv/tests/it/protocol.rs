@@ -28,11 +28,12 @@ async fn commands_and_patterns_give_the_same_answers_as_redis() {
     let mut ours = cluster.connect(0).await.unwrap();
     run(&mut ours, "CONSISTENCY ALL").await.unwrap();
 
-    let commands = "MSET k1 a k2 b k3 c k1 hello k* d k/1 e,GET k1,MSET k1,STRLEN k1,STRLEN no,TYPE k1,\
-        TYPE no,GETRANGE k1 1 -2,GETRANGE k1 -99 99,GETRANGE k1 4 2,GETRANGE no 0 -1,TTL k1,PTTL no,\
-        SET at 1 EXAT 4000000000,PEXPIRETIME at,SET at 1 pxat 4000000000123,EXPIRETIME at,SETEX s 1000 v,\
-        PSETEX p 1000000 v,MGET s p,SETEX s 0 v,SETEX s -1 v,SETEX s 9223372036854775807 v,SET s v EX,\
-        UNLINK at no,DBSIZE,SET past 1 EXAT 5,TTL past,SELECT 0,SCAN 0 COUNT x,AUTH secret";
+    let commands = "MSET k1 a k2 b k3 c k1 hello k* d k/1 e,GET k1,MSET k1,STRLEN k1,STRLEN no,\
+        TYPE k1,TYPE no,GETRANGE k1 1 -2,GETRANGE k1 -99 99,GETRANGE k1 4 2,GETRANGE no 0 -1,\
+        TTL k1,PTTL no,SET at 1 EXAT 4000000000,PEXPIRETIME at,SET at 1 pxat 4000000000123,\
+        EXPIRETIME at,SETEX s 1000 v,PSETEX p 1000000 v,MGET s p,SETEX s 0 v,SETEX s -1 v,\
+        SETEX s 9223372036854775807 v,SET s v EX,UNLINK at no,DBSIZE,SET past 1 EXAT 5,TTL past,\
+        SELECT 0,SCAN 0 COUNT x,AUTH secret";
     for command in commands.split(',') {
         let expected = run(&mut theirs, command).await.ok();
         assert_eq!(run(&mut ours, command).await.ok(), expected, "{command}");

@@ -53,7 +53,7 @@ pub(super) fn expiry(options: &[Bytes], now: u64) -> Outcome<u64> {
 
 pub(crate) fn needs_consensus(what: &str) -> Failure {
     invalid(format!(
-        "{what} needs consensus: it reads and writes in one step, and another node could write in between. \
-         Use VGET and VSET, which keep both values"
+        "{what} needs consensus: it reads and writes in one step, and another node could write in \
+         between. Use VGET and VSET, which keep both values"
     ))
 }

@@ -25,7 +25,8 @@ impl Stranger {
         let directory = format!("/run/stranger-{}", rand::random::<u64>());
         let spawn = |index| {
             let options = format!(
-                "--node {ip}:770{index} --resp {ip}:761{index} --members {members} --data {directory}/{index}"
+                "--node {ip}:770{index} --resp {ip}:761{index} --members {members} --data \
+                 {directory}/{index}"
             );
             lab.kv_command(node, &options).spawn().unwrap()
         };
