@@ -228,7 +228,12 @@ impl Provider {
         }
         // Log only bounces here, because the job queue logs the errors of failed attempts.
         if let Err(CallError::Bounced(reason)) = &result {
-            tracing::info!(provider = self.name, delivery = %delivery.id, reason, "a message bounced");
+            tracing::info!(
+                provider = self.name,
+                delivery = %delivery.id,
+                reason,
+                "a message bounced"
+            );
         }
 
         result

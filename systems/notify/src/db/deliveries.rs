@@ -104,7 +104,8 @@ pub(crate) fn insert(
 
     sql!(
         "with new as (values :rows)
-         insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, trace, state, seq, expires)
+         insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at,
+             trace, state, seq, expires)
          select new.*, now_ms() + :ttl from new",
         rows = db::rows(rows),
         ttl
@@ -122,22 +123,27 @@ pub(crate) async fn members(db: &Db, digest: &DeliveryId) -> Result<Vec<Candidat
 
 fn select_candidates(condition: Sql) -> Sql {
     let mut select = sql!(
-        "select d.id, d.channel, d.recipient, d.type, d.priority, d.title, d.text, d.tags, d.at, d.trace, d.state,
+        "select d.id, d.channel, d.recipient, d.type, d.priority, d.title, d.text, d.tags,
+             d.at, d.trace, d.state,
              email, phone, zone, quiet_from, quiet_to,
              for_type.mode as mode_for_type,
              for_all.mode as mode_for_all,
              coalesce(d.expires <= now_ms(), false) as is_expired,
              case when d.channel = 'push' then (
                  select count(*) from (
-                     select 1 from deliveries where recipient = d.recipient and counted > now_ms() - :window limit 1000
+                     select 1 from deliveries
+                     where recipient = d.recipient and counted > now_ms() - :window
+                     limit 1000
                  ) as recent
              ) else 0 end as recent_pushes
          from deliveries d
          left join users on users.name = d.recipient
          left join preferences for_type
-             on for_type.recipient = d.recipient and for_type.channel = d.channel and for_type.type = d.type
+             on for_type.recipient = d.recipient and for_type.channel = d.channel
+                 and for_type.type = d.type
          left join preferences for_all
-             on for_all.recipient = d.recipient and for_all.channel = d.channel and for_all.type = '*'",
+             on for_all.recipient = d.recipient and for_all.channel = d.channel
+                 and for_all.type = '*'",
         window = TABLE_WINDOW
     );
     select.push(condition);
@@ -162,7 +168,8 @@ pub(crate) fn end(endings: &[Ending]) -> Sql {
 /// Marks queued deliveries as failed, and returns the channel of each one that changed.
 pub(crate) async fn mark_dead(db: &Db, ids: &[DeliveryId]) -> Result<Vec<Channel>> {
     db.all(sql!(
-        "update deliveries set state = 'failed' where id in :ids and state = 'queued' returning channel",
+        "update deliveries set state = 'failed'
+         where id in :ids and state = 'queued' returning channel",
         ids = db::list(ids)
     ))
     .await
@@ -201,7 +208,8 @@ pub(crate) async fn report(
     provider: &str,
 ) -> Result<()> {
     let update = sql!(
-        "update deliveries set state = :state, provider = coalesce(provider, :provider) where id = :id",
+        "update deliveries set state = :state, provider = coalesce(provider, :provider)
+         where id = :id",
         state,
         provider,
         id
@@ -229,7 +237,8 @@ pub(crate) async fn has_held(db: &Db, user: &UserName) -> Result<bool> {
 pub(crate) async fn release(tx: &mut Tx, user: &UserName, count: u32) -> Result<Vec<Delivery>> {
     tx.all(sql!(
         "update deliveries set state = 'queued'
-         where id in array(select id from deliveries where recipient = :user and state = 'held' limit :count for update)
+         where id in array(select id from deliveries
+             where recipient = :user and state = 'held' limit :count for update)
          returning *",
         user,
         count

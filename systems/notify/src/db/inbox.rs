@@ -22,7 +22,8 @@ impl FromRow for Message {
 pub(crate) async fn next_seq(tx: &mut Tx, user: &UserName) -> Result<Seq> {
     tx.one(sql!(
         "insert into users(name, last_seq) values (:user, now_ms())
-         on conflict(name) do update set last_seq = greatest(users.last_seq + 1, users.closed_seq + 1, now_ms())
+         on conflict(name) do update
+         set last_seq = greatest(users.last_seq + 1, users.closed_seq + 1, now_ms())
          returning last_seq",
         user
     ))
@@ -46,7 +47,8 @@ pub(crate) async fn close(db: &Db, users: &BTreeSet<&UserName>) -> Result<Seq> {
     // The set is sorted, so all readers lock the rows in the same order and cannot deadlock.
     let update = sql!(
         "insert into users(name, closed_seq) values :rows
-         on conflict(name) do update set closed_seq = greatest(users.closed_seq, excluded.closed_seq)",
+         on conflict(name) do update
+         set closed_seq = greatest(users.closed_seq, excluded.closed_seq)",
         rows = db::rows(users.iter().map(|user| (user, last)))
     );
 
@@ -73,7 +75,8 @@ pub(crate) async fn page(
     count: u32,
 ) -> Result<Vec<(Cursor, Delivery)>> {
     let select = sql!(
-        "select * from deliveries where recipient = :user and seq >= :from order by seq limit :count",
+        "select * from deliveries where recipient = :user and seq >= :from
+         order by seq limit :count",
         user,
         from,
         count
@@ -85,7 +88,8 @@ pub(crate) async fn page(
 /// Returns the newest message after skipping `skipped` messages.
 pub(crate) async fn newest(db: &Db, user: &UserName, skipped: u32) -> Result<Option<Cursor>> {
     db.optional(sql!(
-        "select seq, at from deliveries where recipient = :user and seq > 0 order by seq desc limit 1 offset :skipped",
+        "select seq, at from deliveries where recipient = :user and seq > 0
+         order by seq desc limit 1 offset :skipped",
         user,
         skipped
     ))
@@ -98,7 +102,8 @@ pub(crate) async fn before(db: &Db, user: &UserName, time: i64) -> Result<Option
     db.optional(sql!(
         "select seq, at from deliveries
          where recipient = :user and seq > 0 and seq < coalesce(
-             (select min(seq) from deliveries where recipient = :user and seq > 0 and at >= :time), :beyond_all
+             (select min(seq) from deliveries where recipient = :user and seq > 0 and at >= :time),
+             :beyond_all
          )
          order by seq desc limit 1",
         user,

@@ -26,10 +26,12 @@ pub(crate) async fn delete_some(db: &Db, user: &UserName, age: Duration, kept: u
         "delete from deliveries where id in array(
              select id from deliveries d
              where recipient = :user and at < now_ms() - :age
-                 and id < (select id from deliveries where recipient = :user order by id desc limit 1 offset :kept - 1)
+                 and id < (select id from deliveries where recipient = :user
+                     order by id desc limit 1 offset :kept - 1)
                  and not exists (
                      select 1 from deliveries where id in (d.id, d.digest)
-                         and (state in ('queued', 'held') or (state = 'failed' and at >= now_ms() - 2 * :age))
+                         and (state in ('queued', 'held')
+                             or (state = 'failed' and at >= now_ms() - 2 * :age))
                  )
              limit 1000
          )",

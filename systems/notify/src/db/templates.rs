@@ -37,7 +37,8 @@ pub(crate) async fn routes(db: &Db, kind: &EventType, user: &UserName) -> Result
              exists(select 1 from accounts where name = :user) as has_account
          from templates t
          left join preferences for_type
-             on for_type.recipient = :user and for_type.channel = t.channel and for_type.type = t.type
+             on for_type.recipient = :user and for_type.channel = t.channel
+                 and for_type.type = t.type
          left join preferences for_all
              on for_all.recipient = :user and for_all.channel = t.channel and for_all.type = '*'
          where t.type = :kind",

@@ -68,7 +68,8 @@ pub(crate) async fn set_quiet_hours(
 
 pub(crate) async fn preferences(db: &Db, user: &UserName) -> Result<Vec<Preference>> {
     db.all(sql!(
-        "select type as kind, channel, mode from preferences where recipient = :user order by type, channel",
+        "select type as kind, channel, mode from preferences
+         where recipient = :user order by type, channel",
         user
     ))
     .await
@@ -79,7 +80,8 @@ pub(crate) fn set_preference(
     Preference { kind, channel, mode }: &Preference,
 ) -> Sql {
     sql!(
-        "insert into preferences(recipient, type, channel, mode) values (:user, :kind, :channel, :mode)
+        "insert into preferences(recipient, type, channel, mode)
+         values (:user, :kind, :channel, :mode)
          on conflict(recipient, type, channel) do update set mode = :mode",
         user,
         kind,

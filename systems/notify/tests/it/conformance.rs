@@ -64,7 +64,12 @@ impl System for Notify {
 
     /// Sends a message, opens a stream and reads the message on another node, and waits until it is pushed.
     async fn probe(&self, client: &Client) -> Result {
-        let event = json!({ "type": "message", "person": "{name}", "priority": 5, "data": { "message": "Hi" } });
+        let event = json!({
+            "type": "message",
+            "person": "{name}",
+            "priority": 5,
+            "data": { "message": "Hi" },
+        });
         let event = Request::new("POST /events").header("idempotency-key", "{unique}").json(&event);
         let id = client.ok(event).await?.field("/id")?;
 
@@ -91,7 +96,12 @@ impl System for Notify {
 }
 
 fn user_routes() -> Vec<Route> {
-    let event = json!({ "type": "shipped", "person": "{name}", "data": { "order": "{text}" }, "tags": ["{text}"] });
+    let event = json!({
+        "type": "shipped",
+        "person": "{name}",
+        "data": { "order": "{text}" },
+        "tags": ["{text}"],
+    });
     let quiet = json!({ "zone": "Europe/Berlin", "from": "03:00", "to": "03:01" });
     let preference = json!({ "type": "liked", "channel": "push", "mode": "digest" });
     vec![

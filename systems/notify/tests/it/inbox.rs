@@ -59,9 +59,12 @@ async fn next_lines(stream: &mut Response, count: usize) -> Vec<String> {
 async fn old_messages_are_deleted_except_for_the_newest_and_the_unsent() {
     let mut system = System::start("", &[]).await;
     let old = sql!(
-        "with recursive numbers(n) as (select 1001 union all select n + 1 from numbers where n < 2100)
-         insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, state, seq)
-         select 'e' || n, 'app', :user, 'old', 3, '', '', '', 0, case n when 1001 then 'held' else 'sent' end, n
+        "with recursive numbers(n) as
+             (select 1001 union all select n + 1 from numbers where n < 2100)
+         insert into deliveries(id, channel, recipient, type, priority, title, text, tags,
+             at, state, seq)
+         select 'e' || n, 'app', :user, 'old', 3, '', '', '', 0,
+             case n when 1001 then 'held' else 'sent' end, n
          from numbers",
         user = system.user
     );

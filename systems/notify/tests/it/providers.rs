@@ -203,7 +203,14 @@ async fn a_bounce_ends_a_message_and_a_permanent_error_makes_it_a_dead_letter() 
 async fn an_expired_message_is_not_sent_or_replayed() {
     let only = Receiver::start(Behavior::Status(422)).await;
     let system = System::start(&only.provider("sms", ""), &[]).await;
-    let code = |priority| json!({ "type": "code", "user": system.user, "priority": priority, "data": { "code": 7 } });
+    let code = |priority| {
+        json!({
+            "type": "code",
+            "user": system.user,
+            "priority": priority,
+            "data": { "code": 7 },
+        })
+    };
     let mut with_ttl = code(3);
     with_ttl["ttl"] = "30m".into();
     for event in [code(5), with_ttl, code(3)] {

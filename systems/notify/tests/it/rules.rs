@@ -80,8 +80,10 @@ async fn the_push_limit_counts_earlier_messages_that_the_limiter_has_lost() {
     let (system, receiver) = start(&[]).await;
     let earlier = sql!(
         "with numbers(n) as (values (1), (2), (3), (4))
-         insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, state, counted)
-         select 'e' || n, 'push', :user, 'push', 3, '', '', '', 0, 'delivered', now_ms() from numbers",
+         insert into deliveries(id, channel, recipient, type, priority, title, text, tags,
+             at, state, counted)
+         select 'e' || n, 'push', :user, 'push', 3, '', '', '', 0, 'delivered', now_ms()
+         from numbers",
         user = system.user
     );
     system.db().await.execute(earlier).await.unwrap();

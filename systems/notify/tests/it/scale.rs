@@ -151,14 +151,17 @@ async fn a_node_with_a_million_queued_messages_stays_below_200_mb() {
     system.nodes[0].kill();
     let db = system.db().await.with_timeout(Duration::from_secs(600));
     let deliveries = sql!(
-        "with recursive numbers(n) as (select 1 union all select n + 1 from numbers where n < 1000000)
+        "with recursive numbers(n) as
+             (select 1 union all select n + 1 from numbers where n < 1000000)
          insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at)
-         select 'e' || (10000000 + n) || '-sms', 'sms', :user, 'shipped', 3, '', 'Order ' || n, '', 9000000000000
+         select 'e' || (10000000 + n) || '-sms', 'sms', :user, 'shipped', 3, '',
+             'Order ' || n, '', 9000000000000
          from numbers",
         user = system.user
     );
     let jobs = sql!(
-        "insert into jobs(id, queue, payload, due) select id, 'sms', '\"' || id || '\"', 0 from deliveries"
+        "insert into jobs(id, queue, payload, due)
+         select id, 'sms', '\"' || id || '\"', 0 from deliveries"
     );
     db.execute(deliveries).await.unwrap();
     db.execute(jobs).await.unwrap();

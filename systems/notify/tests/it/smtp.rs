@@ -29,7 +29,8 @@ async fn start_server(options: &str) -> (String, Arc<AtomicUsize>) {
 fn provider(name: &str, listener: &TcpListener, options: &str) -> String {
     let address = listener.local_addr().unwrap();
     format!(
-        "[[provider]]\nname = '{name}'\nchannel = 'mail'\nurl = 'smtp://{address}'\nfrom = 'shop@example.com'\n{options}\n"
+        "[[provider]]\nname = '{name}'\nchannel = 'mail'\nurl = 'smtp://{address}'\n\
+         from = 'shop@example.com'\n{options}\n"
     )
 }
 

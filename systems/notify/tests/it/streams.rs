@@ -60,11 +60,13 @@ impl<'a> Scene<'a> {
     async fn store(&self, topic: &str, text: &str, age: Duration) -> Tx {
         let mut tx = self.db.begin().await.unwrap();
         let advance = sql!(
-            "update users set last_seq = greatest(last_seq + 1, closed_seq + 1, now_ms()) where name = :topic",
+            "update users set last_seq = greatest(last_seq + 1, closed_seq + 1, now_ms())
+             where name = :topic",
             topic
         );
         let insert = sql!(
-            "insert into deliveries(id, channel, recipient, type, priority, title, text, tags, at, state, seq)
+            "insert into deliveries(id, channel, recipient, type, priority, title, text, tags,
+                 at, state, seq)
              select :id, 'app', name, 'note', 3, '', :text, '', now_ms() - :age, 'sent', last_seq
              from users where name = :topic",
             id = format!("{:032x}-app", fastrand::u128(..)),
@@ -82,13 +84,15 @@ impl<'a> Scene<'a> {
         let mut tx = self.db.begin().await.unwrap();
         let delete = sql!(
             "delete from deliveries where id in (
-                 select id from deliveries where recipient = :topic and seq > 0 order by seq desc limit :count
+                 select id from deliveries where recipient = :topic and seq > 0
+                 order by seq desc limit :count
              )",
             topic,
             count
         );
         let rewind = sql!(
-            "update users set closed_seq = 0, last_seq = (select max(seq) from deliveries where recipient = :topic)
+            "update users set closed_seq = 0,
+                 last_seq = (select max(seq) from deliveries where recipient = :topic)
              where name = :topic",
             topic
         );
