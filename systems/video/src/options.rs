@@ -37,17 +37,20 @@ pub struct Options {
     #[arg(long, value_name = "NUMBER", default_value_t = 1)]
     pub workers: u8,
     /// Number of short videos that this node transcodes concurrently, in addition to the long ones
-    #[arg(long, value_name = "NUMBER", default_value_t = 4, value_parser = value_parser!(u8).range(1..))]
+    #[arg(long, value_name = "NUMBER", default_value_t = 4)]
+    #[arg(value_parser = value_parser!(u8).range(1..))]
     pub express_workers: u8,
     /// Maximum time that ffmpeg can take for one video
-    #[arg(long, value_name = "DURATION", default_value = "4h", value_parser = voussoir::duration::parse)]
+    #[arg(long, value_name = "DURATION", default_value = "4h")]
+    #[arg(value_parser = voussoir::duration::parse)]
     pub time_limit: Duration,
     /// Maximum memory that ffmpeg can use for one video. The default is enough for 4K
     #[arg(long, value_name = "SIZE", default_value = "4GB", value_parser = size)]
     pub memory_limit: u64,
     /// Number of attempts to process a video before it counts as failed and its steps are undone.
     /// The default covers half an hour
-    #[arg(long, value_name = "NUMBER", default_value_t = 10, value_parser = value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "NUMBER", default_value_t = 10)]
+    #[arg(value_parser = value_parser!(u32).range(1..))]
     pub attempts: u32,
     /// URL of the `feed` service, which gets a post for each new video [default: no posts]
     #[arg(long, value_name = "URL", requires = "feed_token")]

@@ -95,7 +95,10 @@ impl<'a> Saga<'a> {
         let run = async {
             self.percent.send_replace(0);
             self.record(step, StepState::Running, 0).await?;
-            let output = tokio::select! { result = work => result?, failure = report => return Err(failure) };
+            let output = tokio::select! {
+                result = work => result?,
+                failure = report => return Err(failure),
+            };
             self.record(step, StepState::Done, 100).await?;
             Ok(output)
         };

@@ -109,7 +109,9 @@ pub(crate) async fn publish(
 ) -> Result<()> {
     let position = next_position(tx).await?;
     let update = sql!(
-        "update videos set state = 'ready', media = :media, size = :size, number = :position, changed = :position
+        "update videos
+         set state = 'ready', media = :media, size = :size,
+             number = :position, changed = :position
          where id = :video and attempt = :attempt and state = 'working'",
         video,
         attempt,
@@ -122,7 +124,8 @@ pub(crate) async fn publish(
 
 pub(crate) async fn unpublish(db: &Db, video: &VideoId, attempt: &AttemptId) -> Result<()> {
     let update = sql!(
-        "update videos set state = 'working', media = null, size = (select length from uploads where video = :video)
+        "update videos set state = 'working', media = null,
+             size = (select length from uploads where video = :video)
          where id = :video and attempt = :attempt and state = 'ready'",
         video,
         attempt

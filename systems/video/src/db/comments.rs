@@ -26,13 +26,15 @@ pub(crate) async fn insert(
 ) -> Result<Option<Comment>> {
     let mut tx = db.begin().await?;
     let next = sql!(
-        "update videos set comments = comments + 1 where id = :video and state = 'ready' returning comments",
+        "update videos set comments = comments + 1
+         where id = :video and state = 'ready' returning comments",
         video
     );
     let Some(number) = tx.optional::<CommentNumber>(next).await? else { return Ok(None) };
 
     let insert = sql!(
-        "insert into comments(video, number, author, text) values (:video, :number, :author, :text)",
+        "insert into comments(video, number, author, text)
+         values (:video, :number, :author, :text)",
         video,
         number,
         author,
@@ -69,7 +71,8 @@ pub(crate) async fn delete(
 ) -> Result<bool> {
     let delete = sql!(
         "delete from comments where video = :video and number = :number
-             and (author = :user or exists(select 1 from videos where id = :video and owner = :user))",
+             and (author = :user
+                 or exists(select 1 from videos where id = :video and owner = :user))",
         video,
         number,
         user

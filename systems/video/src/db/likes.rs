@@ -41,7 +41,8 @@ pub(crate) async fn count(db: &Db, video: &VideoId) -> Result<()> {
     tx.execute(touch).await?;
 
     let mark = sql!(
-        "update likes set counted = liked where video = :video and liked <> counted returning 2 * liked - 1",
+        "update likes set counted = liked
+         where video = :video and liked <> counted returning 2 * liked - 1",
         video
     );
     let difference: i64 = tx.all::<i64>(mark).await?.into_iter().sum();

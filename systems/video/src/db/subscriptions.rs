@@ -22,7 +22,8 @@ pub(crate) async fn insert(db: &Db, subscriber: &UserName, owner: &UserName) -> 
     }
 
     let insert = sql!(
-        "insert into subscriptions(subscriber, owner) values (:subscriber, :owner) on conflict do nothing",
+        "insert into subscriptions(subscriber, owner) values (:subscriber, :owner)
+         on conflict do nothing",
         subscriber,
         owner
     );

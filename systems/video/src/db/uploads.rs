@@ -42,7 +42,8 @@ pub(crate) async fn insert(tx: &mut Tx, upload: &Upload, title: &str) -> Result<
     tx.execute(insert_video).await?;
 
     let insert_upload = sql!(
-        "insert into uploads(video, length, metadata, origin) values (:video, :length, :metadata, :origin)",
+        "insert into uploads(video, length, metadata, origin)
+         values (:video, :length, :metadata, :origin)",
         video,
         length,
         metadata,
@@ -74,7 +75,8 @@ pub(crate) async fn append(
         .await?;
 
     let advance = sql!(
-        "update uploads set received = :end, parts = parts + 1 where video = :video and received = :start",
+        "update uploads set received = :end, parts = parts + 1
+         where video = :video and received = :start",
         video,
         start,
         end

@@ -94,7 +94,8 @@ pub(crate) async fn list(db: &Db, list: List<'_>, before: Option<Position>) -> R
         List::Newest => sql!("state = 'ready'"),
         List::By(owner) => sql!("state = 'ready' and owner = :owner", owner),
         List::Subscribed(user) => sql!(
-            "state = 'ready' and owner in (select owner from subscriptions where subscriber = :user)",
+            "state = 'ready'
+             and owner in (select owner from subscriptions where subscriber = :user)",
             user
         ),
         List::Unfinished(owner) => sql!("state <> 'ready' and owner = :owner", owner),
@@ -133,7 +134,8 @@ fn select(condition: Sql) -> Sql {
 pub(crate) async fn changes(db: &Db, after: Position) -> Result<Vec<Change>> {
     db.all(sql!(
         "select changed, title,
-             (select max(likes) from videos same where same.state = 'ready' and same.title = videos.title) as likes
+             (select max(likes) from videos same
+                 where same.state = 'ready' and same.title = videos.title) as likes
          from videos where state = 'ready' and changed > :after order by changed limit 1000",
         after
     ))
@@ -143,7 +145,8 @@ pub(crate) async fn changes(db: &Db, after: Position) -> Result<Vec<Change>> {
 /// Returns the total size of an owner's videos, not counting the video `id`.
 pub(crate) async fn size_of_others(tx: &mut Tx, owner: &UserName, id: &VideoId) -> Result<u64> {
     tx.one(sql!(
-        "select cast(coalesce(sum(size), 0) as bigint) from videos where owner = :owner and id <> :id",
+        "select cast(coalesce(sum(size), 0) as bigint) from videos
+         where owner = :owner and id <> :id",
         owner,
         id
     ))
@@ -178,7 +181,8 @@ pub(crate) async fn insert_ready(
 
     let insert = sql!(
         "insert into videos(id, attempt, owner, title, media, state, size, number, changed)
-         values (:id, :attempt, :owner, :title, :media, 'ready', 0, :position, :position) on conflict do nothing",
+         values (:id, :attempt, :owner, :title, :media, 'ready', 0, :position, :position)
+         on conflict do nothing",
         id,
         attempt,
         owner,
@@ -210,7 +214,8 @@ pub(crate) async fn mark_failed(
     keeps_original: bool,
 ) -> Result<()> {
     let update = sql!(
-        "update videos set state = 'failed', error = :error, size = size * :keeps_original where id = :id",
+        "update videos set state = 'failed', error = :error, size = size * :keeps_original
+         where id = :id",
         id,
         error,
         keeps_original

@@ -32,8 +32,9 @@ const TIME_LIMIT: Duration = Duration::from_secs(600);
 /// can have any size.
 const MAX_OUTPUT: usize = 1 << 20;
 
-const ENTRIES: &str = "format=format_name,duration:stream=index,codec_type,codec_name,width,height,sample_rate,\
-    sample_aspect_ratio,r_frame_rate,avg_frame_rate,time_base,nb_frames,field_order,color_transfer:\
+const ENTRIES: &str = "format=format_name,duration:\
+    stream=index,codec_type,codec_name,width,height,sample_rate,sample_aspect_ratio,\
+    r_frame_rate,avg_frame_rate,time_base,nb_frames,field_order,color_transfer:\
     stream_tags=language:stream_disposition=attached_pic,default:stream_side_data=rotation";
 
 /// The subtitle codecs that contain text. Subtitles in other codecs are images, and are left out.
@@ -114,7 +115,8 @@ async fn describe(directory: &Path, limits: Limits) -> Result<Value, Failure> {
         Ok(description) if outcome.is_success => Ok(description),
         _ if outcome.errors.contains("moov atom not found") => Err(incomplete()),
         _ => Err(Failure::file(
-            "The file is not a video in one of these formats: MP4, MOV, MKV, WebM, AVI, MPEG, FLV, Ogg, WMV.",
+            "The file is not a video in one of these formats: MP4, MOV, MKV, WebM, AVI, MPEG, FLV, \
+             Ogg, WMV.",
         )),
     }
 }

@@ -176,7 +176,8 @@ async fn generated(library: &mut Library) {
             if container == "webm" { "-c:v libvpx" } else { "-c:v libx264 -bf 0 -c:a aac" };
         let arguments = format!(
             "-f lavfi -i testsrc=size=64x48:rate={rate}:duration={picture:.3} \
-             -itsoffset {delay} -f lavfi -i anullsrc=duration={audio} -pix_fmt yuv420p {codecs} a.{container}"
+             -itsoffset {delay} -f lavfi -i anullsrc=duration={audio} \
+             -pix_fmt yuv420p {codecs} a.{container}"
         );
         library.add(&arguments, &arguments, picture.max(delay + audio)).await;
     }
@@ -200,9 +201,11 @@ async fn tracks(library: &mut Library) {
     fs::write(library.directory.directory().join("a.srt"), cue("Grüße".as_bytes())).unwrap();
     fs::write(library.directory.directory().join("b.srt"), cue(b"caf\xe9")).unwrap();
     let arguments = format!(
-        "{TINY} -f lavfi -i anullsrc=channel_layout=5.1:duration=3 -f lavfi -i sine=duration=0.3,apad=whole_dur=3.6 \
+        "{TINY} -f lavfi -i anullsrc=channel_layout=5.1:duration=3 \
+         -f lavfi -i sine=duration=0.3,apad=whole_dur=3.6 \
          -i {{}}/a.srt -i {{}}/b.srt -map 0 -map 1 -map 2 -map 3 -map 4 -c:a aac -c:s copy \
-         -metadata:s:1 language=fra -metadata:s:2 language=jpn -disposition:1 0 -disposition:2 default \
+         -metadata:s:1 language=fra -metadata:s:2 language=jpn \
+         -disposition:1 0 -disposition:2 default \
          -metadata:s:3 language=deu -metadata:s:4 language=\"><evil a.mkv"
     );
     let video = library.add("Languages", &arguments, 3.6).await;
@@ -280,7 +283,8 @@ async fn high_dynamic_range(library: &mut Library, transfer: &str) {
     let [red, green, blue] = RED;
     let arguments = format!(
         "-f lavfi -i color=0x{red:x}{green:x}{blue:x}:size=64x48:rate=5:duration=1,format=gbrp \
-         -vf zscale=tin=bt709:pin=bt709:t={transfer}:p=bt2020:m=bt2020nc:r=tv:npl=100,format=yuv420p10 \
+         -vf zscale=tin=bt709:pin=bt709:t={transfer}:p=bt2020:m=bt2020nc:r=tv:npl=100,\
+         format=yuv420p10 \
          -color_trc {transfer} -color_primaries bt2020 -colorspace bt2020nc -c:v ffv1 a.mkv"
     );
     let video = library.add(transfer, &arguments, 1.0).await;

@@ -37,9 +37,11 @@ async fn the_search_matches_words_in_titles_and_ranks_by_likes() {
 async fn paging_and_search_work_with_thousands_of_videos() {
     let data = new_data();
     let node = start(&data, &NO_WORKER);
-    let copies = "with recursive copies(n) as (select 2 union all select n + 1 from copies where n < 6000) \
+    let copies = "with recursive copies(n) as \
+        (select 2 union all select n + 1 from copies where n < 6000) \
         insert into videos(id, owner, title, state, size, attempt, media, number, changed) \
-        select 'v' || n, owner, 'Copy ' || n, state, size, attempt, media, n, n from copies, videos";
+        select 'v' || n, owner, 'Copy ' || n, state, size, attempt, media, n, n \
+        from copies, videos";
     open_db(&data).await.with_timeout(Duration::from_secs(60)).execute(sql!(copies)).await.unwrap();
 
     let numbers = async |query| column(&get(&node, &format!("/videos?{query}")).await, "number");

@@ -105,7 +105,8 @@ async fn measures_cached_segment_throughput_against_nginx() {
     let directory = data.directory().display();
     let config = data.directory().join("nginx.conf");
     let text = format!(
-        "daemon off; user root; worker_processes auto; pid {directory}/pid; error_log stderr; events {{}}
+        "daemon off; user root; worker_processes auto; pid {directory}/pid;
+         error_log stderr; events {{}}
          http {{ access_log off; sendfile on; tcp_nopush on; keepalive_requests 1000000;
                  server {{ listen {address}; root {directory}/video-objects; }} }}"
     );
