@@ -63,7 +63,8 @@ pub(crate) async fn publish(
 ) -> Result<Option<PhraseTotal>> {
     // `case` avoids counting the users of a phrase that is already public.
     let mut upsert = sql!(
-        "insert into phrases(phrase, text, total, changed_at) select :phrase, :text, :weight, now_ms()
+        "insert into phrases(phrase, text, total, changed_at)
+         select :phrase, :text, :weight, now_ms()
          where case when exists (select 1 from phrases where phrase = :phrase) then true else",
         phrase = search.phrase,
         text,
@@ -92,7 +93,8 @@ pub(crate) async fn popularity(db: &Db, first: PhraseId) -> Result<Vec<Popularit
     let select = sql!(
         "select page.phrase, text, total, hour,
                 cast(sum(case when picked then :picked else :typed end) as bigint) as weight
-         from (select phrase, text, total from phrases where phrase >= :first order by phrase limit :limit) as page
+         from (select phrase, text, total from phrases
+             where phrase >= :first order by phrase limit :limit) as page
          left join searches on searches.phrase = page.phrase
          group by page.phrase, text, total, hour order by page.phrase",
         first,
@@ -156,7 +158,8 @@ fn has_users(phrase: PhraseId, count: u32) -> Sql {
         "(:count = (select count(*) from
             (select distinct cookie from searches where phrase = :phrase limit :count) as cookies)
           and :count = (select count(*) from
-            (select distinct address from searches where phrase = :phrase limit :count) as addresses))",
+            (select distinct address from searches
+                where phrase = :phrase limit :count) as addresses))",
         phrase,
         count
     )

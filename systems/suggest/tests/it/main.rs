@@ -82,7 +82,8 @@ async fn searches(data: &Data) -> i64 {
 /// the whole range of ids, and are not public.
 async fn add_rare_searches(data: &Data, count: i64) {
     let insert = sql!(
-        "with recursive numbers(n) as (select cast(1 as bigint) union all select n + 1 from numbers where n < :count)
+        "with recursive numbers(n) as
+             (select cast(1 as bigint) union all select n + 1 from numbers where n < :count)
          insert into searches(phrase, form, cookie, address, picked, hour)
          select (2 * n - :count) * :step, n, n, n, false, now_ms() / 3600000 from numbers",
         count,
