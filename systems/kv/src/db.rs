@@ -46,8 +46,8 @@ pub(crate) struct Store {
     more: Condvar,
     /// The sequence number of the last batch that has reached the disk.
     written: watch::Sender<u64>,
-    /// Held while a batch is written to the disk and applied to the trees, so that nobody sees it
-    /// in only one of the two.
+    /// Held while a batch is written to the disk and applied to the trees, so that a tree is never
+    /// built or copied while it is one batch behind the disk.
     writing: Mutex<()>,
     trees: Mutex<Option<Trees>>,
     /// The topology version for which the trees are complete. The lock is held while they are

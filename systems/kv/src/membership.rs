@@ -180,8 +180,8 @@ impl Node {
             }
         }
 
-        // A node counts as synced only if it has the same view as we do, so nodes that leave
-        // concurrently are known to everyone who takes part.
+        // A node counts as synced only if it has the same view as we do. So if several nodes leave
+        // concurrently, each synced node has taken all of those removals into account.
         for node in others.iter().filter(|node| members.state(node) == Leaving) {
             let mut behind = behind.clone();
             behind.remove(node);

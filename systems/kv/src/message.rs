@@ -41,8 +41,8 @@ pub(crate) enum Task {
     HandOver(Records),
     /// Asks for Merkle tree hashes of the keys that the replica shares with the node `with`.
     Hashes { with: NodeId, of: Vec<MerkleNode> },
-    /// Asks for the records in a range of the ring. If `with` is set, only the keys that this node
-    /// also stores are returned.
+    /// Asks for the records in a range of the ring. If `with` names a node, the response has only
+    /// the keys for which that node is a replica.
     Range { with: Option<NodeId>, range: RangeInclusive<u64>, after: Option<Bytes> },
     /// Asks for up to `limit` keys, starting at a position on the ring.
     Keys { from: u64, limit: usize },

@@ -75,7 +75,8 @@ impl Node {
             actor: Actor::random(),
             links,
             metrics: Metrics::new(),
-            // Even after a graceful stop, because the directory may have been replaced with an older copy.
+            // Always recover first, even after a graceful stop, because the directory may have been
+            // replaced with an older copy.
             progress: Mutex::new(Progress::Recovering),
             waiting_for: Mutex::default(),
             hints: Mutex::new(HintStore::new().window(window).max_bytes_per_target(HINT_BYTES)),
@@ -118,8 +119,8 @@ impl Node {
                  come back",
             ),
             // We think that we are still joining, but others know us as a full member. Only a node
-            // itself can finish its join, so this node must have lost its disk, and then asked a
-            // partitioned node that did not know it yet.
+            // itself can finish its join, so this node must have finished it earlier, lost its
+            // disk, and then joined again through a partitioned node that had never heard of it.
             Ordering::Equal
                 if ours.state(me) == Joining && matches!(members.state(me), Up | Leaving) =>
             {

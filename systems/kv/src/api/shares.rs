@@ -83,8 +83,8 @@ pub(crate) struct Share {
     commands: Arc<Semaphore>,
     max_read_bytes: u32,
     read_bytes: Arc<Semaphore>,
-    /// The size to assume for the client's next read. It is the largest record that the client has
-    /// read, and decays with each further read.
+    /// The size to assume for the client's next read. It rises to the size of a large record at
+    /// once, and shrinks by up to 1/32 with each smaller one.
     expected_size: AtomicUsize,
     large_inputs: Arc<Semaphore>,
     huge_inputs: Arc<Semaphore>,

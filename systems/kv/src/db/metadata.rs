@@ -29,8 +29,9 @@ pub(crate) struct Metadata {
     /// other nodes or by starting with a new directory. Its backups from before that time can still
     /// contain those values.
     pub(crate) dropped: u64,
-    /// Whether the directory has all writes that the node has acknowledged. It is `false` for a
-    /// backup, and for an empty directory that may be replacing a lost one.
+    /// Whether the directory is expected to have all writes that the node has acknowledged. It is
+    /// `false` for a backup, and for an empty directory that may be replacing a lost one, until the
+    /// node has recovered.
     pub(crate) is_complete: bool,
     /// The `--grace` of the node that was backed up, or `None` if this is not a backup.
     pub(crate) backup_grace: Option<Duration>,

@@ -187,7 +187,8 @@ async fn cause(fault: Fault, lab: &mut Lab, log: &Log, random: &mut SmallRng, ne
             }
         }
         Fault::FullDisk => {
-            // Leave enough space for no writes at all, for deletions only, or for repairs, too.
+            // Choose how full the disks get. They accept no writes at all, only deletions, or
+            // deletions and repairs.
             let left = *[512 << 10, 4 << 20, 12 << 20].choose(random).unwrap();
             for node in some {
                 disk::fill(*node, left);
