@@ -1,7 +1,8 @@
 //! Design 2: workers take deliveries from queues, and carry out their plans.
 //!
-//! Each channel and priority has its own queue and its own workers, so a backlog of mails delays no urgent SMS. Within a
-//! queue, senders and recipients [take turns](crate::shares).
+//! Each channel has its own queue and its own workers, and so do the urgent messages for push, SMS,
+//! and mail. A backlog of mails therefore delays no urgent SMS. Within a queue, senders and
+//! recipients [take turns](crate::shares).
 //!
 //! An attempt needs the database three times: to get its lease, to read the delivery, and to store
 //! the result. Attempts run independently, so that a slow call delays no other, but attempts that

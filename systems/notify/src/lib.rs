@@ -3,7 +3,8 @@
 //! Its design has eleven ideas, and each of them is one file:
 //!
 //! 1. `fanout`: an event becomes one delivery for each channel, stored together with its job (a transactional outbox).
-//! 2. `dispatch`: each channel and priority has its own queue, and concurrent jobs share their statements.
+//! 2. `dispatch`: channels and urgent messages have their own queues, and concurrent jobs share
+//!    their statements.
 //! 3. `shares`: neither one sender nor one recipient can monopolize a queue (fair queueing).
 //! 4. `plan`: what happens to a delivery is a pure function of the user's settings, right before each attempt.
 //! 5. `rate_limit`: a user gets only a few push messages per hour.

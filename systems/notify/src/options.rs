@@ -22,15 +22,15 @@ pub struct Options {
     /// unless they are urgent
     #[arg(long, value_name = "NUMBER", default_value_t = 5)]
     pub push_per_hour: u32,
-    /// Maximum number of events per hour that an account with the `user` role can send to each node
+    /// Rate limit, in events per hour, for each account with the `user` role on each node
     #[arg(long, value_name = "NUMBER", default_value_t = 60)]
     pub events_per_hour: u32,
     /// How long a digest collects messages before it is sent [default: 1h, or 15s with demo
     /// providers]
     #[arg(long, value_name = "DURATION", value_parser = voussoir::duration::parse)]
     pub digest_after: Option<Duration>,
-    /// Maximum number of messages in a queue. Events that need a full queue get a 503, and a single
-    /// sender can fill half of a queue. Push, SMS, and mail each have one queue for urgent
+    /// Number of messages at which a queue counts as full, so that events that need it get a 503. A
+    /// single sender can fill half of a queue. Push, SMS, and mail each have one queue for urgent
     /// messages, and one for the rest
     #[arg(long, value_name = "NUMBER", default_value_t = 2_000_000)]
     pub max_queued: u32,

@@ -168,8 +168,8 @@ impl Provider {
             _ => ErrorClass::Permanent,
         };
 
-        // Use the same key for both priorities. With two shares, a recipient whose calls hang could
-        // hold all permits of a small provider.
+        // Key the policy by the user alone, so that urgent and normal messages use the same share.
+        // With two shares, a recipient whose calls hang could hold all permits of a small provider.
         let policy = self.policy.for_key(user).with_priority(priority);
         let Err(error) = policy.call_once_async_with(call, classify).await else {
             self.blame.note_success();
@@ -295,8 +295,9 @@ fn observer(
     }
 }
 
-/// Returns how long a message may wait for the rate limit. It aims for the time of two tokens, so
-/// that one message can queue behind another.
+/// Returns how long a message can wait for the rate limit. That is the time in which the limit
+/// grants two tokens, so that one message can queue behind another, but at least [`MAX_WAIT`] and
+/// at most ten times as long.
 fn max_wait_for_token(limit: Limit) -> Duration {
     let (count, period) = limit.rate();
     let interval = period.checked_div(count).unwrap_or_default();

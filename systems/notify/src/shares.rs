@@ -112,8 +112,8 @@ impl Capacity {
                 tracing::warn!(%error, "cannot count the messages of each sender");
             }
 
-            // Pause ten times as long as the count took, so that counting a large backlog does not
-            // become a heavy load itself.
+            // Pause ten times as long as the count took, but at most a minute, so that counting a
+            // large backlog does not become a heavy load itself.
             sleep((start.elapsed() * 10).clamp(COUNT_INTERVAL, COUNT_TIMEOUT)).await;
         }
     }

@@ -18,8 +18,9 @@ use crate::user::UserName;
 /// The number of recipients whose failures are remembered.
 const CAPACITY: usize = 10_000;
 
-/// After a recipient's failure has counted, its next failure counts only once some call has
-/// succeeded at least this much later.
+/// How long a recipient's counted failure is remembered. Unless there is an outage or the breaker
+/// changes its state, the recipient's next failure counts only once some call has succeeded at
+/// least this much later.
 ///
 /// The time is well above a breaker's window. Otherwise, two failures of one recipient could be
 /// half of all counted calls, and trip a breaker that uses `failure_rate`.

@@ -92,8 +92,8 @@ impl Smtp {
 
     /// Sends the envelope, and returns the connection once the server is waiting for the body.
     async fn begin_mail(&self, to: Address) -> Result<Connection, CallError> {
-        // Blame the provider for any error before the `RCPT` command, because nothing up to there
-        // depends on the message.
+        // Blame the provider for any SMTP error before the `RCPT` command, because the server has
+        // not seen the recipient or the message yet.
         let failed = |error: smtp::Error| CallError::Failed(error.to_string());
         let mut connection = Box::pin(self.connection()).await.map_err(failed)?;
 

@@ -27,11 +27,11 @@ impl System for Notify {
         let mut description = Description::new(PROGRAM, env!("CARGO_MANIFEST_DIR"), 7400)
             .env(accounts::ENV.0, accounts::ENV.1)
             // Raise the event limit, because the probe sends more than the default allows. The
-            // quota allows for each event storing up to 4 KiB for two channels, or less for four.
+            // quota assumes that each event stores up to 4 KiB for two channels, or less for four.
             .options(&["--events-per-hour", "200"])
             .quota(4_000_000)
-            // Set the deadline between the database's timeout of 15 s and the server's own 30 s,
-            // which would hide a statement that has no timeout.
+            // The database times out after 15 s, and the server after 30 s. Use a deadline between
+            // the two, so that the server's timeout cannot hide a statement that has none.
             .deadline(Duration::from_secs(20))
             .lease(Duration::from_secs(15))
             .readme_setup(concat!("cp '", env!("CARGO_MANIFEST_DIR"), "/providers.toml' ."))
