@@ -68,8 +68,8 @@ impl App {
         })
     }
 
-    /// Checks a request that changes data against the user's `--limit`, which is far lower than the
-    /// server's general rate limit.
+    /// Counts a change, such as a like or a new upload, and fails if the user has exceeded
+    /// `--limit`. That limit is far lower than the server's general rate limit.
     pub(crate) fn count_change(&self, user: &UserName) -> Result<()> {
         within_limit(self.changes.check(user), "changes")
     }

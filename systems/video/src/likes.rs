@@ -20,8 +20,8 @@ pub(crate) type LikeCounts = WriteBehind<VideoId, ()>;
 
 /// Creates the queue, with the videos that were in it when a node stopped.
 pub(crate) async fn counts(db: &Db) -> Result<LikeCounts, Error> {
-    // Flush once per second. The counts still look live, and even a popular video's row is written
-    // only that often.
+    // Flush once per second. The counts still look live, and a node writes even a popular video's
+    // row only that often.
     let counts = WriteBehind::builder()
         .interval(Duration::from_secs(1))
         .capacity(CAPACITY as usize)

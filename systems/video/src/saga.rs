@@ -158,7 +158,8 @@ impl<'a> Saga<'a> {
     }
 
     /// Transcodes the video, and also returns the size of the output. A tiny file can become huge,
-    /// so ffmpeg is stopped as soon as its output exceeds the owner's quota.
+    /// so the size is checked every second, and ffmpeg is stopped if it exceeds what is left of the
+    /// owner's quota.
     async fn transcode(&self, scratch: &Scratch, source: &Source) -> Result<(Media, u64)> {
         let App { db, quota, options, .. } = self.app;
         let mut tx = db.begin().await?;

@@ -44,7 +44,8 @@ const MAX_CLIP_COST: u32 = 1200;
 /// A bulk job may take this many seconds for each CPU second of its estimate, since machines can be slow or busy.
 const BULK_TOLERANCE: u32 = 8;
 
-/// An express job gets `--time-limit` divided by this number, which is 15 minutes by default.
+/// An express job's time budget is `--time-limit` divided by this number. With the default limit,
+/// that gives 15 minutes.
 const EXPRESS_TIME_DIVISOR: u32 = 16;
 
 /// The time allowed for all steps except ffmpeg.

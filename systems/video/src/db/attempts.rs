@@ -1,5 +1,5 @@
-//! The progress of a saga. Each write names its attempt, so that a worker that has been replaced
-//! cannot change anything (fencing).
+//! The progress of a saga. The saga's writes name their attempt, so that a worker that has been
+//! replaced cannot change anything (fencing).
 
 use common::db::{self, Db, Json, Tx, sql};
 use serde::Serialize;

@@ -51,8 +51,8 @@ fn normalize(source: &Source, largest: Rendition) -> Vec<String> {
         filters.push("tpad=stop_mode=clone:stop=1".to_owned());
     }
 
-    // Accept a first frame up to 10 s after the first key frame, because a decoder can need a few
-    // seconds until it has a whole picture.
+    // Move the first frame to time 0 even if it comes up to 10 s after the first key frame, because
+    // a decoder can need a few seconds until it has a whole picture.
     filters.push(format!("setpts={}", first_frame_at_zero(picture.start + 10.0)));
     filters.push(format!("fps={frame_rate}:eof_action=pass"));
 

@@ -90,9 +90,9 @@ async fn convert_to_utf8(subtitles: &Path) -> Result<(), Failure> {
     Ok(fs::write(subtitles, text).await?)
 }
 
-/// Writes the thumbnails, and returns how many there are. They are taken from the plain MP4 file.
-/// The original's picture size can change midway, which makes ffmpeg restart its filters and repeat
-/// thumbnails.
+/// Writes the thumbnails, and returns how many there are. They are taken from the plain MP4 file,
+/// because the original's picture size can change midway, which would make ffmpeg restart its
+/// filters and repeat thumbnails.
 async fn thumbnails(directory: &Path, source: &Source, limits: Limits) -> Result<usize, Failure> {
     let size = renditions::fit(source.picture.width, source.picture.height, THUMBNAIL_FRAME);
     let filter = format!("fps=1/{THUMBNAIL_SECONDS}:round=up,{}", filters::scale(size));
