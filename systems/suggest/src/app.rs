@@ -40,7 +40,8 @@ impl App {
         let retention = Arc::new(Retention::new(&db, &options, registry));
         let refresh = Refresh::open(&db, &secret, &suggestions, &options, registry).await?;
 
-        // If a crash interrupted an erasure, the erased text could still be in the database's log.
+        // Empty the database's log, because it could still contain erased text if a crash
+        // interrupted an erasure.
         db::truncate_log(&db).await?;
 
         Ok(Self {

@@ -1,8 +1,9 @@
 //! Design 7: a phrase or a user is deleted in small batches, while the service runs.
 //!
 //! In SQLite, every transaction blocks all other writes, so the size of a batch must not grow with
-//! the table. Each batch leaves a consistent state, and notifies the nodes of what they need to
-//! drop. After a failure, repeating the command therefore completes it.
+//! the table. Each batch leaves a consistent state. A batch that deletes the text of a phrase also
+//! increases the version, so that all nodes drop the phrase. After a failure, the operator repeats
+//! the command to delete the remaining searches.
 
 use std::collections::BTreeSet;
 
@@ -39,9 +40,9 @@ impl Erasure {
     /// Deletes the searches of a cookie or a network, and the text of the phrases that then have too few users. Returns
     /// whether anything was stored.
     ///
-    /// A user has a different pseudonym for each phrase, precisely so that nobody can look up a
-    /// user's searches. No index can find them either, so this scans the whole table, one page at a
-    /// time.
+    /// A user has a different pseudonym for each phrase, so that the database does not show which
+    /// searches come from the same user. That also means that no index can find them, so this scans
+    /// the whole table, one page at a time.
     pub(crate) async fn erase_user(&self, user: &str) -> Result<bool, DbError> {
         let mut is_found = false;
         let mut phrases = BTreeSet::new();

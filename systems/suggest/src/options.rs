@@ -25,7 +25,8 @@ pub struct Options {
     /// Rate limit for the searches that each node stores from one IP address, or `unlimited`
     #[arg(long, value_name = "LIMIT", default_value = "1000/day burst 200")]
     pub limit: Limit,
-    /// Maximum number of searches to keep. The oldest ones are deleted first
+    /// Number of searches to keep. Once a minute, the oldest searches beyond this number are
+    /// deleted
     #[arg(long, value_name = "COUNT", default_value_t = 1_000_000)]
     pub keep_searches: u32,
     /// Website that may use the suggestions, such as `https://shop.example`. Can be repeated

@@ -1,9 +1,10 @@
 //! Design 5: nodes share only the database, which they poll for new phrases and commands.
 //!
-//! Each operator command increases a version in the database. A node that sees a new version
-//! reloads the blocklist, which applies immediately, and then builds a new index. Only the loops in
-//! this file do these things, so they need no lock. A command just wakes them and waits for the
-//! result. Polling continues during a build, and other requests wait for neither.
+//! The operator's commands reach the nodes by increasing a version in the database. A node that
+//! sees a new version reloads the blocklist, which applies immediately, and then builds a new
+//! index. Only the loops in this file do these things, so they need no lock. A command just wakes
+//! them and waits for the result. Polling continues during a build, and other requests wait for
+//! neither.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ use crate::secret::{PhraseId, Secret};
 use crate::suggestions::Suggestions;
 
 /// A polling schedule. A phrase's row is committed some time after its timestamp, so each poll
-/// looks back further than the previous poll, by `overlap_ms`.
+/// reads the rows from `overlap_ms` before the previous poll onward.
 struct Poll {
     interval: Duration,
     overlap_ms: i64,

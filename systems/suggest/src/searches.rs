@@ -50,7 +50,7 @@ impl Searches {
     }
 
     /// Stores what a user has searched for, and returns once it is durable. Ignores a phrase that
-    /// is blocked or may never be suggested.
+    /// is blocked or not publishable, such as an email address.
     pub(crate) async fn add(
         &self,
         text: &str,

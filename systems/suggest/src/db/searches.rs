@@ -101,8 +101,8 @@ pub(crate) async fn any_spelling(db: &Db, form: FormId) -> Result<Option<PhraseI
     db.optional(sql!("select phrase from searches where form = :form limit 1", form)).await
 }
 
-/// Returns the newest search that is not among the `newest` most recent ones, or `None` if there
-/// are no more than that.
+/// Skips the `newest` most recent searches, and returns the next one, or `None` if there are no
+/// more.
 pub(crate) async fn after_newest(db: &Db, newest: u32) -> Result<Option<RowKey>> {
     let select = sql!(
         "select phrase, address, hour from searches

@@ -7,7 +7,7 @@ use super::Result;
 const DAY: i64 = 86_400_000;
 
 db::id!(
-    /// A number that increases with each operator command.
+    /// A number that an operator's command increases to make all nodes apply it.
     pub(crate) Version
 );
 

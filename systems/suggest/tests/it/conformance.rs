@@ -33,8 +33,8 @@ impl System for Suggest {
             // With `--min-users 1`, a single attacker can publish phrases, and the probe sees the
             // phrase that it has searched for.
             .options(&["--api-key", KEY, "--min-users", "1"])
-            // Set the deadline between the database's timeout of 15 s and the server's own 30 s,
-            // which would hide a statement that has no timeout.
+            // The database times out after 15 s, and the server after 30 s. Use a deadline between
+            // the two, so that the server's timeout cannot hide a statement that has none.
             .deadline(Duration::from_secs(20))
             .routes(conformance::monitoring_routes())
             .routes(public_routes())
