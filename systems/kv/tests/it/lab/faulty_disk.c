@@ -1,5 +1,6 @@
-// Preloaded into each node of the lab. While the file that DISK_HANGS names exists, a sync blocks. While that of
-// DISK_FAILS exists, it fails with an I/O error.
+// A library that the lab preloads into each node to inject disk faults. The environment variables
+// DISK_HANGS and DISK_FAILS each name a marker file. While the first file exists, fsync and
+// fdatasync block. While the second exists, they fail with an I/O error.
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
