@@ -5,9 +5,10 @@ create table users(
     quiet_to text,
     email text,
     phone text,
-    -- The number of the newest in-app message.
+    -- The sequence number of the user's newest in-app message.
     last_seq bigint not null default 0,
-    -- No new in-app message of the user gets a number up to this one.
+    -- New in-app messages must get a higher sequence number than this. A reader of several
+    -- inboxes raises it, so that no message can appear behind the reader's position.
     closed_seq bigint not null default 0
 );
 
@@ -28,7 +29,7 @@ create table templates(
     primary key(type, channel)
 );
 
--- One row for each event and channel. The id consists of both.
+-- One row for each event and channel. The id is the event's id, followed by `-` and the channel.
 create table deliveries(
     id text primary key,
     channel text not null,
@@ -42,11 +43,11 @@ create table deliveries(
     trace text,
     state text not null default 'queued',
     provider text,
-    -- The time at which the limit of push messages has counted it.
+    -- When the delivery was sent, if it counts against the push rate limit.
     counted bigint,
-    -- The id of the digest that contains it.
+    -- The id of the digest that contains this delivery.
     digest text,
-    -- Its number among the in-app messages of the recipient.
+    -- For an in-app message, its sequence number in the recipient's inbox.
     seq bigint,
     -- The time after which the delivery is no longer sent.
     expires bigint
@@ -57,7 +58,7 @@ create index deliveries_counted on deliveries(recipient, counted) where counted 
 create index deliveries_digest on deliveries(digest) where digest is not null;
 create unique index deliveries_inbox on deliveries(recipient, seq) where seq is not null;
 
--- The digest that a recipient's messages can still join.
+-- Each recipient's open digest, to which more messages can still be added.
 create table digests(recipient text primary key, id text not null, size bigint not null);
 
 insert into templates(type, channel, title, text) values
