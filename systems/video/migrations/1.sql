@@ -5,13 +5,15 @@ create table videos(
     -- uploading, waiting, working, ready, or failed
     state text not null,
     error text,
-    -- The bytes that count for the owner's quota.
+    -- The number of bytes that count against the owner's quota.
     size bigint not null,
     attempt text,
     media text,
     likes bigint not null default 0,
     comments bigint not null default 0,
-    -- Values of the counter, which order the videos without a clock.
+    -- These order the videos without relying on a clock. Publishing sets both from `counter`, and
+    -- each update of `likes` sets `changed` again. Until then, `number` only orders the videos of
+    -- one owner.
     number bigint not null,
     changed bigint not null default 0
 );
@@ -54,7 +56,8 @@ create table likes(
     video text not null references videos(id) on delete cascade,
     account text not null,
     liked bigint not null,
-    -- The value of `liked` that `videos.likes` contains.
+    -- The value of `liked` that is included in the sum in `videos.likes`. If the two columns
+    -- differ, the sum has not caught up yet.
     counted bigint not null default 0,
     primary key(video, account)
 );
@@ -70,7 +73,8 @@ create table comments(
 
 create table subscriptions(subscriber text not null, owner text not null, primary key(subscriber, owner));
 
--- The objects that a backup must contain: the directory of each published video, and each original that is still needed.
+-- The objects that a backup must contain, which are the directory of each published video and the
+-- parts of each original that is still needed.
 create view referenced_objects as
 select 'videos/' || id || '/' || attempt as name from videos where state = 'ready'
 union all select object from parts;

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
-# Creates the clip of the demo from ffmpeg's test sources, and lets the service itself transcode it.
+# Creates the demo's clip from ffmpeg's test sources, and lets the service itself transcode it.
 #
-#   sample/make.sh PATH_OF_THE_PROGRAM_VIDEO
+#   sample/make.sh PATH_TO_THE_VIDEO_BINARY
 #
-# Browsers keep the files for a year. If the clip changes, also change its attempt in src/sample.rs.
+# Browsers cache the files for a year, so a changed clip needs new URLs. Change its attempt id in
+# src/sample.rs and in `LAYOUT` in src/ids.rs.
 set -euo pipefail
 sample=$(realpath "$(dirname "$0")") program=$(realpath "$1") url=http://127.0.0.1:18000
 work=$(mktemp -d)
